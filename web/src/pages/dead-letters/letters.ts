@@ -1,0 +1,57 @@
+// What the headers of dead letters say, and which letters have the same error.
+
+import type { Schemas } from '../../api/client';
+import type { Processor } from '../../api/lists';
+import { groupBy } from '../../collections';
+import { headersOf, textOf, type StoredRecord } from '../../records/payload';
+
+export interface DeadLetter {
+  record: StoredRecord;
+  error: string;
+  origin?: { topic: string; partition: number; offset: number };
+  module?: string;
+  group?: string;
+  attempts?: string;
+  /** How often the record was redriven before it failed again. */
+  redriveCount: number;
+  /** Whether a redrive has passed this letter. */
+  handled: boolean;
+}
+
+/** For each partition, the offset at which the next redrive continues. */
+export type RedriveProgress = Map<number, number>;
+
+export function readLetter(record: StoredRecord, progress: RedriveProgress): DeadLetter {
+  // The broker adds its headers after those of the record, so the last one with a name counts.
+  const headers = new Map(headersOf(record).map(([name, value]) => [name, textOf(value)]));
+  const topic = headers.get('original_topic');
+  return {
+    record,
+    error: headers.get('error') || 'No error is named',
+    origin: topic
+      ? {
+          topic,
+          partition: Number(headers.get('original_partition')),
+          offset: Number(headers.get('original_offset')),
+        }
+      : undefined,
+    module: headers.get('module'),
+    group: headers.get('group'),
+    attempts: headers.get('attempts'),
+    redriveCount: Number(headers.get('redrive_count')) || 0,
+    handled: record.offset < (progress.get(record.partition) ?? 0),
+  };
+}
+
+/** Groups letters whose errors differ only in numbers, most frequent first. */
+export function groupByError(letters: DeadLetter[]): [pattern: string, letters: DeadLetter[]][] {
+  return [...groupBy(letters, ({ error }) => error.replace(/\d+(\.\d+)?/g, '#'))].sort(
+    ([, a], [, b]) => b.length - a.length,
+  );
+}
+
+/** Topics with the usual suffix, and those that processors name for their dead letters. */
+export function deadLetterTopics(topics: Schemas['Topic'][], processors: Processor[]): string[] {
+  const named = new Set(processors.map(({ document }) => document.on_error?.topic));
+  return topics.map(({ name }) => name).filter((name) => name.endsWith('.dead-letter') || named.has(name));
+}

@@ -1,0 +1,125 @@
+<!-- @component One group: its lag, its partitions and members, and why the selected one receives no records. -->
+<script lang="ts">
+  import { api, unwrap } from '../../api/client';
+  import { readGroup } from '../../api/reads';
+  import Confirm from '../../components/Confirm.svelte';
+  import Figures from '../../components/Figures.svelte';
+  import Loaded from '../../components/Loaded.svelte';
+  import PageTitle from '../../components/PageTitle.svelte';
+  import Plot from '../../components/Plot.svelte';
+  import { formatCount, formatDuration, plural } from '../../format';
+  import { href } from '../../links';
+  import { Resource } from '../../state/resource.svelte';
+  import { router } from '../../state/router.svelte';
+  import { groupMetric, samples } from '../../state/samples.svelte';
+  import CheckList from './CheckList.svelte';
+  import Members from './Members.svelte';
+  import NextStep from './NextStep.svelte';
+  import Partitions from './Partitions.svelte';
+  import ResetGroup from './ResetGroup.svelte';
+  import { diagnose, isStuck, worstOf } from './ladder';
+  import { reportOn, statusOf, type GroupReport } from './report';
+
+  let { name }: { name: string } = $props();
+
+  const resource = new Resource(
+    async () => (await reportOn([await readGroup(name)]))[0] as GroupReport,
+    1000,
+  );
+  const report = $derived(resource.value);
+  let dialog = $state<'reset' | 'delete'>();
+
+  /** The checks for the member or partition in the address, else for the worst partition. */
+  function select(report: GroupReport) {
+    const { group, partitions, worst } = report;
+    const member = group.members.find(({ member_id }) => member_id === router.query('member'));
+    if (!member) return partitions.find(({ position }) => position.id === router.query('partition')) ?? worst;
+    const subscribed = partitions.filter(({ position }) => member.topics.includes(position.topic));
+    const chosen =
+      worstOf(subscribed.filter(({ position }) => position.owner === member)) ?? worstOf(subscribed);
+    return chosen && diagnose(report, chosen.position, member);
+  }
+
+  function explain({ worst, lag }: GroupReport): string {
+    if (worst?.cause && isStuck(worst)) return `${worst.cause.title}. ${worst.cause.detail}`;
+    return lag > 0
+      ? `It is ${plural(lag, 'record')} behind the end.`
+      : 'It has committed all records that it can read.';
+  }
+
+  async function deleteGroup() {
+    await unwrap(api.DELETE('/v1/groups/{group}', { params: { path: { group: name } } }));
+    router.go(href('groups'));
+  }
+</script>
+
+<PageTitle title={report ? `${name} ${statusOf(report).text}` : name}>
+  {#if report}<p>{explain(report)}</p>{/if}
+  {#snippet actions()}
+    <button class="btn" disabled={!report} onclick={() => (dialog = 'reset')}>Reset offsets</button>
+    <button class="btn danger" disabled={!report} onclick={() => (dialog = 'delete')}>Delete</button>
+  {/snippet}
+</PageTitle>
+
+<Loaded {resource} what="the group">
+  {#snippet children(report)}
+    {const { group, lag, lagMs } = $derived(report)}
+    {const selected = $derived(select(report))}
+    <section class="columns">
+      <div>
+        <Figures
+          figures={[
+            ['Lag', formatCount(lag), lag === 1 ? 'record' : 'records'],
+            ['Time lag', lagMs === undefined ? 'unknown' : formatDuration(lagMs)],
+            ['Members', formatCount(group.members.length), group.assignor ?? ''],
+          ]}
+        />
+        {#if group.fallback}<p class="wait">
+            A built-in assignor replaced {group.fallback.assignor}: {group.fallback.reason}
+          </p>{/if}
+        <Partitions partitions={report.partitions} selected={selected?.position.id} />
+        {#if selected}<NextStep {group} diagnosis={selected} />{/if}
+      </div>
+      <div>
+        <Plot
+          title="Lag of the committed offsets"
+          values={samples.series(groupMetric(name, 'lag'))}
+          format={formatCount}
+          waiting={isStuck(report.worst)}
+        />
+        {#if selected}<CheckList diagnosis={selected} />{/if}
+      </div>
+    </section>
+    {#if group.members.length > 0}<Members {group} />{/if}
+
+    {#if dialog === 'reset'}
+      <ResetGroup {name} {report} onclose={() => (dialog = undefined)} />
+    {:else if dialog === 'delete'}
+      <Confirm
+        title="Delete {name}"
+        {name}
+        action="Delete group"
+        onconfirm={deleteGroup}
+        onclose={() => (dialog = undefined)}
+      >
+        <p>
+          The committed offsets of {plural(group.offsets.length, 'partition')} will be lost. The records stay in
+          their topics.
+        </p>
+      </Confirm>
+    {/if}
+  {/snippet}
+</Loaded>
+
+<style>
+  .columns {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr) 400px;
+    gap: 32px 56px;
+  }
+  @media (max-width: 1180px) {
+    .columns {
+      grid-template-columns: minmax(0, 1fr);
+    }
+  }
+</style>

@@ -1,0 +1,144 @@
+<!-- @component What a version of a module does with real records, compared with the active version. -->
+<script lang="ts">
+  import { api, unwrap, type Schemas } from '../../api/client';
+  import PageTitle from '../../components/PageTitle.svelte';
+  import Problem from '../../components/Problem.svelte';
+  import State from '../../components/State.svelte';
+  import Tabs from '../../components/Tabs.svelte';
+  import { formatCount, plural } from '../../format';
+  import { href } from '../../links';
+  import { jsonError } from '../../records/json';
+  import { Action, Resource } from '../../state/resource.svelte';
+  import { router } from '../../state/router.svelte';
+  import Activity from './Activity.svelte';
+  import Columns from './Columns.svelte';
+  import DryRunResult from './DryRunResult.svelte';
+  import InputSentence from './InputSentence.svelte';
+  import Upload from './Upload.svelte';
+  import Versions from './Versions.svelte';
+  import { cellsOf } from './comparison';
+  import { dryRun, emptyConfig, type DryRunInputs, type readUsage } from './inputs';
+
+  interface Props {
+    name: string;
+    module: Schemas['Module'];
+    usage: Awaited<ReturnType<typeof readUsage>>;
+    onchange: () => void;
+  }
+  let { name, module, usage, onchange }: Props = $props();
+
+  const INPUT_NOUNS = { transform: 'record', partitioner: 'record', aggregator: 'key', assignor: 'member' };
+
+  const active = $derived(module.active_version);
+  const selected = $derived(
+    module.versions.find(({ version }) => String(version) === router.query('version')) ??
+      module.versions.at(-1),
+  );
+  const version = $derived(selected?.version ?? active);
+  const inputs: DryRunInputs = $derived({
+    version,
+    against: Number(router.query('against') ?? (version === active ? version - 1 : active)),
+    world:
+      selected?.worlds.find((world) => world === router.query('world')) ?? selected?.worlds[0] ?? 'transform',
+    topic: router.query('topic') ?? usage.topic ?? '',
+    from: router.query('from') ?? 'tail:1000',
+    members: Math.min(1000, Number(router.query('members') ?? 3)),
+    config: router.query('config') ?? usage.config ?? emptyConfig(selected),
+  });
+  const configError = $derived(jsonError(inputs.config));
+
+  // As text, equal inputs are equal, and do not start another dry run.
+  const request = $derived(inputs.topic && !configError ? JSON.stringify(inputs) : undefined);
+  const run = new Resource(async (signal) =>
+    request
+      ? { request, report: await dryRun(name, JSON.parse(request) as DryRunInputs, signal) }
+      : undefined,
+  );
+  const report = $derived(run.value?.request === request ? run.value?.report : undefined);
+  const cells = $derived(report ? cellsOf(report) : []);
+  /** An error that is not about single records. */
+  const fault = $derived([report, report?.compared].find((side) => side?.fault && side.failed.length === 0));
+
+  const title = $derived.by(() => {
+    if (!report || fault || cells.length === 0) return `Version ${version} of ${name}`;
+    const all = plural(cells.length, INPUT_NOUNS[report.world]);
+    const different = cells.filter(({ differs }) => differs).length;
+    if (different > 0)
+      return `Version ${version} gives a different result for ${formatCount(different)} of ${all}`;
+    if (report.compared) return `Version ${version} gives the same result for ${all}`;
+    const passed = cells.filter(({ tried }) => tried.outputs.length > 0).length;
+    return `Version ${version} ${report.world === 'transform' ? 'passes' : 'has a result for'} ${formatCount(passed)} of ${all}`;
+  });
+
+  const activation = new Action();
+  /** The version that the button activates: the selected one, or if that is active, the one that it is compared with. */
+  const candidate = $derived(version === active ? inputs.against : version);
+
+  async function activate() {
+    const against = version === active ? candidate : active;
+    await unwrap(
+      api.POST('/v1/modules/{module}/versions/{version}/activate', {
+        params: { path: { module: name, version: candidate } },
+      }),
+    );
+    router.setQuery({ version, against }, { replace: true });
+    onchange();
+  }
+</script>
+
+<PageTitle {title}>
+  {#if inputs.topic}<InputSentence
+      {inputs}
+      {module}
+      worlds={selected?.worlds ?? []}
+      topics={usage.topics}
+    />{/if}
+  {#snippet actions()}
+    {#if version === active && ['transform', 'aggregator'].includes(inputs.world) && !configError}
+      <a
+        class="btn"
+        href={href('processors', undefined, {
+          new: 1,
+          source: inputs.topic,
+          [inputs.world]: name,
+          config: inputs.config,
+        })}
+      >
+        Use in a processor
+      </a>
+    {/if}
+    {#if candidate > 0}
+      <button class={['btn', { go: candidate > active }]} onclick={() => activation.run(activate)}>
+        {candidate > active ? 'Activate' : 'Roll back to'} version {candidate}
+      </button>
+    {/if}
+  {/snippet}
+</PageTitle>
+<Tabs label="Module" tabs={{ run: 'Dry run', activity: 'Calls and log' }} />
+
+<Columns>
+  {#snippet side()}
+    <Upload {module} onupload={onchange} />
+    <Versions {module} {selected} />
+  {/snippet}
+  <Problem error={activation.error} />
+  {#if router.query('tab') === 'activity'}
+    {#key version}<Activity {name} {version} />{/key}
+  {:else if configError}
+    <State kind="error" title="The config is not JSON" text={configError} />
+  {:else if run.error?.problem?.code === 'invalid-module-config'}
+    <State kind="empty" title="Change the config in the sentence above" text={run.error.message} />
+  {:else if run.error}
+    <State kind="error" title="The dry run failed" text={run.error.message} />
+  {:else if fault}
+    <State kind="error" title="Version {fault.version} failed" text={fault.fault ?? ''} />
+  {:else if !inputs.topic || report?.inputs === 0}
+    <State kind="empty" title="There are no records to try it on">
+      <a class="btn small" href={href('produce', undefined, { topic: inputs.topic })}>Produce a record</a>
+    </State>
+  {:else if report}
+    <DryRunResult {report} {cells} {active} topic={inputs.topic} noun={INPUT_NOUNS[report.world]} />
+  {:else}
+    <State kind="loading" title="Running version {version} on {inputs.topic}" />
+  {/if}
+</Columns>

@@ -1,0 +1,107 @@
+// The inputs of a module's dry run: their defaults, and the request.
+
+import { api, rawBody, unwrap, type Schemas } from '../../api/client';
+import { listTopics } from '../../api/lists';
+import { readTopic } from '../../api/topics';
+import { textAt } from '../../records/json';
+import { parseKeepingValues } from '../../records/response';
+import { readProcessor } from '../processors/requests';
+import { compactJson, setAt } from '../../records/edit';
+
+export interface DryRunInputs {
+  version: number;
+  /** The version to compare with; 0 for none. */
+  against: number;
+  world: Schemas['WorldWord'];
+  topic: string;
+  from: string;
+  /** The size of the group for an assignor. */
+  members: number;
+  /** JSON text. */
+  config: string;
+}
+
+export interface ConfigField {
+  name: string;
+  required: boolean;
+  type?: unknown;
+  description?: string;
+}
+
+const EMPTY_VALUES: Record<string, unknown> = {
+  number: 0,
+  integer: 0,
+  boolean: false,
+  array: [],
+  object: {},
+};
+
+/** The fields that the JSON Schema of a module's config names. */
+export function configFields(version: Schemas['ModuleVersion'] | undefined): ConfigField[] {
+  const schema = (version?.config_schema ?? {}) as {
+    properties?: Record<string, object>;
+    required?: string[];
+  };
+  return Object.entries(schema.properties ?? {}).map(([name, field]) => ({
+    ...field,
+    name,
+    required: schema.required?.includes(name) ?? false,
+  }));
+}
+
+/** A config with an empty value for each required field. */
+export function emptyConfig(version: Schemas['ModuleVersion'] | undefined): string {
+  const required = configFields(version).filter((field) => field.required);
+  return JSON.stringify(
+    Object.fromEntries(required.map(({ name, type }) => [name, EMPTY_VALUES[String(type)] ?? ''])),
+  );
+}
+
+/** All topics, and the topic and config with which the module is used now. */
+export async function readUsage(
+  module: Schemas['Module'],
+): Promise<{ topics: string[]; topic?: string; config?: string }> {
+  const topics = (await listTopics()).filter(({ internal }) => !internal).map(({ name }) => name);
+  const use = module.used_by.find(({ kind }) => kind !== 'assignor');
+  if (!use) return { topics, topic: topics[0] };
+  if (use.kind !== 'processor') {
+    const body = await unwrap(
+      api.GET('/v1/topics/{topic}', { params: { path: { topic: use.name } }, parseAs: 'text' }),
+    );
+    return { topics, topic: use.name, config: textAt(body, `/config/${use.kind}.config`) };
+  }
+  const { document, text } = await readProcessor(use.name);
+  const step =
+    document.steps?.findIndex(({ transform }) => transform?.module.split('@')[0] === module.name) ?? -1;
+  const config = textAt(text, step < 0 ? '/aggregate/config' : `/steps/${step}/transform/config`);
+  return { topics, topic: document.sources[0]?.topic, config: config && compactJson(config) };
+}
+
+/** The config must be valid JSON. */
+export async function dryRun(module: string, inputs: DryRunInputs, signal: AbortSignal) {
+  const { version, against, world, topic, from, config } = inputs;
+  const source =
+    world === 'assignor'
+      ? {
+          topics: [{ topic, partitions: (await readTopic(topic)).partition_count }],
+          members: Array.from({ length: inputs.members }, (_, index) => ({
+            member_id: `member-${index + 1}`,
+            instance_id: `member-${index + 1}`,
+          })),
+        }
+      : { topic, from };
+  const body = setAt(
+    JSON.stringify({ world, version, compare_with: against || undefined, ...source }),
+    '/config',
+    config,
+  );
+  const text = await unwrap(
+    api.POST('/v1/modules/{module}/dry-run', {
+      params: { path: { module } },
+      ...rawBody(body),
+      parseAs: 'text',
+      signal,
+    }),
+  );
+  return parseKeepingValues(text) as Schemas['ModuleDryRun'];
+}

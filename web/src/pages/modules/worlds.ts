@@ -1,0 +1,8 @@
+// What the modules of each world do, as the end of a sentence.
+
+export const WORLDS: Record<string, string> = {
+  transform: 'passes, drops, changes or rejects records',
+  aggregator: 'computes the value of a key or window',
+  partitioner: 'chooses the partition of a record',
+  assignor: 'assigns partitions to the members of a group',
+};

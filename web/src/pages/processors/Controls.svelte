@@ -1,0 +1,98 @@
+<!-- @component Pause, resume, edit, reset and delete. -->
+<script lang="ts">
+  import { api, unwrap } from '../../api/client';
+  import { sum } from '../../collections';
+  import Confirm from '../../components/Confirm.svelte';
+  import Dialog from '../../components/Dialog.svelte';
+  import Problem from '../../components/Problem.svelte';
+  import ResetDialog from '../../components/ResetDialog.svelte';
+  import { plural } from '../../format';
+  import { href } from '../../links';
+  import { Action } from '../../state/resource.svelte';
+  import { router } from '../../state/router.svelte';
+  import { controlProcessor, resetProcessor, type Processor } from './requests';
+  import { sourceTasks } from './stages';
+
+  let { name, processor, onchange }: { name: string; processor: Processor; onchange: () => void } = $props();
+
+  const control = new Action();
+  const running = $derived(processor.state === 'running');
+  let dialog = $state<'reset' | 'delete'>();
+  let keepState = $state(false);
+
+  async function toggle() {
+    await controlProcessor(name, running ? 'pause' : 'resume');
+    onchange();
+  }
+
+  async function reset(target: string | number, dry_run: boolean) {
+    if (!dry_run && running) await controlProcessor(name, 'pause');
+    const result = await resetProcessor(name, {
+      start: typeof target === 'number' ? `offset:${target}` : target,
+      dry_run,
+    });
+    const moves = sourceTasks(result).map(({ topic, partition, position }) => ({
+      topic,
+      partition,
+      to: position,
+      from:
+        processor.tasks.find((task) => task.topic === topic && task.partition === partition)?.position ?? 0,
+    }));
+    const state =
+      result.discarded_entries > 0
+        ? `Its state with ${plural(result.discarded_entries, 'value')} will be lost. `
+        : '';
+    return {
+      moves,
+      note: `${state}The records in ${processor.document.sink.topic} stay. The processor is paused after the reset.`,
+    };
+  }
+
+  async function deleteProcessor() {
+    await unwrap(
+      api.DELETE('/v1/processors/{processor}', {
+        params: { path: { processor: name }, query: { keep_state: keepState } },
+      }),
+    );
+    router.go(href('processors'));
+  }
+</script>
+
+<button class={['btn', { go: !running }]} onclick={() => control.run(toggle)}>
+  {running ? 'Pause' : 'Resume'}
+</button>
+<a class="btn" href={href('processors', name, { edit: 1 })}>Edit</a>
+<button class="btn" onclick={() => (dialog = 'reset')}>Reset</button>
+<button class="btn danger" onclick={() => (dialog = 'delete')}>Delete</button>
+
+{#if control.error}
+  <Dialog title="Cannot {running ? 'pause' : 'resume'} {name}" onclose={() => (control.error = undefined)}>
+    <Problem error={control.error} />
+    <form method="dialog"><button class="btn">Close</button></form>
+  </Dialog>
+{:else if dialog === 'reset'}
+  <ResetDialog {name} {reset} onclose={() => (dialog = undefined)} />
+{:else if dialog === 'delete'}
+  {const values = $derived(
+    plural(
+      sum(processor.tasks, (task) => task.state_entries),
+      'value',
+    ),
+  )}
+  <Confirm
+    title="Delete {name}"
+    {name}
+    action="Delete processor"
+    onconfirm={deleteProcessor}
+    onclose={() => (dialog = undefined)}
+  >
+    <p>
+      Its document{keepState ? '' : `, its positions and its state with ${values}`} will be lost. The records in
+      {processor.document.sink.topic} stay.
+    </p>
+    <label class="check">
+      <input type="checkbox" bind:checked={keepState} /> Keep positions and state for a new processor with this
+      name
+    </label>
+  </Confirm>
+{/if}

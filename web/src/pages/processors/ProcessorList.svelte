@@ -1,0 +1,74 @@
+<!-- @component All processors with their rates and states. -->
+<script lang="ts">
+  import { listProcessors } from '../../api/lists';
+  import { sum } from '../../collections';
+  import Loaded from '../../components/Loaded.svelte';
+  import PageTitle from '../../components/PageTitle.svelte';
+  import Scroller from '../../components/Scroller.svelte';
+  import Sparkline from '../../components/Sparkline.svelte';
+  import State from '../../components/State.svelte';
+  import Status from '../../components/Status.svelte';
+  import { formatCount, formatRate, plural } from '../../format';
+  import { href } from '../../links';
+  import { Resource } from '../../state/resource.svelte';
+  import { processorMetric, samples } from '../../state/samples.svelte';
+  import { statusOf, summaryOf } from './stages';
+
+  const resource = new Resource(listProcessors, 2000);
+  const failed = $derived(resource.value?.find(({ failure }) => failure));
+  const title = $derived(resource.value?.length ? plural(resource.value.length, 'processor') : 'Processors');
+</script>
+
+<PageTitle title={failed ? `${failed.name} has failed` : title}>
+  <p>
+    {failed?.failure?.reason ??
+      'A processor filters, changes or aggregates the records of topics, and writes the results to a topic.'}
+  </p>
+  {#snippet actions()}<a class="btn go" href={href('processors', undefined, { new: 1 })}>
+      New processor
+    </a>{/snippet}
+</PageTitle>
+
+<Loaded {resource} what="the processors">
+  {#snippet children(processors)}
+    {#if processors.length === 0}
+      <State
+        kind="empty"
+        title="No processors yet"
+        text="Build one with the form, and try it on real records before it starts."
+      />
+    {:else}
+      <section>
+        <Scroller label="Processors">
+          <table>
+            <thead>
+              <tr>
+                <th>Processor</th><th class="opt">Reads</th><th class="opt">Computes</th><th class="opt">
+                  Writes
+                </th><th class="num opt">Records/s</th><th class="opt">Trend</th><th class="num">Lag</th><th>
+                  State
+                </th>
+              </tr>
+            </thead>
+            <tbody>
+              {#each processors as processor (processor.name)}
+                {const { name, document, tasks } = $derived(processor)}
+                {const rates = $derived(samples.rates(processorMetric(name, 'records_in'), 180))}
+                <tr>
+                  <td><a href={href('processors', name)}><b>{name}</b></a></td>
+                  <td class="mid opt">{document.sources.map(({ topic }) => topic).join(', ')}</td>
+                  <td class="opt">{summaryOf(document)}</td>
+                  <td class="mid opt">{document.sink.topic}</td>
+                  <td class="num opt">{formatRate(rates.at(-1) ?? 0)}</td>
+                  <td class="opt"><Sparkline values={rates} /></td>
+                  <td class="num">{formatCount(sum(tasks, ({ lag }) => lag))}</td>
+                  <td><Status {...statusOf(processor)} /></td>
+                </tr>
+              {/each}
+            </tbody>
+          </table>
+        </Scroller>
+      </section>
+    {/if}
+  {/snippet}
+</Loaded>

@@ -1,0 +1,79 @@
+<!-- @component One processor: whether it works and on what, or the form that replaces its document. -->
+<script lang="ts">
+  import { sum } from '../../collections';
+  import Loaded from '../../components/Loaded.svelte';
+  import PageTitle from '../../components/PageTitle.svelte';
+  import RecordAt from '../../components/RecordAt.svelte';
+  import Status from '../../components/Status.svelte';
+  import Tabs from '../../components/Tabs.svelte';
+  import { formatCount } from '../../format';
+  import { Resource } from '../../state/resource.svelte';
+  import { router } from '../../state/router.svelte';
+  import Controls from './Controls.svelte';
+  import Errors from './Errors.svelte';
+  import Output from './Output.svelte';
+  import Tasks from './Tasks.svelte';
+  import Topology from './Topology.svelte';
+  import Editor from './editor/Editor.svelte';
+  import { readProcessor } from './requests';
+  import { statusOf } from './stages';
+  import Windows from './windows/Windows.svelte';
+
+  let { name }: { name: string } = $props();
+
+  const resource = new Resource(() => readProcessor(name), 1000);
+  const tab = $derived(router.query('tab'));
+</script>
+
+{#if !resource.value}<PageTitle title={name} />{/if}
+<Loaded {resource} what="the processor">
+  {#snippet children(processor)}
+    {const { document, failure, tasks } = $derived(processor)}
+    {const lag = $derived(sum(tasks, (task) => task.lag))}
+    {const warning = $derived(processor.warning ?? tasks.find(({ waiting }) => waiting)?.waiting?.reason)}
+    {const results = $derived(document.window ? 'Windows' : document.aggregate ? 'Values' : 'Output')}
+    {#if router.query('edit')}
+      <Editor existing={processor} />
+    {:else}
+      <PageTitle title={failure ? `${name} has failed` : name}>
+        <div class="facts">
+          <b><Status {...statusOf(processor)} /></b>
+          <span>{lag > 0 ? `lag ${formatCount(lag)}` : 'no lag'}</span>
+          <span>{document.guarantee === 'at-least-once' ? 'at least once' : 'exactly once'}</span>
+          <span>version {processor.version}</span>
+          {#if warning && processor.state === 'running'}<span class="wait">{warning}</span>{/if}
+        </div>
+        {#snippet actions()}<Controls {name} {processor} onchange={() => resource.refresh()} />{/snippet}
+      </PageTitle>
+      {#if failure}
+        <div class="stack part">
+          <p role="alert">
+            <b class="fail">{failure.reason}</b><br />Fix the module or the document, then resume.
+          </p>
+          {#if failure.topic}<RecordAt
+              topic={failure.topic}
+              partition={failure.partition ?? 0}
+              offset={failure.offset ?? 0}
+            />{/if}
+        </div>
+      {/if}
+      <Topology {processor} />
+      <Tabs label="Processor" tabs={{ results, errors: 'Errors and log', tasks: 'Tasks' }} />
+      <div class="stack part">
+        {#key processor.version}
+          {#if tab === 'errors'}<Errors {name} {document} />
+          {:else if tab === 'tasks'}<Tasks {processor} />
+          {:else if document.aggregate}<Windows {name} {processor} />
+          {:else}<Output topic={document.sink.topic} />{/if}
+        {/key}
+      </div>
+    {/if}
+  {/snippet}
+</Loaded>
+
+<style>
+  .part {
+    margin-top: 16px;
+    overflow-wrap: anywhere;
+  }
+</style>

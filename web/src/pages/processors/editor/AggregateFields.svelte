@@ -1,0 +1,141 @@
+<!-- @component The aggregate and the window of the document. -->
+<script lang="ts">
+  import Field from '../../../components/Field.svelte';
+  import DraftField from './DraftField.svelte';
+  import FormPart from './FormPart.svelte';
+  import { DURATION, inObject, ONE_OR_LIST, REQUIRED_TEXT, TEXT, VALUE } from './codecs';
+  import type { Draft } from './draft.svelte';
+
+  let { draft, lateHint }: { draft: Draft; lateHint?: string } = $props();
+
+  const AGGREGATES = {
+    '': 'nothing',
+    count: 'count',
+    sum: 'sum',
+    min: 'minimum',
+    max: 'maximum',
+    avg: 'average',
+    module: 'with a module',
+  };
+  const WINDOWS: Record<string, { hint: string; fields: [name: string, label: string, initial: number][] }> =
+    {
+      tumbling: { hint: 'One window after the other', fields: [['size_ms', 'Size', 3_600_000]] },
+      hopping: {
+        hint: 'Windows that overlap',
+        fields: [
+          ['size_ms', 'Size', 3_600_000],
+          ['advance_ms', 'Starts every', 900_000],
+        ],
+      },
+      sliding: { hint: 'Bounds follow the records', fields: [['difference_ms', 'Size', 3_600_000]] },
+      session: { hint: 'A pause ends a window', fields: [['gap_ms', 'Gap', 1_800_000]] },
+    };
+
+  const aggregate = $derived(draft.names('/aggregate').find((name) => name !== 'config') ?? '');
+  const window = $derived(draft.names('/window')[0] ?? '');
+
+  function setAggregate(kind: string) {
+    const options = { count: {}, module: '' }[kind] ?? { json: draft.string(`/aggregate/${aggregate}/json`) };
+    if (kind) return draft.set('/aggregate', JSON.stringify({ [kind]: options }));
+    setWindow('');
+    for (const pointer of ['/aggregate', '/group_by']) draft.set(pointer, undefined);
+  }
+
+  function setWindow(kind: string) {
+    const fields = WINDOWS[kind]?.fields.map(([name, , initial]) => [name, initial] as const);
+    if (fields) return draft.set('/window', JSON.stringify({ [kind]: Object.fromEntries(fields) }));
+    for (const pointer of ['/window', '/late', '/idle_ms', '/emit', '/sink/key'])
+      draft.set(pointer, undefined);
+  }
+</script>
+
+<FormPart title="Aggregate">
+  <Field label="Compute">
+    <select value={aggregate} onchange={(event) => setAggregate(event.currentTarget.value)}>
+      {#each Object.entries(AGGREGATES) as [value, text] (value)}<option {value}>{text}</option>{/each}
+    </select>
+  </Field>
+  {#if aggregate === 'module'}
+    <DraftField
+      {draft}
+      pointer="/aggregate/module"
+      label="Aggregator"
+      codec={REQUIRED_TEXT}
+      list="aggregators"
+    />
+    <DraftField
+      {draft}
+      pointer="/aggregate/config"
+      label="Config of the aggregator"
+      codec={VALUE}
+      placeholder="JSON"
+    />
+  {:else if aggregate && aggregate !== 'count'}
+    <DraftField
+      {draft}
+      pointer="/aggregate/{aggregate}/json"
+      label="Of the field"
+      codec={REQUIRED_TEXT}
+      list="pointers"
+      placeholder="The whole value"
+    />
+  {/if}
+  {#if aggregate}<DraftField
+      {draft}
+      pointer="/group_by"
+      label="Group by"
+      codec={inObject('json', ONE_OR_LIST)}
+      list="pointers"
+      placeholder="The record's key"
+    />{/if}
+</FormPart>
+
+{#if aggregate}
+  <FormPart title="Windows">
+    <Field label="Kind of window" hint={WINDOWS[window]?.hint ?? 'One running value per group'}>
+      <select value={window} onchange={(event) => setWindow(event.currentTarget.value)}>
+        <option value="">none</option>
+        {#each Object.keys(WINDOWS) as kind (kind)}<option>{kind}</option>{/each}
+      </select>
+    </Field>
+    {#if window}
+      {#each WINDOWS[window]?.fields ?? [] as [name, label] (name)}<DraftField
+          {draft}
+          pointer="/window/{window}/{name}"
+          {label}
+          codec={DURATION}
+          hint="In ms, s, min, h or d"
+        />{/each}
+      <DraftField
+        {draft}
+        pointer="/window/{window}/grace_ms"
+        label="Grace"
+        codec={DURATION}
+        placeholder="0 s"
+        hint="How late a record may be"
+      />
+      <DraftField
+        {draft}
+        pointer="/emit"
+        label="Write a row"
+        options={{ changes: 'for every change', final: 'when a window closes' }}
+      />
+      <DraftField
+        {draft}
+        pointer="/idle_ms"
+        label="Follow the clock if idle for"
+        codec={DURATION}
+        placeholder="Never"
+      />
+      <DraftField
+        {draft}
+        pointer="/late"
+        label="Topic for late records"
+        codec={inObject('topic', TEXT)}
+        list="topics"
+        placeholder="Only count them"
+        hint={lateHint}
+      />
+    {/if}
+  </FormPart>
+{/if}

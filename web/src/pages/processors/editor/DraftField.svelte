@@ -1,0 +1,48 @@
+<!-- @component A form field for one place in the document: a selection if it has `options`, else a text. -->
+<script lang="ts">
+  import Field from '../../../components/Field.svelte';
+  import { TEXT, type Codec } from './codecs';
+  import type { Draft } from './draft.svelte';
+
+  interface Props {
+    draft: Draft;
+    pointer: string;
+    label: string;
+    codec?: Codec;
+    /** Values with their labels. The first is the broker's default. */
+    options?: Record<string, string>;
+    /** The id of a list of suggestions. */
+    list?: string;
+    placeholder?: string;
+    hint?: string;
+  }
+  let { draft, pointer, label, codec = TEXT, options, list, placeholder, hint }: Props = $props();
+
+  /** While the user types, the field keeps the text as it was typed. */
+  let typed = $state<string>();
+  const stored = $derived(codec.toText(draft.get(pointer) ?? ''));
+
+  function oninput({ currentTarget: { value } }: { currentTarget: { value: string } }) {
+    typed = value;
+    draft.set(pointer, codec.toJson(value));
+  }
+</script>
+
+<Field {label} {hint} error={draft.error?.at(pointer)}>
+  {#if options}
+    <select value={stored || Object.keys(options)[0]} {oninput}>
+      {#each Object.entries(options) as [value, text] (value)}<option {value}>{text}</option>{/each}
+    </select>
+  {:else}
+    <input
+      value={typed ?? stored}
+      {list}
+      {placeholder}
+      autocomplete="off"
+      autocapitalize="off"
+      spellcheck="false"
+      {oninput}
+      onblur={() => (typed = undefined)}
+    />
+  {/if}
+</Field>

@@ -1,0 +1,85 @@
+<!-- @component The rows of a dry run, or those that differ from the rows of the active document. -->
+<script lang="ts">
+  import type { Schemas } from '../../../api/client';
+  import PageButtons from '../../../components/PageButtons.svelte';
+  import PayloadText from '../../../components/PayloadText.svelte';
+  import Scroller from '../../../components/Scroller.svelte';
+  import { formatCount, plural } from '../../../format';
+  import { keyOf, positionOf, valueOf, type StoredRecord } from '../../../records/payload';
+
+  let { run }: { run: Schemas['ProcessorDryRun'] } = $props();
+
+  const PAGE_SIZE = 10;
+  let page = $state(0);
+  const rows: Schemas['RowDifference'][] = $derived(run.differences ?? run.rows.map((row) => ({ row })));
+</script>
+
+<section aria-label="Dry run" {@attach (section) => section.scrollIntoView({ block: 'nearest' })}>
+  <div role="status">
+    <h2>
+      {plural(rows.length, 'row')} would {run.differences ? 'differ' : 'be written'} for {plural(
+        run.records_in,
+        'recent record',
+      )}
+    </h2>
+    <div class="facts">
+      <span><b>{formatCount(run.dropped_late)}</b> late</span>
+      <span><b>{formatCount(run.skipped)}</b> skipped</span>
+      <span><b>{formatCount(run.failed.length)}</b> failed</span>
+      {#if run.truncated}<span class="wait">
+          The dry run ended early, because its rows are too large.
+        </span>{/if}
+    </div>
+  </div>
+  {#each run.failed.slice(0, 3) as failure, index (index)}<p class="fail">
+      Record {positionOf(failure)}: {failure.reason}
+    </p>{/each}
+  {#if rows.length > 0}
+    <Scroller label="Rows">
+      <table>
+        <thead>
+          <tr>
+            {#if run.differences}<th>Active document</th>{/if}<th>This document</th>
+          </tr>
+        </thead>
+        <tbody>
+          {#each rows.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE) as { row, compared }, index (index)}
+            <tr>
+              {#if run.differences}{@render cell(compared)}{/if}{@render cell(row)}
+            </tr>
+          {/each}
+        </tbody>
+      </table>
+    </Scroller>
+    <PageButtons bind:page size={PAGE_SIZE} total={rows.length} what="rows" />
+  {/if}
+</section>
+
+{#snippet cell(row?: StoredRecord)}
+  <td>
+    {#if row}<p class="dim clip">key <PayloadText payload={keyOf(row)} /></p>
+      <PayloadText payload={valueOf(row)} limit={600} />{:else}<span class="dim">No row</span>{/if}
+  </td>
+{/snippet}
+
+<style>
+  section {
+    margin-top: 16px;
+    scroll-margin: 64px;
+  }
+  h2 {
+    font-size: 17px;
+    line-height: 24px;
+  }
+  .facts {
+    margin: 4px 0 12px;
+  }
+  table {
+    table-layout: fixed;
+  }
+  td {
+    padding-block: 4px;
+    white-space: normal;
+    overflow-wrap: anywhere;
+  }
+</style>

@@ -1,0 +1,80 @@
+// How the text of a form field becomes JSON, and back. Text that cannot be converted becomes a JSON string, so the
+// document stays JSON, and the broker rejects it at this field.
+
+import { compactJson } from '../../../records/edit';
+import { jsonError, readFields, textAt, unquote } from '../../../records/json';
+
+export interface Codec {
+  toText: (json: string) => string;
+  /** `undefined` removes the field from the document. */
+  toJson: (text: string) => string | undefined;
+}
+
+const UNITS = [
+  ['d', 86_400_000],
+  ['h', 3_600_000],
+  ['min', 60_000],
+  ['s', 1000],
+  ['ms', 1],
+] as const;
+
+export const TEXT: Codec = { toText: unquote, toJson: (text) => (text ? JSON.stringify(text) : undefined) };
+
+/** A text that stays in the document when it is empty. */
+export const REQUIRED_TEXT: Codec = { toText: unquote, toJson: (text) => JSON.stringify(text) };
+
+/** Any JSON. A string needs quotes only if it would be JSON without them. */
+export const VALUE: Codec = {
+  toText: (json) => (jsonError(unquote(json)) ? unquote(json) : compactJson(json)),
+  toJson: (text) => (jsonError(text) ? TEXT.toJson(text) : text),
+};
+
+export const REQUIRED_VALUE: Codec = { ...VALUE, toJson: (text) => VALUE.toJson(text) ?? '""' };
+
+/** Milliseconds, written as "90 s" or "1.5 h". */
+export const DURATION: Codec = {
+  toText(json) {
+    const unit = UNITS.find(([, ms]) => Number(json) > 0 && Number(json) % ms === 0);
+    return unit ? `${Number(json) / unit[1]} ${unit[0]}` : unquote(json);
+  },
+  toJson(text) {
+    const [, count, name] = /^(\d{1,15}(?:\.\d+)?) *([a-z]*)$/.exec(text.trim()) ?? [];
+    const unit = UNITS.find(([unit]) => unit === (name || 'ms'));
+    return count && unit ? String(Math.round(Number(count) * unit[1])) : TEXT.toJson(text);
+  },
+};
+
+/** Texts with commas between them. */
+export const LIST: Codec = {
+  toText: (json) =>
+    json.startsWith('[')
+      ? readFields(json)
+          .map(({ text }) => unquote(text))
+          .join(', ')
+      : unquote(json),
+  toJson: (text) =>
+    text
+      ? JSON.stringify(
+          text
+            .split(',')
+            .map((part) => part.trim())
+            .filter(Boolean),
+        )
+      : undefined,
+};
+
+export const ONE_OR_LIST: Codec = {
+  toText: LIST.toText,
+  toJson: (text) => (text.includes(',') ? LIST : TEXT).toJson(text),
+};
+
+/** An object with one member. An empty field removes the whole object. */
+export function inObject(name: string, codec: Codec): Codec {
+  return {
+    toText: (json) => codec.toText(textAt(json, `/${name}`) ?? ''),
+    toJson(text) {
+      const json = codec.toJson(text);
+      return json && `{"${name}":${json}}`;
+    },
+  };
+}

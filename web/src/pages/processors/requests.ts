@@ -1,0 +1,65 @@
+// Requests about one processor. Documents and values travel as text, so that they keep their digits.
+
+import { api, rawBody, unwrap, type Schemas } from '../../api/client';
+import { setAt } from '../../records/edit';
+import { textAt } from '../../records/json';
+import { parseKeepingValues } from '../../records/response';
+
+/** `text` is the document as it is stored. */
+export type Processor = Schemas['Processor'] & { text: string };
+export type StateEntry = Schemas['StateEntry'] & { value_text?: string };
+
+export async function readProcessor(processor: string): Promise<Processor> {
+  const body = await unwrap(
+    api.GET('/v1/processors/{processor}', { params: { path: { processor } }, parseAs: 'text' }),
+  );
+  return { ...(JSON.parse(body) as Schemas['Processor']), text: textAt(body, '/document') ?? '{}' };
+}
+
+export function putProcessor(processor: string, document: string) {
+  return unwrap(
+    api.PUT('/v1/processors/{processor}', { params: { path: { processor } }, ...rawBody(document) }),
+  );
+}
+
+export function controlProcessor(processor: string, action: 'pause' | 'resume') {
+  return unwrap(api.POST(`/v1/processors/{processor}/${action}`, { params: { path: { processor } } }));
+}
+
+export function resetProcessor(processor: string, body: Schemas['ResetProcessor']) {
+  return unwrap(api.POST('/v1/processors/{processor}/reset', { params: { path: { processor } }, body }));
+}
+
+export async function dryRunProcessor(processor: string, document: string, compare: boolean) {
+  const limited = setAt(setAt(document, '/from', '"tail:1000"'), '/max_records', '10000');
+  const request = setAt(limited, '/compare_with', compare ? '"active"' : undefined);
+  const body = await unwrap(
+    api.POST('/v1/processors/{processor}/dry-run', {
+      params: { path: { processor } },
+      ...rawBody(request),
+      parseAs: 'text',
+    }),
+  );
+  return parseKeepingValues(body) as Schemas['ProcessorDryRun'];
+}
+
+export const STATE_ENTRIES_MAX = 1000;
+
+/** The entries with the largest values. */
+export async function readState(processor: string, prefix?: string): Promise<StateEntry[]> {
+  const query = { prefix, order: 'largest' as const, limit: STATE_ENTRIES_MAX };
+  const body = await unwrap(
+    api.GET('/v1/processors/{processor}/state', { params: { path: { processor }, query }, parseAs: 'text' }),
+  );
+  return (parseKeepingValues(body) as Schemas['StatePage']).entries;
+}
+
+export async function explainWindow(processor: string, key: string, window_start?: number) {
+  const body = await unwrap(
+    api.GET('/v1/processors/{processor}/explain', {
+      params: { path: { processor }, query: { key, window_start } },
+      parseAs: 'text',
+    }),
+  );
+  return { ...(JSON.parse(body) as Schemas['WindowExplanation']), recomputed: textAt(body, '/recomputed') };
+}

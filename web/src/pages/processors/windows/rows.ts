@@ -1,0 +1,116 @@
+// The windows of a processor by key. They come from three places: the state has the open and the recently closed
+// windows, the sink has the older ones, and the topic for late records has the records that no window accepted.
+
+import type { Schemas } from '../../../api/client';
+import { groupBy, sum } from '../../../collections';
+import { isNumber, readFields, textAt, unquote } from '../../../records/json';
+import type { StoredRecord } from '../../../records/payload';
+import type { StateEntry } from '../requests';
+
+/** The value of one key in one window. Without windows, `start` and `end` are 0. */
+export interface WindowValue {
+  key: string;
+  start: number;
+  end: number;
+  /** JSON text; absent in a tombstone. */
+  value?: string;
+  /** Only for the picture: the value, or its first field that is a number. */
+  level?: number;
+  open: boolean;
+  /** The row in the sink, if the window does not come from the state. */
+  row?: StoredRecord;
+}
+
+export interface LateRecord {
+  key: string;
+  time: number;
+  record: StoredRecord;
+}
+
+export interface KeyRow {
+  key: string;
+  /** Oldest first. */
+  windows: WindowValue[];
+  late: LateRecord[];
+}
+
+export function fromState({
+  key,
+  window_start,
+  window_end,
+  value_text: value = 'null',
+  open,
+}: StateEntry): WindowValue {
+  return { key, start: window_start ?? 0, end: window_end ?? 0, value, level: levelOf(value), open };
+}
+
+/** Returns `undefined` for a record that is no row of a window. */
+export function fromSink(row: StoredRecord): WindowValue | undefined {
+  const fields = new Map(readFields(row.value_text ?? row.key ?? '').map(({ name, text }) => [name, text]));
+  const start = Number(fields.get('window_start'));
+  const end = Number(fields.get('window_end'));
+  const value = fields.get('value');
+  if (!Number.isSafeInteger(start) || !Number.isSafeInteger(end)) return undefined;
+  return {
+    key: unquote(fields.get('key') ?? ''),
+    start,
+    end,
+    value,
+    level: levelOf(value ?? ''),
+    open: false,
+    row,
+  };
+}
+
+/** Finds the group and the time of a late record as its processor did. */
+export function fromLate(
+  record: StoredRecord,
+  { group_by, timestamp }: Pick<Schemas['ProcessorDocument'], 'group_by' | 'timestamp'>,
+): LateRecord {
+  const value = record.value_text ?? '';
+  const time = Number(
+    typeof timestamp === 'object' ? (textAt(value, timestamp.json) ?? record.timestamp) : record.timestamp,
+  );
+  if (typeof group_by !== 'object') return { key: record.key ?? '', time, record };
+  const { json } = group_by;
+  const key =
+    typeof json === 'string'
+      ? unquote(textAt(value, json) ?? '')
+      : `[${json.map((pointer) => textAt(value, pointer)).join(',')}]`;
+  return { key, time, record };
+}
+
+/** Of several values of one window, the last one counts. The key with the largest total comes first. */
+export function rowsOf(values: WindowValue[], late: LateRecord[]): KeyRow[] {
+  const newest = new Map(values.map((window) => [`${window.start} ${window.end} ${window.key}`, window]));
+  const windows = groupBy(
+    [...newest.values()].filter(({ value }) => value !== undefined),
+    ({ key }) => key,
+  );
+  const lateByKey = groupBy(late, ({ key }) => key);
+  return [...new Set([...windows.keys(), ...lateByKey.keys()])]
+    .map((key) => {
+      const own = withoutMerged(windows.get(key) ?? []);
+      return {
+        key,
+        windows: own,
+        late: lateByKey.get(key) ?? [],
+        total: sum(own, ({ level }) => level ?? 0),
+      };
+    })
+    .sort((a, b) => b.total - a.total || a.key.localeCompare(b.key));
+}
+
+/** Sorts windows by time, and removes sessions that have become part of a longer one. */
+function withoutMerged(windows: WindowValue[]): WindowValue[] {
+  const kept: WindowValue[] = [];
+  for (const window of windows.toSorted((a, b) => a.start - b.start || b.end - a.end)) {
+    if (window.end > (kept.at(-1)?.end ?? -Infinity)) kept.push(window);
+  }
+  return kept;
+}
+
+function levelOf(value: string): number | undefined {
+  const level = Number(isNumber(value) ? value : readFields(value).find(({ text }) => isNumber(text))?.text);
+  return Number.isFinite(level) ? level : undefined;
+}

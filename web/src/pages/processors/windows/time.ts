@@ -1,0 +1,43 @@
+// The time axis of the picture of windows.
+
+import type { Schemas } from '../../../api/client';
+import { formatClock, formatDate, formatDateTime } from '../../../format';
+import { DAY_MS, findTicks, roundStep } from '../../topic/timeline';
+
+
+
+export interface Timing {
+  /** The time that one column of the picture covers. */
+  step: number;
+  /** A window closes when stream time is this far after its end. */
+  closeAfter: number;
+  /** Whether windows overlap. The picture then shows each of them only at its end. */
+  overlapping: boolean;
+  containsEnd: boolean;
+}
+
+export function timingOf({ tumbling, hopping, sliding, session }: Schemas['ProcessorWindow']): Timing {
+  return {
+    step:
+      tumbling?.size_ms ??
+      hopping?.advance_ms ??
+      session?.gap_ms ??
+      Math.max(1, Math.ceil((sliding?.difference_ms ?? 0) / 4)),
+    closeAfter: ((tumbling ?? hopping ?? sliding ?? session)?.grace_ms ?? 0) + (session?.gap_ms ?? 0),
+    overlapping: Boolean(hopping ?? sliding),
+    containsEnd: Boolean(sliding ?? session),
+  };
+}
+
+/** At most about `count` round times of the browser's zone. */
+export function ticksBetween(from: number, to: number, count: number): { time: number; label: string }[] {
+  const step = roundStep(to - from, Math.max(1, count));
+return findTicks(from, to, step).map((time) => {
+const clock = formatClock(time);
+return { time, label: step >= DAY_MS || clock === '00:00:00' ? formatDate(time) : clock.slice(0, step < 60_000 ? 8 : 5) };});
+}
+
+export function formatSpan({ start, end }: { start: number; end: number }): string {
+  const text = `${formatDateTime(start)} to ${end - start < DAY_MS ? formatClock(end) : formatDateTime(end)}`;
+  return start % 60_000 === 0 && end % 60_000 === 0 ? text.replace(/(\d\d:\d\d):00/g, '$1') : text;
+}

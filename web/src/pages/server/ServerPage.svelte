@@ -1,0 +1,132 @@
+<!-- @component The broker itself: its nodes, its load, and all its metrics. -->
+<script lang="ts">
+  import { api, unwrap } from '../../api/client';
+  import Loaded from '../../components/Loaded.svelte';
+  import PageTitle from '../../components/PageTitle.svelte';
+  import Plot from '../../components/Plot.svelte';
+  import Scroller from '../../components/Scroller.svelte';
+  import { formatBytes, formatCount, formatRate, plural } from '../../format';
+  import { Resource } from '../../state/resource.svelte';
+  import { samples } from '../../state/samples.svelte';
+  import { isFault, parseMetrics, type Metric } from './metrics';
+
+  const cluster = new Resource(() => unwrap(api.GET('/v1/cluster')), 10_000);
+  const metrics = new Resource(
+    async () => parseMetrics(await unwrap(api.GET('/metrics', { parseAs: 'text' }))),
+    5000,
+  );
+  let search = $state('');
+</script>
+
+<PageTitle
+  title={cluster.value
+    ? `Levada ${cluster.value.version} runs on ${plural(cluster.value.nodes.length, 'node')}`
+    : 'Server'}
+>
+  {#if cluster.value}
+    <div class="facts">
+      {#each cluster.value.nodes as node (node.id)}
+        <span>
+          node {node.id} at <b>{node.address}</b>{node.id === cluster.value.controller ? ', controller' : ''}
+        </span>
+      {/each}
+      <span>cluster <code>{cluster.value.cluster_id}</code></span>
+    </div>
+  {/if}
+  {#each metrics.value?.filter(isFault) ?? [] as fault (fault.name)}<p class="fail">
+      {fault.help}: {formatCount(fault.value)}
+    </p>{/each}
+  {#snippet actions()}
+    <a class="btn" href="/docs">API reference</a>
+    <a class="btn" href="/openapi.json">OpenAPI</a>
+    <a class="btn" href="/metrics">Prometheus</a>
+  {/snippet}
+</PageTitle>
+
+<section class="plots">
+  <Plot
+    title="Written"
+    values={samples.rates(({ broker }) => broker.bytes_in)}
+    format={formatBytes}
+    unit="/s"
+  />
+  <Plot
+    title="Read"
+    values={samples.rates(({ broker }) => broker.bytes_out)}
+    format={formatBytes}
+    unit="/s"
+  />
+  <Plot title="Connections" values={samples.series(({ broker }) => broker.connections)} />
+  <Plot
+    title="Module memory"
+    values={samples.series(({ broker }) => broker.module_memory_bytes)}
+    format={formatBytes}
+  />
+</section>
+
+<section>
+  <div class="head">
+    <h2>Metrics</h2>
+    <input
+      class="end"
+      type="search"
+      aria-label="Search metrics"
+      placeholder="Search metrics"
+      bind:value={search}
+    />
+  </div>
+  <Loaded resource={metrics} what="the metrics">
+    {#snippet children(all)}
+      {const found = $derived(
+        all.filter(({ name, help }) => `${name} ${help}`.toLowerCase().includes(search.toLowerCase())),
+      )}
+      <div class="tables">
+        {@render table(
+          'Now',
+          found.filter(({ name }) => !name.endsWith('_total')),
+        )}
+        {@render table(
+          'Since the start',
+          found.filter(({ name }) => name.endsWith('_total')),
+        )}
+      </div>
+    {/snippet}
+  </Loaded>
+</section>
+
+{#snippet table(label: string, rows: Metric[])}
+  <Scroller {label}>
+    <table>
+      <thead><tr><th>{label}</th><th class="num">Value</th></tr></thead>
+      <tbody>
+        {#each rows as metric (metric.name)}
+          <tr class={{ fail: isFault(metric) }}>
+            <td class="help" title={metric.name}>{metric.help}</td>
+            <td class={['num', { dim: metric.value === 0 }]}>
+              {(metric.name.includes('_bytes') ? formatBytes : formatRate)(metric.value)}
+            </td>
+          </tr>
+        {:else}
+          <tr><td class="dim" colspan="2">No metric matches.</td></tr>
+        {/each}
+      </tbody>
+    </table>
+  </Scroller>
+{/snippet}
+
+<style>
+  .plots,
+  .tables {
+    display: grid;
+    grid-template-columns: repeat(auto-fit, minmax(220px, 1fr));
+    gap: 24px 32px;
+    align-items: start;
+  }
+  td {
+    height: 32px;
+    padding-block: 4px;
+  }
+  .help {
+    white-space: normal;
+  }
+</style>

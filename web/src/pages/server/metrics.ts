@@ -1,0 +1,32 @@
+// Reads the counters and gauges of `/metrics`.
+
+export interface Metric {
+  name: string;
+  help: string;
+  /** The sum over all labels. */
+  value: number;
+}
+
+/** Parses the Prometheus text format. Histograms are left out. */
+export function parseMetrics(text: string): Metric[] {
+  const help = new Map(
+    Array.from(text.matchAll(/^# HELP (\w+) (.*?)\.?$/gm), ([, name, text]) => [name, text]),
+  );
+  const metrics = new Map<string, Metric>();
+  for (const [, name = '', value] of text.matchAll(/^(\w+)(?:\{.*\})? (\S+)$/gm)) {
+    const description = help.get(name) ?? help.get(name.replace(/_total$/, ''));
+    if (description)
+      metrics.set(name, { name, help: description, value: (metrics.get(name)?.value ?? 0) + Number(value) });
+  }
+  return [...metrics.values()];
+}
+
+/** Gauges that are above zero only if something is wrong. */
+export function isFault({ name, value }: Metric): boolean {
+  return (
+    value > 0 &&
+    /_(damaged_ranges|partitions_unavailable|compaction_failing|clock_doubted_seconds|processors_failed)$/.test(
+      name,
+    )
+  );
+}

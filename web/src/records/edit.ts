@@ -1,0 +1,26 @@
+// Changes JSON as text. All parts that a change does not name keep their digits.
+
+import { readFields, tokenize } from './json';
+
+/**
+ * Puts JSON text at a pointer, and creates the objects on the way. `undefined` removes the member or element.
+ * In an array, `-` appends. Names in the pointer must not need escapes.
+ */
+export function setAt(text: string, pointer: string, value: string | undefined): string {
+  const [, name = '', ...deeper] = pointer.split('/');
+  const fields = readFields(text);
+  const index = fields.findLastIndex((field) => field.name === name);
+  if (index < 0 && value === undefined) return text;
+  const child = fields[index]?.text ?? (/^(-|\d+)$/.test(deeper[0] ?? '') ? '[]' : '{}');
+  const changed = deeper.length > 0 ? setAt(child, `/${deeper.join('/')}`, value) : value;
+  if (changed === undefined) fields.splice(index, 1);
+  else fields[index < 0 ? fields.length : index] = { name, text: changed };
+  return text.trimStart().startsWith('[')
+    ? `[${fields.map((field) => field.text).join(',')}]`
+    : `{${fields.map((field) => `${JSON.stringify(field.name)}:${field.text}`).join(',')}}`;
+}
+
+/** The same tokens without white space. */
+export function compactJson(text: string): string {
+  return Array.from(tokenize(text), (token) => token.text).join('');
+}

@@ -1,0 +1,74 @@
+// The sections of the dashboard. The code of each page is loaded when the user first opens it.
+
+import type { Component } from 'svelte';
+import type { IconName } from '../components/icons';
+
+export interface Section {
+  /** The path after `/ui/`. */
+  id: string;
+  title: string;
+  icon: IconName;
+  index: () => Promise<{ default: Component }>;
+  /** The page at `/ui/ID/NAME`. It is created again when the name changes. */
+  detail?: () => Promise<{ default: Component<{ name: string }> }>;
+}
+
+/** Narrow screens show this many sections in their tab bar. The search leads to the others. */
+export const MAIN_SECTIONS = 5;
+
+export const SECTIONS: Section[] = [
+  {
+    id: '',
+    title: 'Overview',
+    icon: 'overview',
+    index: () => import('../pages/overview/OverviewPage.svelte'),
+  },
+  {
+    id: 'topics',
+    title: 'Topics',
+    icon: 'topic',
+    index: () => import('../pages/topics/TopicsPage.svelte'),
+    detail: () => import('../pages/topic/TopicPage.svelte'),
+  },
+  {
+    id: 'processors',
+    title: 'Processors',
+    icon: 'processor',
+    index: () => import('../pages/processors/ProcessorsPage.svelte'),
+    detail: () => import('../pages/processors/ProcessorPage.svelte'),
+  },
+  {
+    id: 'modules',
+    title: 'Modules',
+    icon: 'module',
+    index: () => import('../pages/modules/ModulesPage.svelte'),
+    detail: () => import('../pages/modules/ModulePage.svelte'),
+  },
+  {
+    id: 'groups',
+    title: 'Groups',
+    icon: 'group',
+    index: () => import('../pages/groups/GroupsPage.svelte'),
+    detail: () => import('../pages/groups/GroupPage.svelte'),
+  },
+  {
+    id: 'produce',
+    title: 'Produce',
+    icon: 'out',
+    index: () => import('../pages/produce/ProducePage.svelte'),
+  },
+  {
+    id: 'dead-letters',
+    title: 'Dead letters',
+    icon: 'deadLetter',
+    index: () => import('../pages/dead-letters/DeadLettersPage.svelte'),
+    detail: () => import('../pages/dead-letters/DeadLettersPage.svelte'),
+  },
+  {
+    id: 'transactions',
+    title: 'Transactions',
+    icon: 'transaction',
+    index: () => import('../pages/transactions/TransactionsPage.svelte'),
+  },
+  { id: 'server', title: 'Server', icon: 'server', index: () => import('../pages/server/ServerPage.svelte') },
+];

@@ -1,0 +1,126 @@
+// Makes the pictures in web/screenshots: every screen, light and dark, of a real broker with the real feeds.
+// SCREENSHOT_WIDTH and SCREENSHOT_FOLDER make other sets, to review a change.
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Page } from '@playwright/test';
+import { expect, readFeed, test, type Broker } from '../browser/harness';
+import { ROOT } from '../browser/harness/broker';
+import {
+  consume,
+  FIRST_VERSION,
+  HOUR_MS,
+  joinGroup,
+  openTransaction,
+  SECOND_VERSION,
+  startByNetwork,
+  type Quake,
+} from '../browser/harness/scenes';
+
+const FOLDER = process.env.SCREENSHOT_FOLDER ?? join(ROOT, 'web/screenshots');
+const WIDTH = Number(process.env.SCREENSHOT_WIDTH ?? 1440);
+
+/** The name of the file, the address, and a text that shows that the page is complete. */
+const SCREENS = [
+  ['processor', '/ui/processors/by-network?key="ci"&window=1517853600000', 'made this value'],
+  ['processor-form', '/ui/processors/by-network?edit=1', '"tumbling"'],
+  ['modules', '/ui/modules?tab=templates', 'cargo build'],
+  ['module', '/ui/modules/strong-quakes?config={"at_least":2}', 'newly dropped'],
+  ['dead-letters', '/ui/dead-letters', 'By error'],
+  ['transactions', '/ui/transactions', 'blocks readers of'],
+  ['produce', '/ui/produce?topic=earthquakes&record=0:1', 'Raoul Island'],
+  ['processors', '/ui/processors', 'by-network'],
+  ['topics', '/ui/topics', 'quakes.by-network'],
+  ['topic', '/ui/topics/flights?record=0:100', 'Copy value'],
+  ['server', '/ui/server', 'Since the start'],
+  ['groups', '/ui/groups', 'See why'],
+  ['group', '/ui/groups/delay-board', 'What happens next'],
+  ['overview', '/', 'is stuck'],
+] as const;
+
+test.use({ viewport: { width: WIDTH, height: WIDTH < 760 ? 1600 : 960 } });
+
+test.describe(() => {
+  test.use({ serve: '--demo --demo-pace-ms 20' });
+  test('first run', async ({ page, broker }) => {
+    await expect(() => broker.request('GET', '/v1/topics/earthquakes/partitions/0/records/400')).toPass();
+    await page.goto('/');
+    await capture(page, 'first-run', 'km ');
+  });
+});
+
+test('a broker at work', async ({ page, broker }) => {
+  await prepare(broker);
+  const end = new AbortController();
+  const traffic = runFlights(broker, end.signal);
+  for (const [name, address, text] of SCREENS) {
+    await page.goto(address);
+    await capture(page, name, text);
+  }
+  end.abort();
+  await traffic;
+});
+
+async function prepare(broker: Broker) {
+  await broker.feed('earthquakes');
+  await startByNetwork(broker);
+  for (const path of [FIRST_VERSION, SECOND_VERSION])
+    await broker.request('PUT', '/v1/modules/strong-quakes', readFileSync(path));
+  await broker.createTopic('flights', 3);
+  await broker.createTopic('flights.delayed', 3);
+  await broker.feed('flights', { count: 200 });
+  await broker.request('PUT', '/v1/processors/delays', {
+    sources: [{ topic: 'flights' }],
+    steps: [{ filter: { json: '/delay_min', greater: 15 } }],
+    sink: { topic: 'flights.delayed' },
+  });
+  await broker.createTopic('invoices');
+  await openTransaction(broker, 'invoicing-1', 'invoices');
+
+  const alerts = await joinGroup(broker, 'alerts', 'pager', 'earthquakes');
+  for (const { topic, partition, offset, value } of await consume(broker, alerts, 2000)) {
+    const { kind, magnitude } = value as Quake;
+    const reason =
+      kind === 'earthquake'
+        ? magnitude < 0 && `the magnitude ${magnitude} is negative`
+        : `unknown kind "${kind}"`;
+    if (reason)
+      await broker.request('POST', `${alerts}/reject`, { records: [{ topic, partition, offset }], reason });
+  }
+}
+
+/** Replays the flights ten hours a second, while three members read them. One of them stops after a while. */
+async function runFlights(broker: Broker, signal: AbortSignal) {
+  const flights = readFeed('flights')
+    .slice(200)
+    .map((line) => JSON.parse(line) as { time: number; origin: string });
+  const members = [
+    await joinGroup(broker, 'archive', 'writer', 'flights'),
+    await joinGroup(broker, 'delay-board', 'board-a', 'flights.delayed'),
+    await joinGroup(broker, 'delay-board', 'board-b', 'flights.delayed'),
+  ];
+  for (let round = 0; !signal.aborted && flights[0]; round += 1) {
+    const until = flights[0].time + 5 * HOUR_MS;
+    const due = flights.splice(0, flights.filter(({ time }) => time < until).length);
+    await broker.produce(
+      'flights',
+      due.map((value) => ({ key: value.origin, value })),
+    );
+    await sleep(500);
+    for (const member of members.slice(0, round < 50 ? 3 : 2)) await consume(broker, member, 1000, 0);
+  }
+}
+
+async function capture(page: Page, name: string, text: string) {
+  await expect(page.getByRole('main')).toContainText(text);
+  // The plots need their first samples.
+  await sleep(2000);
+  mkdirSync(FOLDER, { recursive: true });
+  // Playwright itself cannot write WebP, which is a third of the size of PNG.
+  const session = await page.context().newCDPSession(page);
+  for (const colorScheme of ['light', 'dark'] as const) {
+    await page.emulateMedia({ colorScheme });
+    const { data } = await session.send('Page.captureScreenshot', { format: 'webp', quality: 82 });
+    writeFileSync(join(FOLDER, `${name}-${colorScheme}.webp`), data, 'base64');
+  }
+}

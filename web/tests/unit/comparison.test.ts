@@ -1,0 +1,49 @@
+import { expect, test } from 'vitest';
+import { cellsOf, changedFields } from '../../src/pages/modules/comparison';
+
+function cells(run: object) {
+  return cellsOf({ failed: [], differences: [], ...run } as unknown as Parameters<typeof cellsOf>[0]);
+}
+
+function outputsFor(...inputs: number[]) {
+  return inputs.map((input) => ({ input, record: { value_text: '1' } }));
+}
+
+test('each record of a comparison has the kind of its difference', () => {
+  const run = {
+    world: 'transform',
+    inputs: 7,
+    outputs: outputsFor(0, 1, 2),
+    verdicts: [{ input: 5, verdict: 'reject', reason: 'bad' }],
+    failed: [{ input: 6, reason: 'trap' }],
+    compared: { outputs: outputsFor(0, 1, 3), failed: [] },
+    differences: [1, 2, 3, 5, 6].map((input) => ({ input })),
+  };
+  expect(cells(run).map(({ kind }) => kind)).toEqual([
+    'passed',
+    'changed',
+    'added',
+    'removed',
+    'dropped',
+    'failed',
+    'failed',
+  ]);
+});
+
+test('aggregators are compared by key', () => {
+  const same = { group: { key: null, value_text: '1' } };
+  const run = {
+    world: 'aggregator',
+    inputs: 50,
+    outputs: [same, { group: { key: 'null', value_text: '2' } }],
+    compared: { outputs: [{ group: { key: 'null', value_text: '3' } }, same], failed: [] },
+  };
+  expect(cells(run)).toMatchObject([
+    { label: 'Key null', differs: false },
+    { label: 'Key "null"', differs: true },
+  ]);
+});
+
+test('a field that differs only in its last digit has changed', () => {
+  expect(changedFields('{"a":1,"n":9007199254740993}', '{"n":9007199254740992,"a":1}')).toEqual(['n']);
+});
