@@ -14,8 +14,12 @@ mod record_in;
 mod record_out;
 mod record_query;
 mod record_schema;
+mod redrive;
+mod samples;
+mod settings;
 pub mod strict;
 mod topics;
+mod traffic;
 mod transactions;
 mod ws;
 
@@ -29,8 +33,9 @@ pub use groups::{
 };
 pub use modules::{
     DryRunDifference, DryRunFault, DryRunGroup, DryRunMember, DryRunModule, DryRunOutput, DryRunSide, DryRunTopic,
-    DryRunVerdict, Module, ModuleDryRun, ModuleList, ModuleLog, ModuleLogLevel, ModuleLogLine, ModuleStats, ModuleUse,
-    ModuleUseKind, ModuleVersion, PutModule, VerdictWord, WitFile, WitPackage, WorldWord,
+    DryRunVerdict, Module, ModuleDryRun, ModuleList, ModuleLog, ModuleLogLevel, ModuleLogLine, ModuleStats,
+    ModuleTemplate, ModuleTemplateList, ModuleUse, ModuleUseKind, ModuleVersion, PutModule, VerdictWord, WitFile,
+    WitPackage, WorldWord,
 };
 pub use processors::{
     DryRunFailure, DryRunProcessor, FilterStep, GuaranteeWord, OnError, Processor, ProcessorDocument, ProcessorDryRun,
@@ -47,11 +52,15 @@ pub use record_schema::{
     Aborted, ExecuteBody, ExecuteRecord, Gap, GapCause, GroupRecord, PartitionRecords, ProduceBody, ProduceRecord,
     ReadRecord, TopicRecords,
 };
+pub use redrive::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
+pub use samples::{BrokerSample, GroupSample, OmittedSamples, ProcessorSample, Sample, SampleList, TopicSample};
+pub use settings::{TopicSetting, TopicSettingList};
 pub use topics::{
     AlterTopic, CompactedPartition, CompactedTopic, Compaction, CompactionError, CreateTopic, LostOffsets, Partition,
     PartitionState, PartitionerFallbacks, Topic, TopicList, TruncateBefore, TruncateTopic, TruncatedPartition,
     TruncatedTopic, Uncompacted, WaitingFor,
 };
+pub use traffic::{Reader, ReaderKind, ReaderList, TopicVolume};
 pub use transactions::{
     BeginTransaction, BegunTransaction, ExecuteIn, ExecutedRecord, ExecutedTransaction, OpenTransaction,
     PendingOffsets, TransactionList, TransactionOffsets, TransactionState,

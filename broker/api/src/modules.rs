@@ -4,6 +4,7 @@
 
 mod dry_run;
 mod statistics;
+mod templates;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -14,6 +15,7 @@ pub use dry_run::{
     DryRunVerdict, ModuleDryRun, VerdictWord,
 };
 pub use statistics::{ModuleLog, ModuleLogLevel, ModuleLogLine, ModuleStats};
+pub use templates::{ModuleTemplate, ModuleTemplateList};
 
 /// A kind of module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

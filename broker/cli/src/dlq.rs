@@ -10,14 +10,14 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use levada_api::Topic;
 use levada_client::{Client, ClientError, Record};
-use levada_model::dead_letter::SUFFIX;
+use levada_model::dead_letter::{DeadLetter, SUFFIX};
 use serde::Serialize;
 
 pub(crate) use letter::{DeadLetterLine, warning_line};
 
 use crate::consume::{self, GroupArgs, ReadOptions, RecordStyle};
 use crate::output::{Format, Printer, one_line, table, time_text};
-use letter::{DeadLetter, key_text, value_text};
+use letter::{key_text, value_text};
 
 /// Most dead letters of one request.
 const PAGE_RECORDS: u64 = 10_000;
@@ -123,7 +123,7 @@ async fn list(client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode>
 /// markers and compacted records.
 async fn read_topic(client: &Client, topic: Topic) -> Result<Option<DlqTopic>, ClientError> {
     let last = client.fetch_topic(&topic.name, "tail:1", None, 0).await?.records;
-    if !topic.name.ends_with(SUFFIX) && last.iter().all(|record| DeadLetter::parse(record).is_none()) {
+    if !topic.name.ends_with(SUFFIX) && last.iter().all(|record| letter::parse(record).is_none()) {
         return Ok(None);
     }
     let redriven = redrive::committed_offsets(client, &topic.name).await?;
@@ -140,7 +140,7 @@ async fn read_topic(client: &Client, topic: Topic) -> Result<Option<DlqTopic>, C
             let is_redriven = redriven.get(&record.partition).is_some_and(|next| record.offset < *next);
             found.to_redrive += u64::from(!is_redriven);
             let is_newer = found.newest.as_ref().is_none_or(|newest| newest.timestamp <= record.timestamp);
-            if let Some(letter) = DeadLetter::parse(record).filter(|_| is_newer) {
+            if let Some(letter) = letter::parse(record).filter(|_| is_newer) {
                 found.newest = Some(Newest { timestamp: record.timestamp, letter });
             }
         }
@@ -154,7 +154,7 @@ fn list_text(topics: &[DlqTopic]) -> String {
         let [newest, origin, error] = match &topic.newest {
             Some(Newest { timestamp, letter }) => [
                 time_text(*timestamp),
-                letter.origin(),
+                letter::origin(letter),
                 one_line(letter.error.as_deref().unwrap_or_default().as_bytes()),
             ],
             None => [const { String::new() }; 3],
@@ -168,9 +168,9 @@ fn list_text(topics: &[DlqTopic]) -> String {
 /// A dead letter with all its details, as text.
 pub(crate) fn describe_record(record: &Record) -> String {
     let mut fields = Vec::new();
-    match DeadLetter::parse(record) {
+    match letter::parse(record) {
         Some(letter) => {
-            fields.push(("from", letter.origin()));
+            fields.push(("from", letter::origin(&letter)));
             fields.extend(letter.original_timestamp.map(|time| ("created", time_text(time))));
             let error = letter.error.as_deref().map_or_else(|| "-".to_owned(), |error| one_line(error.as_bytes()));
             fields.push(("error", error));

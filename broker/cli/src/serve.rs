@@ -136,6 +136,10 @@ impl ServeConfig {
                 sse_heartbeat: Duration::from_millis(self.sse_heartbeat_ms),
                 ws_ping_interval: Duration::from_millis(self.ws_ping_interval_ms),
                 ws_slow_reader_timeout: Duration::from_millis(self.ws_slow_reader_timeout_ms),
+                #[cfg(feature = "dashboard")]
+                dashboard: levada_dashboard::FILES,
+                #[cfg(not(feature = "dashboard"))]
+                dashboard: &[],
             },
         }
     }

@@ -1,14 +1,17 @@
-//! Requests about topics: create, list, describe, alter, delete, truncate, compact.
+//! Requests about topics: create, list, describe, alter, delete, truncate, compact, redrive.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use levada_api::{
-    AlterTopic, CompactedTopic, CreateTopic, Topic, TopicList, TruncateBefore, TruncateTopic, TruncatedTopic,
+    AlterTopic, CompactedTopic, CreateTopic, Redrive, RedriveReport, Topic, TopicList, TruncateBefore, TruncateTopic,
+    TruncatedTopic,
 };
 use reqwest::header::{ETAG, IF_MATCH};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
+use crate::retry::retry;
 use crate::{Client, ClientError};
 
 impl Client {
@@ -89,6 +92,23 @@ impl Client {
         let response = self.send(request).await?;
         let is_done = response.status() != StatusCode::ACCEPTED;
         Ok((self.read_json(response).await?, is_done))
+    }
+
+    /// Sends dead letters of a topic back. The request is safe to repeat, and is retried for at most `retry_for`.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn redrive(
+        &self,
+        name: &str,
+        redrive: &Redrive,
+        retry_for: Duration,
+    ) -> Result<RedriveReport, ClientError> {
+        retry(retry_for, || async {
+            let request = self.request(Method::POST, &["v1", "topics", name, "redrive"])?;
+            self.send_for_json(request.json(redrive)).await
+        })
+        .await
     }
 
     /// Removes the records before the given offsets.

@@ -16,7 +16,7 @@ use crate::records::{ClassicMemberRecord, GroupRecord, Key, MemberRecord, Offset
 use crate::timers::{TICK_BYTES, Timers};
 use crate::{
     AddOffsetsError, CommitResults, Committed, CoordinatorOptions, CoordinatorRecord, DeleteError, GroupSummary,
-    GroupView, JoinError, MarkerError, MemberCommit, MemberError, MemberView, NewMember, Now, OffsetsMarker,
+    GroupView, JoinError, LastFetch, MarkerError, MemberCommit, MemberError, MemberView, NewMember, Now, OffsetsMarker,
     OwnedPartition, Producer, StandaloneError, Step, TopicsView, TransactionOutcome, TransactionalAppend,
 };
 
@@ -349,6 +349,12 @@ impl Coordinator {
     #[must_use]
     pub fn group(&self, group: &GroupName) -> Option<GroupView> {
         self.groups.get(group).filter(|group| group.is_listed()).map(Group::describe)
+    }
+
+    /// When a member last fetched; none if it does not exist, or uses Kafka's classic protocol.
+    #[must_use]
+    pub fn last_fetch(&self, group: &GroupName, member: &MemberId) -> Option<LastFetch> {
+        self.groups.get(group)?.last_fetch(member)
     }
 
     /// The assignors that members vote for, as they named them, each once for each group.

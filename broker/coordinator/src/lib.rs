@@ -27,7 +27,7 @@ pub use transactions::{
 pub use types::{
     AssignTask, AssignmentEpoch, AssignorFallback, ClassicCaller, ClassicCommit, ClassicJoin, ClassicJoined,
     ClassicPeer, ClassicProtocol, ClassicResponse, ClassicResult, CommitResults, Committed, CoordinatorOptions,
-    CoordinatorRecord, Generation, GroupState, GroupSummary, GroupView, MemberCommit, MemberState, MemberSummary,
-    MemberView, NewMember, Now, OffsetsMarker, OwnedPartition, PartitionStart, Start, Step, TopicInfo, TopicsView,
-    TransactionalAppend,
+    CoordinatorRecord, Generation, GroupState, GroupSummary, GroupView, LastFetch, MemberCommit, MemberState,
+    MemberSummary, MemberView, NewMember, Now, OffsetsMarker, OwnedPartition, PartitionStart, Start, Step, TopicInfo,
+    TopicsView, TransactionalAppend,
 };

@@ -325,6 +325,15 @@ pub struct MemberSummary {
     pub topics: Vec<TopicName>,
 }
 
+/// When a member last fetched. This is not stored, so a coordinator that is loaded counts from then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastFetch {
+    /// The last fetch, or the join before the first fetch.
+    pub at: Tick,
+    /// The member is removed this long after it.
+    pub max_poll_interval_ms: u64,
+}
+
 /// A part of a transaction to append to the log. Such a step has no other records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionalAppend {

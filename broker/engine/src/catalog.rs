@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::metadata::TopicImage;
 use crate::modules::{Extension, FromModule};
-use levada_partition::{Partition, WaitingReaders};
+use levada_partition::{Counter, Partition, WaitingReaders};
 
 /// Partitions of a topic that is created by producing to it.
 pub(crate) const TO_BE_PARTITIONS: u32 = 1;
@@ -43,6 +43,7 @@ pub(crate) struct Topic {
     state: ArcSwap<TopicState>,
     partitioner: Murmur2,
     fallbacks: Fallbacks,
+    records_read: Counter,
     /// Readers of the whole topic, woken when partitions come or go.
     watchers: Arc<WaitingReaders>,
     /// Readers that wait for records in any partition.
@@ -183,6 +184,7 @@ impl Topic {
             state: ArcSwap::from_pointee(state),
             partitioner: Murmur2::default(),
             fallbacks: Fallbacks::default(),
+            records_read: Counter::default(),
             watchers: Arc::default(),
             readers,
             deleted: AtomicBool::new(false),
@@ -204,6 +206,11 @@ impl Topic {
 
     pub(crate) fn fallbacks(&self) -> &Fallbacks {
         &self.fallbacks
+    }
+
+    /// Records that were read since the start, before any filter.
+    pub(crate) fn records_read(&self) -> &Counter {
+        &self.records_read
     }
 
     /// The current state, for a short use without an await.

@@ -1,5 +1,6 @@
 //! The engine as a whole: options, opening, health, closing. Not here: the calls of clients (`calls`).
 
+mod activity;
 mod stats;
 
 use std::path::PathBuf;
@@ -33,6 +34,7 @@ use crate::topics::{Reconciler, Reserve, TopicChanges};
 use crate::transactions::{TransactionKind, Transactions};
 use crate::{maintenance, start};
 
+pub use activity::{Activity, TopicActivity};
 pub use stats::Stats;
 
 /// The options of an engine.

@@ -3,6 +3,7 @@
 //! Not here: the rules of groups (`levada_coordinator`), how a coordinator keeps its state (`shards`), dead letters
 //! (`dead_letters`), and the text form of cursors (the server).
 
+mod activity;
 mod assignors;
 mod fetch;
 mod kind;
@@ -23,6 +24,7 @@ use crate::error::GroupError;
 use crate::shards::{CoordinatorHandle, ShardSet};
 use crate::topics::TopicChanges;
 
+pub use activity::{GroupActivity, GroupTopic};
 pub(crate) use assignors::AssignorVote;
 pub(crate) use kind::GroupKind;
 pub(crate) use members::split;

@@ -49,16 +49,16 @@ pub use dry_runs::{
     DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunSide, DryRunTopic,
     ProcessorDryRun,
 };
-pub use engine::{Engine, EngineOptions, Health, Stats};
+pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicActivity};
 pub use error::{
     CloseError, FetchError, FilteredAt, GroupCommitted, GroupError, ModuleError, OpenError, ProcessorError,
     ProduceError, RecordFault, StoreError, TopicError, TransactionError,
 };
 pub use execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
 pub use groups::{
-    AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember,
-    GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupStats, JoinGroup, Membership, OffsetCommit, OffsetReset,
-    RejectRecords, ResetCause, TransactionOffset, TransactionOffsets,
+    AssignorName, CommitWhat, CommittedOffset, GroupActivity, GroupCursor, GroupDescription, GroupFetch, GroupFetched,
+    GroupMember, GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupStats, GroupTopic, JoinGroup, Membership,
+    OffsetCommit, OffsetReset, RejectRecords, ResetCause, TransactionOffset, TransactionOffsets,
 };
 pub use levada_coordinator::{
     AssignmentEpoch, AssignorFallback, Generation, GroupState, GroupSummary, MemberState, Producer,
@@ -71,7 +71,7 @@ pub use processors::{FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState
 pub use produce::{Accepted, Acks, BatchesRequest, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};
 pub use read::{
     FetchRequest, Fetched, FetchedRecords, Filtered, Positions, RecordFilter, TimeOffset, TopicPart, TopicReader,
-    TopicStart, TopicsReader, TopicsStart, UnpackedStart,
+    TopicStart, TopicsReader, TopicsStart, UnpackedStart, Volume, VolumeRequest,
 };
 pub use topics::{
     AlterTopic, CreateTopic, PartitionDescription, PartitionState, TopicDescription, TopicPage, Truncated,

@@ -10,6 +10,7 @@ mod partition_reader;
 mod partition_set;
 mod sections;
 mod topic_reader;
+mod volume;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +34,8 @@ pub(crate) use partition_reader::PartitionReader;
 pub(crate) use partition_set::{PartitionKey, PartitionSet};
 pub(crate) use sections::{Sections, call_section};
 pub use topic_reader::{Positions, TopicPart, TopicReader, TopicStart, TopicsReader, TopicsStart};
+pub(crate) use volume::volume;
+pub use volume::{Volume, VolumeRequest};
 
 /// So many reads without a record that counts are made for one response, even if the client does not wait.
 pub(crate) const IDLE_READS_MIN: u32 = 64;

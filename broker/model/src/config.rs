@@ -324,6 +324,12 @@ impl ConfigKey {
         &KEYS
     }
 
+    /// `ms` or `bytes`, if the value has a unit.
+    #[must_use]
+    pub fn unit(&self) -> Option<&'static str> {
+        self.name.rsplit('.').next().filter(|last| matches!(*last, "ms" | "bytes"))
+    }
+
     /// The value in use if the setting is not set.
     #[must_use]
     pub fn default_value(&self) -> Value {

@@ -1,8 +1,10 @@
-//! The names of dead letter topics and of their headers.
+//! The names of dead letter topics and their headers.
 //!
 //! Not here: storing, listing and redriving dead letters.
 
-use crate::{NameError, TopicName};
+use serde::Serialize;
+
+use crate::{Header, NameError, TopicName};
 
 /// The dead letters of topic `NAME` are in the topic `NAME.dead-letter`.
 pub const SUFFIX: &str = ".dead-letter";
@@ -31,6 +33,64 @@ pub const REDRIVE_COUNT: &str = "redrive_count";
 pub const ADDED: [&str; 8] =
     [ERROR, ORIGINAL_TOPIC, ORIGINAL_PARTITION, ORIGINAL_OFFSET, ORIGINAL_TIMESTAMP, GROUP, MODULE, ATTEMPTS];
 
+/// What the headers of a dead letter say.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct DeadLetter {
+    /// The topic of the original record. Any producer can write it, so it may be no valid name.
+    pub original_topic: String,
+    /// The partition of the original record.
+    pub original_partition: Option<u32>,
+    /// The offset of the original record.
+    pub original_offset: Option<u64>,
+    /// The original timestamp, in milliseconds since 1970.
+    pub original_timestamp: Option<i64>,
+    /// Why it could not be processed.
+    pub error: Option<String>,
+    /// The consumer group that rejected it.
+    pub group: Option<String>,
+    /// The module that could not process it.
+    pub module: Option<String>,
+    /// The number of attempts.
+    pub attempts: Option<u32>,
+    /// How often it was sent back.
+    pub redrive_count: u32,
+}
+
+impl DeadLetter {
+    /// Parses the headers of a record. None without [`ORIGINAL_TOPIC`].
+    #[must_use]
+    pub fn parse(headers: &[Header]) -> Option<Self> {
+        let added: Vec<_> = added_indexes(headers).into_iter().map(|index| headers[index].clone()).collect();
+        Some(Self {
+            original_topic: last_value(&added, ORIGINAL_TOPIC)?,
+            original_partition: last_value(&added, ORIGINAL_PARTITION),
+            original_offset: last_value(&added, ORIGINAL_OFFSET),
+            original_timestamp: last_value(&added, ORIGINAL_TIMESTAMP),
+            error: last_value(&added, ERROR),
+            group: last_value(&added, GROUP),
+            module: last_value(&added, MODULE),
+            attempts: last_value(&added, ATTEMPTS),
+            redrive_count: last_value(headers, REDRIVE_COUNT).unwrap_or_default(),
+        })
+    }
+}
+
+/// The headers with which a dead letter is sent back: the record's own, and a new [`REDRIVE_COUNT`].
+#[must_use]
+pub fn redriven_headers(headers: Vec<Header>, redrive_count: u32) -> Vec<Header> {
+    let added = added_indexes(&headers);
+    let headers = headers.into_iter().enumerate();
+    let own = headers.filter(|(index, header)| header.name != REDRIVE_COUNT && !added.contains(index));
+    let count = Header { name: REDRIVE_COUNT.to_owned(), value: Some(redrive_count.to_string().into()) };
+    own.map(|(_, header)| header).chain([count]).collect()
+}
+
+/// The group whose committed offsets keep the progress of redrives from a topic.
+#[must_use]
+pub fn redrive_group(topic: &str) -> String {
+    format!("redrive.{topic}")
+}
+
 /// The name of the dead letter topic of a topic, if no other is set.
 ///
 /// # Errors
@@ -58,12 +118,62 @@ pub fn added_count<'a>(names: impl DoubleEndedIterator<Item = &'a str>) -> usize
     if run.contains(&ORIGINAL_TOPIC) { run.len() } else { 0 }
 }
 
+/// The indexes of the headers that were added to the original record, which may have headers with the same names. In a dead letter
+/// that another program wrote, these are the last headers with their names, without `group`, because that name is too common.
+fn added_indexes(headers: &[Header]) -> Vec<usize> {
+    let count = added_count(headers.iter().map(|header| header.name.as_str()));
+    if count > 0 {
+        return (headers.len() - count..headers.len()).collect();
+    }
+    let names = ADDED.into_iter().filter(|name| *name != GROUP);
+    names.filter_map(|name| headers.iter().rposition(|header| header.name == name)).collect()
+}
+
+fn last_value<T: std::str::FromStr>(headers: &[Header], name: &str) -> Option<T> {
+    let value = headers.iter().rfind(|header| header.name == name)?.value.as_ref()?;
+    String::from_utf8_lossy(value).parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn count(names: &[&str]) -> usize {
         added_count(names.iter().copied())
+    }
+
+    fn headers(pairs: &[(&str, &'static str)]) -> Vec<Header> {
+        pairs.iter().map(|(name, value)| Header { name: (*name).to_owned(), value: Some((*value).into()) }).collect()
+    }
+
+    #[test]
+    fn a_redriven_record_has_its_own_headers_and_a_new_redrive_count() {
+        // Some of its own headers have the names of the broker's. It was sent back before.
+        let own = [(ERROR, "its own"), (MODULE, "m"), ("trace", "abc"), (REDRIVE_COUNT, "1")];
+        let added = [
+            (ERROR, "no such\ncustomer"),
+            (ORIGINAL_TOPIC, "orders"),
+            (ORIGINAL_PARTITION, "2"),
+            (ORIGINAL_OFFSET, "17"),
+            (ORIGINAL_TIMESTAMP, "1600000000000"),
+            (GROUP, "shop"),
+            (ATTEMPTS, "3"),
+        ];
+        let all = headers(&[&own[..], &added].concat());
+        let letter = DeadLetter::parse(&all).expect("a dead letter");
+        assert_eq!((letter.original_partition, letter.original_offset), (Some(2), Some(17)));
+        assert_eq!((letter.error.as_deref(), letter.attempts), (Some("no such\ncustomer"), Some(3)));
+        assert_eq!((letter.group.as_deref(), letter.module.as_deref()), (Some("shop"), None));
+        assert_eq!((letter.original_timestamp, letter.redrive_count), (Some(1_600_000_000_000), 1));
+        assert_eq!(redriven_headers(all, 2), headers(&[own[0], own[1], own[2], (REDRIVE_COUNT, "2")]));
+    }
+
+    #[test]
+    fn a_dead_letter_written_by_hand_is_parsed() {
+        let all = headers(&[(GROUP, "own"), (ATTEMPTS, "2"), (ORIGINAL_TOPIC, "orders"), ("trace", "abc")]);
+        let letter = DeadLetter::parse(&all).expect("a dead letter");
+        assert_eq!((letter.attempts, letter.group, letter.original_timestamp), (Some(2), None, None));
+        assert_eq!(redriven_headers(all, 1), headers(&[(GROUP, "own"), ("trace", "abc"), (REDRIVE_COUNT, "1")]));
     }
 
     #[test]

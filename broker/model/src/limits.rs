@@ -330,3 +330,28 @@ pub const WS_MESSAGE_TIMEOUT_MS: u64 = 120_000;
 pub const WS_FRAME_ID_CHARS_MAX: usize = 64;
 /// Most rejected frames in a row; then the WebSocket is closed.
 pub const WS_ERRORS_IN_A_ROW_MAX: u32 = 100;
+
+/// Time between two metric samples.
+pub const SAMPLE_INTERVAL_MS: u64 = 1_000;
+/// Most metric samples that are kept: those of 15 minutes.
+pub const SAMPLES_MAX: usize = 900;
+/// Most bytes of these samples. Only very long names reach it.
+pub const SAMPLES_BYTES_MAX: usize = 32 << 20;
+/// Most topics, most groups and most processors in one sample.
+pub const SAMPLE_ENTRIES_MAX: usize = 100;
+/// Buckets of a topic's volume, if the request names no number.
+pub const VOLUME_BUCKETS_DEFAULT: u64 = 100;
+/// Most buckets of a topic's volume.
+pub const VOLUME_BUCKETS_MAX: u64 = 1_000;
+/// Most buckets times partitions of a topic's volume: each may need a search in a log.
+pub const VOLUME_SEARCHES_MAX: u64 = 20_000;
+/// Most readers in a list.
+pub const READERS_LISTED_MAX: usize = 10_000;
+/// Most characters of the `User-Agent` that is kept for a reader.
+pub const READER_NAME_CHARS_MAX: usize = 255;
+/// Most dead letters of one redrive request.
+pub const REDRIVE_RESULTS_MAX: usize = 1_000;
+/// How long a redrive request works, if it names no time.
+pub const REDRIVE_WAIT_MS_DEFAULT: u64 = 30_000;
+/// How often a record is sent back from the dead letters, if the request names no number.
+pub const REDRIVES_DEFAULT: u32 = 3;

@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::latency::LatencyCounters;
+
 /// A number that never goes back.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
@@ -19,6 +21,15 @@ impl Counter {
     }
 }
 
+/// What one partition has stored since the start.
+#[derive(Debug, Default)]
+pub struct AppendCounters {
+    /// Records, without transaction markers.
+    pub records: Counter,
+    /// Bytes of batches.
+    pub bytes: Counter,
+}
+
 /// What the partitions of a directory have done since the start.
 #[derive(Debug, Default)]
 pub struct PartitionCounters {
@@ -26,6 +37,8 @@ pub struct PartitionCounters {
     pub appended_records: Counter,
     /// Bytes of batches appended.
     pub appended_bytes: Counter,
+    /// How long appends took, from entering their queue until they were stored.
+    pub append_latencies: LatencyCounters,
     /// Groups of appends written, with one write call each.
     pub groups_written: Counter,
     /// Syncs of segment files.

@@ -11,6 +11,7 @@ mod cpu_work;
 mod directory;
 mod error;
 mod isolation;
+mod latency;
 mod log_threads;
 mod open_files;
 mod partition;
@@ -19,11 +20,12 @@ mod threads;
 mod watched;
 
 pub use clock_guard::ClockGuard;
-pub use counters::{Counter, PartitionCounters};
+pub use counters::{AppendCounters, Counter, PartitionCounters};
 pub use cpu_work::{CpuWork, run_cpu_work};
 pub use directory::{DirectoryOptions, LogDirectory, WriteFailure};
 pub use error::PartitionError;
 pub use isolation::Isolation;
+pub use latency::{Latencies, LatencyCounters};
 pub use log_threads::LogThreads;
 pub use partition::{
     AppendResult, AppendResults, CommitRule, CompactError, NewAppend, OnlyReplica, Partition, PartitionSpec,

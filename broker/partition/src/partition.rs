@@ -31,7 +31,7 @@ pub use waiters::{WaitingReader, WaitingReaders};
 
 use crate::open_files::LogUse;
 use crate::simulation::is_simulated;
-use crate::{Isolation, LogDirectory, PartitionError, run_blocking};
+use crate::{AppendCounters, Isolation, LogDirectory, PartitionError, run_blocking};
 use committing::Committing;
 use compaction::Compaction;
 use misplaced::MisplacedLog;
@@ -48,6 +48,7 @@ pub struct Partition {
     misplaced: Option<MisplacedLog>,
     reader: LogReader,
     usage: LogUse,
+    appended: AppendCounters,
     queue: Mutex<Queue>,
     /// Signalled when the queue has become idle.
     idle: Condvar,
@@ -124,6 +125,7 @@ impl Partition {
             directory: directory.clone(),
             reader,
             usage: LogUse::default(),
+            appended: AppendCounters::default(),
             log: Mutex::new(log),
             misplaced,
             queue: Mutex::default(),
@@ -140,6 +142,11 @@ impl Partition {
             waiters: Arc::default(),
             topic_readers: OnceLock::new(),
         }))
+    }
+
+    /// What it has stored since the start.
+    pub fn appended(&self) -> &AppendCounters {
+        &self.appended
     }
 
     /// Also notifies the readers of the whole topic from now on.

@@ -75,6 +75,9 @@ impl OptionError {
     }
 }
 
+/// Files for browsers: the path of each, such as `/index.html`, and its content.
+pub type WebFiles = &'static [(&'static str, &'static [u8])];
+
 /// The options of the HTTP server.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
@@ -111,6 +114,8 @@ pub struct ServerOptions {
     pub ws_ping_interval: Duration,
     /// How long a WebSocket's peer may read nothing before its subscriptions end, and again before the connection is closed.
     pub ws_slow_reader_timeout: Duration,
+    /// The files of the dashboard. Without any, the server has a plain page instead.
+    pub dashboard: WebFiles,
 }
 
 impl Default for ServerOptions {
@@ -132,6 +137,7 @@ impl Default for ServerOptions {
             sse_heartbeat: Duration::from_secs(15),
             ws_ping_interval: Duration::from_secs(20),
             ws_slow_reader_timeout: Duration::from_secs(30),
+            dashboard: &[],
         }
     }
 }

@@ -9,6 +9,8 @@ mod page;
 mod params;
 mod path;
 
+use http::{HeaderMap, header};
+
 pub(crate) use body::{BodyBytes, BodyStream, ModuleBytes};
 pub(crate) use input::{InputMemory, running_now};
 pub(crate) use json::JsonBody;
@@ -19,3 +21,9 @@ pub(crate) use path::{
     FilePath, GroupPath, MemberPath, ModulePath, OffsetPath, PartitionPath, ProcessorPath, TopicPath, TransactionPath,
     VersionPath, transaction_handle,
 };
+
+/// The client's `User-Agent`, without control characters.
+pub(crate) fn user_agent(headers: &HeaderMap) -> String {
+    let agent = headers.get(header::USER_AGENT).map(|agent| String::from_utf8_lossy(agent.as_bytes()));
+    agent.unwrap_or_default().chars().filter(|c| !c.is_control()).collect()
+}

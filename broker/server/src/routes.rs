@@ -1,11 +1,13 @@
 //! The routes: a folder or file for each subject, and the router of all of them.
 //!
 //! They depend on each other in one direction, from the bottom: `read`, `produce`, `groups`, `topics`, `modules`,
-//! `processors`, `transactions`, `cluster`, `ws`.
+//! `processors`, `transactions`, `cluster`, `activity`, `pages`, `ws`.
 
+mod activity;
 mod cluster;
 mod groups;
 mod modules;
+mod pages;
 mod processors;
 mod produce;
 mod read;
@@ -13,19 +15,21 @@ mod topics;
 mod transactions;
 mod ws;
 
-use axum::response::Html;
-use axum::routing::get;
+pub(crate) use activity::take_samples;
+
 use axum::{Router, middleware};
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::connection::{no_route, note_route};
 use crate::openapi;
+use crate::options::WebFiles;
 use crate::state::AppState;
 
 /// The router of all routes, with the OpenAPI document that describes them.
-pub(crate) fn router(state: AppState) -> Router {
+pub(crate) fn router(state: AppState, dashboard: WebFiles) -> Router {
     let (api, document) = OpenApiRouter::with_openapi(openapi::skeleton())
         .merge(cluster::routes())
+        .merge(activity::routes())
         .merge(topics::routes())
         .merge(produce::routes())
         .merge(read::routes())
@@ -36,12 +40,8 @@ pub(crate) fn router(state: AppState) -> Router {
         .merge(ws::routes())
         .split_for_parts();
     api.merge(openapi::routes(&openapi::complete(&document)))
-        .route("/", get(home))
+        .merge(pages::routes(dashboard))
         .fallback(no_route)
         .layer(middleware::from_fn(note_route))
         .with_state(state)
-}
-
-async fn home() -> Html<&'static str> {
-    Html(include_str!("home.html"))
 }

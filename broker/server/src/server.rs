@@ -12,12 +12,12 @@ use socket2::SockRef;
 use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, SetOnce, watch};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::connection::{Acceptor, HeadRules, HttpService, Phase};
 use crate::options::{OptionError, ServerOptions};
-use crate::routes::router;
+use crate::routes::{router, take_samples};
 use crate::state::AppState;
 
 /// Connections that the system accepts before the server does, if its own limit (`net.core.somaxconn`) allows as many. It drops
@@ -48,6 +48,8 @@ pub struct Server {
     permits: Arc<Semaphore>,
     connections_max: u32,
     accepting: JoinHandle<()>,
+    /// One task, which ends when this is dropped.
+    sampling: JoinSet<()>,
 }
 
 impl Server {
@@ -63,13 +65,14 @@ impl Server {
             listen(options.listen).map_err(|source| StartError::Listen { address: options.listen, source })?;
         let address = listener.local_addr().map_err(|source| StartError::Listen { address: options.listen, source })?;
         let state = AppState::new(options, address.to_string(), engine);
-        let service = HttpService::new(router(state.clone()), head_rules, state.clone());
+        let service = HttpService::new(router(state.clone(), options.dashboard), head_rules, state.clone());
         let (phase, phase_changes) = watch::channel(Phase::Serving);
         let permits = Arc::new(Semaphore::new(options.max_connections));
         let connections = state.metrics().connections().clone();
         let acceptor = Acceptor::new(options, service, phase_changes, Arc::clone(&permits), connections);
         let accepting = tokio::spawn(acceptor.run(listener));
-        Ok(Self { address, state, phase, permits, connections_max, accepting })
+        let sampling = JoinSet::from_iter([take_samples(state.clone())]);
+        Ok(Self { address, state, phase, permits, connections_max, accepting, sampling })
     }
 
     /// The address on which the server listens, with the port that the system selected.
@@ -82,6 +85,7 @@ impl Server {
     /// the responses without an end that the engine will close.
     pub async fn drain(&mut self, time_max: Duration) {
         self.phase.send_replace(Phase::Draining);
+        self.sampling.shutdown().await;
         // The task owns the listener.
         let _ = (&mut self.accepting).await;
         let _ = timeout(time_max, self.all_closed()).await;

@@ -16,7 +16,9 @@ use tokio::time::timeout;
 
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
+use crate::readers::LiveReaders;
 use crate::response::ProblemResponse;
+use crate::sample_ring::SampleRing;
 
 /// Limits of bodies, from the options.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +49,8 @@ struct Shared {
     limits: BodyLimits,
     module_limits: BodyLimits,
     metrics: Metrics,
+    samples: SampleRing,
+    readers: LiveReaders,
     address: String,
     heartbeat: Duration,
     ws: WsTimes,
@@ -72,6 +76,8 @@ impl AppState {
                 timeout: body_timeout,
             },
             metrics: Metrics::new(),
+            samples: SampleRing::default(),
+            readers: LiveReaders::default(),
             address,
             heartbeat: options.sse_heartbeat,
             ws: WsTimes { ping_interval, slow_reader_timeout: options.ws_slow_reader_timeout },
@@ -86,6 +92,11 @@ impl AppState {
     pub(crate) async fn wait_until_open(&self) {
         // If the engine is still not open, the request gets an error.
         let _ = timeout(self.0.heartbeat, self.0.engine.wait()).await;
+    }
+
+    /// The engine, when it is open.
+    pub(crate) async fn opened_engine(&self) -> &Engine {
+        self.0.engine.wait().await
     }
 
     /// Notifies the responses without an end that the engine closes.
@@ -127,6 +138,14 @@ impl AppState {
 
     pub(crate) fn metrics(&self) -> &Metrics {
         &self.0.metrics
+    }
+
+    pub(crate) fn samples(&self) -> &SampleRing {
+        &self.0.samples
+    }
+
+    pub(crate) fn readers(&self) -> &LiveReaders {
+        &self.0.readers
     }
 
     /// How often an event stream says that it is there.

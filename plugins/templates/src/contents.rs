@@ -63,20 +63,20 @@ pub(crate) fn files(world: World, language: Language) -> Vec<File> {
             ("README.md", include_str!("../rust/README.md")),
             (".gitignore", "/target\n"),
             ("levada/sdk/Cargo.toml", include_str!("../rust/sdk-Cargo.toml.in")),
-            ("src/lib.rs", rust(world)),
+            source(world, language),
         ],
         Language::JavaScript => &[
             ("package.json", include_str!("../js/package.json.in")),
             ("README.md", include_str!("../js/README.md")),
             (".gitignore", "/node_modules\n/module.wasm\n"),
-            ("module.js", js(world)),
+            source(world, language),
             ("module.test.js", js_test(world)),
         ],
         Language::Python => &[
             ("requirements.txt", include_str!("../python/requirements.txt")),
             ("README.md", include_str!("../python/README.md")),
             (".gitignore", "__pycache__\n/.venv\n/module.wasm\n"),
-            ("app.py", python(world)),
+            source(world, language),
             ("test_app.py", python_test(world)),
         ],
     };
@@ -87,6 +87,15 @@ pub(crate) fn files(world: World, language: Language) -> Vec<File> {
     };
     let templates = templates.iter().map(|(path, text)| ((*path).to_owned(), *text));
     templates.chain(moved(sdk, sdk_from, sdk_to)).chain(moved(WIT, "wit/0.1.0/", wit_to)).collect()
+}
+
+/// The path and the text of the file with the module's own code.
+pub(crate) const fn source(world: World, language: Language) -> (&'static str, &'static str) {
+    match language {
+        Language::Rust => ("src/lib.rs", rust(world)),
+        Language::JavaScript => ("module.js", js(world)),
+        Language::Python => ("app.py", python(world)),
+    }
 }
 
 /// Replaces the first directories of the paths.

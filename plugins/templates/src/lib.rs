@@ -58,6 +58,13 @@ pub fn write_project(
     Ok(written)
 }
 
+/// The path and the text of the file of a project that has the module's own code.
+#[must_use]
+pub fn source_file(name: &str, world: World, language: Language) -> (&'static str, String) {
+    let (path, text) = contents::source(world, language);
+    (path, fill(text, name, world, language))
+}
+
 fn io_error(path: &Path, source: io::Error) -> WriteProjectError {
     WriteProjectError::Io { path: path.to_owned(), source }
 }

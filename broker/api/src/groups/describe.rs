@@ -136,6 +136,13 @@ pub struct GroupMember {
     pub revoked: Vec<GroupPartition>,
     /// Its state.
     pub state: MemberState,
+    /// Milliseconds since its last fetch. Before its first fetch, since it joined or the broker started. Null if its fetches do not
+    /// go through the group, as those of Kafka clients.
+    #[schema(required = true)]
+    pub last_fetch_ago_ms: Option<u64>,
+    /// The member is removed when `last_fetch_ago_ms` reaches this value.
+    #[schema(required = true)]
+    pub max_poll_interval_ms: Option<u64>,
 }
 
 /// The committed offset and the lag of a group in one partition.

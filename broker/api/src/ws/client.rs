@@ -37,7 +37,7 @@ pub fn read_frame(frame: &Bytes) -> Result<ClientFrame, BadFrame> {
 }
 
 /// The names of all members of all frames.
-const NAMES: [&str; 21] = [
+const NAMES: [&str; 22] = [
     "assignor",
     "assignor_config",
     "session_timeout_ms",
@@ -55,6 +55,7 @@ const NAMES: [&str; 21] = [
     "format",
     "filter",
     "filter_config",
+    "progress",
     "records",
     "bytes",
     "topic",
@@ -137,6 +138,7 @@ impl<'f> Members<'f> {
         if filter.is_some() && form == StreamForm::Batches {
             return Err(invalid_member("filter", "stored batches cannot be filtered"));
         }
+        let progress = self.take("progress")?.unwrap_or_default();
         let filter = filter.map(|module| StreamFilter { module, config });
         let of = match group {
             Some(_) if isolation != IsolationWord::ReadCommitted => {
@@ -150,7 +152,7 @@ impl<'f> Members<'f> {
                 StreamOf::Topics { topics, start: self.start()? }
             }
         };
-        Ok(Subscribe { id, of, isolation, form, filter })
+        Ok(Subscribe { id, of, isolation, form, filter, progress })
     }
 
     /// A member joins with the fields of [`JoinGroup`], but `start` is called `from` here.

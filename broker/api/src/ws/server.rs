@@ -68,6 +68,17 @@ pub enum ServerFrame {
         /// The cursor at the end.
         cursor: String,
     },
+    /// The filter has dropped records, and none has passed since.
+    Progress {
+        /// The subscription.
+        id: FrameId,
+        /// The cursor after the dropped records.
+        cursor: String,
+        /// The number of offsets after the cursor.
+        lag: u64,
+        /// The number of records that the filter has dropped since the subscription began.
+        dropped: u64,
+    },
     /// Offsets were skipped.
     Gap(StreamGap),
     /// A subscription has ended as requested.

@@ -111,6 +111,8 @@ mod tests {
             topics: vec!["orders".into()],
             assignment: assignment.collect(),
             revoked: Vec::new(),
+            last_fetch_ago_ms: None,
+            max_poll_interval_ms: None,
             state: if partitions.is_empty() { MemberState::Idle } else { MemberState::Stable },
         }
     }

@@ -7,7 +7,8 @@ use levada_model::MemberId;
 use super::Group;
 use crate::records::{MemberRecord, OffsetRecord, Ownership};
 use crate::{
-    GroupState, GroupSummary, GroupView, MemberState, MemberSummary, MemberView, OwnedPartition, PartitionStart,
+    GroupState, GroupSummary, GroupView, LastFetch, MemberState, MemberSummary, MemberView, OwnedPartition,
+    PartitionStart,
 };
 
 impl Group {
@@ -45,6 +46,11 @@ impl Group {
             members,
             offsets: self.committed().into_iter().collect(),
         }
+    }
+
+    pub(crate) fn last_fetch(&self, member: &MemberId) -> Option<LastFetch> {
+        let max_poll_interval_ms = self.members.get(member)?.max_poll_interval_ms;
+        Some(LastFetch { at: self.activities[member].last_fetch, max_poll_interval_ms })
     }
 
     /// The response to a member.

@@ -160,7 +160,7 @@ impl Engine {
             assignor: assignor.map(Arc::from),
             assignor_config: assignor_config.flatten().map(Arc::from),
             fallback,
-            members: members.into_iter().map(group_member).collect(),
+            members: members.into_iter().map(|member| self.group_member(group, member)).collect(),
             offsets: self.parts.groups.offsets_with_lag(offsets).await,
         })
     }
@@ -219,10 +219,21 @@ impl Engine {
         refuse_internal(group)?;
         self.parts.groups.delete(group).await
     }
-}
 
-fn group_member(summary: MemberSummary) -> GroupMember {
-    let MemberSummary { view, instance_id, client, topics, .. } = summary;
-    let (assignment, revoked) = split(view.owned_partitions);
-    GroupMember { member_id: view.member_id, instance_id, client, topics, assignment, revoked, state: view.state }
+    fn group_member(&self, group: &GroupName, summary: MemberSummary) -> GroupMember {
+        let MemberSummary { view, instance_id, client, topics, .. } = summary;
+        let (assignment, revoked) = split(view.owned_partitions);
+        let (last_fetch_ago_ms, max_poll_interval_ms) = self.parts.groups.last_fetch(group, &view.member_id).unzip();
+        GroupMember {
+            member_id: view.member_id,
+            instance_id,
+            client,
+            topics,
+            assignment,
+            revoked,
+            state: view.state,
+            last_fetch_ago_ms,
+            max_poll_interval_ms,
+        }
+    }
 }

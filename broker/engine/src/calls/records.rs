@@ -8,7 +8,8 @@ use crate::error::{FetchError, ProduceError};
 use crate::produce::{Accepted, BatchesRequest, ProduceRequest, Produced};
 use crate::producer_ids::FIRST_EPOCH;
 use crate::read::{
-    FetchRequest, Fetched, TimeOffset, TopicReader, TopicStart, TopicsReader, TopicsStart, fetch, offsets_for_time,
+    FetchRequest, Fetched, TimeOffset, TopicReader, TopicStart, TopicsReader, TopicsStart, Volume, VolumeRequest,
+    fetch, offsets_for_time, volume,
 };
 
 impl Engine {
@@ -111,6 +112,20 @@ impl Engine {
     ) -> Result<Vec<TimeOffset>, FetchError> {
         let topic = self.parts.context.readable_topic(who, topic)?;
         offsets_for_time(&topic, time).await
+    }
+
+    /// The number of offsets of a topic in equal periods of time.
+    ///
+    /// # Errors
+    /// See [`FetchError`].
+    pub async fn volume(
+        &self,
+        who: &Principal,
+        topic: &TopicName,
+        request: VolumeRequest,
+    ) -> Result<Volume, FetchError> {
+        let topic = self.parts.context.readable_topic(who, topic)?;
+        volume(&topic, request, self.now()).await
     }
 
     /// A reader of all partitions.

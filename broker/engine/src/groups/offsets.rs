@@ -174,7 +174,7 @@ async fn lag_ms(context: &Context, topic: &Topic, partition: &Arc<Partition>, ne
     let reader = PartitionReader { context, topic, partition, isolation: Isolation::ReadCommitted };
     let mut from = next;
     loop {
-        match reader.read(from, 1, 1).await {
+        match reader.peek(from, 1, 1).await {
             Err(FetchError::BelowStart { log_start_offset, .. }) => from = log_start_offset,
             Err(error) => {
                 tracing::debug!(topic = %topic.name(), partition = %partition.index(), %error, "a lag is not known");

@@ -318,6 +318,10 @@ pub struct GroupMember {
     pub revoked: Vec<(TopicName, PartitionIndex)>,
     /// Its state.
     pub state: MemberState,
+    /// Milliseconds since its last fetch; none if its fetches do not go through the coordinator.
+    pub last_fetch_ago_ms: Option<u64>,
+    /// It is removed after this time without a fetch.
+    pub max_poll_interval_ms: Option<u64>,
 }
 
 /// A committed offset with its lag in time.

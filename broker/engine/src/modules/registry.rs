@@ -9,6 +9,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion, Moment};
@@ -167,6 +168,12 @@ impl Modules {
     /// What all modules use now; none without a host.
     pub(crate) fn usage(&self) -> Option<HostUsage> {
         self.host.as_ref().map(|host| host.usage())
+    }
+
+    /// The CPU time of each loaded version since it was loaded.
+    pub(crate) fn cpu_times(&self) -> Vec<(ModuleDigest, Duration)> {
+        let slots = self.versions.lock().clone().into_iter();
+        slots.filter_map(|(digest, slot)| Some((digest, slot.version.read().as_ref()?.stats().cpu))).collect()
     }
 
     pub(crate) fn host(&self) -> Result<&Arc<dyn ModuleHost>, ModuleError> {

@@ -65,7 +65,11 @@ impl Clone for UnpackedStart {
 
 /// The records that passed a filter or replace others; see [`Fetched::take_records`].
 #[derive(Clone, Debug)]
-pub struct Filtered(pub(super) Vec<Piece>);
+pub struct Filtered {
+    pub(super) pieces: Vec<Piece>,
+    /// The offsets of the records without an output, in order. Some may be after the end of the read.
+    pub(super) dropped: Vec<Offset>,
+}
 
 impl Fetched {
     /// The same, unpacked up to its first record, so that the caller gets this record at once. If a packed batch begins
@@ -92,7 +96,7 @@ impl Fetched {
     pub fn take_records(&mut self) -> FetchedRecords {
         let unpacked = self.unpacked_start.0.take();
         let pieces: Vec<_> = match &mut self.filtered {
-            Some(Filtered(pieces)) => std::mem::take(pieces),
+            Some(Filtered { pieces, .. }) => std::mem::take(pieces),
             None => {
                 let begun = usize::from(unpacked.is_some());
                 std::mem::take(&mut self.batches).into_iter().skip(begun).map(Piece::Batch).collect()
@@ -113,7 +117,7 @@ impl Fetched {
     /// The number of records and of bytes (of batches as they are stored), for readers with a limit.
     pub(crate) fn size(&self) -> (usize, usize) {
         let batches = self.batches.iter().filter(|batch| !batch.header().is_control()).map(batch_size);
-        let pieces = self.filtered.iter().flat_map(|Filtered(pieces)| pieces).map(|piece| match piece {
+        let pieces = self.filtered.iter().flat_map(|Filtered { pieces, .. }| pieces).map(|piece| match piece {
             Piece::Batch(batch) => batch_size(batch),
             Piece::Records(records) => (records.len(), records.iter().map(|record| record.record.size_bytes()).sum()),
         });
@@ -163,7 +167,7 @@ impl Fetched {
     /// Whether it has neither a record nor a gap. Batches without a record that counts were removed, except control
     /// batches.
     pub(crate) fn is_empty(&self) -> bool {
-        let has_pieces = self.filtered.as_ref().is_some_and(|Filtered(pieces)| !pieces.is_empty());
+        let has_pieces = self.filtered.as_ref().is_some_and(|Filtered { pieces, .. }| !pieces.is_empty());
         self.gaps.is_empty() && !has_pieces && self.batches.iter().all(|batch| batch.header().is_control())
     }
 }

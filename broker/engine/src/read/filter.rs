@@ -264,6 +264,8 @@ struct Stop {
 /// The outputs of a section for each input, without inputs that are dropped.
 struct Outputs {
     by_input: Vec<Output>,
+    /// The inputs that are dropped.
+    dropped: Vec<Offset>,
     /// The first input that was not judged.
     rest: Option<Offset>,
 }
@@ -289,12 +291,15 @@ fn judge(
     let mut memory = OutputRoom::default();
     let mut outputs = Vec::with_capacity(batch.sections.len());
     for section in &batch.sections {
-        let mut by_input = Vec::new();
+        let (mut by_input, mut dropped) = (Vec::new(), Vec::new());
         for record in records.by_ref().take(section.record_count as usize) {
             let record = record?;
             let created = match verdicts.next() {
                 // A record that a filter rejects is not returned, and is no error.
-                Some((_, Verdict::Drop | Verdict::Reject(_))) => continue,
+                Some((_, Verdict::Drop | Verdict::Reject(_))) => {
+                    dropped.push(record.offset);
+                    continue;
+                }
                 Some(_) if left.is_used_up() => Ok(None),
                 Some((index, verdict)) => {
                     let input = record_ref(&record, section.timestamp_type)?;
@@ -317,16 +322,17 @@ fn judge(
                 },
             };
             match created {
+                Ok(Some(records)) if records.is_empty() => dropped.push(record.offset),
                 Ok(records) => by_input.push(Output { offset: record.offset, records }),
                 Err(fault) => {
                     let CallSection { topic, partition, .. } = section;
                     let at = FilteredAt { topic: topic.clone(), partition: *partition, offset: record.offset };
-                    outputs.push(Outputs { by_input, rest: Some(record.offset) });
+                    outputs.push(Outputs { by_input, dropped, rest: Some(record.offset) });
                     return Ok(Judged { outputs, stop: Some(Stop { fault, at }) });
                 }
             }
         }
-        outputs.push(Outputs { by_input, rest: None });
+        outputs.push(Outputs { by_input, dropped, rest: None });
     }
     Ok(Judged { outputs, stop: None })
 }
@@ -388,9 +394,9 @@ fn replace_batches(
 ) -> Fetched {
     fetched.batches = Vec::new();
     let mut filtered = Vec::with_capacity(sources.len());
-    let mut end = None;
+    let (mut end, mut all_dropped) = (None, Vec::new());
     for source in sources {
-        let Outputs { by_input, rest } = match source {
+        let Outputs { by_input, dropped, rest } = match source {
             Source::Section => match outputs.next() {
                 Some(outputs) => outputs,
                 // After the record that stopped the module.
@@ -403,6 +409,7 @@ fn replace_batches(
                 continue;
             }
         };
+        all_dropped.extend(dropped);
         let mut records = Vec::new();
         for output in by_input {
             match output.records.filter(|outputs| end.is_none() && left.take(outputs)) {
@@ -424,7 +431,7 @@ fn replace_batches(
     if let Some(next) = end {
         fetched.end_at(next);
     }
-    fetched.filtered = Some(Filtered(filtered));
+    fetched.filtered = Some(Filtered { pieces: filtered, dropped: all_dropped });
     fetched
 }
 
@@ -436,7 +443,7 @@ fn copy_few(filtered: &mut [Fetched], given_bytes: usize) -> usize {
         return left_bytes.max(given_bytes);
     }
     let pieces =
-        filtered.iter_mut().filter_map(|fetched| fetched.filtered.as_mut()).flat_map(|filtered| &mut filtered.0);
+        filtered.iter_mut().filter_map(|fetched| fetched.filtered.as_mut()).flat_map(|filtered| &mut filtered.pieces);
     for piece in pieces {
         let Piece::Records(records) = piece else { continue };
         for Record { key, value, headers } in records.iter_mut().map(|record| &mut record.record) {

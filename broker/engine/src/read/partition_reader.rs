@@ -66,6 +66,15 @@ impl PartitionReader<'_> {
 
     /// The records from an offset on, without waiting.
     pub(crate) async fn read(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<Fetched, FetchError> {
+        let fetched = self.peek(from, max_records, max_bytes).await?;
+        // The first and the last batch may have records outside of the read.
+        let offsets = fetched.next_offset.0.saturating_sub(from.0);
+        self.topic.records_read().add(offsets.min(fetched.size().0.min(max_records) as u64));
+        Ok(fetched)
+    }
+
+    /// As [`read`](Self::read), but the metrics do not count the records.
+    pub(crate) async fn peek(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<Fetched, FetchError> {
         if let Some(gone) = self.gone() {
             return Err(gone);
         }

@@ -36,6 +36,10 @@ pub(crate) struct PartitionSet {
     filter: Option<RecordFilter>,
     /// How much to read through the filter, after rounds in which no record passed.
     wanted: Option<Room>,
+    /// The number of records that the filter has dropped.
+    dropped: u64,
+    /// How far they are counted. A reader that goes back does not count them again.
+    counted: BTreeMap<PartitionKey, Offset>,
 }
 
 /// A topic as it was at the last [`refresh`](PartitionSet::refresh).
@@ -55,6 +59,8 @@ impl PartitionSet {
             cuts_batches: false,
             filter: None,
             wanted: None,
+            dropped: 0,
+            counted: BTreeMap::new(),
         }
     }
 
@@ -72,6 +78,10 @@ impl PartitionSet {
 
     pub(crate) fn has_filter(&self) -> bool {
         self.filter.is_some()
+    }
+
+    pub(crate) fn dropped(&self) -> u64 {
+        self.dropped
     }
 
     /// The offset of a start position in a partition of any topic.
@@ -160,6 +170,7 @@ impl PartitionSet {
             Some(filter) => self.read_filtered(filter, wanted, room).await?,
             None => self.read_in_turn(wanted).await?,
         };
+        self.count_dropped(&reads);
         let moved: Vec<_> = reads.iter().map(|(partition, fetched)| (*partition, fetched.next_offset)).collect();
         let parts: Vec<_> = reads.into_iter().filter(|(_, fetched)| !fetched.is_empty()).collect();
         // If few records pass, the next call gets more.
@@ -171,6 +182,16 @@ impl PartitionSet {
         // Only now, so that a round that fails skips nothing.
         self.positions.extend(moved);
         Ok(parts)
+    }
+
+    fn count_dropped(&mut self, reads: &[(PartitionKey, Fetched)]) {
+        for (partition, fetched) in reads {
+            let Some(filtered) = &fetched.filtered else { continue };
+            let counted = self.counted.entry(*partition).or_default();
+            let new = *counted..fetched.next_offset;
+            self.dropped += filtered.dropped.iter().filter(|offset| new.contains(offset)).count() as u64;
+            *counted = new.start.max(new.end);
+        }
     }
 
     /// The partitions in the order of the next round.

@@ -309,6 +309,12 @@ impl TopicsReader {
         self.set.lag()
     }
 
+    /// The number of records that the filter has dropped, each counted once.
+    #[must_use]
+    pub fn dropped(&self) -> u64 {
+        self.set.dropped()
+    }
+
     /// Whether no record after the positions was removed.
     #[must_use]
     pub fn is_whole(&self) -> bool {

@@ -34,13 +34,17 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("levada-client", &["levada-api", "levada-model"]),
-    ("levada-server", &["levada-api", "levada-engine", "levada-extension", "levada-log", "levada-model"]),
+    (
+        "levada-server",
+        &["levada-api", "levada-engine", "levada-extension", "levada-log", "levada-model", "levada-templates"],
+    ),
     ("levada-node", &["levada-engine", "levada-extension", "levada-log", "levada-model", "levada-server"]),
     (
         "levada-cli",
         &[
             "levada-api",
             "levada-client",
+            "levada-dashboard",
             "levada-examples",
             "levada-host",
             "levada-log",
@@ -63,7 +67,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("strong-quakes", &["levada-plugin"]),
     ("strongest-quake", &["levada-plugin"]),
     ("weighted-assignor", &["levada-plugin"]),
-    // They carry modules and projects as bytes, and link none of them.
+    // They carry pages, modules and projects as bytes, and link none of them.
+    ("levada-dashboard", &[]),
     ("levada-examples", &[]),
     ("levada-templates", &[]),
 ];

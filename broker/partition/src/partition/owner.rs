@@ -17,6 +17,7 @@ use levada_log::{
 };
 use levada_model::{Offset, TimeRange, Timestamp};
 use parking_lot::MutexGuard;
+use tokio::time::Instant;
 
 use super::queue::{Pending, Queue};
 use crate::log_threads::Job;
@@ -153,10 +154,12 @@ impl Partition {
         let mut staged = Staged::default();
         let mut results = Vec::with_capacity(group.len());
         for pending in group {
-            results.push((pending.reply, self.stage(log, pending.append, now, &mut staged)));
+            results.push((pending.reply, pending.accepted_at, self.stage(log, pending.append, now, &mut staged)));
         }
         let written = self.write(log, now.latest, staged);
-        for (reply, mut results) in results {
+        let stored_at = Instant::now();
+        for (reply, accepted_at, mut results) in results {
+            self.directory.counters().append_latencies.add(stored_at.saturating_duration_since(accepted_at));
             if let Err(error) = &written {
                 results.iter_mut().filter(|result| result.is_ok()).for_each(|result| *result = Err(error.clone()));
             }
@@ -282,8 +285,12 @@ impl Partition {
             self.dirty.store(true, Ordering::Release);
         }
         let data = staged.batches.iter().map(Batch::header).filter(|header| !header.is_control());
-        counters.appended_records.add(data.map(|header| u64::from(header.record_count)).sum());
-        counters.appended_bytes.add(staged.batches.iter().map(|batch| batch.bytes().len() as u64).sum());
+        let records = data.map(|header| u64::from(header.record_count)).sum();
+        let bytes = staged.batches.iter().map(|batch| batch.bytes().len() as u64).sum();
+        counters.appended_records.add(records);
+        counters.appended_bytes.add(bytes);
+        self.appended.records.add(records);
+        self.appended.bytes.add(bytes);
         // Before the marks move: a reader that may read a batch finds there whether it was aborted.
         self.tail.push(staged.batches, staged.aborted);
         self.report_safe_end(&log.marks());

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use levada_log::{BatchBuf, SequenceCheck};
 use levada_model::{Offset, PartitionIndex, Timestamp, limits};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::PartitionError;
 
@@ -87,6 +88,7 @@ pub(crate) struct Pending {
     pub(crate) size_bytes: usize,
     /// How many offsets it needs.
     pub(crate) offsets: u64,
+    pub(crate) accepted_at: Instant,
     pub(crate) reply: oneshot::Sender<AppendResults>,
 }
 
@@ -96,7 +98,7 @@ impl Pending {
         let pending = PendingAppend { results, batches: append.batches.len() };
         let size_bytes = append.batches.iter().map(|batch| batch.header().size_bytes).sum();
         let offsets = append.batches.iter().map(|batch| u64::from(batch.header().last_offset_delta) + 1).sum();
-        (Self { append, size_bytes, offsets, reply }, pending)
+        (Self { append, size_bytes, offsets, accepted_at: Instant::now(), reply }, pending)
     }
 
     /// Sends the same error for each batch.

@@ -9,8 +9,8 @@ mod members;
 mod partitions;
 mod records;
 
-pub(crate) use conversion::{committed, heartbeat};
-pub(crate) use members::{join_request, user_agent};
+pub(crate) use conversion::{committed, group_state, heartbeat};
+pub(crate) use members::join_request;
 pub(crate) use partitions::{group_places, read_partitions};
 pub(crate) use records::read_cursor;
 

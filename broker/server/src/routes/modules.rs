@@ -7,6 +7,7 @@ mod conversion;
 mod dry_run;
 mod handlers;
 mod logs;
+mod templates;
 mod wit;
 
 use axum::middleware;
@@ -25,6 +26,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(handlers::activate))
         .routes(routes!(logs::stats))
         .routes(routes!(dry_run::dry_run))
+        .routes(routes!(templates::list))
         .route_layer(middleware::from_fn(require_json))
         .merge(others)
 }

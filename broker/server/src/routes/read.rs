@@ -9,6 +9,7 @@ mod partition_read;
 mod record;
 mod response;
 mod topic;
+mod volume;
 
 pub(crate) use event_stream::set_position;
 pub(crate) use partition_read::{NextItem, PartitionRead};
@@ -26,4 +27,5 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(topic::read_topic))
         .routes(routes!(record::read_record))
         .routes(routes!(topic::find_offsets))
+        .routes(routes!(volume::read_volume))
 }

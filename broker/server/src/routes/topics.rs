@@ -1,6 +1,7 @@
-//! Topics: create, list, describe, alter, delete, truncate and compact.
+//! Topics: create, list, describe, alter, delete, truncate and compact; their settings, and the redrive of dead letters.
 
 mod compaction;
+mod redrive;
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use levada_api::{
     AlterTopic, CreateTopic, ErrorCode, Partition, PartitionState, PartitionerFallbacks, Problem, Topic, TopicList,
-    TruncateTopic, TruncatedPartition, TruncatedTopic, echo,
+    TopicSetting, TopicSettingList, TruncateTopic, TruncatedPartition, TruncatedTopic, echo,
 };
 use levada_engine::{Engine, TopicDescription, TopicError};
 use levada_model::{ConfigKey, NodeId, Offset, PartitionIndex, Principal, TopicName};
@@ -29,6 +30,8 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(describe, alter, delete))
         .routes(routes!(truncate))
         .routes(routes!(compaction::compact))
+        .routes(routes!(redrive::redrive))
+        .routes(routes!(list_settings))
         .route_layer(middleware::from_fn(require_json))
 }
 
@@ -69,6 +72,20 @@ async fn list(
     let page = engine.list_topics(&who, after.as_ref(), limit)?;
     let next_cursor = page.next_after.map(|name| next_cursor(name.as_str()));
     Ok(Json(TopicList { topics: page.topics.into_iter().map(topic).collect(), next_cursor }))
+}
+
+/// List the settings that topics have
+#[utoipa::path(get, path = "/v1/topic-settings", operation_id = "list_topic_settings", tag = "Topics",
+    responses((status = 200, description = "All settings with their meaning, default and unit", body = TopicSettingList)))]
+async fn list_settings(_: OpenEngine, _: NoParams) -> Json<TopicSettingList> {
+    let settings = ConfigKey::all().iter().map(|key| TopicSetting {
+        name: key.name.to_owned(),
+        meaning: key.effect.to_owned(),
+        rule: key.rule.to_owned(),
+        default_value: key.default_value(),
+        unit: key.unit().map(str::to_owned),
+    });
+    Json(TopicSettingList { settings: settings.collect() })
 }
 
 /// Describe a topic

@@ -26,9 +26,8 @@ use levada_model::limits::{
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::request::Params;
+use crate::request::{Params, user_agent};
 use crate::response::ProblemResponse;
-use crate::routes::groups::user_agent;
 use crate::state::{AppState, Caller, OpenEngine};
 use session::Session;
 use socket::Socket;

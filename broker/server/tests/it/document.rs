@@ -33,6 +33,7 @@ const VERBS: &[&str] = &[
     "produce",
     "put",
     "read",
+    "redrive",
     "reject",
     "reset",
     "resume",

@@ -2,6 +2,7 @@
 //!
 //! Requests of the interface go through [`harness::Harness`], which compares the responses with `openapi/v1.json`.
 
+mod activity;
 mod bodies;
 mod compaction;
 mod connections;
@@ -16,10 +17,12 @@ mod hosts;
 mod life;
 mod log;
 mod modules;
+mod pages;
 mod processors;
 mod produce;
 mod raw;
 mod read;
+mod redrive;
 mod scenarios;
 mod transactions;
 mod ws;

@@ -48,6 +48,8 @@ pub struct Subscribe {
     pub form: StreamForm,
     /// The filter for its records.
     pub filter: Option<StreamFilter>,
+    /// Whether the client wants `progress` frames.
+    pub progress: bool,
 }
 
 /// A filter of a subscription.
@@ -102,6 +104,10 @@ pub enum StreamForm {
     /// Text frames of record objects.
     #[default]
     Json,
+    /// The same, with UTF-8 values as `value_text`, even if they are JSON.
+    Text,
+    /// The same, with all values as `value_base64`.
+    Base64,
     /// Binary frames of stored batches.
     Batches,
 }

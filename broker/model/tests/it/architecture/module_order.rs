@@ -55,6 +55,8 @@ const ORDERS: &[Order] = &[
         modules: &[
             "options",
             "metrics",
+            "readers",
+            "sample_ring",
             "response",
             "problems",
             "state",
@@ -69,7 +71,19 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/server/src/routes",
         parent: &["routes"],
-        modules: &["read", "produce", "groups", "topics", "modules", "processors", "transactions", "cluster", "ws"],
+        modules: &[
+            "read",
+            "produce",
+            "groups",
+            "topics",
+            "modules",
+            "processors",
+            "transactions",
+            "cluster",
+            "activity",
+            "pages",
+            "ws",
+        ],
     },
 ];
 

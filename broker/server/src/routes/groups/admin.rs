@@ -152,6 +152,8 @@ fn member(member: levada_engine::GroupMember) -> GroupMember {
         assignment: partitions(&member.assignment),
         revoked: partitions(&member.revoked),
         state: member_state(member.state),
+        last_fetch_ago_ms: member.last_fetch_ago_ms,
+        max_poll_interval_ms: member.max_poll_interval_ms,
     }
 }
 

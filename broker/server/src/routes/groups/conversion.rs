@@ -42,7 +42,7 @@ pub(super) fn member_state(state: levada_engine::MemberState) -> MemberState {
     }
 }
 
-pub(super) fn group_state(state: levada_engine::GroupState) -> GroupState {
+pub(crate) fn group_state(state: levada_engine::GroupState) -> GroupState {
     match state {
         levada_engine::GroupState::Empty => GroupState::Empty,
         levada_engine::GroupState::Assigning => GroupState::Assigning,

@@ -17,7 +17,7 @@ use super::partitions::{group_places, read_partitions, read_records};
 use super::records::read_cursor;
 use crate::problems::groups::member_problem;
 use crate::problems::invalid_field;
-use crate::request::{GroupPath, JsonBody, MemberPath, NoParams};
+use crate::request::{GroupPath, JsonBody, MemberPath, NoParams, user_agent};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{Caller, OpenEngine};
 
@@ -254,10 +254,4 @@ fn assignor(word: &AssignorWord, config: Option<&AssignorConfig>) -> Result<Assi
         AssignorWord::Sticky => Ok(AssignorName::Sticky),
         AssignorWord::CooperativeSticky => Ok(AssignorName::CooperativeSticky),
     }
-}
-
-/// The client's `User-Agent`, without control characters.
-pub(crate) fn user_agent(headers: &HeaderMap) -> String {
-    let agent = headers.get(header::USER_AGENT).map(|agent| String::from_utf8_lossy(agent.as_bytes()));
-    agent.unwrap_or_default().chars().filter(|c| !c.is_control()).collect()
 }

@@ -12,6 +12,7 @@ use super::partition_read::{NextItem, PartitionRead};
 use super::response::{PIECE_BYTES, finished, new_piece, write_record};
 use crate::cursor::encode_topic;
 use crate::problems::fetch;
+use crate::readers::Registration;
 use crate::response::{RETRY_MS, streamed};
 use axum::body::Body;
 use axum::response::Response;
@@ -29,7 +30,12 @@ const CHUNK_RECORDS_MAX: usize = 500;
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The stream as a response.
-pub(super) fn response(reader: TopicReader, rendering: Rendering, heartbeat: Duration) -> Response {
+pub(super) fn response(
+    reader: TopicReader,
+    registration: Registration,
+    rendering: Rendering,
+    heartbeat: Duration,
+) -> Response {
     let stream = EventStream {
         cursor: reader.positions(),
         reader: reader.patient(),
@@ -38,6 +44,7 @@ pub(super) fn response(reader: TopicReader, rendering: Rendering, heartbeat: Dur
         next_heartbeat: Instant::now() + heartbeat,
         parts: VecDeque::new(),
         state: State::New,
+        _registration: registration,
     };
     let events = stream::unfold(stream, |mut stream| async move {
         let events = stream.step().await?;
@@ -65,6 +72,7 @@ struct EventStream {
     /// What was read and is not written yet.
     parts: VecDeque<PartitionRead>,
     state: State,
+    _registration: Registration,
 }
 
 impl EventStream {

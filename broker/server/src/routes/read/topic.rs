@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::response::Response;
 use http::HeaderMap;
 use levada_api::media::{EVENT_STREAM, JSON};
-use levada_api::{ErrorCode, Offsets, PartitionOffset, Problem, Rendering, TopicRecords};
+use levada_api::{ErrorCode, Offsets, PartitionOffset, Problem, ReaderKind, Rendering, TopicRecords};
 use levada_engine::{StartPosition, TopicStart};
 use levada_model::Timestamp;
 use levada_model::limits::READ_RECORDS_DEFAULT;
@@ -14,7 +14,8 @@ use super::params::{FilterParams, FilterRequest, SizeParams, Sizes, isolation, s
 use super::{event_stream, response};
 use crate::cursor::encode_topic;
 use crate::problems::fetch;
-use crate::request::{Params, TopicPath, accepts, invalid_value};
+use crate::readers::LiveReader;
+use crate::request::{Params, TopicPath, accepts, invalid_value, user_agent};
 use crate::response::{Json, LAST_EVENT_ID, ProblemResponse};
 use crate::state::{AppState, Caller, OpenEngine};
 
@@ -74,12 +75,20 @@ pub(super) async fn read_topic(
         None => last_event(&headers)?.or(from).unwrap_or(TopicStart::From(StartPosition::Latest)),
     };
     let reader = engine.topic_reader(&who, &topic, from, isolation).await.map_err(|error| fetch::problem(&error))?;
+    let module = filter.as_ref().map(|filter| filter.module.clone());
     let mut reader = match filter {
         Some(filter) => reader.filtered(filter),
         None => reader,
     };
     let Some(Sizes { max_records, max_bytes, wait }) = sizes else {
-        return Ok(event_stream::response(reader, Rendering { form, one_line: true }, state.heartbeat()));
+        let registration = state.readers().register(LiveReader {
+            topics: vec![topic],
+            kind: ReaderKind::EventStream,
+            client: user_agent(&headers),
+            since: engine.now(),
+            filter: module,
+        });
+        return Ok(event_stream::response(reader, registration, Rendering { form, one_line: true }, state.heartbeat()));
     };
     let parts = match reader.next(max_records, max_bytes, wait).await {
         Ok(parts) => parts,

@@ -41,6 +41,8 @@ pub(super) struct Backlog {
     topics: Vec<TopicName>,
     parts: VecDeque<(usize, Rest)>,
     form: StreamForm,
+    /// The number of records that the filter has dropped; none without a filter.
+    dropped: Option<u64>,
 }
 
 /// The rest of a read.
@@ -70,7 +72,12 @@ enum Frame {
 
 impl Backlog {
     pub(super) fn new(id: FrameId, form: StreamForm) -> Self {
-        Self { id, topics: Vec::new(), parts: VecDeque::new(), form }
+        Self { id, topics: Vec::new(), parts: VecDeque::new(), form, dropped: None }
+    }
+
+    /// Sets the number of dropped records for the next frames. Returns whether it has grown.
+    pub(super) fn set_dropped(&mut self, dropped: u64) -> bool {
+        self.dropped.replace(dropped).unwrap_or(0) < dropped
     }
 
     /// Gives a topic the next number.
@@ -97,7 +104,9 @@ impl Backlog {
             }
         }
         self.parts.extend(reads.into_iter().map(|Read { topic, fetched }| match self.form {
-            StreamForm::Json => (topic, Rest::Records(Box::new(PartitionRead::new(fetched)))),
+            StreamForm::Json | StreamForm::Text | StreamForm::Base64 => {
+                (topic, Rest::Records(Box::new(PartitionRead::new(fetched))))
+            }
             StreamForm::Batches => (topic, Rest::Batches(Batches::new(fetched))),
         }));
     }
@@ -147,7 +156,7 @@ impl Backlog {
                 break Frame::Gap(gap);
             }
             let frame = match self.form {
-                StreamForm::Json => self.next_records(credit, positions)?,
+                StreamForm::Json | StreamForm::Text | StreamForm::Base64 => self.next_records(credit, positions)?,
                 StreamForm::Batches => self.next_batches(credit, positions),
             };
             match frame {
@@ -163,7 +172,11 @@ impl Backlog {
             Frame::Records(mut out) => {
                 out.extend_from_slice(b"],\"cursor\":\"");
                 out.extend_from_slice(positions.cursor().as_bytes());
-                out.extend_from_slice(format!("\",\"lag\":{lag}}}").as_bytes());
+                out.extend_from_slice(format!("\",\"lag\":{lag}").as_bytes());
+                if let Some(dropped) = self.dropped {
+                    out.extend_from_slice(format!(",\"dropped\":{dropped}").as_bytes());
+                }
+                out.push(b'}');
                 out.into()
             }
             Frame::Batches { topic, partition, next_offset, batches } => {
@@ -195,7 +208,12 @@ impl Backlog {
         credit: &mut CreditBalance,
         positions: &mut impl ClientPositions,
     ) -> Result<Option<Frame>, RecordsError> {
-        let rendering = Rendering { form: ValueForm::Auto, one_line: false };
+        let form = match self.form {
+            StreamForm::Text => ValueForm::Text,
+            StreamForm::Base64 => ValueForm::Base64,
+            StreamForm::Json | StreamForm::Batches => ValueForm::Auto,
+        };
+        let rendering = Rendering { form, one_line: false };
         let mut frame = RecordsFrame::default();
         while let Some((topic, Rest::Records(part))) = self.parts.front_mut() {
             let (topic, partition) = (*topic, part.partition);

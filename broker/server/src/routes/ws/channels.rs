@@ -12,6 +12,7 @@ use super::member::Member;
 use super::socket::Outgoing;
 use super::subscription::Subscription;
 use crate::metrics::GaugeGuard;
+use crate::readers::LiveReaders;
 
 /// Commands that may wait for one subscription.
 pub(super) const COMMANDS_MAX: usize = 16;
@@ -54,6 +55,7 @@ impl Channels {
 /// What every kind of subscription needs.
 pub(super) struct SubscriptionContext {
     pub(super) engine: Engine,
+    pub(super) readers: LiveReaders,
     pub(super) who: Arc<Principal>,
     /// The client's `User-Agent`.
     pub(super) client: Arc<str>,
@@ -61,18 +63,21 @@ pub(super) struct SubscriptionContext {
     pub(super) isolation: IsolationWord,
     pub(super) form: StreamForm,
     pub(super) filter: Option<StreamFilter>,
+    /// Whether the client wants `progress` frames.
+    pub(super) progress: bool,
 }
 
 /// Serves a subscription until it ends.
 pub(super) async fn serve(
     engine: Engine,
+    readers: LiveReaders,
     who: Arc<Principal>,
     client: Arc<str>,
     subscribe: Subscribe,
     mut channels: Channels,
 ) {
-    let Subscribe { id, of, isolation, form, filter } = subscribe;
-    let context = SubscriptionContext { engine, who, client, id, isolation, form, filter };
+    let Subscribe { id, of, isolation, form, filter, progress } = subscribe;
+    let context = SubscriptionContext { engine, readers, who, client, id, isolation, form, filter, progress };
     let last = match of {
         StreamOf::Topics { topics, start } => match Subscription::open(&context, &topics, &start).await {
             Ok(subscription) => subscription.serve(&mut channels).await,

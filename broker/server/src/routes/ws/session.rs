@@ -305,7 +305,8 @@ impl Session {
             _running: self.state.metrics().subscription(),
         };
         let (who, client) = (Arc::clone(&self.who), Arc::clone(&self.client));
-        self.tasks.spawn(channels::serve(self.engine.clone(), who, client, subscribe, channels));
+        let readers = self.state.readers().clone();
+        self.tasks.spawn(channels::serve(self.engine.clone(), readers, who, client, subscribe, channels));
         self.subscriptions.insert(id, commands);
         Ok(())
     }

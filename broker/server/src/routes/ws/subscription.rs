@@ -4,7 +4,9 @@ use std::future::pending;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use levada_api::{ErrorCode, GroupPlace, IsolationWord, Problem, ServerFrame, StreamFilter, StreamForm, StreamStart};
+use levada_api::{
+    ErrorCode, GroupPlace, IsolationWord, Problem, ReaderKind, ServerFrame, StreamFilter, StreamForm, StreamStart,
+};
 use levada_engine::{FetchError, Isolation, Positions, RecordFilter, TopicPart, TopicsReader};
 use levada_log::RecordsError;
 use levada_model::limits::{READ_BYTES_DEFAULT, READ_RECORDS_MAX};
@@ -18,6 +20,7 @@ use super::socket::Outgoing;
 use super::start;
 use crate::cursor::encode_topics;
 use crate::problems::{fetch, invalid_field};
+use crate::readers::{LiveReader, Registration};
 use crate::routes::read::params::{FILTER_RULE, open_filter};
 use crate::routes::read::set_position;
 
@@ -28,10 +31,13 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// How long records are kept for a client that gives no credit.
 const KEEP: Duration = Duration::from_secs(1);
 
+/// How often a subscription at the end of its topics reports dropped records, if the client wants that.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Stored bytes of one read. Batches are returned whole, so reading them in small pieces would read them several times.
 pub(super) fn chunk_bytes(form: StreamForm) -> usize {
     match form {
-        StreamForm::Json => CHUNK_BYTES,
+        StreamForm::Json | StreamForm::Text | StreamForm::Base64 => CHUNK_BYTES,
         StreamForm::Batches => READ_BYTES_DEFAULT,
     }
 }
@@ -55,6 +61,12 @@ pub(super) struct Subscription {
     reads_without_credit: bool,
     /// The error of the filter. It is sent after the records that were read before.
     failed: Option<Problem>,
+    has_filter: bool,
+    /// Whether the client wants `progress` frames.
+    reports_progress: bool,
+    /// The number of dropped records, if no frame has it yet. Only the newest number waits for a client that does not read.
+    unreported: Option<u64>,
+    _registration: Registration,
 }
 
 /// A reader that is idle or reading.
@@ -96,6 +108,13 @@ impl Subscription {
             waiting_for: "credit",
             member: None,
         };
+        let registration = context.readers.register(LiveReader {
+            topics: topics.clone(),
+            kind: ReaderKind::Websocket,
+            client: context.client.to_string(),
+            since: context.engine.now(),
+            filter: context.filter.as_ref().and_then(|filter| ModuleRef::in_setting(&filter.module)),
+        });
         let mut out = FrameQueue::new(context.id.clone(), context.form, &subscribed);
         topics.into_iter().for_each(|topic| out.backlog().add_topic(topic));
         let mut this = Self {
@@ -108,6 +127,10 @@ impl Subscription {
             refill_at: 0,
             reads_without_credit: !is_whole,
             failed: None,
+            has_filter: context.filter.is_some(),
+            reports_progress: context.progress && context.filter.is_some(),
+            unreported: None,
+            _registration: registration,
         };
         this.check_end();
         Ok(this)
@@ -120,7 +143,7 @@ impl Subscription {
                 return Some(self.out.fail(problem));
             }
             self.read_more();
-            let has_frame = self.out.has_frame();
+            let has_frame = self.out.has_frame() || (self.unreported.is_some() && self.out.is_empty());
             tokio::select! {
                 biased;
                 command = channels.commands.recv() => match command? {
@@ -168,7 +191,8 @@ impl Subscription {
             self.reads_without_credit = false;
             let mut reader = reader.take().expect("it is put back after the read");
             // Before the client has everything, a read does not wait: it may find only offsets without records.
-            let wait = if self.out.is_caught_up() { Duration::MAX } else { Duration::ZERO };
+            let longest = if self.reports_progress { PROGRESS_INTERVAL } else { Duration::MAX };
+            let wait = if self.out.is_caught_up() { longest } else { Duration::ZERO };
             let bytes = chunk_bytes(self.form);
             self.reader = Reader::Reading(Box::pin(async move {
                 let read = reader.next(READ_RECORDS_MAX, bytes, wait).await;
@@ -189,6 +213,9 @@ impl Subscription {
         (self.read_positions, self.lag) = (reader.positions(), reader.lag());
         // Records that were removed since do not count as lag: the client gets a gap.
         self.reads_without_credit = !reader.is_whole();
+        if self.has_filter && self.out.backlog().set_dropped(reader.dropped()) && self.reports_progress {
+            self.unreported = parts.is_empty().then(|| reader.dropped());
+        }
         self.reader = Reader::Idle(Some(Box::new(reader)));
         self.out.push_reads(parts.into_iter().map(|TopicPart { topic, fetched }| Read { topic, fetched }).collect());
         self.refill_at = self.out.backlog().left() / 2;
@@ -208,16 +235,26 @@ impl Subscription {
     }
 
     fn add_next_frame(&mut self) -> Result<(), RecordsError> {
+        self.report_progress();
         self.out.add_next(&mut self.positions, self.lag)?;
         self.check_end();
         Ok(())
+    }
+
+    /// Adds a `progress` frame if one is pending and no records wait before it.
+    fn report_progress(&mut self) {
+        if let Some(dropped) = self.unreported.take_if(|_| self.out.is_empty()) {
+            let (id, cursor) = (self.out.id().clone(), self.positions.cursor());
+            self.out.push_frame(&ServerFrame::Progress { id, cursor, lag: self.lag, dropped });
+        }
     }
 
     /// Notifies the client when it has all records.
     fn check_end(&mut self) {
         if self.out.is_empty() {
             self.positions.clone_from(&self.read_positions);
-            if self.lag == 0 && !self.reads_without_credit {
+            if self.lag == 0 && !self.reads_without_credit && !self.out.is_caught_up() {
+                self.report_progress();
                 self.out.notify_caught_up(&self.positions);
             }
         }

@@ -1,9 +1,11 @@
 //! Filtered subscriptions of a WebSocket.
 
+use http::Method;
 use serde_json::json;
 
 use super::{put_transform, store, texts};
 use crate::harness::Harness;
+use crate::log::Log;
 use crate::ws::client::Client;
 
 #[tokio::test]
@@ -38,6 +40,7 @@ async fn an_invalid_filter_is_rejected_with_a_pointer() {
     put_transform(&harness, "f", json!({})).await;
     let mut client = Client::open(&harness).await;
     for (wish, code, pointer) in [
+        (json!({ "progress": 1 }), "invalid-field", "/progress"),
         (json!({ "filter": "f" }), "invalid-field", "/filter"),
         (json!({ "filter": "module:none" }), "module-not-found", "/filter"),
         (json!({ "filter": "module:f", "filter_config": 7 }), "invalid-module-config", "/filter_config"),
@@ -48,4 +51,42 @@ async fn an_invalid_filter_is_rejected_with_a_pointer() {
         let problem = client.expect("error").await["problem"].clone();
         assert_eq!((&problem["code"], &problem["errors"][0]["pointer"]), (&json!(code), &json!(pointer)));
     }
+}
+
+#[tokio::test]
+async fn dropped_records_are_counted_without_markers_and_also_if_none_passes() {
+    let harness = Harness::start(|_| {}).await;
+    harness.topic("t").await;
+    put_transform(&harness, "f", json!({})).await;
+    let transaction = json!({ "records": [{ "topic": "t", "value_text": "noise" }] });
+    harness.json(Method::POST, "/v1/transactions/execute", &transaction).await.expect(200);
+    let mut client = Client::open(&harness).await;
+    let config = json!({ "drop": "noise" });
+    client
+        .subscribe(json!({ "from": "earliest", "filter": "module:f", "filter_config": config, "progress": true }))
+        .await;
+    client.credit(10).await;
+    let progress = client.expect("progress").await;
+    assert_eq!((&progress["dropped"], &progress["lag"]), (&json!(1), &json!(0)));
+    assert_eq!(client.expect("caught_up").await["cursor"], progress["cursor"]);
+    store(&harness, "t", &["noise", "noise", "twice"]).await;
+    assert_eq!(client.until("records").await["dropped"], 3);
+    store(&harness, "t", &["noise"]).await;
+    assert_eq!(client.until("progress").await["dropped"], 4);
+}
+
+#[tokio::test]
+async fn dropped_records_that_are_read_again_are_counted_once() {
+    let mut log = Log::record();
+    let harness = Harness::start(|_| {}).await;
+    harness.topic("t").await;
+    put_transform(&harness, "f", json!({})).await;
+    store(&harness, "t", &["a", "b", "noise", "c"]).await;
+    let mut client = Client::open(&harness).await;
+    client.subscribe(json!({ "from": "earliest", "filter": "module:f", "filter_config": { "drop": "noise" } })).await;
+    client.credit(1).await;
+    assert_eq!(client.expect("records").await["dropped"], 1);
+    log.wait_for(&["records that wait for credit are dropped"]).await;
+    client.credit(2).await;
+    assert_eq!(client.expect("records").await["dropped"], 1);
 }

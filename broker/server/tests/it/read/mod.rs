@@ -6,3 +6,4 @@ mod gaps;
 mod partition;
 mod record;
 mod topic;
+mod volume;

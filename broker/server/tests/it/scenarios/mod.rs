@@ -4,6 +4,7 @@
 mod cluster;
 mod common;
 mod compaction;
+mod dashboard;
 mod groups;
 mod modules;
 mod processors;
@@ -25,6 +26,7 @@ pub(crate) async fn run_all(harness: &Harness) {
     produce::run(harness).await;
     read::run(harness).await;
     transactions::run(harness).await;
+    dashboard::run(harness).await;
     ws::run(harness).await;
     modules::run(harness).await;
     processors::run(harness).await;

@@ -321,3 +321,18 @@ async fn a_gap_is_sent_without_credit_even_if_another_partition_has_records() {
     client.credit(100).await;
     assert_eq!(client.records(4).await.len(), 4);
 }
+
+#[tokio::test]
+async fn the_formats_text_and_base64_keep_every_digit_of_a_json_value() {
+    let harness = Harness::start(|_| {}).await;
+    harness.topic("t").await;
+    store(&harness, "t", &["9007199254740993", "null"]).await;
+    for (format, value) in [("text", "9007199254740993"), ("base64", "OTAwNzE5OTI1NDc0MDk5Mw==")] {
+        let mut client = Client::open(&harness).await;
+        client.subscribe(json!({ "from": "earliest", "format": format })).await;
+        client.credit(2).await;
+        let records = client.records(2).await;
+        assert_eq!(records[0][format!("value_{format}")], value);
+        assert_eq!(records[1].get("value"), Some(&json!(null)), "a tombstone");
+    }
+}

@@ -1,0 +1,63 @@
+//! The traffic of topics: when their records were written, and who reads them.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The volume of a topic over time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TopicVolume {
+    /// The start of the first bucket, in milliseconds since 1970.
+    pub from: i64,
+    /// The end of the last bucket, which is not part of it.
+    pub to: i64,
+    /// The length of a bucket. The last one may be shorter.
+    pub bucket_ms: u64,
+    /// The number of offsets in each bucket, of all partitions.
+    pub counts: Vec<u64>,
+}
+
+/// Readers of topics.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ReaderList {
+    /// At most 10,000 readers, by topic, kind and name. A reader of several topics is listed for each.
+    pub readers: Vec<Reader>,
+    /// How many more there are.
+    pub omitted: u64,
+}
+
+/// A reader of one topic.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+pub struct Reader {
+    /// The topic.
+    pub topic: String,
+    /// How it reads.
+    pub kind: ReaderKind,
+    /// The name of the group or processor, or else the client's `User-Agent`.
+    pub name: String,
+    /// Groups and processors: the lag in this topic.
+    #[schema(required = true)]
+    pub lag: Option<u64>,
+    /// Groups: the number of members that read this topic.
+    #[schema(required = true)]
+    pub members: Option<u64>,
+    /// WebSockets and event streams: when it began, in milliseconds since 1970.
+    #[schema(required = true)]
+    pub since: Option<i64>,
+    /// WebSockets and event streams: the module that filters its records, as `NAME` or `NAME@VERSION`.
+    #[schema(required = true)]
+    pub filter: Option<String>,
+}
+
+/// How a reader reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ReaderKind {
+    /// A consumer group with a member or a committed offset for the topic.
+    Group,
+    /// A processor.
+    Processor,
+    /// A WebSocket subscription without a group.
+    Websocket,
+    /// An event stream.
+    EventStream,
+}

@@ -1,0 +1,70 @@
+//! What groups do now, for metrics and for operators. Nothing here waits: it reads the latest state of the loaded coordinators,
+//! durable or not.
+
+use std::collections::BTreeMap;
+
+use levada_coordinator::{Coordinator, GroupState, GroupView};
+use levada_model::{GroupName, MemberId, Offset, PartitionIndex, TopicName};
+use levada_partition::Isolation;
+
+use super::Groups;
+
+/// A group at one moment.
+#[derive(Clone, Debug)]
+pub struct GroupActivity {
+    /// Its state.
+    pub state: GroupState,
+    /// The number of its members.
+    pub members: u64,
+    /// The existing topics for which it has a member or a committed offset.
+    pub topics: BTreeMap<TopicName, GroupTopic>,
+}
+
+/// A group in one topic.
+#[derive(Clone, Debug, Default)]
+pub struct GroupTopic {
+    /// The number of members that read the topic.
+    pub members: u64,
+    /// The sum of the lags of the committed offsets.
+    pub lag: u64,
+    /// The committed offsets.
+    pub committed: BTreeMap<PartitionIndex, Offset>,
+}
+
+impl Groups {
+    /// All groups, without the broker's own.
+    pub(crate) fn activity(&self) -> BTreeMap<GroupName, GroupActivity> {
+        let names = self.shards.read_loaded(Coordinator::groups).flatten().map(|summary| summary.group);
+        // Each group locks its coordinator again, so that requests run in between.
+        let groups = names.filter(|name| !name.is_internal()).filter_map(|name| {
+            let view = self.coordinator(&name)?.read_loaded(|machine| machine.group(&name))??;
+            Some((name, self.activity_of(view)))
+        });
+        groups.collect()
+    }
+
+    /// The milliseconds since a member last fetched, and after how many it is removed.
+    pub(crate) fn last_fetch(&self, group: &GroupName, member: &MemberId) -> Option<(u64, u64)> {
+        let last = self.coordinator(group)?.read_loaded(|machine| machine.last_fetch(group, member))??;
+        Some((self.context.directory.tick().0.saturating_sub(last.at.0), last.max_poll_interval_ms))
+    }
+
+    fn activity_of(&self, view: GroupView) -> GroupActivity {
+        let (catalog, members) = (self.context.catalog.topics(), view.members.len() as u64);
+        let mut topics: BTreeMap<_, GroupTopic> = BTreeMap::new();
+        let subscribed = view.members.into_iter().flat_map(|member| member.topics);
+        for name in subscribed.filter(|name| catalog.by_name(name).is_some()) {
+            topics.entry(name).or_default().members += 1;
+        }
+        for (at, committed) in view.offsets {
+            if let Some(topic) = catalog.by_id(at.topic)
+                && let Some(partition) = topic.state().partition(at.partition)
+            {
+                let entry = topics.entry(topic.name().clone()).or_default();
+                entry.lag += partition.lag(committed.offset, Isolation::ReadCommitted);
+                entry.committed.insert(at.partition, committed.offset);
+            }
+        }
+        GroupActivity { state: view.state, members, topics }
+    }
+}

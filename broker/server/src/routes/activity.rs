@@ -1,0 +1,96 @@
+//! What the broker does now: metric samples, and the readers of topics.
+//!
+//! Not here: the totals for Prometheus (`cluster`).
+
+mod readers;
+mod sampler;
+
+pub(crate) use sampler::take_samples;
+
+use std::convert::Infallible;
+use std::iter::{once, successors};
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::middleware;
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use http::HeaderMap;
+use levada_api::media::{EVENT_STREAM, JSON};
+use levada_api::{Problem, SampleList};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::problems::denied;
+use crate::request::{Params, accepts, invalid_value, json_integer, require_json};
+use crate::response::{LAST_EVENT_ID, ProblemResponse, RETRY_MS, streamed};
+use crate::state::{AppState, Caller, OpenEngine};
+
+/// The routes of this module.
+pub(super) fn routes() -> OpenApiRouter<AppState> {
+    OpenApiRouter::new()
+        .routes(routes!(readers::list))
+        .route_layer(middleware::from_fn(require_json))
+        .routes(routes!(read_samples))
+}
+
+/// Read the metric samples of the last 15 minutes
+///
+/// The broker takes one sample per second and keeps them in memory, so a restart removes them.
+///
+/// With `Accept: text/event-stream` the response does not end: it has these samples, and then each new one. They are events without
+/// a name (`data`: the sample, `id`: its time). `Last-Event-ID` wins over `after`.
+#[utoipa::path(get, path = "/v1/samples", operation_id = "read_samples", tag = "Cluster",
+    params(
+        ("after" = Option<u64>, Query, description = "Only samples with a higher `time`. An event stream has all new samples, even \
+            if this is in the future"),
+        ("Last-Event-ID" = Option<String>, Header, description = "The `id` of the last received event"),
+    ),
+    responses(
+        (status = 200, description = "The samples, oldest first", content(
+            (SampleList = "application/json"),
+            (String = "text/event-stream"),
+        )),
+        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
+    ))]
+async fn read_samples(
+    State(state): State<AppState>,
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    mut params: Params,
+    headers: HeaderMap,
+) -> Result<Response, ProblemResponse> {
+    let media = accepts(&headers, &[JSON, EVENT_STREAM])?;
+    let after = last_event(&headers)?.or(params.integer("after")?).unwrap_or(0);
+    params.finish()?;
+    engine.authorize_activity(&who).map_err(|error| denied(&error))?;
+    let after = after.cast_signed().min(state.samples().newest_time());
+    Ok(streamed(if media == JSON { list(state, after) } else { events(state, after) }, media))
+}
+
+fn last_event(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
+    let Some(id) = headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) else { return Ok(None) };
+    let text = id.to_str().unwrap_or_default();
+    json_integer(text).map(Some).ok_or_else(|| invalid_value("Last-Event-ID", "the time of a sample", text))
+}
+
+/// A [`SampleList`], which is read from the ring while the client receives it.
+fn list(state: AppState, after: i64) -> Body {
+    let samples = successors(state.samples().after(after), move |last| state.samples().after(last.time));
+    let items = samples.enumerate().flat_map(|(index, sample)| [(index > 0).then(|| ",".into()), Some(sample.json)]);
+    let pieces = once(Bytes::from("{\"samples\":[")).chain(items.flatten()).chain(once("]}\n".into()));
+    Body::from_stream(stream::iter(pieces.map(Ok::<_, Infallible>)))
+}
+
+fn events(state: AppState, after: i64) -> Body {
+    let events = stream::unfold((state, after), |(state, after)| async move {
+        let sample = tokio::select! {
+            sample = state.samples().wait_after(after) => sample,
+            () = state.closing() => return None,
+        };
+        Some((sample.event, (state, sample.time)))
+    });
+    let first = stream::iter([Bytes::from(format!("retry: {RETRY_MS}\n\n"))]);
+    Body::from_stream(first.chain(events).map(Ok::<_, Infallible>))
+}

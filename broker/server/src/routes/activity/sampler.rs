@@ -1,0 +1,170 @@
+//! The task that takes the metric samples: the differences between two snapshots of the engine's counters.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_api::{BrokerSample, GroupSample, OmittedSamples, ProcessorSample, ProcessorState, Sample, TopicSample};
+use levada_engine::{Activity, Engine, GroupActivity, ProcessorInfo};
+use levada_model::limits::{SAMPLE_ENTRIES_MAX, SAMPLE_INTERVAL_MS};
+use levada_model::{Principal, ProcessorName};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
+
+use crate::routes::groups::group_state;
+use crate::state::AppState;
+
+const INTERVAL: Duration = Duration::from_millis(SAMPLE_INTERVAL_MS);
+
+/// The counts of each processor since it started.
+type ProcessorTotals = Arc<BTreeMap<ProcessorName, ProcessorSample>>;
+
+/// All counters at one moment.
+struct Snapshot {
+    at: Instant,
+    activity: Activity,
+    processors: ProcessorTotals,
+}
+
+/// Adds a sample to the ring in each interval, also without viewers: the first viewer wants to see the past. Never returns.
+pub(crate) async fn take_samples(state: AppState) {
+    let engine = state.opened_engine().await;
+    let mut before = Snapshot::take(engine, &ProcessorTotals::default()).await;
+    let mut ticks = interval_at(before.at + INTERVAL, INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let now = Snapshot::take(engine, &before.processors).await;
+        let sample = sample(&state, engine, &before, &now);
+        state.samples().push(sample.time, &serde_json::to_string(&sample).expect("a sample is plain data"));
+        before = now;
+    }
+}
+
+impl Snapshot {
+    /// The positions of processors wait for the disk. If it is slow, the `earlier` totals stay, and a later sample has the counts.
+    async fn take(engine: &Engine, earlier: &ProcessorTotals) -> Self {
+        let (at, activity) = (Instant::now(), engine.activity());
+        let processors = match timeout(INTERVAL / 2, engine.processors(&Principal::broker(), None, usize::MAX)).await {
+            Ok(Ok((all, _))) => Arc::new(all.iter().map(|info| (info.name.clone(), processor_totals(info))).collect()),
+            Ok(Err(_)) | Err(_) => Arc::clone(earlier),
+        };
+        Self { at, activity, processors }
+    }
+}
+
+fn sample(state: &AppState, engine: &Engine, before: &Snapshot, now: &Snapshot) -> Sample {
+    let (old, new) = (&before.activity, &now.activity);
+    let (mut topics, mut groups, mut processors) = (topics(old, new), groups(old, new), processors(before, now));
+    let broker = BrokerSample {
+        records_in: topics.iter().map(|topic| topic.records_in).sum(),
+        records_out: topics.iter().map(|topic| topic.records_out).sum(),
+        bytes_in: new.stats.appended_bytes - old.stats.appended_bytes,
+        bytes_out: new.stats.read_bytes - old.stats.read_bytes,
+        records_rejected: new.stats.records_rejected - old.stats.records_rejected,
+        dead_letters: new.stats.dead_letters - old.stats.dead_letters,
+        write_p99_ms: new.append_latencies.p99_since(&old.append_latencies).map(millis),
+        module_cpu_ms: millis(module_cpu(old, new)),
+        module_memory_bytes: engine.module_usage().unwrap_or_default().memory_bytes,
+        log_bytes: new.stats.log_bytes,
+        connections: state.metrics().connections().get().unsigned_abs(),
+        transactions_open: new.stats.transactions_open,
+        topics: new.topics.len() as u64,
+    };
+    let omitted = OmittedSamples {
+        topics: keep_highest(&mut topics, |topic| topic.records_in + topic.records_out),
+        groups: keep_highest(&mut groups, |group| (group.lag, group.committed, group.members)),
+        processors: keep_highest(&mut processors, |it| (it.state == ProcessorState::Failed, it.lag, it.records_in)),
+    };
+    // Viewers continue after a time, so it must grow even if the clock goes back.
+    let time = engine.now().0.max(state.samples().newest_time() + 1);
+    let interval_ms = u64::try_from((now.at - before.at).as_millis()).unwrap_or(u64::MAX).max(1);
+    Sample { time, interval_ms, broker, topics, groups, processors, omitted }
+}
+
+/// The topics that were not idle.
+fn topics(old: &Activity, new: &Activity) -> Vec<TopicSample> {
+    let samples = new.topics.iter().filter_map(|(id, topic)| {
+        let old = old.topics.get(id);
+        let records_in = topic.records_in.saturating_sub(old.map_or(0, |old| old.records_in));
+        let records_out = topic.records_out.saturating_sub(old.map_or(0, |old| old.records_out));
+        let bytes_in = topic.bytes_in.saturating_sub(old.map_or(0, |old| old.bytes_in));
+        let is_idle = records_in == 0 && records_out == 0 && bytes_in == 0;
+        (!is_idle).then(|| TopicSample { topic: topic.name.to_string(), records_in, records_out, bytes_in })
+    });
+    samples.collect()
+}
+
+fn groups(old: &Activity, new: &Activity) -> Vec<GroupSample> {
+    let samples = new.groups.iter().map(|(name, group)| GroupSample {
+        group: name.to_string(),
+        state: group_state(group.state),
+        members: group.members,
+        lag: group.topics.values().map(|topic| topic.lag).sum(),
+        committed: old.groups.get(name).map_or(0, |old| committed_since(old, group)),
+    });
+    samples.collect()
+}
+
+fn committed_since(old: &GroupActivity, new: &GroupActivity) -> u64 {
+    let topics = new.topics.iter().filter_map(|(name, new)| Some((&old.topics.get(name)?.committed, &new.committed)));
+    let moves = topics.flat_map(|(old, new)| {
+        new.iter().filter_map(|(partition, offset)| offset.0.checked_sub(old.get(partition)?.0))
+    });
+    moves.sum()
+}
+
+fn processors(before: &Snapshot, now: &Snapshot) -> Vec<ProcessorSample> {
+    let samples = now.processors.iter().map(|(name, new)| match before.processors.get(name) {
+        Some(old) => ProcessorSample {
+            records_in: new.records_in.saturating_sub(old.records_in),
+            records_out: new.records_out.saturating_sub(old.records_out),
+            errors: new.errors.saturating_sub(old.errors),
+            ..new.clone()
+        },
+        None => new.clone(),
+    });
+    samples.collect()
+}
+
+fn processor_totals(info: &ProcessorInfo) -> ProcessorSample {
+    ProcessorSample {
+        processor: info.name.to_string(),
+        state: match info.state {
+            levada_engine::ProcessorState::Running => ProcessorState::Running,
+            levada_engine::ProcessorState::Paused => ProcessorState::Paused,
+            levada_engine::ProcessorState::Failed { .. } => ProcessorState::Failed,
+        },
+        lag: info.tasks.iter().map(|task| task.lag).sum(),
+        records_in: info.tasks.iter().map(|task| task.records_in).sum(),
+        records_out: info.tasks.iter().map(|task| task.records_out).sum(),
+        errors: info.tasks.iter().map(|task| task.errors).sum(),
+    }
+}
+
+fn module_cpu(old: &Activity, new: &Activity) -> Duration {
+    let versions = new.module_cpu.iter();
+    versions.map(|(digest, cpu)| cpu.saturating_sub(old.module_cpu.get(digest).copied().unwrap_or_default())).sum()
+}
+
+/// Keeps as many entries as a sample may have, highest rank first. Returns the number of the others.
+fn keep_highest<T, R: Ord>(entries: &mut Vec<T>, rank: impl Fn(&T) -> R) -> u64 {
+    entries.sort_by_key(|entry| Reverse(rank(entry)));
+    entries.drain(SAMPLE_ENTRIES_MAX.min(entries.len())..).count() as u64
+}
+
+fn millis(duration: Duration) -> f64 {
+    duration.as_micros() as f64 / 1_000.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_thousands_of_entries_the_highest_are_kept() {
+        let mut entries: Vec<u32> = (0..5_000).collect();
+        assert_eq!(keep_highest(&mut entries, |entry| *entry), 4_900);
+        assert!(entries.into_iter().eq((4_900..5_000).rev()));
+    }
+}

@@ -1,0 +1,50 @@
+//! `GET …/volume`: how much a topic has of each period of time.
+
+use http::HeaderMap;
+use levada_api::TopicVolume;
+use levada_api::media::JSON;
+use levada_engine::{Volume, VolumeRequest};
+use levada_model::Timestamp;
+use levada_model::limits::{VOLUME_BUCKETS_DEFAULT, VOLUME_BUCKETS_MAX};
+
+use crate::problems::fetch;
+use crate::request::{Params, TopicPath, accepts, invalid_value};
+use crate::response::{Json, ProblemResponse};
+use crate::state::{Caller, OpenEngine};
+
+/// Read the volume of a topic over time
+///
+/// A bucket counts the offsets from the position `time:START` to the position `time:END`, in all partitions. So transaction markers
+/// and aborted or compacted records count too. A record that is older than one before it counts in the bucket of that newer record.
+#[utoipa::path(get, path = "/v1/topics/{topic}/volume", operation_id = "read_volume", tag = "Read",
+    params(
+        ("topic" = String, Path, description = "The topic's name"),
+        ("from" = Option<u64>, Query, description = "The start, in milliseconds since 1970; by default the time of the first record"),
+        ("to" = Option<u64>, Query, description = "The end, which is not included; by default now"),
+        ("buckets" = Option<u64>, Query, minimum = 1, description = "Most buckets: 100 by default, at most 1000, and at most 20000 \
+            divided by the number of partitions. Their length is a whole number of milliseconds, so there may be fewer"),
+    ),
+    responses(
+        (status = 200, description = "The buckets", body = TopicVolume),
+        (status = 404, description = "`topic-not-found`"),
+        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
+    ))]
+pub(super) async fn read_volume(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    TopicPath(topic): TopicPath,
+    mut params: Params,
+    headers: HeaderMap,
+) -> Result<Json<TopicVolume>, ProblemResponse> {
+    accepts(&headers, &[JSON])?;
+    let from = params.integer("from")?.map(|time| Timestamp(time.cast_signed()));
+    let to = params.integer("to")?.map(|time| Timestamp(time.cast_signed()));
+    let buckets = params.clamped("buckets", 1, VOLUME_BUCKETS_DEFAULT, VOLUME_BUCKETS_MAX)?;
+    params.finish()?;
+    if let Some((from, to)) = from.zip(to).filter(|(from, to)| to <= from) {
+        return Err(invalid_value("to", format!("a time after {}", from.0), &to.0.to_string()).into());
+    }
+    let volume = engine.volume(&who, &topic, VolumeRequest { from, to, buckets }).await;
+    let Volume { from, to, bucket_ms, counts } = volume.map_err(|error| fetch::problem(&error))?;
+    Ok(Json(TopicVolume { from: from.0, to: to.0, bucket_ms, counts }))
+}

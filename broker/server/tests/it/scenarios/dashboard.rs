@@ -1,0 +1,65 @@
+//! The requests that were made for the dashboard, and all their errors.
+
+use serde_json::json;
+
+use crate::groups::member::Member;
+use crate::harness::Harness;
+use crate::redrive::redrive;
+
+/// Runs the scenario.
+pub(crate) async fn run(harness: &Harness) {
+    harness.topic("viewed").await;
+    for (path, status) in [
+        ("/v1/samples", 200),
+        ("/v1/samples?after=9007199254740992", 422),
+        ("/v1/readers", 200),
+        ("/v1/readers?topic=a%20b", 400),
+        ("/v1/topics/viewed/volume", 200),
+        ("/v1/topics/viewed/volume?from=5&to=5", 400),
+        ("/v1/topics/viewed/volume?buckets=0", 400),
+        ("/v1/topics/viewed/volume?to=9007199254740992", 422),
+        ("/v1/topics/nowhere/volume", 404),
+    ] {
+        harness.get(path).await.expect(status);
+    }
+    settings(harness).await;
+    templates(harness).await;
+    redrives(harness).await;
+}
+
+async fn settings(harness: &Harness) {
+    let list = harness.get("/v1/topic-settings").await.expect(200).json();
+    let settings = list["settings"].as_array().expect("a list");
+    let defaults = settings.iter().map(|it| (it["name"].as_str().expect("a name"), it["default_value"].clone()));
+    let topic = harness.get("/v1/topics/viewed").await.json();
+    assert_eq!(defaults.collect::<serde_json::Value>(), topic["effective_config"]);
+    for (name, unit) in [("retention.ms", Some("ms")), ("segment.bytes", Some("bytes")), ("cleanup.policy", None)] {
+        assert_eq!(settings.iter().find(|it| it["name"] == name).expect("a setting")["unit"].as_str(), unit);
+    }
+}
+
+async fn templates(harness: &Harness) {
+    let list = harness.get("/v1/module-templates").await.expect(200).json();
+    assert_eq!(list["templates"].as_array().map(Vec::len), Some(12));
+    let js = &list["templates"][1];
+    assert_eq!(js["new_command"], "levada module new my-transform --world transform --lang js && cd my-transform");
+    assert_eq!((&js["build_command"], &js["source_path"]), (&json!("npm run build"), &json!("module.js")));
+    assert!(js["source"].as_str().expect("text").contains("export"));
+}
+
+async fn redrives(harness: &Harness) {
+    redrive(harness, "viewed", json!({})).await.expect(200);
+    assert_eq!(redrive(harness, "nowhere", json!({})).await.expect(404).code(), "topic-not-found");
+    for (body, pointer) in [
+        (json!({ "rate": 0 }), "/rate"),
+        (json!({ "to": "viewed" }), "/to"),
+        (json!({ "to": "a b" }), "/to"),
+        (json!({ "from": "yesterday" }), "/from"),
+        (json!({ "remaining": [{ "partition": 1, "from": 0, "to": 0 }] }), "/remaining/0"),
+        (json!({ "remaining": [{ "partition": 0, "from": 0, "to": 1 }] }), "/remaining/0"),
+    ] {
+        assert_eq!(redrive(harness, "viewed", body).await.expect(422).json()["errors"][0]["pointer"], pointer);
+    }
+    Member::join(harness, "redrive.viewed", &["viewed"]).await;
+    assert_eq!(redrive(harness, "viewed", json!({})).await.expect(409).code(), "group-not-empty");
+}
