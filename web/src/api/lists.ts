@@ -1,0 +1,40 @@
+// Complete lists of the broker's objects, read page by page.
+
+import { api, unwrap } from './client';
+
+export type Processor = Awaited<ReturnType<typeof listProcessors>>[number];
+
+type PageRequest = {
+  params: { query: { limit: number; cursor?: string } };
+};
+
+export async function listTopics() {
+  return (await readPages((page) => unwrap(api.GET('/v1/topics', page)))).flatMap((page) => page.topics);
+}
+
+export async function listGroups() {
+  return (await readPages((page) => unwrap(api.GET('/v1/groups', page)))).flatMap((page) => page.groups);
+}
+
+export async function listModules() {
+  return (await readPages((page) => unwrap(api.GET('/v1/modules', page)))).flatMap((page) => page.modules);
+}
+
+export async function listProcessors() {
+  return (await readPages((page) => unwrap(api.GET('/v1/processors', page)))).flatMap(
+    (page) => page.processors,
+  );
+}
+
+export async function readPages<Page extends { next_cursor: string | null }>(
+  read: (request: PageRequest) => Promise<Page>,
+): Promise<Page[]> {
+  const pages: Page[] = [];
+  let cursor: string | undefined;
+  do {
+    const page = await read({ params: { query: { limit: 1000, cursor } } });
+    pages.push(page);
+    cursor = page.next_cursor ?? undefined;
+  } while (cursor);
+  return pages;
+}

@@ -1,0 +1,70 @@
+// Numbers, sizes and times as text. They are for the broker's own numbers, never for those of a payload.
+
+const INTEGER = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
+const SHORT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 2 });
+const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
+const TIME_UNITS = [
+  ['d', 86_400_000],
+  ['h', 3_600_000],
+  ['min', 60_000],
+  ['s', 1000],
+] as const;
+
+export function formatCount(count: number): string {
+  return INTEGER.format(count);
+}
+
+/** A measured number: "0.25", "1.2", "1,130". */
+export function formatRate(rate: number): string {
+  return (Math.abs(rate) < 10 ? SHORT : INTEGER).format(rate);
+}
+
+/** "1 record", "1,200 records". */
+export function plural(count: number, noun: string, nouns = `${noun}s`): string {
+  return `${formatCount(count)} ${count === 1 ? noun : nouns}`;
+}
+
+export function formatBytes(bytes: number): string {
+  const power = Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  return `${formatRate(bytes / 1024 ** power)} ${BYTE_UNITS[power]}`;
+}
+
+/** The two largest units: "4 min 12 s", "7 d", "1.8 ms". */
+export function formatDuration(ms: number): string {
+  const [large, small] = TIME_UNITS.filter(([, size]) => ms >= size);
+  if (!large) return `${formatRate(ms)} ms`;
+  const first = `${formatCount(Math.floor(ms / large[1]))} ${large[0]}`;
+  const rest = ms % large[1];
+  return small && rest >= small[1] ? `${first} ${Math.floor(rest / small[1])} ${small[0]}` : first;
+}
+
+export function formatAgo(time: number, now: number): string {
+  const age = now - time;
+  return age < 2000 ? 'just now' : `${formatDuration(age).split(' ', 2).join(' ')} ago`;
+}
+
+/** "14:32:07" in the browser's time zone. */
+export function formatClock(time: number): string {
+  const date = new Date(time);
+  return [date.getHours(), date.getMinutes(), date.getSeconds()].map(twoDigits).join(':');
+}
+
+/** "2026-12-17" in the browser's time zone. */
+export function formatDate(time: number): string {
+  const date = new Date(time);
+  return [date.getFullYear(), date.getMonth() + 1, date.getDate()].map(twoDigits).join('-');
+}
+
+export function formatDateTime(time: number): string {
+  return `${formatDate(time)} ${formatClock(time)}`;
+}
+
+/** UTC with milliseconds. A time beyond the range of `Date` stays a number. */
+export function formatUtc(time: number): string {
+  const date = new Date(time);
+  return Number.isNaN(date.getTime()) ? String(time) : date.toISOString();
+}
+
+function twoDigits(value: number): string {
+  return String(value).padStart(2, '0');
+}

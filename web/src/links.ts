@@ -1,0 +1,19 @@
+// The addresses of the dashboard's pages.
+
+export type Query = Record<string, string | number | undefined>;
+
+/** `href('topics', 'orders', { tab: 'settings' })` is `/ui/topics/orders?tab=settings`. */
+export function href(section: string, name?: string, query: Query = {}): string {
+  const path = section ? `/ui/${section}${name === undefined ? '' : `/${encodeURIComponent(name)}`}` : '/';
+  const search = new URLSearchParams();
+  for (const [key, value] of Object.entries(query)) {
+    if (value !== undefined && value !== '') search.set(key, String(value));
+  }
+  return search.size ? `${path}?${search.toString().replaceAll('%3A', ':')}` : path;
+}
+
+/** The permanent link of a record. */
+export function recordHref(topic: string, partition: number, offset: number): string {
+  const position = `${partition}:${offset}`;
+  return href('topics', topic, { offset: position, record: position });
+}

@@ -1,0 +1,80 @@
+<!-- @component One node of the flow diagram, at the origin: a box for a topic, a wheel, or the gate of a reader. -->
+<svelte:options namespace="svg" />
+
+<script lang="ts" module>
+  export const TOPIC_WIDTH = 184;
+</script>
+
+<script lang="ts">
+  import { ICONS } from '../../components/icons';
+  import { seriesPaths } from '../../components/shapes';
+  import { formatRate } from '../../format';
+  import { samples, topicMetric } from '../../state/samples.svelte';
+  import type { FlowNode } from './layout';
+
+  /** `bank` is half the width of the channel that leads to the node. */
+  let { node, bank }: { node: FlowNode; bank: number } = $props();
+
+  const rate = $derived(`${formatRate(node.rate ?? 0)}/s`);
+  const noteClass = $derived(`t-num t-${node.trouble ?? 'dim'}`);
+
+  /** Names often differ only at their end, so it removes the middle. */
+  function shorten(name: string, length: number): string {
+    return name.length > length ? `${name.slice(0, length - 9)}…${name.slice(-8)}` : name;
+  }
+</script>
+
+<a href={node.href} aria-label="{node.kind} {node.name} {node.note}">
+  <title>{node.name}</title>
+  {#if node.kind === 'topic'}
+    {const paths = $derived(
+      seriesPaths(samples.rates(topicMetric(node.name, 'records_in'), 60), TOPIC_WIDTH - 1, 18),
+    )}
+    <rect class={['node', { failed: node.trouble }]} y="-25" width={TOPIC_WIDTH} height="50" rx="3" />
+    <g transform="translate(0.5 6.5)">
+      <path class="node-area" d={paths.area} /><path class="node-line" d={paths.line} />
+    </g>
+    <text class="t-name" x="10" y="-7">{shorten(node.name, 24 - rate.length)}</text>
+    <text class="t-num" x={TOPIC_WIDTH - 10} y="-7" text-anchor="end">{rate}</text>
+    <text class={noteClass} x="10" y="12">{node.note}</text>
+  {:else if node.kind === 'processor'}
+    <circle class={['wheel', { failed: node.trouble === 'fail' }]} r="17" />
+    {#if node.trouble}<path class="gate shut" d="M-24 -14v28" />{/if}
+    <g transform="translate(-12 -12) scale(1.5)">
+      <path class={['spokes', { turn: !node.trouble }]} d={ICONS.processor} />
+    </g>
+    <text class="t-name halo" y="32" text-anchor="middle">{shorten(node.name, 22)}</text>
+    <text class="{noteClass} t-small halo" y="46" text-anchor="middle">{node.note}</text>
+  {:else}
+    {#if node.trouble}
+      <path
+        class="pool"
+        d="M-110 {-bank}C-74 {-bank} -66 -19 -36 -19H-2V19H-36C-66 19 -74 {bank} -110 {bank}z"
+      />
+      <path class="gate shut" d="M0 -21V21" />
+    {:else}
+      <path class="gate" d="M0 {-bank - 2}v-8M0 {bank + 2}v8" />
+    {/if}
+    <text class="t-name" x="14" y="-2">{shorten(node.name, 20)}</text>
+    <text class={noteClass} x="14" y="14">{node.note}</text>
+  {/if}
+</a>
+
+<style>
+  a:hover .t-name {
+    text-decoration: underline;
+  }
+  .spokes {
+    fill: none;
+    stroke: var(--ink-3);
+    stroke-width: 0.9;
+    stroke-linecap: round;
+  }
+  .turn {
+    stroke: var(--water);
+  }
+  .failed {
+    stroke: var(--fail-mark);
+    stroke-width: 2;
+  }
+</style>

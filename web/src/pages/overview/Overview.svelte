@@ -1,0 +1,102 @@
+<!-- @component The overview of a broker with topics: the summary, the flow, the newest records and plots. -->
+<script lang="ts">
+  import { untrack } from 'svelte';
+  import { countOffsets } from '../../api/topics';
+  import PageTitle from '../../components/PageTitle.svelte';
+  import { plural } from '../../format';
+  import { href } from '../../links';
+  import { router } from '../../state/router.svelte';
+  import { samples } from '../../state/samples.svelte';
+  import BrokerPlots from './BrokerPlots.svelte';
+  import { buildFlow } from './flow';
+  import FlowDiagram from './FlowDiagram.svelte';
+  import FlowList from './FlowList.svelte';
+  import type { Inventory } from './inventory';
+  import { limitFlow, placeNodes } from './layout';
+  import NewestRecords from './NewestRecords.svelte';
+  import { summarize, type Summary } from './summary';
+
+  let { inventory }: { inventory: Inventory } = $props();
+
+  const NODES_MAX = 40;
+  const DIAGRAM_WIDTH_MIN = 900;
+  const UNKNOWN: Summary = {
+    title: 'The state of the broker is unknown',
+    reason: 'This is the last known state. The page reconnects by itself.',
+  };
+
+  let width = $state(0);
+  const summary = $derived(samples.retryAt ? UNKNOWN : summarize(inventory));
+  const wholeFlow = $derived(buildFlow(inventory));
+  const flow = $derived(limitFlow(wholeFlow, NODES_MAX));
+  const nodes = $derived(placeNodes(flow));
+
+  const firstWithRecords = untrack(
+    () => inventory.topics.find(({ partitions }) => countOffsets(partitions) > 0)?.name,
+  );
+  const shownName = $derived(router.query('topic') ?? firstWithRecords);
+  const shown = $derived(inventory.topics.find(({ name }) => name === shownName) ?? inventory.topics[0]);
+</script>
+
+<PageTitle title={summary.title}>
+  <p>
+    {summary.reason}
+    {#if summary.href}<a class="link" href={summary.href}>See why</a>{/if}
+  </p>
+</PageTitle>
+
+<div class="flow" bind:clientWidth={width}>
+  {#if width >= DIAGRAM_WIDTH_MIN}<FlowDiagram
+      {nodes}
+      edges={flow.edges}
+      available={width}
+    />{:else if width}<FlowList {nodes} />{/if}
+  {#if wholeFlow.nodes.length > nodes.length}
+    <p class="dim">
+      The flow leaves out {plural(wholeFlow.nodes.length - nodes.length, 'quieter node')}.
+      <a class="link" href={href('topics')}>See all topics</a>
+    </p>
+  {/if}
+</div>
+
+<div class="two">
+  {#if shown}
+    <div>
+      <div class="head">
+        <h2>
+          <label for="shown-topic">Newest records in</label>
+        </h2>
+        <select
+          id="shown-topic"
+          value={shown.name}
+          onchange={(event) => router.setQuery({ topic: event.currentTarget.value })}
+        >
+          {#each inventory.topics as { name } (name)}<option>{name}</option>{/each}
+        </select>
+        <a class="link end opt" href={href('topics', shown.name)}>Open topic</a>
+      </div>
+      {#key shown.id}<NewestRecords topic={shown} />{/key}
+    </div>
+  {/if}
+  <div>
+    <div class="head">
+      <h2>This broker</h2>
+      <span class="dim">up to 15 minutes</span>
+    </div>
+    <BrokerPlots />
+  </div>
+</div>
+
+<style>
+  .flow {
+    margin: 20px 0;
+  }
+  h2 {
+    line-height: var(--control-small);
+  }
+  select {
+    max-width: 55%;
+    min-height: var(--control-small);
+    padding: 0 4px;
+  }
+</style>

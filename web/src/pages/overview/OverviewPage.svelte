@@ -1,0 +1,42 @@
+<!-- @component The first page. It depends on what the broker has: nothing, only the demo, or more. -->
+<script lang="ts">
+  import Loaded from '../../components/Loaded.svelte';
+  import PageTitle from '../../components/PageTitle.svelte';
+  import State from '../../components/State.svelte';
+  import { href } from '../../links';
+  import { Resource } from '../../state/resource.svelte';
+  import { samples } from '../../state/samples.svelte';
+  import FirstRun from './FirstRun.svelte';
+  import { topicRate } from './flow';
+  import { loadInventory } from './inventory';
+  import Overview from './Overview.svelte';
+
+  const DEMO_TOPIC = 'earthquakes';
+
+  const resource = new Resource(loadInventory, 3000);
+  /** The first samples of a new broker say nothing about the demo yet. */
+  const arriving = $derived(!samples.retryAt && (samples.all.length < 3 || topicRate(DEMO_TOPIC) > 0));
+</script>
+
+<Loaded {resource} what="the overview">
+  {#snippet children(inventory)}
+    {const [first, second] = $derived(inventory.topics)}
+    {#if !first}
+      <PageTitle title="The broker is running, and has no topics yet">
+        <p>To see it with live data, start it with <code>levada serve --demo</code>.</p>
+      </PageTitle>
+      <State
+        kind="empty"
+        title="Records flow through topics"
+        text="Create a topic and produce a record. This page then shows who writes and who reads."
+      >
+        <a class="btn go" href={href('topics', undefined, { new: 1 })}>Create a topic</a>
+        <a class="btn" href="/docs">Read the API reference</a>
+      </State>
+    {:else if first.name === DEMO_TOPIC && !second && !inventory.readers.some(({ kind }) => kind === 'group')}
+      <FirstRun topic={first} {arriving} />
+    {:else}
+      <Overview {inventory} />
+    {/if}
+  {/snippet}
+</Loaded>

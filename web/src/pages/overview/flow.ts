@@ -1,0 +1,109 @@
+// Builds the graph of topics, processors and readers, with their current rates.
+
+import type { Schemas } from '../../api/client';
+import type { Processor } from '../../api/lists';
+import { formatCount, plural } from '../../format';
+import { href } from '../../links';
+import { groupMetric, processorMetric, samples, topicMetric } from '../../state/samples.svelte';
+import type { Inventory } from './inventory';
+import type { Flow, FlowEdge, FlowNode } from './layout';
+
+export function buildFlow({ topics, processors, readers, stuck }: Inventory): Flow {
+  const flow: Flow = { nodes: [], edges: [] };
+  for (const { name, partitions } of topics) {
+    const unavailable = partitions.some((partition) => partition.unavailable);
+    flow.nodes.push({
+      ...identify('topic', name),
+      rate: topicRate(name),
+      note: unavailable ? 'unavailable' : '',
+      trouble: unavailable ? 'fail' : undefined,
+    });
+  }
+  for (const processor of processors) {
+    const node = processorNode(processor);
+    flow.nodes.push(node);
+    flow.edges.push(...processorEdges(processor, node));
+  }
+  const liveReaders = new Map<string, number>();
+  for (const reader of readers) {
+    if (reader.kind === 'group')
+      addGroup(
+        flow,
+        reader,
+        stuck.some(({ group, topic }) => group === reader.name && topic === reader.topic),
+      );
+    else if (reader.kind !== 'processor')
+      liveReaders.set(reader.topic, (liveReaders.get(reader.topic) ?? 0) + 1);
+  }
+  for (const [topic, count] of liveReaders) {
+    const id = `live/${topic}`;
+    flow.nodes.push({
+      id,
+      kind: 'reader',
+      name: plural(count, 'live reader'),
+      note: 'without a group',
+      href: href('topics', topic, { tab: 'readers' }),
+    });
+    flow.edges.push({
+      from: `topic/${topic}`,
+      to: id,
+      rate: Math.min(count * topicRate(topic), samples.rate(topicMetric(topic, 'records_out'))),
+    });
+  }
+  return flow;
+}
+
+export function topicRate(topic: string): number {
+  return samples.rate(topicMetric(topic, 'records_in'));
+}
+
+function identify(kind: 'topic' | 'processor', name: string) {
+  return { id: `${kind}/${name}`, kind, name, href: href(`${kind}s`, name) };
+}
+
+function processorNode({ name, state, tasks }: Processor): FlowNode {
+  const node = { ...identify('processor', name), rate: samples.rate(processorMetric(name, 'records_in')) };
+  const lag = tasks.reduce((sum, task) => sum + task.lag, 0);
+  if (state === 'running') return { ...node, note: lag > node.rate ? `lag ${formatCount(lag)}` : '' };
+  return {
+    ...node,
+    note: `${state}, ${formatCount(lag)} waiting`,
+    trouble: state === 'failed' ? 'fail' : 'wait',
+  };
+}
+
+function processorEdges({ name, document }: Processor, { id, rate = 0 }: FlowNode): FlowEdge[] {
+  const { sources, sink, on_error } = document;
+  const deadLetters =
+    on_error?.then === 'dead_letter'
+      ? sources.map(({ topic }) => on_error.topic ?? `${topic}.dead-letter`)
+      : [];
+  return [
+    // The broker counts the input of a processor as one number. No source can give more than is read from it.
+    ...sources.map(({ topic }) => ({
+      from: `topic/${topic}`,
+      to: id,
+      rate: Math.min(rate, samples.rate(topicMetric(topic, 'records_out'))),
+    })),
+    { from: id, to: `topic/${sink.topic}`, rate: samples.rate(processorMetric(name, 'records_out')) },
+    ...deadLetters.map((topic) => ({ from: id, to: `topic/${topic}`, rate: 0, spillway: true })),
+  ];
+}
+
+/** A group has one node for each of its topics, because it can be stuck in only one of them. */
+function addGroup(flow: Flow, { name, topic, lag, members }: Schemas['Reader'], stuck: boolean) {
+  const id = `group/${topic}/${name}`;
+  const rate = samples.rate(groupMetric(name, 'committed'));
+  const healthy = `${plural(members ?? 0, 'member')}, ${lag ? `lag ${formatCount(lag)}` : 'no lag'}`;
+  const note = stuck ? (lag ? `${formatCount(lag)} waiting` : 'is stuck') : healthy;
+  flow.nodes.push({
+    id,
+    kind: 'reader',
+    name,
+    href: href('groups', name),
+    rate,
+    note,
+    trouble: stuck ? 'wait' : undefined,
+  });
+  flow.edges.push({ from: `topic/${topic}`, to: id, rate: stuck ? topicRate(topic) : rate });
+}

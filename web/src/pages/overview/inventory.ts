@@ -1,0 +1,43 @@
+// Reads what the overview shows besides the samples: the objects of the broker, and which groups are stuck.
+
+import type { Schemas } from '../../api/client';
+import { listProcessors, listTopics, type Processor } from '../../api/lists';
+import { ifFound, readGroup } from '../../api/reads';
+import { listReaders, type Topic } from '../../api/topics';
+import { isStuck } from '../groups/ladder';
+import { reportOn } from '../groups/report';
+
+export interface Inventory {
+  /** Without internal topics. */
+  topics: Topic[];
+  processors: Processor[];
+  readers: Schemas['Reader'][];
+  stuck: { group: string; topic: string; partition: number; reason: string }[];
+}
+
+/** Each check is a request, so only the groups with the highest lag are checked. */
+const CHECKED_GROUPS_MAX = 10;
+
+export async function loadInventory(): Promise<Inventory> {
+  const [allTopics, processors, allReaders] = await Promise.all([
+    listTopics(),
+    listProcessors(),
+    listReaders(),
+  ]);
+  const topics = allTopics.filter(({ internal }) => !internal);
+  const names = new Set(topics.map(({ name }) => name));
+  const readers = allReaders.filter(({ topic, name }) => names.has(topic) && name !== `redrive.${topic}`);
+  return { topics, processors, readers, stuck: await findStuckGroups(readers) };
+}
+
+async function findStuckGroups(readers: Schemas['Reader'][]): Promise<Inventory['stuck']> {
+  const active = readers.filter(({ members }) => members).sort((a, b) => (b.lag ?? 0) - (a.lag ?? 0));
+  const names = [...new Set(active.map(({ name }) => name))].slice(0, CHECKED_GROUPS_MAX);
+  const groups = await Promise.all(names.map((group) => ifFound(readGroup(group))));
+  const reports = await reportOn(groups.filter((group) => group !== undefined));
+  return reports.flatMap(({ group: { group }, worst }) => {
+    if (!worst?.cause || !isStuck(worst)) return [];
+    const { topic, partition } = worst.position;
+    return { group, topic, partition, reason: `${worst.cause.title}. ${worst.cause.detail}` };
+  });
+}

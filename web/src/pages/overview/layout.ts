@@ -1,0 +1,86 @@
+// Places the nodes of the flow diagram. Records flow from left to right, and every end of the flow has its own row.
+
+export interface FlowNode {
+  id: string;
+  kind: 'topic' | 'processor' | 'reader';
+  name: string;
+  href: string;
+  note: string;
+  /** Records per second that it receives; absent if the broker does not measure them. */
+  rate?: number;
+  trouble?: 'wait' | 'fail';
+}
+
+export interface FlowEdge {
+  from: string;
+  to: string;
+  rate: number;
+  /** It carries dead letters. */
+  spillway?: boolean;
+}
+
+export interface Flow {
+  nodes: FlowNode[];
+  edges: FlowEdge[];
+}
+
+export interface PlacedNode extends FlowNode {
+  /** The length of the longest path to the node, without cycles. */
+  column: number;
+  row: number;
+  /** The node beside which it was placed. */
+  parent?: string;
+}
+
+/** Keeps the nodes in trouble and then the busiest ones, each with the topics that it reads. */
+export function limitFlow({ nodes, edges }: Flow, nodesMax: number): Flow {
+  const kept = new Set<string>();
+  for (const node of nodes.toSorted((a, b) => importance(b) - importance(a))) {
+    if (kept.size === nodesMax) break;
+    const sources =
+      node.kind === 'topic' ? [] : edges.filter(({ to }) => to === node.id).map(({ from }) => from);
+    const added = [node.id, ...sources].filter((id) => !kept.has(id));
+    if (kept.size + added.length <= nodesMax) added.forEach((id) => kept.add(id));
+  }
+  return {
+    nodes: nodes.filter(({ id }) => kept.has(id)),
+    edges: edges.filter(({ from, to }) => kept.has(from) && kept.has(to)),
+  };
+}
+
+/** Returns the nodes in depth-first order, which is also their order as a list. */
+export function placeNodes({ nodes, edges }: Flow): PlacedNode[] {
+  const placed = new Map<string, PlacedNode>();
+  const upstreamFirst: PlacedNode[] = [];
+  let rows = 0;
+
+  function visit(node: FlowNode, parent?: string): number[] {
+    if (placed.has(node.id)) return [];
+    const entry = { ...node, parent, column: 0, row: 0 };
+    placed.set(node.id, entry);
+    const childRows = nodes
+      .filter(({ id }) => isLinked(edges, node.id, id))
+      .flatMap((child) => visit(child, node.id));
+    // A processor is in line with its first output; a topic is in the middle of its readers.
+    const first = childRows[0] ?? rows++;
+    entry.row = node.kind === 'topic' ? (first + (childRows.at(-1) ?? first)) / 2 : first;
+    upstreamFirst.unshift(entry);
+    return [entry.row];
+  }
+
+  // A cycle has no node without input, so all nodes follow the sources.
+  for (const node of [...nodes.filter(({ id }) => !edges.some(({ to }) => to === id)), ...nodes]) visit(node);
+  for (const [index, node] of upstreamFirst.entries()) {
+    const inputs = upstreamFirst.slice(0, index).filter(({ id }) => isLinked(edges, id, node.id));
+    node.column = Math.max(node.kind === 'topic' ? 0 : 1, ...inputs.map(({ column }) => column + 1));
+  }
+  return [...placed.values()];
+}
+
+function isLinked(edges: FlowEdge[], from: string, to: string): boolean {
+  return edges.some((edge) => edge.from === from && edge.to === to);
+}
+
+function importance(node: FlowNode): number {
+  return node.trouble ? Number.MAX_SAFE_INTEGER : (node.rate ?? 0);
+}

@@ -1,0 +1,56 @@
+// The sentence that answers "is everything all right?". It names the worst problem.
+
+import { plural } from '../../format';
+import { href } from '../../links';
+import type { Inventory } from './inventory';
+
+export interface Summary {
+  title: string;
+  reason: string;
+  /** The page that explains the problem. */
+  href?: string;
+}
+
+export function summarize(inventory: Inventory): Summary {
+  const [worst, ...others] = findProblems(inventory);
+  if (worst) {
+    const rest = others.length
+      ? `${plural(others.length, 'more problem needs', 'more problems need')} attention.`
+      : 'Everything else is running.';
+    return { ...worst, title: `${worst.title}. ${rest}` };
+  }
+  const { topics, processors, readers } = inventory;
+  const groups = new Set(readers.filter(({ kind }) => kind === 'group').map(({ name }) => name));
+  return {
+    title: 'Everything is running',
+    reason: `The broker has ${plural(topics.length, 'topic')}, ${plural(processors.length, 'processor')} and ${plural(groups.size, 'consumer group')}.`,
+  };
+}
+
+/** The worst problem is first. */
+function* findProblems({ topics, processors, stuck }: Inventory): Generator<Summary> {
+  for (const { name, partitions } of topics) {
+    const { partition, unavailable } = partitions.find((entry) => entry.unavailable) ?? {};
+    if (unavailable)
+      yield {
+        title: `Partition ${partition} of ${name} is unavailable`,
+        reason: unavailable,
+        href: href('topics', name, { tab: 'partitions' }),
+      };
+  }
+  for (const { name, state, failure } of processors) {
+    if (state === 'failed')
+      yield { title: `${name} has failed`, reason: failure?.reason ?? '', href: href('processors', name) };
+  }
+  for (const { group, partition, reason } of stuck) {
+    yield { title: `${group} is stuck at partition ${partition}`, reason, href: href('groups', group) };
+  }
+  for (const { name, state } of processors) {
+    if (state === 'paused')
+      yield {
+        title: `${name} is paused`,
+        reason: 'Its records wait until you resume it.',
+        href: href('processors', name),
+      };
+  }
+}

@@ -1,0 +1,42 @@
+<!-- @component The progress and the result of a sender. Sending stops when the user leaves the page. -->
+<script lang="ts">
+  import Problem from '../../components/Problem.svelte';
+  import { formatCount, plural } from '../../format';
+  import { href, recordHref } from '../../links';
+  import type { Sender } from './sender.svelte';
+
+  let { sender }: { sender: Sender } = $props();
+
+  const { topic, last } = $derived(sender);
+
+  $effect(() => () => (sender.stopped = true));
+</script>
+
+{#if topic && (sender.stored > 0 || !sender.error)}
+  <div class="actions">
+    {#if sender.busy}
+      <button class="btn small" type="button" onclick={() => (sender.stopped = true)}>Stop</button>
+      <progress aria-label="Sent" value={sender.progress}></progress>
+    {/if}
+    <p class="num" role="status" aria-busy={sender.busy}>
+      {#if sender.stopped && !sender.busy}Stopped.{/if}
+      <b>Stored {plural(sender.stored, 'record')}</b> in
+      <a class="link" href={href('topics', topic)}>{topic}</a>.
+      {#if sender.rejected}<span class="fail">Rejected {formatCount(sender.rejected)}.</span>{/if}
+      {#if last?.partition !== undefined && last.offset !== undefined}
+        <a class="link" href={recordHref(topic, last.partition, last.offset)}>
+          Open partition {last.partition}, offset {formatCount(last.offset)}
+        </a>
+      {/if}
+    </p>
+  </div>
+{/if}
+<Problem error={sender.error} />
+{#if sender.rejected}
+  <ul class="mid" aria-label="Rejected records">
+    {#each sender.rejections as rejection (rejection)}<li>{rejection}</li>{/each}
+    {#if sender.rejected > sender.rejections.length}<li>
+        and {formatCount(sender.rejected - sender.rejections.length)} more
+      </li>{/if}
+  </ul>
+{/if}

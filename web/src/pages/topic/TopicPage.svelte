@@ -1,0 +1,68 @@
+<!-- @component One topic: its facts, and tabs for records, partitions, settings and readers. -->
+<script lang="ts">
+  import { countBytes, countOffsets, listReaders, readTopic } from '../../api/topics';
+  import Loaded from '../../components/Loaded.svelte';
+  import PageTitle from '../../components/PageTitle.svelte';
+  import Tabs from '../../components/Tabs.svelte';
+  import { formatBytes, formatDuration, formatRate, plural } from '../../format';
+  import { href } from '../../links';
+  import { Resource } from '../../state/resource.svelte';
+  import { router } from '../../state/router.svelte';
+  import { samples, topicMetric } from '../../state/samples.svelte';
+  import PartitionsTab from './PartitionsTab.svelte';
+  import ReadersTab from './ReadersTab.svelte';
+  import RecordsTab from './RecordsTab.svelte';
+  import SettingsTab from './SettingsTab.svelte';
+
+  let { name }: { name: string } = $props();
+
+  const resource = new Resource(() => readTopic(name), 2000);
+  const readers = new Resource(() => listReaders(name), 3000);
+  const tab = $derived(router.query('tab'));
+</script>
+
+<PageTitle title={name}>
+  {#if resource.value}
+    {const { partitions, partition_count, effective_config: config } = $derived(resource.value)}
+    {const compacted = $derived(config['cleanup.policy'].includes('compact'))}
+    <div class="facts">
+      <span><b>{plural(countOffsets(partitions), compacted ? 'offset' : 'record')}</b></span>
+      <span>{formatBytes(countBytes(partitions))}</span>
+      <span>{plural(partition_count, 'partition')}</span>
+      {#if compacted}<span>compacted</span>{/if}
+      {#if config['cleanup.policy'].includes('delete')}
+        <span>
+          retention <b>
+            {config['retention.ms'] < 0 ? 'without time limit' : formatDuration(config['retention.ms'])}
+          </b>
+        </span>
+      {/if}
+      <span><b>{formatRate(samples.rate(topicMetric(name, 'records_in')))}</b> in/s</span>
+      {#if readers.value}<span>{plural(readers.value.length, 'reader')}</span>{/if}
+    </div>
+  {/if}
+  {#snippet actions()}
+    {#if resource.value?.internal === false}
+      <a class="btn" href={href('processors', undefined, { new: 1, source: name })}>Create a processor</a>
+      <a class="btn" href={href('produce', undefined, { topic: name })}>Produce</a>
+    {/if}
+  {/snippet}
+</PageTitle>
+
+<Loaded {resource} what="the topic">
+  {#snippet children(topic)}
+    <Tabs
+      label="Topic"
+      tabs={{ records: 'Records', partitions: 'Partitions', settings: 'Settings', readers: 'Readers' }}
+    />
+    {#if tab === 'partitions'}
+      <PartitionsTab {topic} onchange={() => resource.refresh()} />
+    {:else if tab === 'settings'}
+      <SettingsTab {topic} readers={readers.value ?? []} onchange={() => resource.refresh()} />
+    {:else if tab === 'readers'}
+      <ReadersTab topic={name} {readers} />
+    {:else}
+      {#key topic.id}<RecordsTab {topic} />{/key}
+    {/if}
+  {/snippet}
+</Loaded>

@@ -1,0 +1,158 @@
+<!-- @component All topics, to find one. -->
+<script lang="ts">
+  import { listTopics } from '../../api/lists';
+  import { countBytes, countOffsets, listReaders, type Topic } from '../../api/topics';
+  import Loaded from '../../components/Loaded.svelte';
+  import PageTitle from '../../components/PageTitle.svelte';
+  import Sparkline from '../../components/Sparkline.svelte';
+  import State from '../../components/State.svelte';
+  import { formatBytes, formatCount, formatRate, plural } from '../../format';
+  import { href } from '../../links';
+  import { Resource } from '../../state/resource.svelte';
+  import { router } from '../../state/router.svelte';
+  import { samples, topicMetric } from '../../state/samples.svelte';
+  import CreateTopicDialog from './CreateTopicDialog.svelte';
+  import LastRecord from './LastRecord.svelte';
+
+  const PAGE_ROWS = 50;
+  const SORT_KEYS: Record<string, (topic: Topic) => number> = {
+    rate: ({ name }) => samples.rate(topicMetric(name, 'records_in')),
+    records: ({ partitions }) => countOffsets(partitions),
+    size: ({ partitions }) => countBytes(partitions),
+  };
+
+  const topics = new Resource(listTopics, 5000);
+  const readers = new Resource(() => listReaders(), 5000);
+  let limit = $state(PAGE_ROWS);
+
+  const search = $derived(router.query('search') ?? '');
+  const sort = $derived(router.query('sort') ?? '');
+  const withInternal = $derived(router.query('internal') !== undefined);
+  const own = $derived(topics.value?.filter(({ internal }) => !internal));
+  const found = $derived(
+    ((withInternal ? topics.value : own) ?? [])
+      .filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()))
+      .map((topic) => ({ topic, key: SORT_KEYS[sort]?.(topic) ?? 0 }))
+      .sort((a, b) => b.key - a.key),
+  );
+</script>
+
+{#snippet sortable(key: string, label: string, classes = '')}
+  <th class={classes} aria-sort={sort === key ? (key ? 'descending' : 'ascending') : undefined}>
+    <a href={router.withQuery({ sort: key })}>{label}</a>
+  </th>
+{/snippet}
+
+<PageTitle title={own?.length ? plural(own.length, 'topic') : 'Topics'}>
+  {#if own?.length}
+    {const partitions = $derived(own.flatMap((topic) => topic.partitions))}
+    <p>
+      {plural(countOffsets(partitions), 'record')} in {plural(partitions.length, 'partition')}, {formatBytes(
+        countBytes(partitions),
+      )} on disk.
+    </p>
+  {/if}
+  {#snippet actions()}<a class="btn go" href={router.withQuery({ new: 1 })}>Create a topic</a>{/snippet}
+</PageTitle>
+
+<div class="tools actions">
+  <input
+    type="search"
+    aria-label="Search topics"
+    placeholder="Search topics"
+    value={search}
+    oninput={(event) => router.setQuery({ search: event.currentTarget.value }, { replace: true })}
+  />
+  <label class="check">
+    <input
+      type="checkbox"
+      checked={withInternal}
+      onchange={() => router.setQuery({ internal: withInternal ? undefined : 1 })}
+    />Show internal topics
+  </label>
+</div>
+
+<Loaded resource={topics} what="the topics">
+  {#if found.length === 0}
+    <State
+      kind="empty"
+      title={search ? `No topic has "${search}" in its name` : 'No topics yet'}
+      text="A topic is a log of records. Create one, and then produce to it."
+    />
+  {:else}
+    <div class="sheet wide">
+      <table aria-label="Topics" aria-rowcount={found.length + 1}>
+        <thead>
+          <tr>
+            {@render sortable('', 'Topic')}
+            <th class="opt">Last 3 minutes</th>
+            {@render sortable('rate', 'In/s', 'num')}
+            {@render sortable('records', 'Records', 'num')}
+            {@render sortable('size', 'Size', 'num')}
+            <th class="num opt">Partitions</th><th class="num opt">Readers</th><th class="num opt">
+              Last record
+            </th>
+          </tr>
+        </thead>
+        <tbody>
+          {#each found.slice(0, limit) as { topic } (topic.name)}
+            {const rates = $derived(
+              topic.internal ? [] : samples.rates(topicMetric(topic.name, 'records_in'), 180),
+            )}
+            <tr>
+              <td class="name clip">
+                <a href={href('topics', topic.name)}><b>{topic.name}</b></a>
+                {#if topic.effective_config['cleanup.policy'].includes('compact')}<span class="tag opt">
+                    compacted
+                  </span>{/if}
+                {#if topic.partitions.some(({ unavailable }) => unavailable)}<span class="fail">
+                    unavailable
+                  </span>{/if}
+              </td>
+              <td class="trend opt"><Sparkline values={rates} width={160} /></td>
+              <td class="num">{topic.internal ? '–' : formatRate(rates.at(-1) ?? 0)}</td>
+              <td class="num">{formatCount(countOffsets(topic.partitions))}</td>
+              <td class="num">{formatBytes(countBytes(topic.partitions))}</td>
+              <td class="num opt">{formatCount(topic.partition_count)}</td>
+              <td class="num opt">{readers.value?.filter((reader) => reader.topic === topic.name).length}</td>
+              <td class="num opt mid"><LastRecord {topic} /></td>
+            </tr>
+          {/each}
+        </tbody>
+      </table>
+    </div>
+    {#if found.length > limit}
+      <div class="tools actions">
+        <button class="btn" onclick={() => (limit += PAGE_ROWS)}>Show more</button>
+        <span class="mid">{limit} of {plural(found.length, 'topic')}</span>
+      </div>
+    {/if}
+  {/if}
+</Loaded>
+
+{#if router.query('new')}<CreateTopicDialog
+    onclose={() => router.setQuery({ new: undefined }, { replace: true })}
+  />{/if}
+
+<style>
+  .tools {
+    gap: 4px 20px;
+    margin: 20px 0 12px;
+  }
+  [type='search'] {
+    flex: 0 1 360px;
+  }
+  .name {
+    width: 34%;
+    min-width: 140px;
+    max-width: 0;
+  }
+  .trend {
+    width: 184px;
+  }
+  [aria-sort],
+  th a:hover {
+    color: var(--ink);
+    font-weight: 600;
+  }
+</style>

@@ -1,0 +1,68 @@
+// The parts of a record that was read with `format=text`: keys, values and headers are null, text or bytes.
+
+import type { Schemas } from '../api/client';
+
+/** The HTTP client widens the pairs of `headers` to arrays. `headersOf` returns them as pairs. */
+export type StoredRecord = Omit<Schemas['ReadRecord'], 'headers'> & { headers: Payload[][] };
+
+/** The form that the API uses for header values. */
+export type Payload = null | string | { base64: string };
+
+export function keyOf(record: StoredRecord): Payload {
+  return record.key_base64 === undefined ? (record.key ?? null) : { base64: record.key_base64 };
+}
+
+export function valueOf(record: Pick<StoredRecord, 'value_text' | 'value_base64'>): Payload {
+  return record.value_base64 === undefined ? (record.value_text ?? null) : { base64: record.value_base64 };
+}
+
+export function headersOf(record: StoredRecord): [name: string, value: Payload][] {
+  return record.headers as [string, Payload][];
+}
+
+/** "partition:offset", as in links. */
+export function positionOf(record: { partition: number; offset: number }): string {
+  return `${record.partition}:${record.offset}`;
+}
+
+export function parsePosition(text = ''): { partition: number; offset: number } | undefined {
+  const match = /^(\d+):(\d+)$/.exec(text);
+  return match ? { partition: Number(match[1]), offset: Number(match[2]) } : undefined;
+}
+
+/** The text, or the Base64 of bytes. */
+export function textOf(payload: Payload): string {
+  return typeof payload === 'string' ? payload : (payload?.base64 ?? '');
+}
+
+export function byteLength(payload: Payload): number {
+  const text = textOf(payload);
+  if (typeof payload === 'string') return new TextEncoder().encode(text).length;
+  return (text.length / 4) * 3 - (text.endsWith('==') ? 2 : Number(text.endsWith('=')));
+}
+
+/** The first `limit` bytes. Only these are decoded. */
+export function firstBytes(payload: Payload, limit: number): Uint8Array {
+  const bytes =
+    typeof payload === 'string'
+      ? new TextEncoder().encode(payload.slice(0, limit + 1))
+      : Uint8Array.from(atob(textOf(payload).slice(0, Math.ceil(limit / 3) * 4)), (byte) =>
+          byte.charCodeAt(0),
+        );
+  return bytes.subarray(0, limit);
+}
+
+export function toHex(bytes: Uint8Array): string {
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join(' ');
+}
+
+/** Lines of eight bytes: position, hex, ASCII. */
+export function hexDump(bytes: Uint8Array): string {
+  const lines = [];
+  for (let at = 0; at < bytes.length; at += 8) {
+    const line = bytes.subarray(at, at + 8);
+    const ascii = String.fromCharCode(...line).replace(/[^ -~]/g, '.');
+    lines.push(`${at.toString(16).padStart(6, '0')}  ${toHex(line).padEnd(23)}  ${ascii}`);
+  }
+  return lines.join('\n');
+}

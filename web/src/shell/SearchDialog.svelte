@@ -1,0 +1,112 @@
+<!-- @component Ctrl K: opens any page, object or record. -->
+<script lang="ts">
+  import Dialog from '../components/Dialog.svelte';
+  import Icon from '../components/Icon.svelte';
+  import { href } from '../links';
+  import { Resource } from '../state/resource.svelte';
+  import { router } from '../state/router.svelte';
+  import { loadDestinations, search, type Destination } from './search';
+  import { SECTIONS } from './sections';
+
+  let { onclose }: { onclose: () => void } = $props();
+
+  const PAGES: Destination[] = [
+    ...SECTIONS.map(({ id, title, icon }) => ({ name: title, kind: 'page', icon, href: href(id) })),
+    { name: 'Create a topic', kind: 'action', icon: 'plus', href: href('topics', undefined, { new: 1 }) },
+    {
+      name: 'Create a processor',
+      kind: 'action',
+      icon: 'plus',
+      href: href('processors', undefined, { new: 1 }),
+    },
+  ];
+
+  const objects = new Resource(loadDestinations);
+  let query = $state('');
+  let selected = $state(0);
+  const results = $derived(search([...PAGES, ...(objects.value ?? [])], query));
+
+  function onkeydown(event: KeyboardEvent) {
+    const result = results[selected];
+    if (!result) return;
+    if (event.key === 'ArrowDown') selected = (selected + 1) % results.length;
+    else if (event.key === 'ArrowUp') selected = (selected || results.length) - 1;
+    else if (event.key === 'Enter') {
+      onclose();
+      router.go(result.href);
+    } else return;
+    event.preventDefault();
+  }
+</script>
+
+<Dialog title="Search everything" bare {onclose}>
+  <input
+    role="combobox"
+    aria-label="Search everything"
+    aria-expanded={results.length > 0}
+    aria-controls="results"
+    aria-activedescendant={results.length ? `result-${selected}` : undefined}
+    placeholder="Topic, group, module, processor or page"
+    autocomplete="off"
+    bind:value={query}
+    oninput={() => (selected = 0)}
+    {onkeydown}
+  />
+  <div id="results" role="listbox" aria-label="Results" hidden={results.length === 0}>
+    {#each results as result, index (result.href)}
+      <a
+        id="result-{index}"
+        role="option"
+        aria-selected={index === selected}
+        tabindex="-1"
+        href={result.href}
+        onclick={onclose}
+      >
+        <Icon name={result.icon} /><span class="clip">{result.name}</span>
+        <span class="kind dim">{result.kind}</span>
+      </a>
+    {/each}
+  </div>
+  <p class="dim" aria-live="polite">
+    {#if objects.error}{objects.error.message}{:else if objects.value && results.length === 0}Nothing has this
+      name.{/if}
+    To open a record, type its topic and <code>partition:offset</code>.
+  </p>
+</Dialog>
+
+<style>
+  input[role] {
+    width: 100%;
+    height: 48px;
+    padding: 0 16px;
+    border: 0;
+    outline: none;
+    font-size: 15px;
+  }
+  div {
+    padding: 6px 0;
+    border-top: 1px solid var(--line);
+  }
+  a {
+    display: flex;
+    align-items: center;
+    gap: 10px;
+    height: 36px;
+    padding: 0 16px;
+  }
+  a:hover,
+  [aria-selected='true'] {
+    background: var(--sunk);
+  }
+  [aria-selected='true'] {
+    box-shadow: inset 3px 0 0 var(--water);
+  }
+  .kind {
+    margin-left: auto;
+  }
+  p {
+    padding: 8px 16px;
+    border-top: 1px solid var(--line);
+    font-size: 12px;
+  }
+</style>

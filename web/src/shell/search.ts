@@ -1,0 +1,60 @@
+// What the search can open, and the order of its results.
+
+import { listGroups, listModules, listProcessors, listTopics } from '../api/lists';
+import type { IconName } from '../components/icons';
+import { href, recordHref } from '../links';
+
+export interface Destination {
+  name: string;
+  kind: string;
+  icon: IconName;
+  href: string;
+}
+
+const RESULTS_MAX = 12;
+
+export async function loadDestinations(): Promise<Destination[]> {
+  const [topics, processors, modules, groups] = await Promise.all([
+    listTopics(),
+    listProcessors(),
+    listModules(),
+    listGroups(),
+  ]);
+  return [
+    ...topics.map(({ name }) => describe('topic', name)),
+    ...processors.map(({ name }) => describe('processor', name)),
+    ...modules.map(({ name }) => describe('module', name)),
+    ...groups.map(({ group }) => describe('group', group)),
+  ];
+}
+
+/** Exact names come first, then names that start with the query. "orders 2:104" finds a record. */
+export function search(destinations: Destination[], query: string): Destination[] {
+  const text = query.trim().toLowerCase();
+  const [, topic, partition, offset] = /^(\S+)\s+(\d+):(\d+)$/.exec(text) ?? [];
+  if (topic) {
+    return search(
+      destinations.filter(({ kind }) => kind === 'topic'),
+      topic,
+    ).map(({ name, icon }) => ({
+      name: `${name}, partition ${partition}, offset ${offset}`,
+      kind: 'record',
+      icon,
+      href: recordHref(name, Number(partition), Number(offset)),
+    }));
+  }
+  const words = text.split(/\s+/);
+  return destinations
+    .filter(({ name, kind }) => words.every((word) => name.toLowerCase().includes(word) || kind === word))
+    .sort((a, b) => rank(a.name, text) - rank(b.name, text))
+    .slice(0, RESULTS_MAX);
+}
+
+function describe(kind: IconName, name: string): Destination {
+  return { name, kind, icon: kind, href: href(`${kind}s`, name) };
+}
+
+function rank(name: string, query: string): number {
+  if (name.toLowerCase() === query) return 0;
+  return name.toLowerCase().startsWith(query) ? 1 : 2;
+}

@@ -1,0 +1,84 @@
+// The first page, the frame around all pages, and the example page.
+import { expect, expectAccessible, readFeed, test } from './harness';
+import { numbered, openRecord } from './harness/records';
+
+const FIRST_LOAD_BYTES_MAX = 250 * 1024;
+
+test.describe('with the demo', () => {
+  test.use({ serve: '--demo' });
+
+  test('the first run shows a live map, and loads less than 250 KiB', async ({ page }) => {
+    await page.goto('/');
+    const map = page.getByRole('img', { name: /^Map of \d{3} records/ });
+    await expect(map).not.toHaveAttribute('aria-label', (await map.getAttribute('aria-label')) ?? '');
+    await expect(page.getByRole('list', { name: 'Newest records' }).getByRole('link')).toHaveCount(5);
+    await expect(page.getByRole('list', { name: 'Next steps' }).getByRole('link')).toHaveCount(4);
+    const bytes = await page.evaluate(async () => {
+      await document.fonts.ready;
+      const files = performance.getEntries().filter((entry) => entry instanceof PerformanceResourceTiming);
+      return files
+        .filter(({ name }) => !name.includes('/v1/'))
+        .reduce((sum, file) => sum + file.encodedBodySize, 0);
+    });
+    console.log(`first load: ${Math.round(bytes / 1024)} KiB`);
+    expect(bytes).toBeGreaterThan(0);
+    expect(bytes).toBeLessThan(FIRST_LOAD_BYTES_MAX);
+    await expectAccessible(page);
+  });
+});
+
+test('the overview draws the flow and names the worst problem', async ({ page, broker }) => {
+  await broker.feed('flights', { count: 20 });
+  await broker.createTopic('copies');
+  await broker.request('PUT', '/v1/processors/copy', {
+    sources: [{ topic: 'flights', start: 'earliest' }],
+    sink: { topic: 'copies' },
+  });
+  await page.goto('/');
+  const title = page.getByRole('heading', { level: 1 });
+  const flow = page.getByRole('group', { name: 'Data flow' });
+  await expect(title).toHaveText('Everything is running');
+  await expect(flow.getByRole('link')).toContainText(['flights', 'copy', 'copies']);
+
+  await broker.request('POST', '/v1/processors/copy/pause');
+  await expect(title).toHaveText('copy is paused. Everything else is running.');
+  await broker.request('PUT', '/v1/groups/board/offsets', {
+    offsets: [{ topic: 'flights', partition: 0, offset: 5 }],
+  });
+  await broker.request('POST', '/v1/groups/board/members', {
+    topics: ['flights'],
+    session_timeout_ms: 300_000,
+  });
+  await expect(title).toHaveText('board is stuck at partition 0. 1 more problem needs attention.');
+  await expect(flow.getByRole('link', { name: 'board 15 waiting' })).toBeVisible();
+  await expectAccessible(page);
+});
+
+test('the keyboard opens the search, a record and the shortcuts, and the theme is remembered', async ({
+  page,
+  broker,
+}) => {
+  await broker.produce('orders', numbered(3));
+  await page.goto('/ui/nothing');
+  await expect(page.getByRole('heading', { name: 'This page does not exist' })).toBeVisible();
+  await page.keyboard.press('Control+k');
+  await page.getByRole('combobox').fill('ord 0:1');
+  await expect(page.getByRole('option')).toContainText('orders, partition 0, offset 1');
+  await expectAccessible(page);
+  await page.keyboard.press('Enter');
+  await expect(openRecord(page)).toContainText('k1');
+  await page.keyboard.press('?');
+  await expect(page.getByRole('dialog', { name: 'Keyboard shortcuts' })).toBeVisible();
+  await page.keyboard.press('Escape');
+  await page.getByRole('button', { name: 'Switch to the dark theme' }).click();
+  await page.reload();
+  await expect(page.locator('html')).toHaveCSS('color-scheme', 'dark');
+});
+
+test('the example page follows a topic with the public module', async ({ page, broker }) => {
+  await broker.feed('earthquakes', { count: 1 });
+  await page.goto('/examples/index.html');
+  await expect(page.getByText('Newest: 81km WNW of Skagway')).toBeVisible();
+  await broker.produce('earthquakes', [{ value_text: readFeed('earthquakes')[1] }]);
+  await expect(page.getByText('Newest: 232km ENE of Raoul Island')).toBeVisible();
+});

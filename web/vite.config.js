@@ -1,0 +1,38 @@
+// The build, and a development server that passes API requests to the broker at LEVADA_URL.
+
+import { readdirSync, readFileSync } from 'node:fs';
+import { svelte } from '@sveltejs/vite-plugin-svelte';
+import { defineConfig, transformWithEsbuild } from 'vite';
+
+const broker = { target: process.env.LEVADA_URL ?? 'http://127.0.0.1:8080', ws: true };
+
+/** Adds the files that people read and import. They have fixed names and are not minified. */
+const publicFiles = {
+  name: 'public-files',
+  async generateBundle() {
+    const client = 'src/client/levada.ts';
+    const { code } = await transformWithEsbuild(readFileSync(client, 'utf8'), client);
+    this.emitFile({ type: 'asset', fileName: 'client/levada.js', source: code });
+    for (const name of readdirSync('examples')) {
+      this.emitFile({
+        type: 'asset',
+        fileName: `examples/${name}`,
+        source: readFileSync(`examples/${name}`),
+      });
+    }
+  },
+};
+
+export default defineConfig({
+  plugins: [svelte(), publicFiles],
+  build: {
+    target: 'es2022',
+    assetsInlineLimit: 0,
+    reportCompressedSize: false,
+    modulePreload: { polyfill: false },
+  },
+  server: {
+    host: '127.0.0.1',
+    proxy: { '^/(v1/|openapi.json|docs|metrics|healthz|readyz)': broker },
+  },
+});
