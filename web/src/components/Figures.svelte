@@ -23,6 +23,7 @@
     font-weight: 600;
   }
   b {
+    margin-right: 4px;
     font-size: 17px;
     line-height: 26px;
   }

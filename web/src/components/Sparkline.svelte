@@ -9,7 +9,14 @@
     height = 20,
   }: { values: number[]; waiting?: boolean; width?: number; height?: number } = $props();
 
-  const paths = $derived(seriesPaths(values, width, height));
+  // More than one point for 3 px looks like noise, so each point is the peak of several values.
+  const span = $derived(Math.ceil((3 * values.length) / width) || 1);
+  const peaks = $derived(
+    Array.from({ length: Math.ceil(values.length / span) }, (_, index) =>
+      Math.max(...values.slice(index * span, (index + 1) * span)),
+    ),
+  );
+  const paths = $derived(seriesPaths(peaks, width, height));
 </script>
 
 <svg {width} {height} aria-hidden="true">

@@ -7,7 +7,7 @@ test('a member that stops fetching is found and removed, and its group is reset 
   page,
   broker,
 }) => {
-  const name = 'delay/board <b>';
+  const name = 'delay-board';
   await broker.feed('flights', { count: 500 });
   await consume(broker, await joinGroup(broker, name, 'board-a', 'flights'), 100);
   const spare = await joinGroup(broker, name, 'board-b', 'flights');

@@ -90,3 +90,22 @@ test('a template has the commands of its world and language', async ({ page }) =
   await expect(page.getByText(/componentize-py .* aggregator-module/)).toBeVisible();
   await expectAccessible(page);
 });
+
+test.describe(() => {
+  test.use({ serve: '--demo' });
+
+  test('partitioners, aggregators and assignors have dry runs too', async ({ page, broker }) => {
+    await broker.createTopic('sample', 3);
+    await broker.feed('earthquakes', { topic: 'sample', count: 20 });
+    for (const [module, inputs, output] of [
+      ['sticky-tenant', '20 of 20 records', /partition \d/],
+      ['strongest-quake', '20 of 20 keys', /magnitude/],
+      ['weighted-assignor', '3 of 3 members', /partitions: \d/],
+    ] as const) {
+      await expect(() => broker.request('GET', `/v1/modules/${module}`)).toPass();
+      await page.goto(`/ui/modules/${module}?topic=sample`);
+      await expect(page.locator('h1')).toHaveText(`Version 1 has a result for ${inputs}`);
+      await expect(page.getByLabel('Output of version 1')).toContainText(output);
+    }
+  });
+});

@@ -25,7 +25,7 @@ const SCREENS = [
   ['processor', '/ui/processors/by-network?key="ci"&window=1517853600000', 'made this value'],
   ['processor-form', '/ui/processors/by-network?edit=1', '"tumbling"'],
   ['modules', '/ui/modules?tab=templates', 'cargo build'],
-  ['module', '/ui/modules/strong-quakes?config={"at_least":2}', 'newly dropped'],
+  ['module', '/ui/modules/strong-quakes?from=earliest&config={"at_least":2}', 'newly dropped'],
   ['dead-letters', '/ui/dead-letters', 'By error'],
   ['transactions', '/ui/transactions', 'blocks readers of'],
   ['produce', '/ui/produce?topic=earthquakes&record=0:1', 'Raoul Island'],

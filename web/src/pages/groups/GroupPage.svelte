@@ -2,6 +2,7 @@
 <script lang="ts">
   import { api, unwrap } from '../../api/client';
   import { readGroup } from '../../api/reads';
+  import { sum } from '../../collections';
   import Confirm from '../../components/Confirm.svelte';
   import Figures from '../../components/Figures.svelte';
   import Loaded from '../../components/Loaded.svelte';
@@ -29,11 +30,15 @@
   const report = $derived(resource.value);
   let dialog = $state<'reset' | 'delete'>();
 
-  /** The checks for the member or partition in the address, else for the worst partition. */
+  /** The checks for the member or partition in the address, else for a stuck partition. */
   function select(report: GroupReport) {
     const { group, partitions, worst } = report;
     const member = group.members.find(({ member_id }) => member_id === router.query('member'));
-    if (!member) return partitions.find(({ position }) => position.id === router.query('partition')) ?? worst;
+    if (!member) {
+      // Without a fault the choice stays the same, although the lags change every second.
+      const fallback = isStuck(worst) ? worst : partitions[0];
+      return partitions.find(({ position }) => position.id === router.query('partition')) ?? fallback;
+    }
     const subscribed = partitions.filter(({ position }) => member.topics.includes(position.topic));
     const chosen =
       worstOf(subscribed.filter(({ position }) => position.owner === member)) ?? worstOf(subscribed);
@@ -82,8 +87,8 @@
       </div>
       <div>
         <Plot
-          title="Lag of the committed offsets"
-          values={samples.series(groupMetric(name, 'lag'))}
+          title="Trend of the lag"
+          values={[...samples.series(groupMetric(name, 'lag')), sum(group.offsets, (offset) => offset.lag)]}
           format={formatCount}
           waiting={isStuck(report.worst)}
         />

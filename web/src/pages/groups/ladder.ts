@@ -123,7 +123,7 @@ function checkRecords(position: Position): Check {
         id: 'records',
         result: 'open',
         title: 'There are records to read',
-        detail: `The end is ${plural(unread(position), 'offset')} after offset ${formatCount(next)}.`,
+        detail: `The group is at offset ${formatCount(next)}, and the end is at ${formatCount(log.high_watermark)}.`,
       }
     : {
         id: 'records',
@@ -157,7 +157,7 @@ function checkTransactions({ transactions, time }: GroupFacts, position: Positio
 }
 
 function checkStable(group: Group, position: Position, member?: Member): Check {
-  const size = `${plural(group.members.length, 'member')}, generation ${group.generation}.`;
+  const size = `It has ${plural(group.members.length, 'member')}.`;
   if (group.members.length === 0)
     return {
       id: 'stable',

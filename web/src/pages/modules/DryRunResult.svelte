@@ -90,9 +90,9 @@
     {#each outcome.outputs as { value, record }, index (index)}
       {#if record}
         <p class="facts">
-          <span>key <PayloadText payload={keyOf(record)} /></span>
+          <span><span class="dim">record key:</span> <PayloadText payload={keyOf(record)} /></span>
           {#each headersOf(record) as [name, payload], position (position)}<span>
-              {name}
+              <span class="dim">header {name}:</span>
               <PayloadText {payload} />
             </span>{/each}
         </p>

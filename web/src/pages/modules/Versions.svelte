@@ -94,4 +94,8 @@
   li {
     margin-top: 4px;
   }
+  nav b,
+  li code {
+    margin-right: 6px;
+  }
 </style>

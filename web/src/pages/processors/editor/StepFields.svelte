@@ -9,7 +9,12 @@
 
   let { draft }: { draft: Draft } = $props();
 
-  const NEW_STEPS = { filter: '{"filter":{"json":"","equals":""}}', map: '{"map":{}}', rekey: '{"rekey":{}}', module: '{"transform":{}}' };
+  const NEW_STEPS = {
+    filter: '{"filter":{"json":"","equals":""}}',
+    map: '{"map":{}}',
+    rekey: '{"rekey":{}}',
+    module: '{"transform":{}}',
+  };
 
   function moveUp(index: number) {
     const above = draft.get(`/steps/${index - 1}`);
@@ -28,25 +33,62 @@
   {const step = $derived(`/steps/${name}/${kind}`)}
   <FormPart title="Step {index + 1}: {kind}">
     {#snippet actions()}
-      {#if index > 0}<button class="btn small" type="button" onclick={() => moveUp(index)}>Move up</button>{/if}
-      <button class="btn small" type="button" onclick={() => draft.set(`/steps/${name}`, undefined)}>Remove</button>
+      {#if index > 0}<button class="btn small" type="button" onclick={() => moveUp(index)}>
+          Move up
+        </button>{/if}
+      <button class="btn small" type="button" onclick={() => draft.set(`/steps/${name}`, undefined)}>
+        Remove
+      </button>
     {/snippet}
     {#if kind === 'filter'}
-      <DraftField {draft} pointer="{step}/json" label="Keep if the field" codec={REQUIRED_TEXT} list="pointers" placeholder="The whole value" />
+      <DraftField
+        {draft}
+        pointer="{step}/json"
+        label="Keep if the field"
+        codec={REQUIRED_TEXT}
+        list="pointers"
+        placeholder="The whole value"
+      />
       {#each draft.names(step).filter((test) => test !== 'json') as test, position (position)}
         <Field label="Test">
           <select value={test} onchange={(event) => changeTest(step, test, event.currentTarget.value)}>
-            {#each Object.entries(FILTER_TESTS) as [value, text] (value)}<option {value}>{text}</option>{/each}
+            {#each Object.entries(FILTER_TESTS) as [value, text] (value)}<option {value}>
+                {text}
+              </option>{/each}
           </select>
         </Field>
         <DraftField {draft} pointer="{step}/{test}" label="Value" codec={REQUIRED_VALUE} />
       {/each}
     {:else if kind === 'map'}
-      <DraftField {draft} pointer="{step}/pick" label="Keep the fields" codec={LIST} placeholder="All, or /a, /b" />
-      <DraftField {draft} pointer="{step}/copy" label="Copy" codec={VALUE} placeholder={JSON.stringify({ '/new': '/old' })} />
-      <DraftField {draft} pointer="{step}/set" label="Set" codec={VALUE} placeholder={JSON.stringify({ '/checked': true })} />
+      <DraftField
+        {draft}
+        pointer="{step}/pick"
+        label="Keep the fields"
+        codec={LIST}
+        placeholder="All, or /a, /b"
+      />
+      <DraftField
+        {draft}
+        pointer="{step}/copy"
+        label="Copy"
+        codec={VALUE}
+        placeholder={JSON.stringify({ '/new': '/old' })}
+      />
+      <DraftField
+        {draft}
+        pointer="{step}/set"
+        label="Set"
+        codec={VALUE}
+        placeholder={JSON.stringify({ '/checked': true })}
+      />
     {:else if kind === 'rekey'}
-      <DraftField {draft} pointer="{step}/json" label="Field of the new key" codec={ONE_OR_LIST} list="pointers" />
+      <DraftField
+        {draft}
+        pointer="{step}/json"
+        label="Field of the new key"
+        codec={ONE_OR_LIST}
+        list="pointers"
+      />
     {:else if kind === 'transform'}
       <DraftField {draft} pointer="{step}/module" label="Module" list="transforms" />
       <DraftField {draft} pointer="{step}/config" label="Config" codec={VALUE} placeholder="JSON" />
@@ -55,6 +97,12 @@
 {/each}
 <FormPart title="Add a step">
   {#snippet actions()}
-    {#each Object.entries(NEW_STEPS) as [kind, json] (kind)}<button class="btn small" type="button" onclick={() => draft.set('/steps/-', json)}>Add {kind}</button>{/each}
+    {#each Object.entries(NEW_STEPS) as [kind, json] (kind)}<button
+        class="btn small"
+        type="button"
+        onclick={() => draft.set('/steps/-', json)}
+      >
+        Add {kind}
+      </button>{/each}
   {/snippet}
 </FormPart>

@@ -4,8 +4,6 @@ import type { Schemas } from '../../../api/client';
 import { formatClock, formatDate, formatDateTime } from '../../../format';
 import { DAY_MS, findTicks, roundStep } from '../../topic/timeline';
 
-
-
 export interface Timing {
   /** The time that one column of the picture covers. */
   step: number;
@@ -32,9 +30,14 @@ export function timingOf({ tumbling, hopping, sliding, session }: Schemas['Proce
 /** At most about `count` round times of the browser's zone. */
 export function ticksBetween(from: number, to: number, count: number): { time: number; label: string }[] {
   const step = roundStep(to - from, Math.max(1, count));
-return findTicks(from, to, step).map((time) => {
-const clock = formatClock(time);
-return { time, label: step >= DAY_MS || clock === '00:00:00' ? formatDate(time) : clock.slice(0, step < 60_000 ? 8 : 5) };});
+  return findTicks(from, to, step).map((time) => {
+    const clock = formatClock(time);
+    return {
+      time,
+      label:
+        step >= DAY_MS || clock === '00:00:00' ? formatDate(time) : clock.slice(0, step < 60_000 ? 8 : 5),
+    };
+  });
 }
 
 export function formatSpan({ start, end }: { start: number; end: number }): string {
