@@ -27,6 +27,9 @@ export default defineConfig({
   plugins: [svelte(), publicFiles],
   build: {
     target: 'es2022',
+    // All styles together are small. One file saves a dozen requests.
+    cssCodeSplit: false,
+    rollupOptions: { output: { experimentalMinChunkSize: 4000 } },
     assetsInlineLimit: 0,
     reportCompressedSize: false,
     modulePreload: { polyfill: false },

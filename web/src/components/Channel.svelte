@@ -17,8 +17,8 @@
     <path
       class="c-fleck"
       style:animation-duration="{3 / lanes.length}s"
-      style:animation-delay="{-0.37 * index}s"
       stroke-dasharray={lanes.length > 2 ? '5 19' : '3 45'}
+      style:--phase="{index * 17}px"
       transform="translate(0 {lane * width})"
       {d}
     />

@@ -16,7 +16,6 @@
       topics: broker.topics,
       processors: processors.length + omitted.processors,
       groups: groups.length + omitted.groups,
-      transactions: broker.transactions_open,
     };
   });
   const failed = $derived(samples.latest?.processors.filter(({ state }) => state === 'failed').length);

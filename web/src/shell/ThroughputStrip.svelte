@@ -1,7 +1,7 @@
 <!-- @component The records of the last three minutes, on top of every page. It also reports a lost connection. -->
 <script lang="ts">
   import { seriesPaths } from '../components/shapes';
-  import { formatClock, formatRate } from '../format';
+  import { formatClock, formatDuration, formatRate } from '../format';
   import { now } from '../state/clock';
   import { samples } from '../state/samples.svelte';
 
@@ -9,17 +9,18 @@
   const NOTICE_MS = 10_000;
 
   const rates = $derived(samples.rates(({ broker }) => broker.records_in, SECONDS));
-  const paths = $derived(seriesPaths(rates, rates.length - 1, 26));
+  // Like the width of a channel, the level is the square root of the rate: a burst does not flatten the rest.
+  const paths = $derived(seriesPaths(rates.map(Math.sqrt), 1000, 26));
   const reconnected = $derived(samples.reconnectedAt && now() - samples.reconnectedAt < NOTICE_MS);
 </script>
 
 <div class={['strip num', { lost: samples.retryAt }]}>
   {#if !samples.retryAt}
     <svg
-      viewBox="{rates.length - SECONDS} -8 {SECONDS - 1} 34"
+      viewBox="0 -8 1000 34"
       preserveAspectRatio="none"
       role="img"
-      aria-label="Records stored in the last three minutes"
+      aria-label="Records stored in the last {formatDuration(rates.length * 1000)}"
     >
       <path class="a-fill" d={paths.area} />
       <path class="a-line" d={paths.line} vector-effect="non-scaling-stroke" />

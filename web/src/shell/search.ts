@@ -21,7 +21,9 @@ export async function loadDestinations(): Promise<Destination[]> {
     listGroups(),
   ]);
   return [
-    ...topics.map(({ name }) => describe('topic', name)),
+    ...topics
+      .toSorted((a, b) => Number(a.internal) - Number(b.internal))
+      .map(({ name }) => describe('topic', name)),
     ...processors.map(({ name }) => describe('processor', name)),
     ...modules.map(({ name }) => describe('module', name)),
     ...groups.map(({ group }) => describe('group', group)),

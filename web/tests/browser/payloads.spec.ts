@@ -115,11 +115,11 @@ test('markup is shown as text in records, filters, errors and names', async ({ p
     { value_text: '<a><b>1</b></a>' },
     { key: '<b>k</b>', value_text: markup, headers: [[markup, markup]] },
   ]);
-  await broker.request('PUT', `/v1/groups/${encodeURIComponent(markup)}/offsets`, {
-    offsets: [{ topic: 't', partition: 0, offset: 0 }],
+  const reader = await fetch(`${broker.url}/v1/topics/t/records`, {
+    headers: { Accept: 'text/event-stream', 'User-Agent': markup },
   });
   const response = await page.goto('/ui/topics/t');
-  await expect(recordRows(page)).toContainText([`<b>k</b>${markup}`, '<a><b>1</b></a>']);
+  await expect(recordRows(page)).toContainText([`<b>k</b> ${markup}`, '<a><b>1</b></a>']);
   await addFilter(page, markup);
   await expect(recordRows(page)).toHaveCount(1);
   await expect(page.getByRole('button', { name: 'Remove filter' })).toHaveText(markup);
@@ -134,9 +134,7 @@ test('markup is shown as text in records, filters, errors and names', async ({ p
   await expect(page.getByRole('alert')).toContainText(markup);
   await page.getByRole('link', { name: 'Readers' }).click();
   await expect(page.getByRole('table', { name: 'Readers' })).toContainText(markup);
-  await page.keyboard.press('Control+k');
-  await page.getByRole('combobox').fill('<img');
-  await expect(page.getByRole('option')).toContainText([markup]);
+  await reader.body?.cancel();
   await expect(page.locator('img')).toHaveCount(0);
   const policy = response?.headers()['content-security-policy'];
   expect(policy).toMatch(/(default|script)-src 'self'/);

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, expectAccessible, readFeed, test } from './harness';
 import { addFilter, numbered, openRecord, recordRows } from './harness/records';
+import { FIRST_VERSION } from './harness/scenes';
 
 test('a pause keeps the rows and counts every waiting record, also across a restart', async ({
   page,
@@ -99,7 +100,7 @@ test('a module filters at the broker, and the matches are exported', async ({ pa
   await page.goto('/ui/topics/earthquakes');
   await addFilter(page, 'module:strong-quakes {"at_least": 5}');
   await expect(page.getByRole('alert')).toContainText('strong-quakes');
-  UPLOAD;
+  await broker.request('PUT', '/v1/modules/strong-quakes', readFileSync(FIRST_VERSION));
   await page.getByRole('button', { name: 'Live' }).click();
   await expect(
     page.getByText(`${strong.length} of the last 1,707 records match. The broker dropped`),

@@ -34,7 +34,7 @@ test('a topic is created, changed, truncated and deleted', async ({ page, broker
   await expect(page.getByLabel('segment.bytes')).toHaveAttribute('aria-invalid', 'true');
   await expectAccessible(page);
   await page.getByRole('button', { name: 'Discard' }).click();
-  await page.getByLabel('retention.ms', { exact: true }).fill('86400000');
+  await page.getByLabel('retention.ms', { exact: true }).fill('24 h');
   await page.keyboard.press('Enter');
   await expect(dialog).toContainText('Records older than 1 d will be lost');
   await dialog.getByLabel('Type orders').fill('orders');

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { formatBytes, formatDuration } from '../../src/format';
-import { describeLoss } from '../../src/pages/topic/settings';
+import { describeLoss, expandUnit } from '../../src/pages/topic/settings';
 import { dragBrush, roundStep } from '../../src/pages/topic/timeline';
 
 test.each([
@@ -19,6 +19,16 @@ test('buckets have round lengths', () => {
     '1 h',
     '19 d',
   ]);
+});
+
+test('a setting accepts the units of its kind', () => {
+  expect(['7 d', '5min', ' -1', '2 GiB'].map((text) => expandUnit('ms', text))).toEqual([
+    '604800000',
+    '300000',
+    '-1',
+    '2 GiB',
+  ]);
+  expect(expandUnit('bytes', '2 GiB')).toBe('2147483648');
 });
 
 test('durations and sizes are short', () => {

@@ -24,41 +24,44 @@
   }
 </script>
 
-<a href={node.href} aria-label="{node.kind} {node.name} {node.note}">
-  <title>{node.name}</title>
-  {#if node.kind === 'topic'}
-    {const paths = $derived(
-      seriesPaths(samples.rates(topicMetric(node.name, 'records_in'), 60), TOPIC_WIDTH - 1, 18),
-    )}
-    <rect class={['node', { failed: node.trouble }]} y="-25" width={TOPIC_WIDTH} height="50" rx="3" />
-    <g transform="translate(0.5 6.5)">
-      <path class="node-area" d={paths.area} /><path class="node-line" d={paths.line} />
-    </g>
-    <text class="t-name" x="10" y="-7">{shorten(node.name, 24 - rate.length)}</text>
-    <text class="t-num" x={TOPIC_WIDTH - 10} y="-7" text-anchor="end">{rate}</text>
-    <text class={noteClass} x="10" y="12">{node.note}</text>
-  {:else if node.kind === 'processor'}
-    <circle class={['wheel', { failed: node.trouble === 'fail' }]} r="17" />
-    {#if node.trouble}<path class="gate shut" d="M-24 -14v28" />{/if}
-    <g transform="translate(-12 -12) scale(1.5)">
-      <path class={['spokes', { turn: !node.trouble }]} d={ICONS.processor} />
-    </g>
-    <text class="t-name halo" y="32" text-anchor="middle">{shorten(node.name, 22)}</text>
-    <text class="{noteClass} t-small halo" y="46" text-anchor="middle">{node.note}</text>
-  {:else}
-    {#if node.trouble}
-      <path
-        class="pool"
-        d="M-110 {-bank}C-74 {-bank} -66 -19 -36 -19H-2V19H-36C-66 19 -74 {bank} -110 {bank}z"
-      />
-      <path class="gate shut" d="M0 -21V21" />
+<!-- Without the group, Svelte would create an HTML link, which an SVG does not draw. -->
+<g>
+  <a href={node.href} aria-label="{node.kind} {node.name} {node.note}">
+    <title>{node.name}</title>
+    {#if node.kind === 'topic'}
+      {const paths = $derived(
+        seriesPaths(samples.rates(topicMetric(node.name, 'records_in'), 60), TOPIC_WIDTH - 1, 18),
+      )}
+      <rect class={['node', { failed: node.trouble }]} y="-25" width={TOPIC_WIDTH} height="50" rx="3" />
+      <g transform="translate(0.5 6.5)">
+        <path class="node-area" d={paths.area} /><path class="node-line" d={paths.line} />
+      </g>
+      <text class="t-name" x="10" y="-7">{shorten(node.name, 24 - rate.length)}</text>
+      <text class="t-num" x={TOPIC_WIDTH - 10} y="-7" text-anchor="end">{rate}</text>
+      <text class={noteClass} x="10" y="12">{node.note}</text>
+    {:else if node.kind === 'processor'}
+      <circle class={['wheel', { failed: node.trouble === 'fail' }]} r="17" />
+      {#if node.trouble}<path class="gate shut" d="M-24 -14v28" />{/if}
+      <g transform="translate(-12 -12) scale(1.5)">
+        <path class={['spokes', { turn: !node.trouble }]} d={ICONS.processor} />
+      </g>
+      <text class="t-name halo" y="32" text-anchor="middle">{shorten(node.name, 22)}</text>
+      <text class="{noteClass} t-small halo" y="46" text-anchor="middle">{node.note}</text>
     {:else}
-      <path class="gate" d="M0 {-bank - 2}v-8M0 {bank + 2}v8" />
+      {#if node.trouble}
+        <path
+          class="pool"
+          d="M-110 {-bank}C-74 {-bank} -66 -19 -36 -19H-2V19H-36C-66 19 -74 {bank} -110 {bank}z"
+        />
+        <path class="gate shut" d="M0 -21V21" />
+      {:else}
+        <path class="gate" d="M0 {-bank - 2}v-8M0 {bank + 2}v8" />
+      {/if}
+      <text class="t-name" x="14" y="-2">{shorten(node.name, 20)}</text>
+      <text class={noteClass} x="14" y="14">{node.note}</text>
     {/if}
-    <text class="t-name" x="14" y="-2">{shorten(node.name, 20)}</text>
-    <text class={noteClass} x="14" y="14">{node.note}</text>
-  {/if}
-</a>
+  </a>
+</g>
 
 <style>
   a:hover .t-name {

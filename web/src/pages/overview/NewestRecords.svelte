@@ -59,7 +59,9 @@
         {const point = $derived(pointOf(record))}
         <li>
           <a href={recordHref(name, record.partition, record.offset)}>
-            <b class="num">{point?.magnitude ?? positionOf(record)}</b>
+            {#if point?.magnitude}<b class="num">{point.magnitude}</b>{:else}<span class="num dim">
+                {positionOf(record)}
+              </span>{/if}
             <span class="value clip">
               {#if point?.place}{point.place}{:else}<PayloadText payload={valueOf(record)} />{/if}
             </span>
@@ -84,7 +86,7 @@
     height: 28px;
     border-top: 1px solid var(--line);
   }
-  b {
+  .num {
     min-width: 36px;
   }
   .value {

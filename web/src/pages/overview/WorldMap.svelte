@@ -67,8 +67,8 @@
   }
   .land {
     stroke: var(--line-2);
-    stroke-width: 2.4;
-    opacity: 0.62;
+    stroke-width: 2.7;
+    opacity: 0.8;
   }
   /* In a layer of their own, new records do not make the browser paint the land again. */
   .records {

@@ -38,6 +38,8 @@ async function findStuckGroups(readers: Schemas['Reader'][]): Promise<Inventory[
   return reports.flatMap(({ group: { group }, worst }) => {
     if (!worst?.cause || !isStuck(worst)) return [];
     const { topic, partition } = worst.position;
-    return { group, topic, partition, reason: `${worst.cause.title}. ${worst.cause.detail}` };
+    const { id, title, detail } = worst.cause;
+    const aboutMember = id === 'fetch' || id === 'commit';
+    return { group, topic, partition, reason: `${aboutMember ? 'Its member ' : ''}${title}. ${detail}` };
   });
 }

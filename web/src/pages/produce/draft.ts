@@ -31,7 +31,7 @@ export const PLACEHOLDERS = {
 export function newDraft(): Draft {
   return {
     key: { encoding: 'optional', text: '' },
-    value: { encoding: 'json', text: '{\n  "message": "Hello"\n}' },
+    value: { encoding: 'json', text: '{"message": "Hello", "number": {{n}}}' },
     headers: [],
     partition: null,
     templated: true,

@@ -23,7 +23,7 @@
 
   const HEAD_HEIGHT = 32;
   const EXTRA_ROWS = 4;
-  const OTHERS_WIDTH_MIN = 120;
+  const OTHERS_WIDTH_MIN = 140;
 
   const narrow = new MediaQuery('max-width: 760px');
   let viewport: HTMLElement;
@@ -48,7 +48,7 @@
   const timeWidth = $derived(withDate ? 156 : 78);
   const offsetWidth = $derived(cellWidth(Math.max(7, ...visible.map((row) => positionOf(row).length))));
   const keyWidth = $derived(
-    cellWidth(Math.min(20, Math.max(6, ...sample.map(({ key }) => key?.length ?? 0)))),
+    cellWidth(Math.min(20, Math.max(6, ...sample.map(({ key }) => (key?.length ?? 0) + 2)))),
   );
   const columns = $derived(
     fitColumns(
@@ -145,7 +145,7 @@
 
 <style>
   .viewport {
-    height: max(400px, 100vh - 500px);
+    height: max(400px, 100vh - 484px);
     overflow: hidden auto;
     overflow-anchor: none;
   }

@@ -6,7 +6,7 @@
   import { plural } from '../../format';
   import { textAt, unquote } from '../../records/json';
   import { Action } from '../../state/resource.svelte';
-  import { describeLoss, encodeSetting, explainSetting, type Setting } from './settings';
+  import { describeLoss, encodeSetting, expandUnit, explainSetting, type Setting } from './settings';
 
   interface Props {
     topic: string;
@@ -35,7 +35,7 @@
         return {
           ...setting,
           stored,
-          text: edits[setting.name] ?? stored,
+          text: expandUnit(setting.unit, edits[setting.name] ?? stored),
           fallback: unquote(JSON.stringify(setting.default_value)),
         };
       }),
@@ -43,8 +43,7 @@
   const changed = $derived(rows.filter(({ text, stored }) => text !== stored));
   const losses = $derived(
     changed.flatMap(
-      ({ name, stored, text, fallback }) =>
-        describeLoss(name, stored || fallback, text.trim() || fallback) ?? [],
+      ({ name, stored, text, fallback }) => describeLoss(name, stored || fallback, text || fallback) ?? [],
     ),
   );
 
@@ -90,7 +89,8 @@
           <input
             id={name}
             class="mono"
-            value={text}
+            value={edits[name] ?? row.stored}
+            list="{name}-choices"
             placeholder={fallback}
             {readonly}
             autocomplete="off"
@@ -99,6 +99,10 @@
             aria-describedby="{name}-note"
             oninput={(event) => (edits[name] = event.currentTarget.value)}
           />
+          <datalist id="{name}-choices">
+            {#each rule.match(/"[^"]+"/g) ?? [] as choice, index (index)}<option value={unquote(choice)}
+              ></option>{/each}
+          </datalist>
           <span class="unit mid">
             {unit}
             {#if explained}= <b>{explained}</b>{/if}
@@ -119,7 +123,9 @@
         </button>
         {#if changed.length > 0}<button class="btn" type="button" onclick={discard}>Discard</button>{/if}
         <span class="mid" role="status">
-          {saved && changed.length === 0 ? 'The settings are saved.' : 'An empty field uses the default.'}
+          {saved && changed.length === 0
+            ? 'The settings are saved.'
+            : 'An empty field uses the default. You can type 7 d or 2 GiB.'}
         </span>
       </div>
     </div>

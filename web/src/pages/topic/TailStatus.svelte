@@ -36,9 +36,9 @@
 </script>
 
 <p>
-  {#if paused}<b class="wait">
+  {#if paused && tail.waiting > 0}<b class="wait">
       Paused. {plural(tail.waiting, 'new record is', 'new records are')} waiting.
-    </b>{/if}
+    </b>{:else if paused}<b class="wait">Paused.</b>{/if}
   {#if filter.terms.length > 0}
     {formatCount(matched)} of the last {plural(received + dropped, 'record')} match.
     {#if filter.module}The broker dropped {formatCount(dropped)} and did not send them.{/if}

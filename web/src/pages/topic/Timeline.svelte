@@ -3,7 +3,16 @@
   import type { Schemas } from '../../api/client';
   import { formatClock, formatCount, formatDate, formatDateTime, formatDuration, plural } from '../../format';
   import type { StoredRecord } from '../../records/payload';
-  import { clamp, DAY_MS, dragBrush, findTicks, roundStep, type Brush, type Grip } from './timeline';
+  import {
+    clamp,
+    DAY_MS,
+    dragBrush,
+    findTicks,
+    hasBurst,
+    roundStep,
+    type Brush,
+    type Grip,
+  } from './timeline';
 
   interface Props {
     volume: Schemas['TopicVolume'];
@@ -28,6 +37,7 @@
   const buckets = $derived(volume.counts.length);
   const barWidth = $derived(width / buckets);
   const max = $derived(Math.max(...volume.counts));
+  const compressed = $derived(hasBurst(volume.counts));
   const tickStep = $derived(roundStep(volume.to - volume.from, width / 100));
 
   const selection = $derived.by((): Brush => {
@@ -53,7 +63,7 @@
     if (pointer !== undefined && !drag) return describe(dragBrush(brush, 'new', pointer, pointer, buckets));
     return active
       ? describe(brush)
-      : `Records per ${formatDuration(volume.bucket_ms)}, at most ${formatCount(max)}. Drag to select a range.`;
+      : `Records per ${formatDuration(volume.bucket_ms)}, at most ${formatCount(max)}${compressed ? ', square-root scale' : ''}.${width > 500 ? ' Drag to select a range.' : ''}`;
   });
 
   function bucketAt(time: number): number {
@@ -80,7 +90,7 @@
     return values
       .map((count, bucket) =>
         count && bucket >= start && bucket < end
-          ? `M${(bucket + 0.5) * barWidth} ${HEIGHT}v${-Math.max(1.5, (count / max) * (HEIGHT - TOP - 4))}`
+          ? `M${(bucket + 0.5) * barWidth} ${HEIGHT}v${-Math.max(1.5, (count / max) ** (compressed ? 0.5 : 1) * (HEIGHT - TOP - 4))}`
           : '',
       )
       .join('');
@@ -138,7 +148,7 @@
       height={HEIGHT - TOP}
     />
   {/if}
-  <g class="bars" stroke-width={Math.max(1, barWidth - 1.5)}>
+  <g class="bars" stroke-width={Math.max(1, barWidth * 0.78)}>
     {#if matches}<path class="dropped" d={drawBars(volume.counts)} />{/if}
     <path d={drawBars(counts)} />
     {#if active}<path class="selected" d={drawBars(counts, brush)} />{/if}

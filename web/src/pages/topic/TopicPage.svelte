@@ -21,14 +21,19 @@
   const tab = $derived(router.query('tab'));
 </script>
 
+{#snippet fact(text: string)}
+  {const [number, unit] = $derived(text.split(' '))}
+  <span><b>{number}</b> {unit}</span>
+{/snippet}
+
 <PageTitle title={name}>
   {#if resource.value}
     {const { partitions, partition_count, effective_config: config } = $derived(resource.value)}
     {const compacted = $derived(config['cleanup.policy'].includes('compact'))}
     <div class="facts">
-      <span><b>{plural(countOffsets(partitions), compacted ? 'offset' : 'record')}</b></span>
-      <span>{formatBytes(countBytes(partitions))}</span>
-      <span>{plural(partition_count, 'partition')}</span>
+      {@render fact(plural(countOffsets(partitions), compacted ? 'offset' : 'record'))}
+      {@render fact(formatBytes(countBytes(partitions)))}
+      {@render fact(plural(partition_count, 'partition'))}
       {#if compacted}<span>compacted</span>{/if}
       {#if config['cleanup.policy'].includes('delete')}
         <span>
@@ -38,7 +43,7 @@
         </span>
       {/if}
       <span><b>{formatRate(samples.rate(topicMetric(name, 'records_in')))}</b> in/s</span>
-      {#if readers.value}<span>{plural(readers.value.length, 'reader')}</span>{/if}
+      {#if readers.value}{@render fact(plural(readers.value.length, 'reader'))}{/if}
     </div>
   {/if}
   {#snippet actions()}

@@ -34,10 +34,12 @@
     </td>
   {/each}
   <td class="mid">
-    {#each others as { name, text }, index (index)}<span>
-        <small class="dim">{name}</small>
-        {cellText(text.slice(0, 200))}
-      </span>{/each}
+    <div>
+      {#each others as { name, text }, index (index)}<span>
+          <small class="dim">{name}</small>
+          {cellText(text.slice(0, 200))}
+        </span>{/each}
+    </div>
   </td>
 {:else}
   <td colspan={columns.length + 1}>
@@ -50,6 +52,10 @@
   /* Aligns numbers at their decimal point, which is about half as wide as a digit. */
   td.num {
     padding-right: calc(10px + var(--missing-digits) * 1ch);
+  }
+  div {
+    overflow: hidden;
+    mask-image: linear-gradient(to left, transparent, var(--ink) 40px);
   }
   span {
     margin-right: 12px;

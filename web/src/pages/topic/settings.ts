@@ -6,9 +6,20 @@ import { jsonError } from '../../records/json';
 
 export type Setting = Schemas['TopicSetting'];
 
+const UNITS: Record<string, Record<string, number>> = {
+  ms: { ms: 1, s: 1000, min: 60_000, h: 3_600_000, d: 86_400_000 },
+  bytes: { b: 1, kib: 2 ** 10, mib: 2 ** 20, gib: 2 ** 30, tib: 2 ** 40 },
+};
+
+/** "7 d" becomes "604800000", and "1 KiB" becomes "1024". Other text is only trimmed. */
+export function expandUnit(unit: Setting['unit'], input: string): string {
+  const [, number = '', suffix = ''] = /^(\d+) ?([a-z]{1,3})$/.exec(input.trim().toLowerCase()) ?? [];
+  const factor = UNITS[unit ?? '']?.[suffix];
+  return factor ? String(BigInt(number) * BigInt(factor)) : input.trim();
+}
+
 /** The JSON for the text of an input. An empty input returns to the default. The broker rejects what does not fit. */
-export function encodeSetting({ default_value }: Setting, input: string): string {
-  const text = input.trim();
+export function encodeSetting({ default_value }: Setting, text: string): string {
   if (!text) return 'null';
   return typeof default_value === 'string' || jsonError(text) ? JSON.stringify(text) : text;
 }

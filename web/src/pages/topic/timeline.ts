@@ -26,6 +26,12 @@ export function findTicks(from: number, to: number, step: number): number[] {
   return Array.from({ length: Math.ceil((to - first) / step) }, (_, index) => first + index * step);
 }
 
+/** Whether one bar is so high that a linear scale would hide the usual ones. */
+export function hasBurst(counts: number[]): boolean {
+  const sorted = counts.filter((count) => count > 0).sort((a, b) => b - a);
+  return (sorted[0] ?? 0) > 12 * (sorted[sorted.length >> 1] ?? 0);
+}
+
 /** The brush after a drag from one position to another, both in buckets. It keeps at least one bucket. */
 export function dragBrush(
   { start, end }: Brush,
