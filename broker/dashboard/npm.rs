@@ -10,7 +10,7 @@ const NODE_VERSION_MIN: u32 = 18;
 const INSTALL_HINT: &str =
     "install Node.js 18 or newer with npm (on Debian and Ubuntu: sudo apt-get install nodejs npm)";
 /// The folders that the build reads. It may also read all files that are directly in `web/`.
-const SOURCE_FOLDERS: [&str; 3] = ["examples", "public", "src"];
+const SOURCE_FOLDERS: [&str; 2] = ["examples", "src"];
 /// The last lines of a failed command that are shown.
 const ERROR_LINES: usize = 20;
 

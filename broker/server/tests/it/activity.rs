@@ -98,6 +98,7 @@ async fn samples_have_processors_and_their_stream_ends_with_the_broker() {
     let steps = json!([{ "filter": { "json": "", "greater": 1 } }]);
     put(&harness, "p", &document("t", "out", steps)).await.expect(201);
     store(&harness, "t", &["1", "2", "3"]).await;
+    viewer.until(|viewer| viewer.sum("/processors/0/records_in") >= 3).await;
     viewer.until(|it| it.sum("/processors/0/records_out") >= 2 && it.last()["processors"][0]["records_in"] == 0).await;
     assert_eq!((viewer.sum("/processors/0/records_in"), viewer.sum("/processors/0/records_out")), (3, 2));
     assert_eq!(viewer.last()["groups"], json!([]), "the group of a processor is internal");

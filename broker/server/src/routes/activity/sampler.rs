@@ -46,7 +46,9 @@ impl Snapshot {
     async fn take(engine: &Engine, earlier: &ProcessorTotals) -> Self {
         let (at, activity) = (Instant::now(), engine.activity());
         let processors = match timeout(INTERVAL / 2, engine.processors(&Principal::broker(), None, usize::MAX)).await {
-            Ok(Ok((all, _))) => Arc::new(all.iter().map(|info| (info.name.clone(), processor_totals(info))).collect()),
+            Ok(Ok((all, _))) => {
+                Arc::new(all.iter().map(|info| (info.name.clone(), processor_totals(info, earlier))).collect())
+            }
             Ok(Err(_)) | Err(_) => Arc::clone(earlier),
         };
         Self { at, activity, processors }
@@ -127,14 +129,19 @@ fn processors(before: &Snapshot, now: &Snapshot) -> Vec<ProcessorSample> {
     samples.collect()
 }
 
-fn processor_totals(info: &ProcessorInfo) -> ProcessorSample {
+fn processor_totals(info: &ProcessorInfo, earlier: &ProcessorTotals) -> ProcessorSample {
+    let state = match info.state {
+        levada_engine::ProcessorState::Running => ProcessorState::Running,
+        levada_engine::ProcessorState::Paused => ProcessorState::Paused,
+        levada_engine::ProcessorState::Failed { .. } => ProcessorState::Failed,
+    };
+    // It has no tasks while its positions are loaded. Zeros would make the next sample count everything again.
+    if let Some(earlier) = earlier.get(&info.name).filter(|_| info.tasks.is_empty()) {
+        return ProcessorSample { state, ..earlier.clone() };
+    }
     ProcessorSample {
         processor: info.name.to_string(),
-        state: match info.state {
-            levada_engine::ProcessorState::Running => ProcessorState::Running,
-            levada_engine::ProcessorState::Paused => ProcessorState::Paused,
-            levada_engine::ProcessorState::Failed { .. } => ProcessorState::Failed,
-        },
+        state,
         lag: info.tasks.iter().map(|task| task.lag).sum(),
         records_in: info.tasks.iter().map(|task| task.records_in).sum(),
         records_out: info.tasks.iter().map(|task| task.records_out).sum(),
