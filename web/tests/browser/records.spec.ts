@@ -125,4 +125,8 @@ test('a module filters at the broker, and the matches are exported', async ({ pa
   expect(files[1]).toHaveLength(strong.length + 1);
   await recordRows(page).first().click();
   await expectAccessible(page);
+
+  await page.goto('/ui/topics/earthquakes');
+  await page.getByLabel('Filter with a module').selectOption('strong-quakes');
+  await expect(page.getByRole('searchbox')).toHaveValue('module:strong-quakes {"at_least":0}');
 });

@@ -1,20 +1,22 @@
-<!-- @component The overview of a new user, while the topic of the demo is the only one. -->
+<!-- @component The overview of a new user, while the broker has only the demo. -->
 <script lang="ts">
   import type { Topic } from '../../api/topics';
   import PageTitle from '../../components/PageTitle.svelte';
   import { href } from '../../links';
   import NewestRecords from './NewestRecords.svelte';
 
-  let { topic, arriving }: { topic: Topic; arriving: boolean } = $props();
+  let { topic, arriving, processor }: { topic: Topic; arriving: boolean; processor?: string } = $props();
 
   const steps = $derived([
     ['Browse the records', 'Live, or from any point in time', href('topics', topic.name)],
     ['Run your own code', 'Test a Wasm module on these records first', href('modules')],
-    [
-      'Build a processor',
-      'Turn this topic into another one, live',
-      href('processors', undefined, { new: 1, source: topic.name }),
-    ],
+    processor
+      ? ['Count by network and time', 'See the windows of a processor fill', href('processors', processor)]
+      : [
+          'Build a processor',
+          'Turn this topic into another one, live',
+          href('processors', undefined, { new: 1, source: topic.name }),
+        ],
     ['Produce a record', 'From this page, or with curl', href('produce', undefined, { topic: topic.name })],
   ]);
 </script>
@@ -24,6 +26,9 @@
     With <code>--demo</code>, the broker replays one real week of earthquakes into the topic
     <a class="link" href={href('topics', topic.name)}>{topic.name}</a>.
   </p>
+  {#snippet actions()}<a class="btn" href={href('', undefined, { view: 'flow' })}>
+      Show the data flow
+    </a>{/snippet}
 </PageTitle>
 <NewestRecords {topic}>
   <ol aria-label="Next steps">

@@ -2,7 +2,7 @@
 <svelte:options namespace="svg" />
 
 <script lang="ts" module>
-  export const TOPIC_WIDTH = 184;
+  export const TOPIC_WIDTH = 200;
 </script>
 
 <script lang="ts">
@@ -36,7 +36,7 @@
       <g transform="translate(0.5 6.5)">
         <path class="node-area" d={paths.area} /><path class="node-line" d={paths.line} />
       </g>
-      <text class="t-name" x="10" y="-7">{shorten(node.name, 24 - rate.length)}</text>
+      <text class="t-name" x="10" y="-7">{shorten(node.name, 27 - rate.length)}</text>
       <text class="t-num" x={TOPIC_WIDTH - 10} y="-7" text-anchor="end">{rate}</text>
       <text class={noteClass} x="10" y="12">{node.note}</text>
     {:else if node.kind === 'processor'}

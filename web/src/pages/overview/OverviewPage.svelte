@@ -5,13 +5,13 @@
   import State from '../../components/State.svelte';
   import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
+  import { router } from '../../state/router.svelte';
   import { samples } from '../../state/samples.svelte';
+  import { DEMO_PROCESSOR, DEMO_TOPIC, findUntouchedDemo } from './demo';
   import FirstRun from './FirstRun.svelte';
   import { topicRate } from './flow';
   import { loadInventory } from './inventory';
   import Overview from './Overview.svelte';
-
-  const DEMO_TOPIC = 'earthquakes';
 
   const resource = new Resource(loadInventory, 3000);
   /** The first samples of a new broker say nothing about the demo yet. */
@@ -20,8 +20,8 @@
 
 <Loaded {resource} what="the overview">
   {#snippet children(inventory)}
-    {const [first, second] = $derived(inventory.topics)}
-    {#if !first}
+    {const demo = $derived(findUntouchedDemo(inventory))}
+    {#if inventory.topics.length === 0}
       <PageTitle title="The broker is running, and has no topics yet">
         <p>To see it with live data, start it with <code>levada serve --demo</code>.</p>
       </PageTitle>
@@ -33,8 +33,11 @@
         <a class="btn go" href={href('topics', undefined, { new: 1 })}>Create a topic</a>
         <a class="btn" href="/docs">Read the API reference</a>
       </State>
-    {:else if first.name === DEMO_TOPIC && !second && !inventory.readers.some(({ kind }) => kind === 'group')}
-      <FirstRun topic={first} {arriving} />
+    {:else if demo && router.query('view') !== 'flow'}<FirstRun
+        topic={demo}
+        {arriving}
+        processor={inventory.processors.find(({ name }) => name === DEMO_PROCESSOR)?.name}
+      />
     {:else}
       <Overview {inventory} />
     {/if}

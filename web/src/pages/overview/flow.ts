@@ -73,7 +73,7 @@ function processorNode({ name, state, tasks }: Processor): FlowNode {
 }
 
 function processorEdges({ name, document }: Processor, { id, rate = 0 }: FlowNode): FlowEdge[] {
-  const { sources, sink, on_error } = document;
+  const { sources, sink, on_error, late } = document;
   const deadLetters =
     on_error?.then === 'dead_letter'
       ? sources.map(({ topic }) => on_error.topic ?? `${topic}.dead-letter`)
@@ -86,7 +86,9 @@ function processorEdges({ name, document }: Processor, { id, rate = 0 }: FlowNod
       rate: Math.min(rate, samples.rate(topicMetric(topic, 'records_out'))),
     })),
     { from: id, to: `topic/${sink.topic}`, rate: samples.rate(processorMetric(name, 'records_out')) },
-    ...deadLetters.map((topic) => ({ from: id, to: `topic/${topic}`, rate: 0, spillway: true })),
+    ...deadLetters
+      .concat(late?.topic ?? [])
+      .map((topic) => ({ from: id, to: `topic/${topic}`, rate: 0, spillway: true })),
   ];
 }
 

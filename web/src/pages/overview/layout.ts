@@ -15,7 +15,7 @@ export interface FlowEdge {
   from: string;
   to: string;
   rate: number;
-  /** It carries dead letters. */
+  /** It carries dead letters or late records. */
   spillway?: boolean;
 }
 

@@ -1,9 +1,10 @@
-<!-- @component The terms of the filter as chips, an input for the next one, and examples while that is empty. -->
+<!-- @component The terms of the filter as chips, an input for the next one, and examples while the user types. -->
 <script lang="ts">
   import { listModules } from '../../api/lists';
   import Icon from '../../components/Icon.svelte';
   import { AND, parseFilter, type Filter } from '../../records/filter';
   import { Resource } from '../../state/resource.svelte';
+  import { emptyConfig } from '../modules/inputs';
 
   let { filter, onchange }: { filter: Filter; onchange: (text: string) => void } = $props();
 
@@ -11,7 +12,7 @@
     Alaska: 'Text in the key, value or headers',
     'key:ak18': 'The key contains this; key= for the whole key',
     'header:trace=abc': 'A header, with or without its value',
-    '/magnitude > 4': 'A JSON field: = != < <= > >=, or ~ for contains',
+    '/magnitude > 4': 'A JSON field: =, !=, <, <=, >, >=, or ~ for contains',
     'module:NAME {"n": 1}': 'A Wasm module at the broker; the config is optional',
   };
 
@@ -31,6 +32,14 @@
     if (error) return;
     draft = '';
     onchange(next.terms.join(AND));
+  }
+
+  /** Starts a term with the fields that the module's config needs. */
+  function draftModule(select: HTMLSelectElement) {
+    const module = transforms.find(({ name }) => name === select.value);
+    draft = `module:${select.value} ${emptyConfig(module?.versions.find(({ version }) => version === module.active_version))}`;
+    select.value = '';
+    input.focus();
   }
 
   function removeTerm(removed?: string) {
@@ -65,16 +74,23 @@
     oninput={() => (error = undefined)}
     onkeydown={editLastTerm}
   />
+  {#if transforms.length > 0 && !filter.module}
+    <select
+      class="water opt"
+      aria-label="Filter with a module"
+      onchange={({ currentTarget }) => draftModule(currentTarget)}
+    >
+      <option value="">Filter with a module</option>
+      {#each transforms as { name } (name)}<option>{name}</option>{/each}
+    </select>
+  {/if}
   {#if error}<p class="fail" role="alert">{error}</p>{/if}
   <dl id="filter-help" class={{ wanted: !error && (draft || filter.terms.length === 0) }}>
     {#each Object.entries(EXAMPLES) as [example, meaning] (example)}
       <dt class="mono">{example}</dt>
       <dd class="mid">{meaning}</dd>
     {/each}
-    {#if transforms.length > 0}
-      <dt class="dim">Your modules</dt>
-      <dd class="mono">{transforms.map(({ name }) => name).join(', ')}</dd>
-    {/if}
+
     <dt><kbd>Enter</kbd></dt>
     <dd class="mid">Add the term to the filter</dd>
   </dl>
@@ -103,6 +119,12 @@
     padding: 0;
     border: 0;
     outline: none;
+  }
+  select {
+    max-width: 160px;
+    padding: 0;
+    border: 0;
+    font-size: 12px;
   }
   .chip {
     max-width: 85%;

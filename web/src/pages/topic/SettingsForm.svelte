@@ -104,7 +104,7 @@
               ></option>{/each}
           </datalist>
           <span class="unit mid">
-            {unit}
+{/[a-z]$/i.test(edits[name] ?? '') ? '' : unit}
             {#if explained}= <b>{explained}</b>{/if}
           </span>
         </div>

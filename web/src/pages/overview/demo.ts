@@ -1,0 +1,19 @@
+// Recognises a broker that has only what `levada serve --demo` creates.
+
+import type { Topic } from '../../api/topics';
+import type { Inventory } from './inventory';
+
+export const DEMO_TOPIC = 'earthquakes';
+export const DEMO_PROCESSOR = 'quakes-per-network';
+
+/** Each processor of the demo writes to a topic with its own name. */
+const DEMO_NAMES = [DEMO_TOPIC, DEMO_PROCESSOR, 'quakes-late', 'strongest-per-region', 'energy-per-day'];
+
+/** The topic of the demo, while the user has added nothing and all processors run. */
+export function findUntouchedDemo({ topics, processors, readers }: Inventory): Topic | undefined {
+  const untouched =
+    [...topics, ...processors].every(({ name }) => DEMO_NAMES.includes(name.replace(/\.dead-letter$/, ''))) &&
+    processors.every(({ state }) => state === 'running') &&
+    readers.every(({ kind }) => kind !== 'group');
+  return untouched ? topics.find(({ name }) => name === DEMO_TOPIC) : undefined;
+}
