@@ -48,6 +48,8 @@ test('long tasks while 5,000 records a second arrive', async ({ page, broker }) 
     return durations;
   });
 
+  const devtools = await page.context().newCDPSession(page);
+  await devtools.send('Performance.enable', { timeDomain: 'threadTicks' });
   const batches = (SECONDS * 1000) / BATCH_MS;
   const startedAt = performance.now();
   await Promise.all(
@@ -57,6 +59,10 @@ test('long tasks while 5,000 records a second arrive', async ({ page, broker }) 
   );
   await expect(page.locator('#row-0')).toContainText(`0:${(batches + 1) * BATCH_RECORDS - 1}`);
   const rate = Math.round((batches * BATCH_RECORDS * 1000) / (performance.now() - startedAt));
+  const { metrics } = await devtools.send('Performance.getMetrics');
+  console.log(
+    `the page used ${metrics.find(({ name }) => name === 'TaskDuration')?.value.toFixed(1)} s of CPU time`,
+  );
   const durations = await tasks.jsonValue();
   console.log(
     `${rate} records/s reached the table; ${durations.length} tasks took over 50 ms: [${durations.join(', ')}]`,

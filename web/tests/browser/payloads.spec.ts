@@ -1,7 +1,9 @@
 // Payloads that other consoles have shown wrongly.
 import { randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import { expect, test } from './harness';
 import { addFilter, numbered, openRecord, recordRows } from './harness/records';
+import { SECOND_VERSION } from './harness/scenes';
 
 test('long numbers keep every digit in the list, the record, the search, the clipboard and the settings', async ({
   page,
@@ -135,6 +137,13 @@ test('markup is shown as text in records, filters, errors and names', async ({ p
   await page.getByRole('link', { name: 'Readers' }).click();
   await expect(page.getByRole('table', { name: 'Readers' })).toContainText(markup);
   await reader.body?.cancel();
+
+  // This module logs a magnitude that it cannot read.
+  await broker.request('PUT', '/v1/modules/m', readFileSync(SECOND_VERSION));
+  await broker.createTopic('checked', 1, { validator: 'module:m', 'validator.config': { at_least: 1 } });
+  await expect(broker.produce('checked', [{ value: { magnitude: markup } }])).rejects.toThrow('not a number');
+  await page.goto('/ui/modules/m?tab=activity');
+  await expect(page.getByRole('group', { name: 'Log' })).toContainText(markup);
   await expect(page.locator('img')).toHaveCount(0);
   const policy = response?.headers()['content-security-policy'];
   expect(policy).toMatch(/(default|script)-src 'self'/);

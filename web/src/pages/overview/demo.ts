@@ -12,7 +12,7 @@ const DEMO_NAMES = [DEMO_TOPIC, DEMO_PROCESSOR, 'quakes-late', 'strongest-per-re
 /** The topic of the demo, while the user has added nothing and all processors run. */
 export function findUntouchedDemo({ topics, processors, readers }: Inventory): Topic | undefined {
   const untouched =
-    [...topics, ...processors].every(({ name }) => DEMO_NAMES.includes(name.replace(/\.dead-letter$/, ''))) &&
+    [...topics, ...processors].every(({ name }) => DEMO_NAMES.includes(name)) &&
     processors.every(({ state }) => state === 'running') &&
     readers.every(({ kind }) => kind !== 'group');
   return untouched ? topics.find(({ name }) => name === DEMO_TOPIC) : undefined;

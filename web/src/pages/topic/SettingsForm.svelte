@@ -104,7 +104,7 @@
               ></option>{/each}
           </datalist>
           <span class="unit mid">
-{/[a-z]$/i.test(edits[name] ?? '') ? '' : unit}
+            {(edits[name] ?? text) === text ? unit : ''}
             {#if explained}= <b>{explained}</b>{/if}
           </span>
         </div>
