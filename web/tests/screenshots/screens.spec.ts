@@ -38,7 +38,7 @@ const SCREENS = [
   ['overview', '/', 'is stuck'],
 ] as const;
 
-test.use({ viewport: { width: WIDTH, height: WIDTH < 760 ? 1600 : 960 } });
+test.use({ viewport: { width: WIDTH, height: WIDTH < 760 ? 1600 : 1060 } });
 
 test.describe(() => {
   test.use({ serve: '--demo --demo-pace-ms 20' });

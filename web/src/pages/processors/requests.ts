@@ -61,5 +61,9 @@ export async function explainWindow(processor: string, key: string, window_start
       parseAs: 'text',
     }),
   );
-  return { ...(JSON.parse(body) as Schemas['WindowExplanation']), recomputed: textAt(body, '/recomputed') };
+  return {
+    ...(JSON.parse(body) as Schemas['WindowExplanation']),
+    value: textAt(body, '/value'),
+    recomputed: textAt(body, '/recomputed'),
+  };
 }

@@ -65,7 +65,13 @@ export function stagesOf(processor: Processor): Stage[] {
     const link = document.late ? href('topics', document.late.topic) : errors;
     stages.push({
       ...describeWindow(document.window),
-      spills: [{ count: sum(tasks, (task) => task.dropped_late), text: 'late', link }],
+      spills: [
+        {
+          count: sum(tasks, (task) => task.dropped_late),
+          text: document.window.hopping ? 'times late' : 'late',
+          link,
+        },
+      ],
     });
   }
   if (document.aggregate)

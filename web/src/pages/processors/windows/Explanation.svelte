@@ -22,7 +22,7 @@
     $props();
 
   /** The broker reads the records again for each explanation, so it is not requested with every change. */
-  const REFRESH_MS = 10_000;
+  const REFRESH_MS = 5000;
 
   const { key, start, open } = $derived(window);
   const resource = new Resource(
@@ -41,7 +41,7 @@
     </div>
     <div class="value">
       <span class="dim">value</span>
-      <div><ValueView payload={window.value ?? null} /></div>
+      <div><ValueView payload={explanation?.value ?? window.value ?? null} /></div>
     </div>
     {#if explanation?.offsets.length}<Arrivals
         counted={explanation.offsets.map(({ time }) => time)}

@@ -3,7 +3,7 @@
   import type { Snippet } from 'svelte';
   import { router } from '../../../state/router.svelte';
   import Basin from './Basin.svelte';
-  import type { KeyRow, WindowValue } from './rows';
+  import { levelField, type KeyRow, type WindowValue } from './rows';
   import { formatSpan, ticksBetween, type Timing } from './time';
 
   interface Props {
@@ -30,7 +30,9 @@
 
   let width = $state(0);
   const all = $derived(rows.flatMap(({ windows }) => windows));
-  const oldest = $derived(Math.min(...all.map(({ start }) => start)));
+  const oldest = $derived(
+    Math.min(...all.map(({ start }) => start)) - (timing.containsEnd ? timing.step : 0),
+  );
   const newest = $derived(Math.max(...all.map(({ end }) => end)) + (timing.containsEnd ? timing.step : 0));
   const left = $derived(
     Math.min(width / 4, 20 + CHARACTER * Math.max(2, ...rows.map(({ key }) => key.length))),
@@ -41,11 +43,12 @@
       Math.min(Math.floor((width - left) / COLUMN), Math.ceil((newest - oldest) / timing.step)),
     ) * timing.step,
   );
-  const to = $derived(Number(router.query('until')) || newest);
+  const to = $derived(Number(router.query('until')) || Math.max(newest, oldest + span));
   const from = $derived(to - span);
   const bottom = $derived(TOP + rows.length * ROW);
   const boxes = $derived(rows.flatMap(layOut));
   const largest = $derived(Math.max(...boxes.map(({ window }) => Math.abs(window.level ?? 0))) || 1);
+  const field = $derived(levelField(selected?.value ?? '')?.name);
   const closeTime = $derived(streamTime - timing.closeAfter);
 
   function xOf(time: number): number {
@@ -100,12 +103,13 @@
       <svg width="11" height="3" aria-hidden="true"><path class="late" d="M0 0h11v3H0z" /></svg> late records
     </span>{/if}
   <span class="dim opt">
-    {timing.overlapping ? 'Each window is drawn at its end.' : ''} Select a window for its exact value and its records.
+    {timing.overlapping ? 'Each window is drawn at its end.' : ''}
+    {#if field}The numbers are the field “{field}”.{/if} Select a window for its exact value and its records.
   </span>
   <div class="actions">
     {@render search()}
     <button class="btn" disabled={!(from > oldest)} onclick={() => showUntil(from)}>Earlier</button>
-    <button class="btn" disabled={to >= newest} onclick={() => showUntil(to + span)}>Later</button>
+    <button class="btn" disabled={!(to < newest)} onclick={() => showUntil(to + span)}>Later</button>
   </div>
 </div>
 

@@ -42,8 +42,7 @@
   const row = $derived(rows.find(({ key }) => JSON.stringify(key) === router.query('key')) ?? shown[0]);
   const selected = $derived(
     row?.windows.find(({ start }) => String(start) === router.query('window')) ??
-      row?.windows.at(-2) ??
-      row?.windows[0],
+      row?.windows.slice(-4).toSorted((a, b) => (b.level ?? 0) - (a.level ?? 0))[0],
   );
 
   /** The key is in the address as JSON, because it can be empty. */

@@ -101,6 +101,11 @@ export function rowsOf(values: WindowValue[], late: LateRecord[]): KeyRow[] {
     .sort((a, b) => b.total - a.total || a.key.localeCompare(b.key));
 }
 
+/** The field that stands for a value in the picture, if the value is an object. */
+export function levelField(value: string) {
+  return readFields(value).find(({ text }) => isNumber(text));
+}
+
 /** Sorts windows by time, and removes sessions that have become part of a longer one. */
 function withoutMerged(windows: WindowValue[]): WindowValue[] {
   const kept: WindowValue[] = [];
@@ -111,6 +116,6 @@ function withoutMerged(windows: WindowValue[]): WindowValue[] {
 }
 
 function levelOf(value: string): number | undefined {
-  const level = Number(isNumber(value) ? value : readFields(value).find(({ text }) => isNumber(text))?.text);
+  const level = Number(isNumber(value) ? value : levelField(value)?.text);
   return Number.isFinite(level) ? level : undefined;
 }
