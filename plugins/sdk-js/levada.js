@@ -102,14 +102,14 @@ export function assignor(options) {
 
 // Computes values from groups of records. `zero(config)` returns an empty accumulator, any JSON. `add(accumulator, record, group, config)`
 // returns the accumulator after the record. `value(accumulator, group, config)` returns any JSON, or undefined if the group has no row.
-// Optional: `merge(accumulator, later, config)`, `remove(accumulator, record, group, config)`, `close(accumulator, group, config)`,
+// Optional: `merge(accumulator, later, config)`, `remove(accumulator, record, group, config)`,
 // `migrate(fromVersion, accumulator, config)`, `stateVersion`. A group has `key` and `window` ({ startMs, endMs } or null).
+// Only `value` gets the window, because one accumulator may belong to several windows.
 export function aggregator(options) {
   const { module, run } = createModule(options);
   const accumulator = (group) => JSON.parse(text(group.accumulators[0]));
   const answered = (bytes, answer) =>
     run((config) => writeAnswers(readGroups(bytes).map((group) => answer(group, config))));
-  const valued = (value) => (bytes) => answered(bytes, (group, config) => value(accumulator(group), group, config));
   const offered = (name) => options[name] ?? (() => { throw { tag: 'unsupported' }; });
   const folded = (step, each) => (bytes, batch, eachRecord) =>
     run((config) => {
@@ -129,10 +129,10 @@ export function aggregator(options) {
     module,
     aggregator: {
       fold: folded(options.add, true),
-      result: valued(options.value),
-      close: valued(options.close ?? options.value),
-      merge: (bytes) => answered(bytes, (group, config) =>
-        group.accumulators.map((part) => JSON.parse(text(part))).reduce((all, later) => offered('merge')(all, later, config))),
+      result: (bytes) => answered(bytes, (group, config) => options.value(accumulator(group), group, config)),
+      // With a call without groups, the broker asks whether the module can merge.
+      merge: (bytes) => !options.merge ? run(offered('merge')) : answered(bytes, (group, config) =>
+        group.accumulators.map((part) => JSON.parse(text(part))).reduce((all, later) => options.merge(all, later, config))),
       subtract: folded((state, ...rest) => offered('remove')(state, ...rest), false),
       migrate: (fromVersion, bytes) => answered(bytes, (group, config) =>
         fromVersion === (options.stateVersion ?? 0)

@@ -92,6 +92,7 @@ test('results of an aggregator are written as in the vectors', () => {
   assert.equal(hex(aggregator.result(groups([{ key: 'a', accumulators: [3] }, { key: 'b', accumulators: [1] }]))),
     vectors('answers').find(({ name }) => name === 'a value and no row').hex);
   assert.throws(() => aggregator.merge(groups([{ key: 'a', accumulators: [1, 2] }])), { tag: 'unsupported' });
+  assert.throws(() => aggregator.merge(groups([])), { tag: 'unsupported' });
   assert.throws(() => aggregator.subtract(groups([{ key: 'a', accumulators: [1], places: [0] }]), records), { tag: 'unsupported' });
   assert.throws(() => aggregator.fold(two, records.subarray(0, 30), false), { tag: 'failed' });
   assert.deepEqual(answers(aggregator.migrate(0, groups([{ key: 'a', accumulators: [7] }]))), [7]);

@@ -137,12 +137,12 @@ def assignor(assign, **options):
     return Module, Assignor
 
 
-def aggregator(zero, add, value, merge=None, remove=None, close=None, migrate=None, state_version=0, **options):
+def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_version=0, **options):
     """Computes values from groups of records. `zero(config)` returns an empty accumulator, any JSON. `add(accumulator, record, group,
     config)` returns the accumulator after the record. `value(accumulator, group, config)` returns any JSON, or None if the group has
-    no row.
-    Optional: `merge(accumulator, later, config)`, `remove(accumulator, record, group, config)`, `close(accumulator, group,
-    config)`, `migrate(from_version, accumulator, config)`."""
+    no row. Only `value` gets the window of the group, because one accumulator may belong to several windows.
+    Optional: `merge(accumulator, later, config)`, `remove(accumulator, record, group, config)`,
+    `migrate(from_version, accumulator, config)`."""
     Module, run = _create_module(state_version=state_version, **options)
 
     def folded(step, groups, batch, each_record):
@@ -165,7 +165,7 @@ def aggregator(zero, add, value, merge=None, remove=None, close=None, migrate=No
     def merged(group, config):
         parts = [json.loads(part) for part in group.accumulators]
         for later in parts[1:]:
-            parts[0] = _offered(merge)(parts[0], later, config)
+            parts[0] = merge(parts[0], later, config)
         return parts[0]
 
     class Aggregator:
@@ -176,13 +176,12 @@ def aggregator(zero, add, value, merge=None, remove=None, close=None, migrate=No
             return answered(groups, lambda group, config: value(_state(group), group, config), null=True)
 
         def merge(self, groups):
+            # With a call without groups, the broker asks whether the module can merge.
+            run(lambda config: _offered(merge))
             return answered(groups, merged)
 
         def subtract(self, groups, batch):
             return folded(lambda *step: _offered(remove)(*step), groups, batch, False)
-
-        def close(self, groups):
-            return answered(groups, lambda group, config: (close or value)(_state(group), group, config), null=True)
 
         def migrate(self, from_version, groups):
             def migrated(group, config):

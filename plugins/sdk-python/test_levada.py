@@ -95,6 +95,7 @@ class Test(unittest.TestCase):
         self.assertEqual(answers(made.migrate(0, groups([{"key": "a", "accumulators": [7]}]))), [7])
         for call in (
             lambda: made.merge(groups([{"key": "a", "accumulators": [1, 2]}])),
+            lambda: made.merge(groups([])),
             lambda: made.subtract(groups([{"key": "a", "accumulators": [1], "places": [0]}]), records),
             lambda: made.migrate(1, groups([{"key": "a", "accumulators": [7]}])),
         ):

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use levada_extension::{
     Aggregator, Assignment, Assignor, AssignorError, AssignorInput, CallBatch, EmittedRecord, Fields, Groups,
     HostUsage, Keys, LogLevel, LogLine, LogPage, ModuleBusy, ModuleCallError, ModuleConfigError, ModuleDescription,
@@ -120,7 +120,7 @@ impl HostHandle {
             worlds,
             fields: Fields::KEY | Fields::VALUE,
             config_schema: document.get("schema").map(Value::to_string),
-            state_version: 1,
+            state_version: state_version(&document),
         };
         let journal = Arc::default();
         Ok(Arc::new(Version { host: self.clone(), document: Arc::new(document), description, journal }))
@@ -209,8 +209,8 @@ impl ModuleVersion for Version {
     }
 
     fn aggregator(&self, config: &str) -> Result<Arc<dyn Aggregator>, ModuleConfigError> {
-        let configured = self.configured(ModuleWorld::Aggregator, config);
-        configured.map(|_| Arc::new(Counting(NativeAggregator::Count.build())) as Arc<dyn Aggregator>)
+        self.configured(ModuleWorld::Aggregator, config)?;
+        Ok(Arc::new(Counting(NativeAggregator::Count.build(), self.document.clone())))
     }
 
     fn dry_run(&self) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {
@@ -346,12 +346,17 @@ impl Partitioner for Configured {
     }
 }
 
-/// Counts records, and traps on some.
-struct Counting(Arc<dyn Aggregator>);
+/// Counts records. It traps on the value `trap`, and on the result for the key `bad`. Its document may have `state_version`,
+/// `no_merge` and `migrate_fails`. A migration adds 100 to a count for each version, so that tests see it.
+struct Counting(Arc<dyn Aggregator>, Arc<Value>);
+
+fn state_version(document: &Value) -> u32 {
+    serde_json::from_value(document["state_version"].clone()).unwrap_or(1)
+}
 
 impl Aggregator for Counting {
     fn state_version(&self) -> u32 {
-        self.0.state_version()
+        state_version(&self.1)
     }
 
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError> {
@@ -364,23 +369,27 @@ impl Aggregator for Counting {
     }
 
     fn result(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
+        if groups.groups.iter().any(|group| group.key == "bad") {
+            return Err(stopped(StopCause::Trap, "it trapped"));
+        }
         self.0.result(groups)
     }
 
     fn merge(&self, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
-        self.0.merge(groups)
+        if self.1["no_merge"] == json!(true) { Err(ModuleCallError::Unsupported) } else { self.0.merge(groups) }
     }
 
     fn subtract(&self, groups: &Groups, batch: &CallBatch) -> Result<Vec<Bytes>, ModuleCallError> {
         self.0.subtract(groups, batch)
     }
 
-    fn close(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
-        self.0.close(groups)
-    }
-
     fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
-        self.0.migrate(from_version, groups)
+        if self.1["migrate_fails"] == json!(true) {
+            return Err(stopped(StopCause::Trap, "it trapped"));
+        }
+        let added = 100 * (i64::from(self.state_version()) - i64::from(from_version));
+        let counts = groups.groups.iter().map(|group| group.accumulators[0].clone().get_u64_le());
+        Ok(counts.map(|count| Bytes::copy_from_slice(&count.saturating_add_signed(added).to_le_bytes())).collect())
     }
 }
 

@@ -14,7 +14,7 @@ pub use native::NativeAggregator;
 /// Rules for implementations: no state between calls, so that each call can be repeated. The result has one item for each
 /// group, in order (with `each_record`, one for each record, group by group). Folding records in one call or in several gives
 /// the same value. `merge` gives the same value as folding all records, and `subtract` reverts `fold`. `merge`, `subtract` and
-/// `migrate` may return [`Unsupported`](ModuleCallError::Unsupported).
+/// `migrate` may return [`Unsupported`](ModuleCallError::Unsupported); `merge` then also does so without groups.
 pub trait Aggregator: Send + Sync {
     /// The version of the accumulators.
     fn state_version(&self) -> u32;
@@ -44,12 +44,6 @@ pub trait Aggregator: Send + Sync {
     /// If the call has no result.
     fn subtract(&self, groups: &Groups, batch: &CallBatch) -> Result<Vec<Bytes>, ModuleCallError>;
 
-    /// The last value of each group, after the end of its window.
-    ///
-    /// # Errors
-    /// If the call has no result.
-    fn close(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError>;
-
     /// The groups' accumulators in the present version. `from_version` wrote them.
     ///
     /// # Errors
@@ -67,11 +61,11 @@ pub struct Groups {
 }
 
 /// A group in a call.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
     /// Its key as text.
     pub key: String,
-    /// Its window, if the aggregation has windows.
+    /// Its window, only for `result`: in other calls an accumulator may belong to several windows.
     pub window: Option<GroupWindow>,
     /// The number depends on the call.
     pub accumulators: Vec<Bytes>,

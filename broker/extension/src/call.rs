@@ -10,7 +10,7 @@ use levada_model::{Offset, PartitionIndex, Record, Timestamp, TimestampType, Top
 use thiserror::Error;
 
 pub(crate) use records::put_raw;
-pub use records::{CallHeader, CallRecord, CallRecords, MalformedRecord};
+pub use records::{CallHeader, CallRecord, CallRecords, MalformedRecord, SectionWriter};
 
 mod records;
 mod varint;
@@ -161,22 +161,11 @@ impl CallSection {
     /// If there are more than `u32::MAX` records, or if a record is larger than a batch may be.
     #[must_use]
     pub fn unstored(topic: TopicName, partition: PartitionIndex, records: &[(Timestamp, Record)]) -> Self {
-        let base_timestamp = records.first().map_or(Timestamp(0), |(timestamp, _)| *timestamp);
-        let mut bytes = Vec::new();
-        for (place, (timestamp, record)) in records.iter().enumerate() {
-            let timestamp_delta = timestamp.0.wrapping_sub(base_timestamp.0);
-            records::put(&mut bytes, timestamp_delta, place, record);
+        let mut writer = SectionWriter::default();
+        for (offset, (timestamp, record)) in (0..).map(Offset).zip(records) {
+            writer.push(offset, *timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
         }
-        Self {
-            topic,
-            partition,
-            base_offset: Offset(0),
-            is_stored: false,
-            base_timestamp,
-            timestamp_type: TimestampType::CreateTime,
-            record_count: u32::try_from(records.len()).expect("a request holds fewer records"),
-            records: bytes.into(),
-        }
+        Self { is_stored: false, ..writer.finish(topic, partition) }
     }
 
     /// A section of stored records. Their offsets must not decrease.
@@ -185,21 +174,12 @@ impl CallSection {
     /// If there is no record or more than `u32::MAX`, or if a record is larger than a batch may be.
     #[must_use]
     pub fn at_offsets(topic: TopicName, partition: PartitionIndex, records: &[(Offset, Timestamp, Record)]) -> Self {
-        let (base_offset, base_timestamp, _) = records.first().expect("a section has a record");
-        let mut bytes = Vec::new();
+        assert!(!records.is_empty(), "a section has a record");
+        let mut writer = SectionWriter::default();
         for (offset, timestamp, record) in records {
-            let timestamp_delta = timestamp.0.wrapping_sub(base_timestamp.0);
-            let place = usize::try_from(offset.0 - base_offset.0).expect("the offsets of one read are close");
-            records::put(&mut bytes, timestamp_delta, place, record);
+            writer.push(*offset, *timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
         }
-        Self {
-            base_offset: *base_offset,
-            is_stored: true,
-            base_timestamp: *base_timestamp,
-            records: bytes.into(),
-            record_count: u32::try_from(records.len()).expect("a call holds fewer records"),
-            ..Self::unstored(topic, partition, &[])
-        }
+        writer.finish(topic, partition)
     }
 
     /// Splits the section after `count` records; it must have more.

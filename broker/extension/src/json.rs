@@ -34,14 +34,64 @@ struct Token {
 }
 
 impl JsonPointer {
+    /// The names on its path, from the outside.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.tokens.iter().map(|token| token.name.as_str())
+    }
+
     /// The JSON text at the pointer's path in `document`; none if the path does not exist or `document` is not JSON. Of several
     /// members with the same name, the last one counts.
     #[must_use]
     pub fn find<'a>(&self, document: &'a [u8]) -> Option<&'a str> {
-        let mut deserializer = serde_json::Deserializer::from_slice(document);
-        let found = Below(&self.tokens).deserialize(&mut deserializer).ok()?;
-        deserializer.end().ok()?;
-        found.map(RawValue::get)
+        find_below(&self.tokens, document)
+    }
+}
+
+/// Several pointers whose values are found with one scan of a document.
+#[derive(Clone, Debug, Default)]
+pub struct JsonPointers(Vec<JsonPointer>);
+
+impl JsonPointers {
+    /// Adds a pointer if it is new, and returns its index.
+    pub fn add(&mut self, pointer: &JsonPointer) -> usize {
+        self.0.iter().position(|known| known == pointer).unwrap_or_else(|| {
+            self.0.push(pointer.clone());
+            self.0.len() - 1
+        })
+    }
+
+    /// Replaces the contents of `found` by the result of [`JsonPointer::find`] for each pointer.
+    pub fn find<'a>(&self, document: &'a [u8], found: &mut Vec<Option<&'a str>>) {
+        found.clear();
+        found.resize(self.0.len(), None);
+        if self.0.is_empty() {
+            return;
+        }
+        let is_scanned = self.scan_object(document, found).is_some();
+        for (pointer, found) in self.0.iter().zip(found) {
+            match &pointer.tokens[..] {
+                [_] if is_scanned => (),
+                [_, rest @ ..] if is_scanned => *found = found.and_then(|member| find_below(rest, member.as_bytes())),
+                _ => *found = pointer.find(document),
+            }
+        }
+    }
+
+    /// Finds the members at which the pointers begin; none if the document is not an object.
+    fn scan_object<'a>(&self, document: &'a [u8], found: &mut [Option<&'a str>]) -> Option<()> {
+        let text = str::from_utf8(document).ok().filter(|text| text.starts_with('{'))?;
+        let mut deserializer = serde_json::Deserializer::from_str(text);
+        deserializer.deserialize_map(Members { pointers: &self.0, found }).ok()?;
+        deserializer.end().ok()
+    }
+}
+
+/// Whether JSON text is a number that a sum can use: one within the range of doubles.
+#[must_use]
+pub fn is_json_number(text: &str) -> bool {
+    match JsonNumber::parse(text) {
+        Some(JsonNumber::Double(double)) => double.is_finite(),
+        other => other.is_some(),
     }
 }
 
@@ -85,6 +135,38 @@ impl TryFrom<String> for JsonPointer {
 impl From<JsonPointer> for String {
     fn from(pointer: JsonPointer) -> Self {
         pointer.to_string()
+    }
+}
+
+fn find_below<'a>(tokens: &[Token], document: &'a [u8]) -> Option<&'a str> {
+    let mut deserializer = serde_json::Deserializer::from_slice(document);
+    let found = Below(tokens).deserialize(&mut deserializer).ok()?;
+    deserializer.end().ok()?;
+    found.map(RawValue::get)
+}
+
+/// Keeps the members of an object at which pointers begin. It fails at a name with an escape.
+struct Members<'p, 'de> {
+    pointers: &'p [JsonPointer],
+    found: &'p mut [Option<&'de str>],
+}
+
+impl<'de> Visitor<'de> for Members<'_, 'de> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        while let Some((name, value)) = map.next_entry::<&str, &RawValue>()? {
+            for (pointer, found) in self.pointers.iter().zip(&mut *self.found) {
+                if pointer.tokens.first().is_some_and(|token| token.name == name) {
+                    *found = Some(value.get());
+                }
+            }
+        }
+        Ok(())
     }
 }
 
@@ -265,6 +347,28 @@ mod tests {
         assert_eq!(compare("1", "1.0"), Ordering::Equal);
         assert_eq!(compare("-0", "0.0"), Ordering::Equal);
         assert_eq!(compare("10", "1e1"), Ordering::Equal);
+    }
+
+    #[test]
+    fn one_scan_finds_the_same_as_each_pointer_alone() {
+        let each = ["", "/a", "/a/b", "/a/0", "/c", "/0", "/a"].map(|text| text.parse::<JsonPointer>().expect(text));
+        let mut all = JsonPointers::default();
+        let indexes = each.each_ref().map(|pointer| all.add(pointer));
+        let mut found = Vec::new();
+        for document in [
+            &br#"{"a":{"b":1.50},"c":"x"}"#[..],
+            br#"{"a":{"b":1},"a":[ 2 ]}"#,
+            br#"{"c":1,"\u0061":2}"#,
+            br#" {"a":1} "#,
+            br#"{"a":1} more"#,
+            br#"{"a":1,"c":"#,
+            b"{\"a\":1,\"z\":\"\xff\"}",
+            b"[7]",
+            b"",
+        ] {
+            all.find(document, &mut found);
+            assert_eq!(indexes.map(|index| found[index]), each.each_ref().map(|pointer| pointer.find(document)));
+        }
     }
 
     #[test]

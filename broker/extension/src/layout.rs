@@ -16,7 +16,7 @@
 //!   [`read_assignment`](crate::read_assignment) reads the result.
 //! - `aggregator`: [`Groups::encode`](crate::Groups::encode). [`decode_accumulators`] expects
 //!   [`Groups::fold_answers`](crate::Groups::fold_answers) items for `fold` and one for each group for the other calls.
-//!   [`decode_values`] expects one for each group for `result` and `close`.
+//!   [`decode_values`] expects one for each group for `result`.
 //!
 //! A guest's `fault` becomes [`ModuleCallError::Unsupported`](crate::ModuleCallError::Unsupported) or
 //! [`Failed`](crate::ModuleCallError::Failed). Its reason is the guest's, cut to

@@ -21,9 +21,9 @@ pub use assignor::{
 };
 pub use call::{
     CallBatch, CallHeader, CallRecord, CallRecords, CallSection, Fields, MalformedRecord, ModuleCallError, Moment,
-    StopCause,
+    SectionWriter, StopCause,
 };
-pub use json::{JsonPointer, JsonPointerError};
+pub use json::{JsonPointer, JsonPointerError, JsonPointers, is_json_number};
 pub use layout::{
     JsonFormError, KeyRecord, Keys, LAYOUT_VERSION, ModuleResultError, ModuleResultLimits, check_verdicts,
     decode_accumulators, decode_json_verdicts, decode_values, decode_verdicts, encode_json,
@@ -34,5 +34,6 @@ pub use module::{
 };
 pub use partitioner::{Murmur2, Partitioner, PartitionerError, check_partitions, murmur2};
 pub use transform::{
-    EmittedRecord, JsonFilter, JsonTest, OutputRoom, Part, Transform, Verdict, Verdicts, check_outputs,
+    EmittedRecord, JsonFilter, JsonMap, JsonMapError, JsonTest, MappedValue, OutputRoom, Part, Transform, Verdict,
+    Verdicts, check_outputs,
 };

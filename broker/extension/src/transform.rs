@@ -1,6 +1,7 @@
 //! Transforms: they decide about records as steps of processors, filters of reads, and validators of produced records.
 
 mod json_filter;
+mod json_map;
 mod outputs;
 
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use levada_model::{Header, Record, Timestamp};
 use crate::{CallBatch, ModuleCallError};
 
 pub use json_filter::JsonFilter;
+pub use json_map::{JsonMap, JsonMapError, MappedValue};
 pub use levada_model::JsonTest;
 pub use outputs::{OutputRoom, check_outputs};
 

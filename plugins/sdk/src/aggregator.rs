@@ -15,13 +15,14 @@ pub trait Aggregator: Module {
     /// The value of a group, which is written as JSON.
     type Value: Serialize;
 
-    /// Adds a record.
+    /// Adds a record. The group has no window here, because one accumulator may belong to several windows.
     fn add(&self, accumulator: &mut Self::Accumulator, record: &Record<'_>, group: &Group<'_>);
 
     /// Returns the value of a group. None means that the group has no row.
     fn value(&self, accumulator: &Self::Accumulator, group: &Group<'_>) -> Option<Self::Value>;
 
-    /// Adds an accumulator of later records. Session windows need this, because two of them may grow together.
+    /// Adds an accumulator of later records. Session windows need this, because two of them may grow together. It also
+    /// makes hopping windows with final rows much faster. Both accumulators may be empty.
     ///
     /// # Errors
     /// By default [`Fault::Unsupported`].
@@ -39,12 +40,7 @@ pub trait Aggregator: Module {
         Err(Fault::Unsupported)
     }
 
-    /// Returns the last value of a group whose window has closed.
-    fn close(&self, accumulator: &Self::Accumulator, group: &Group<'_>) -> Option<Self::Value> {
-        self.value(accumulator, group)
-    }
-
-    /// Reads an accumulator that an older version of the module wrote, with `from_version` as its
+    /// Reads an accumulator that another version of the module wrote, with `from_version` as its
     /// [`STATE_VERSION`](Module::STATE_VERSION).
     ///
     /// # Errors
@@ -76,7 +72,7 @@ pub trait Aggregator: Module {
 pub struct Group<'a> {
     /// Its key as text.
     pub key: &'a str,
-    /// Its window, if the processor has windows.
+    /// Its window, if the processor has windows. Only [`Aggregator::value`] gets it.
     pub window: Option<Window>,
     /// The clock and the random seed of this call.
     pub call: Call,

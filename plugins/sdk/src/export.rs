@@ -106,10 +106,6 @@ macro_rules! __export_world {
                 $crate::glue::with(|module: &$module| $crate::glue::subtract(module, &groups, &batch))
             }
 
-            fn close(groups: ::std::vec::Vec<u8>) -> $crate::glue::Answer {
-                $crate::glue::with(|module: &$module| $crate::glue::close(module, &groups))
-            }
-
             fn migrate(from_version: u32, groups: ::std::vec::Vec<u8>) -> $crate::glue::Answer {
                 $crate::glue::with(|module: &$module| $crate::glue::migrate(module, from_version, &groups))
             }
@@ -126,7 +122,7 @@ pub mod glue {
 
     pub use crate::bindings::base::exports::levada::plugin::module::Description;
     pub use crate::bindings::transform::exports::levada::plugin::transform::Verdicts;
-    use crate::layout::{Batch, GroupRef, Groups, Keys, LAYOUT_VERSION, LayoutError, VerdictWriter, encode_answers};
+    use crate::layout::{AnswerWriter, Batch, GroupRef, Groups, Keys, LAYOUT_VERSION, LayoutError, VerdictWriter};
     use crate::{Aggregator, Fault, Filter, Module, Partitioner, Record, Transform};
 
     /// An answers layout.
@@ -195,8 +191,8 @@ pub mod glue {
     /// An aggregator's `fold`.
     pub fn fold<M: Aggregator>(module: &M, groups: &[u8], batch: &[u8], each_record: bool) -> Answer {
         let records = Batch::parse(batch)?.records()?;
-        let mut answers = Vec::new();
-        for group in &Groups::parse(groups)?.groups {
+        let (mut groups, mut answers) = (Groups::open(groups)?, AnswerWriter::new());
+        while let Some(group) = groups.next_group()? {
             let mut accumulator = match &group.accumulators[..] {
                 [] => M::Accumulator::default(),
                 _ => only(module, group)?,
@@ -204,28 +200,37 @@ pub mod glue {
             for index in &group.records {
                 module.add(&mut accumulator, record_at(&records, *index)?, &group.group);
                 if each_record {
-                    answers.push(Some(module.write(&accumulator)));
+                    answers.put(Some(&module.write(&accumulator)));
                 }
             }
             if !each_record {
-                answers.push(Some(module.write(&accumulator)));
+                answers.put(Some(&module.write(&accumulator)));
             }
         }
-        Ok(encode_answers(&answers))
+        Ok(answers.finish())
     }
 
     /// An aggregator's `result`.
     pub fn result<M: Aggregator>(module: &M, groups: &[u8]) -> Answer {
-        values::<M>(groups, |group| Ok(module.value(&only(module, group)?, &group.group)))
-    }
-
-    /// An aggregator's `close`.
-    pub fn close<M: Aggregator>(module: &M, groups: &[u8]) -> Answer {
-        values::<M>(groups, |group| Ok(module.close(&only(module, group)?, &group.group)))
+        let (mut groups, mut answers, mut json) = (Groups::open(groups)?, AnswerWriter::new(), Vec::new());
+        while let Some(group) = groups.next_group()? {
+            let Some(value) = module.value(&only(module, group)?, &group.group) else {
+                answers.put(None);
+                continue;
+            };
+            json.clear();
+            serde_json::to_writer(&mut json, &value).map_err(|error| Fault::Failed(error.to_string()))?;
+            answers.put(Some(&json));
+        }
+        Ok(answers.finish())
     }
 
     /// An aggregator's `merge`.
     pub fn merge<M: Aggregator>(module: &M, groups: &[u8]) -> Answer {
+        // With a call without groups, the broker asks whether the module can merge.
+        if Groups::open(groups)?.next_group()?.is_none() {
+            module.merge(&mut M::Accumulator::default(), M::Accumulator::default())?;
+        }
         accumulators(module, groups, |group| {
             let mut parts = group.accumulators.iter().map(|bytes| module.read(bytes).map_err(Fault::Failed));
             let mut merged = parts.next().ok_or_else(|| failed("a group has no accumulators"))??;
@@ -256,18 +261,11 @@ pub mod glue {
         groups: &[u8],
         each: impl Fn(&GroupRef<'_>) -> Result<M::Accumulator, Fault>,
     ) -> Answer {
-        let groups = Groups::parse(groups)?.groups;
-        let answers = groups.iter().map(|group| Ok(Some(module.write(&each(group)?))));
-        Ok(encode_answers(&answers.collect::<Result<Vec<_>, Fault>>()?))
-    }
-
-    fn values<M: Aggregator>(groups: &[u8], each: impl Fn(&GroupRef<'_>) -> Result<Option<M::Value>, Fault>) -> Answer {
-        let mut answers = Vec::new();
-        for group in &Groups::parse(groups)?.groups {
-            let value = each(group)?.map(|value| serde_json::to_vec(&value)).transpose();
-            answers.push(value.map_err(|error| Fault::Failed(error.to_string()))?);
+        let (mut groups, mut answers) = (Groups::open(groups)?, AnswerWriter::new());
+        while let Some(group) = groups.next_group()? {
+            answers.put(Some(&module.write(&each(group)?)));
         }
-        Ok(encode_answers(&answers))
+        Ok(answers.finish())
     }
 
     fn only<M: Aggregator>(module: &M, group: &GroupRef<'_>) -> Result<M::Accumulator, Fault> {

@@ -11,7 +11,7 @@ mod varint;
 mod vectors;
 mod verdicts;
 
-pub(crate) use answers::{decode_answers, encode_answers};
+pub(crate) use answers::{AnswerWriter, decode_answers};
 pub(crate) use batch::{Batch, RecordParts, SectionHead, put_section};
 pub use batch::{Headers, Record};
 pub(crate) use groups::{GroupRef, Groups, put_group};

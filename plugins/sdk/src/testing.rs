@@ -164,6 +164,19 @@ pub fn assign<M: Assignor>(module: &M, input: &AssignorInput) -> Vec<Vec<TopicPa
 /// # Panics
 /// When a call fails.
 pub fn aggregate<M: Aggregator>(module: &M, key: &str, records: &[TestRecord]) -> Vec<Option<serde_json::Value>> {
+    aggregate_in(module, key, None, records)
+}
+
+/// The same as [`aggregate`], for the records of one window.
+///
+/// # Panics
+/// When a call fails.
+pub fn aggregate_in<M: Aggregator>(
+    module: &M,
+    key: &str,
+    window: Option<crate::Window>,
+    records: &[TestRecord],
+) -> Vec<Option<serde_json::Value>> {
     let group = Group { key, window: None, call: CALL };
     let indexes = (0..).take(records.len()).collect();
     let changed = groups(&[GroupRef { group, accumulators: vec![], records: indexes }]);
@@ -171,7 +184,7 @@ pub fn aggregate<M: Aggregator>(module: &M, key: &str, records: &[TestRecord]) -
     let after_each: Vec<_> = accumulators
         .iter()
         .map(|accumulator| GroupRef {
-            group,
+            group: Group { window, ..group },
             accumulators: vec![accumulator.as_ref().expect("an accumulator is never null")],
             records: vec![],
         })

@@ -10,7 +10,13 @@ export const { module, aggregator } = made({
     const amount = value?.amount;
     return typeof amount === 'number' ? { count: totals.count + 1, sum: totals.sum + amount } : totals;
   },
-  value: ({ count, sum }) => (count > 0 ? { count, sum, mean: sum / count } : undefined),
+  value({ count, sum }, { window }) {
+    if (count === 0) return undefined;
+    const row = { count, sum, mean: sum / count };
+    // Only this function gets the window. A session with one record has no length.
+    if (window && window.endMs > window.startMs) row.per_second = (sum * 1000) / (window.endMs - window.startMs);
+    return row;
+  },
   // Session windows need this, because two of them may grow together.
   merge: (totals, later) => ({ count: totals.count + later.count, sum: totals.sum + later.sum }),
 });

@@ -11,4 +11,6 @@ test('numbers add up', () => {
   assert.deepEqual(state, [{ count: 2, sum: 3 }]);
   const rows = answers(aggregator.result(groups([{ key: 'group', accumulators: state }])));
   assert.deepEqual(rows, [{ count: 2, sum: 3, mean: 1.5 }]);
+  const inWindow = groups([{ key: 'group', window: { startMs: 0, endMs: 500 }, accumulators: state }]);
+  assert.equal(answers(aggregator.result(inWindow))[0].per_second, 6);
 });

@@ -18,7 +18,13 @@ def add(totals, record, group, config):
 
 
 def value(totals, group, config):
-    return {**totals, "mean": totals["sum"] / totals["count"]} if totals["count"] else None
+    if not totals["count"]:
+        return None
+    row = {**totals, "mean": totals["sum"] / totals["count"]}
+    # Only this function gets the window. A session with one record has no length.
+    if group.window and group.window.end_ms > group.window.start_ms:
+        row["per_second"] = totals["sum"] * 1000 / (group.window.end_ms - group.window.start_ms)
+    return row
 
 
 def merge(totals, later, config):

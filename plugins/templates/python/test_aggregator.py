@@ -16,6 +16,8 @@ class Test(unittest.TestCase):
         self.assertEqual(state, [{"count": 2, "sum": 3}])
         rows = answers(Aggregator().result(groups([{"key": "group", "accumulators": state}])))
         self.assertEqual(rows, [{"count": 2, "sum": 3, "mean": 1.5}])
+        in_window = groups([{"key": "group", "window": (0, 500), "accumulators": state}])
+        self.assertEqual(answers(Aggregator().result(in_window))[0]["per_second"], 6)
 
 
 if __name__ == "__main__":

@@ -23,6 +23,8 @@ pub struct Row {
     count: u64,
     sum: f64,
     mean: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    per_second: Option<f64>,
 }
 
 impl Module for MyAggregator {
@@ -45,10 +47,13 @@ impl Aggregator for MyAggregator {
         }
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^53")]
-    fn value(&self, totals: &Totals, _: &Group<'_>) -> Option<Row> {
+    #[expect(clippy::cast_precision_loss, reason = "counts and times are below 2^53")]
+    fn value(&self, totals: &Totals, group: &Group<'_>) -> Option<Row> {
         let Totals { count, sum } = *totals;
-        (count > 0).then(|| Row { count, sum, mean: sum / count as f64 })
+        // Only this function gets the window. A session with one record has no length.
+        let length_ms = group.window.map(|window| window.end_ms - window.start_ms).filter(|length| *length > 0);
+        let per_second = length_ms.map(|length_ms| sum * 1000.0 / length_ms as f64);
+        (count > 0).then(|| Row { count, sum, mean: sum / count as f64, per_second })
     }
 
     // Session windows need this, because two of them may grow together.
@@ -63,7 +68,8 @@ levada_plugin::export!(MyAggregator: aggregator);
 
 #[cfg(test)]
 mod tests {
-    use levada_plugin::testing::{TestRecord, aggregate, module};
+    use levada_plugin::Window;
+    use levada_plugin::testing::{TestRecord, aggregate, aggregate_in, module};
 
     use super::MyAggregator;
 
@@ -73,5 +79,7 @@ mod tests {
         let records = [r#"{"amount":1}"#, "words", r#"{"amount":2}"#].map(TestRecord::value);
         let rows = aggregate(&module, "group", &records);
         assert_eq!(rows[2].as_ref().expect("a row")["mean"], 1.5);
+        let rows = aggregate_in(&module, "group", Some(Window { start_ms: 0, end_ms: 500 }), &records);
+        assert_eq!(rows[2].as_ref().expect("a row")["per_second"], 6.0);
     }
 }

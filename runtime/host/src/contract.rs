@@ -53,7 +53,6 @@ pub(crate) struct AggregatorExports {
     pub(crate) result: Func<(Flat,), GuestResult<Flat>>,
     pub(crate) merge: Func<(Flat,), GuestResult<Flat>>,
     pub(crate) subtract: Func<(Flat, Flat), GuestResult<Flat>>,
-    pub(crate) close: Func<(Flat,), GuestResult<Flat>>,
     pub(crate) migrate: Func<(u32, Flat), GuestResult<Flat>>,
 }
 
@@ -243,7 +242,6 @@ impl Exports {
                     result: exports.func(AGGREGATOR, "result")?,
                     merge: exports.func(AGGREGATOR, "merge")?,
                     subtract: exports.func(AGGREGATOR, "subtract")?,
-                    close: exports.func(AGGREGATOR, "close")?,
                     migrate: exports.func(AGGREGATOR, "migrate")?,
                 })
             })?,

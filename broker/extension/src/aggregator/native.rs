@@ -45,23 +45,42 @@ impl NativeAggregator {
 
 /// The operations of one aggregator on its accumulators.
 trait Fold: Send + Sync {
-    /// A decoded accumulator.
-    type State;
+    /// A decoded accumulator. The default has no records.
+    type State: Default;
 
-    /// The accumulator without records.
-    fn empty(&self) -> Self::State;
+    /// What the aggregator uses of a record. It is read once, however many windows contain the record.
+    fn of_record(&self, record: &CallRecord<'_>) -> Self::State;
     /// Reads what [`write`](Self::write) wrote.
     fn read(&self, bytes: &[u8]) -> Option<Self::State>;
     /// Encodes an accumulator.
-    fn write(&self, state: &Self::State) -> Bytes;
-    /// Adds a record.
-    fn add(&self, state: &mut Self::State, record: &CallRecord<'_>);
-    /// Removes a record; none if this is not possible.
-    fn remove(&self, state: &mut Self::State, record: &CallRecord<'_>) -> Option<()>;
+    fn write(&self, state: &Self::State, out: &mut Vec<u8>);
     /// Adds an accumulator of a later time.
-    fn merge(&self, state: &mut Self::State, later: Self::State);
-    /// The value, as JSON text.
-    fn value(&self, state: &Self::State) -> String;
+    fn merge(&self, state: &mut Self::State, later: &Self::State);
+    /// Reverts a merge; none if this is not possible.
+    fn remove(&self, state: &mut Self::State, added: &Self::State) -> Option<()>;
+    /// Writes the value, as JSON text.
+    fn value(&self, state: &Self::State, out: &mut Vec<u8>);
+}
+
+/// The items of a result, in one buffer.
+#[derive(Default)]
+struct Answers {
+    bytes: Vec<u8>,
+    starts: Vec<usize>,
+}
+
+impl Answers {
+    /// The buffer to which the caller appends the next item.
+    fn begin_item(&mut self) -> &mut Vec<u8> {
+        self.starts.push(self.bytes.len());
+        &mut self.bytes
+    }
+
+    fn finish<T: From<Bytes>>(mut self) -> Vec<T> {
+        self.starts.push(self.bytes.len());
+        let bytes = Bytes::from(self.bytes);
+        self.starts.windows(2).map(|pair| bytes.slice(pair[0]..pair[1]).into()).collect()
+    }
 }
 
 struct Native<F>(F);
@@ -71,6 +90,10 @@ impl<F: Fold> Native<F> {
         self.0
             .read(accumulator)
             .ok_or_else(|| failed(format!("group {:?} has an accumulator of another aggregator", group.key)))
+    }
+
+    fn of_records(&self, batch: &CallBatch) -> Result<Vec<F::State>, ModuleCallError> {
+        batch.records().map(|record| Ok(self.0.of_record(&record?))).collect()
     }
 
     /// The only accumulator of a group.
@@ -88,72 +111,68 @@ impl<F: Fold> Aggregator for Native<F> {
     }
 
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError> {
-        let records = batch.records().collect::<Result<Vec<_>, _>>()?;
-        let mut accumulators = Vec::with_capacity(groups.fold_answers(each_record));
+        let records = self.of_records(batch)?;
+        let mut accumulators = Answers::default();
         for group in &groups.groups {
             let mut state = match group.accumulators.is_empty() {
-                true => self.0.empty(),
+                true => F::State::default(),
                 false => self.only(group)?,
             };
             for place in &group.records {
-                self.0.add(&mut state, record_at(&records, *place)?);
+                self.0.merge(&mut state, record_at(&records, *place)?);
                 if each_record {
-                    accumulators.push(self.0.write(&state));
+                    self.0.write(&state, accumulators.begin_item());
                 }
             }
             if !each_record {
-                accumulators.push(self.0.write(&state));
+                self.0.write(&state, accumulators.begin_item());
             }
         }
-        Ok(accumulators)
+        Ok(accumulators.finish())
     }
 
     fn result(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
-        let mut values = Vec::with_capacity(groups.groups.len());
+        let mut values = Answers::default();
         for group in &groups.groups {
-            values.push(Some(self.0.value(&self.only(group)?).into()));
+            self.0.value(&self.only(group)?, values.begin_item());
         }
-        Ok(values)
+        Ok(values.finish())
     }
 
     fn merge(&self, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
-        let mut merged = Vec::with_capacity(groups.groups.len());
+        let mut merged = Answers::default();
         for group in &groups.groups {
-            let mut state = self.0.empty();
+            let mut state = F::State::default();
             for accumulator in &group.accumulators {
-                self.0.merge(&mut state, self.read(group, accumulator)?);
+                self.0.merge(&mut state, &self.read(group, accumulator)?);
             }
-            merged.push(self.0.write(&state));
+            self.0.write(&state, merged.begin_item());
         }
-        Ok(merged)
+        Ok(merged.finish())
     }
 
     fn subtract(&self, groups: &Groups, batch: &CallBatch) -> Result<Vec<Bytes>, ModuleCallError> {
-        let records = batch.records().collect::<Result<Vec<_>, _>>()?;
-        let mut remaining = Vec::with_capacity(groups.groups.len());
+        let records = self.of_records(batch)?;
+        let mut remaining = Answers::default();
         for group in &groups.groups {
             let mut state = self.only(group)?;
             for place in &group.records {
                 self.0.remove(&mut state, record_at(&records, *place)?).ok_or(ModuleCallError::Unsupported)?;
             }
-            remaining.push(self.0.write(&state));
+            self.0.write(&state, remaining.begin_item());
         }
-        Ok(remaining)
-    }
-
-    fn close(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
-        self.result(groups)
+        Ok(remaining.finish())
     }
 
     fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
         if from_version != STATE_VERSION {
             return Err(ModuleCallError::Unsupported);
         }
-        groups.groups.iter().map(|group| Ok(self.0.write(&self.only(group)?))).collect()
+        groups.groups.iter().map(|group| self.only(group).map(|_| group.accumulators[0].clone())).collect()
     }
 }
 
-fn record_at<'r, 'b>(records: &'r [CallRecord<'b>], place: u32) -> Result<&'r CallRecord<'b>, ModuleCallError> {
+fn record_at<T>(records: &[T], place: u32) -> Result<&T, ModuleCallError> {
     records
         .get(place as usize)
         .ok_or_else(|| failed(format!("a group contains record {place}; the call has {}", records.len())))
@@ -169,33 +188,29 @@ struct Count;
 impl Fold for Count {
     type State = u64;
 
-    fn empty(&self) -> u64 {
-        0
+    fn of_record(&self, _: &CallRecord<'_>) -> u64 {
+        1
     }
 
     fn read(&self, bytes: &[u8]) -> Option<u64> {
         bytes.try_into().ok().map(u64::from_le_bytes)
     }
 
-    fn write(&self, state: &u64) -> Bytes {
-        Bytes::copy_from_slice(&state.to_le_bytes())
+    fn write(&self, state: &u64, out: &mut Vec<u8>) {
+        out.extend_from_slice(&state.to_le_bytes());
     }
 
-    fn add(&self, state: &mut u64, _: &CallRecord<'_>) {
-        *state = state.saturating_add(1);
+    fn merge(&self, state: &mut u64, later: &u64) {
+        *state = state.saturating_add(*later);
     }
 
-    fn remove(&self, state: &mut u64, _: &CallRecord<'_>) -> Option<()> {
-        *state = state.saturating_sub(1);
+    fn remove(&self, state: &mut u64, added: &u64) -> Option<()> {
+        *state = state.saturating_sub(*added);
         Some(())
     }
 
-    fn merge(&self, state: &mut u64, later: u64) {
-        *state = state.saturating_add(later);
-    }
-
-    fn value(&self, state: &u64) -> String {
-        state.to_string()
+    fn value(&self, state: &u64, out: &mut Vec<u8>) {
+        write_number(state, out);
     }
 }
 
@@ -213,7 +228,7 @@ enum Worth {
     Mean,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Default)]
 struct Sums {
     integers: i128,
     integer_count: u64,
@@ -224,8 +239,15 @@ struct Sums {
 impl Fold for Sum {
     type State = Sums;
 
-    fn empty(&self) -> Sums {
-        Sums { integers: 0, integer_count: 0, doubles: 0.0, double_count: 0 }
+    /// A number beyond the range of doubles is ignored.
+    fn of_record(&self, record: &CallRecord<'_>) -> Sums {
+        match record.value.and_then(|value| self.pointer.find(value)).and_then(JsonNumber::parse) {
+            Some(JsonNumber::Integer(integers)) => Sums { integers, integer_count: 1, ..Sums::default() },
+            Some(JsonNumber::Double(doubles)) if doubles.is_finite() => {
+                Sums { doubles, double_count: 1, ..Sums::default() }
+            }
+            _ => Sums::default(),
+        }
     }
 
     fn read(&self, bytes: &[u8]) -> Option<Sums> {
@@ -240,75 +262,43 @@ impl Fold for Sum {
         })
     }
 
-    fn write(&self, state: &Sums) -> Bytes {
-        let mut bytes = Vec::with_capacity(40);
-        bytes.extend_from_slice(&state.integers.to_le_bytes());
-        bytes.extend_from_slice(&state.integer_count.to_le_bytes());
-        bytes.extend_from_slice(&state.doubles.to_le_bytes());
-        bytes.extend_from_slice(&state.double_count.to_le_bytes());
-        bytes.into()
+    fn write(&self, state: &Sums, out: &mut Vec<u8>) {
+        out.extend_from_slice(&state.integers.to_le_bytes());
+        out.extend_from_slice(&state.integer_count.to_le_bytes());
+        out.extend_from_slice(&state.doubles.to_le_bytes());
+        out.extend_from_slice(&state.double_count.to_le_bytes());
     }
 
-    fn add(&self, state: &mut Sums, record: &CallRecord<'_>) {
-        match self.number(record) {
-            Some(JsonNumber::Integer(integer)) => {
-                state.integers = state.integers.saturating_add(integer);
-                state.integer_count = state.integer_count.saturating_add(1);
-            }
-            Some(JsonNumber::Double(double)) => {
-                state.doubles += double;
-                state.double_count = state.double_count.saturating_add(1);
-            }
-            None => (),
-        }
-    }
-
-    fn remove(&self, state: &mut Sums, record: &CallRecord<'_>) -> Option<()> {
-        match self.number(record) {
-            Some(JsonNumber::Integer(integer)) => {
-                state.integers = state.integers.saturating_sub(integer);
-                state.integer_count = state.integer_count.saturating_sub(1);
-            }
-            Some(JsonNumber::Double(double)) => {
-                state.double_count = state.double_count.saturating_sub(1);
-                // Removes the rounding error with the last double.
-                state.doubles = if state.double_count == 0 { 0.0 } else { state.doubles - double };
-            }
-            None => (),
-        }
-        Some(())
-    }
-
-    fn merge(&self, state: &mut Sums, later: Sums) {
+    fn merge(&self, state: &mut Sums, later: &Sums) {
         state.integers = state.integers.saturating_add(later.integers);
         state.integer_count = state.integer_count.saturating_add(later.integer_count);
         state.doubles += later.doubles;
         state.double_count = state.double_count.saturating_add(later.double_count);
     }
 
-    fn value(&self, state: &Sums) -> String {
+    fn remove(&self, state: &mut Sums, added: &Sums) -> Option<()> {
+        state.integers = state.integers.saturating_sub(added.integers);
+        state.integer_count = state.integer_count.saturating_sub(added.integer_count);
+        state.double_count = state.double_count.saturating_sub(added.double_count);
+        // Removes the rounding error with the last double.
+        state.doubles = if state.double_count == 0 { 0.0 } else { state.doubles - added.doubles };
+        Some(())
+    }
+
+    fn value(&self, state: &Sums, out: &mut Vec<u8>) {
         let count = state.integer_count.saturating_add(state.double_count);
         match self.worth {
-            Worth::Total if state.double_count == 0 => state.integers.to_string(),
-            Worth::Total => double_text(state.integers as f64 + state.doubles),
-            Worth::Mean if count == 0 => "null".to_owned(),
-            Worth::Mean => double_text((state.integers as f64 + state.doubles) / count as f64),
+            Worth::Total if state.double_count == 0 => write_number(state.integers, out),
+            Worth::Total => write_number(state.integers as f64 + state.doubles, out),
+            Worth::Mean if count == 0 => out.extend_from_slice(b"null"),
+            Worth::Mean => write_number((state.integers as f64 + state.doubles) / count as f64, out),
         }
     }
 }
 
-impl Sum {
-    /// The number in a record. A number beyond the range of doubles is ignored.
-    fn number(&self, record: &CallRecord<'_>) -> Option<JsonNumber> {
-        let number = JsonNumber::parse(self.pointer.find(record.value?)?)?;
-        let infinite = matches!(number, JsonNumber::Double(double) if !double.is_finite());
-        (!infinite).then_some(number)
-    }
-}
-
-/// A double as JSON text; null if the sum exceeds their range.
-fn double_text(double: f64) -> String {
-    serde_json::Number::from_f64(double).map_or_else(|| "null".to_owned(), |number| number.to_string())
+/// Writes a number as JSON text; null if a sum exceeds the range of doubles.
+fn write_number(number: impl serde::Serialize, out: &mut Vec<u8>) {
+    serde_json::to_writer(out, &number).expect("a number has a JSON form");
 }
 
 /// The smallest or the largest number. Of equal numbers the first one is kept. Records cannot be removed.
@@ -334,8 +324,8 @@ struct Number {
 impl Fold for Extreme {
     type State = Option<Number>;
 
-    fn empty(&self) -> Option<Number> {
-        None
+    fn of_record(&self, record: &CallRecord<'_>) -> Option<Number> {
+        Number::parse(self.pointer.find(record.value?)?)
     }
 
     fn read(&self, bytes: &[u8]) -> Option<Option<Number>> {
@@ -347,33 +337,27 @@ impl Fold for Extreme {
         Number::parse(raw.get()).map(Some)
     }
 
-    fn write(&self, state: &Option<Number>) -> Bytes {
-        state.as_ref().map(|number| Bytes::copy_from_slice(number.text.as_bytes())).unwrap_or_default()
+    fn write(&self, state: &Option<Number>, out: &mut Vec<u8>) {
+        out.extend_from_slice(state.as_ref().map_or("", |number| &number.text).as_bytes());
     }
 
-    fn add(&self, state: &mut Option<Number>, record: &CallRecord<'_>) {
-        if let Some(number) = record.value.and_then(|value| self.pointer.find(value)).and_then(Number::parse) {
-            self.merge(state, Some(number));
-        }
-    }
-
-    fn remove(&self, _: &mut Option<Number>, _: &CallRecord<'_>) -> Option<()> {
+    fn remove(&self, _: &mut Option<Number>, _: &Option<Number>) -> Option<()> {
         None
     }
 
-    fn merge(&self, state: &mut Option<Number>, later: Option<Number>) {
+    fn merge(&self, state: &mut Option<Number>, later: &Option<Number>) {
         let wanted = match self.side {
             Side::Least => Ordering::Less,
             Side::Largest => Ordering::Greater,
         };
         let Some(later) = later else { return };
         if state.as_ref().is_none_or(|state| later.number.compare(state.number) == wanted) {
-            *state = Some(later);
+            *state = Some(later.clone());
         }
     }
 
-    fn value(&self, state: &Option<Number>) -> String {
-        state.as_ref().map_or_else(|| "null".to_owned(), |number| number.text.clone())
+    fn value(&self, state: &Option<Number>, out: &mut Vec<u8>) {
+        out.extend_from_slice(state.as_ref().map_or("null", |number| &number.text).as_bytes());
     }
 }
 

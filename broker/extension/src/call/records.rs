@@ -157,15 +157,55 @@ impl<'a> Iterator for CallRecords<'a> {
     }
 }
 
-/// Encodes a record that is not stored.
-pub(super) fn put(bytes: &mut Vec<u8>, timestamp_delta: i64, place: usize, record: &Record) {
-    let mut headers = Vec::new();
-    varint::put(&mut headers, as_i64(record.headers.len()));
-    for header in &record.headers {
-        put_part(&mut headers, Some(header.name.as_bytes()));
-        put_part(&mut headers, header.value.as_deref());
+/// Builds a section from single records.
+#[derive(Debug, Default)]
+pub struct SectionWriter {
+    /// Those of the first record.
+    base: Option<(Offset, Timestamp)>,
+    record_count: u32,
+    records: Vec<u8>,
+    /// A buffer for the headers of one record.
+    headers: Vec<u8>,
+}
+
+impl SectionWriter {
+    /// Adds a record, and returns its index. Offsets must not decrease.
+    pub fn push(
+        &mut self,
+        offset: Offset,
+        timestamp: Timestamp,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: &[Header],
+    ) -> u32 {
+        let (base_offset, base_timestamp) = *self.base.get_or_insert((offset, timestamp));
+        self.headers.clear();
+        varint::put(&mut self.headers, as_i64(headers.len()));
+        for header in headers {
+            put_part(&mut self.headers, Some(header.name.as_bytes()));
+            put_part(&mut self.headers, header.value.as_deref());
+        }
+        let (timestamp_delta, offset_delta) = (timestamp.0.wrapping_sub(base_timestamp.0), offset.0 - base_offset.0);
+        put_raw(&mut self.records, timestamp_delta, offset_delta.cast_signed(), key, value, &self.headers);
+        self.record_count += 1;
+        self.record_count - 1
     }
-    put_raw(bytes, timestamp_delta, as_i64(place), record.key.as_deref(), record.value.as_deref(), &headers);
+
+    /// The section, as stored records of this partition.
+    #[must_use]
+    pub fn finish(self, topic: TopicName, partition: PartitionIndex) -> CallSection {
+        let (base_offset, base_timestamp) = self.base.unwrap_or_default();
+        CallSection {
+            topic,
+            partition,
+            base_offset,
+            is_stored: true,
+            base_timestamp,
+            timestamp_type: TimestampType::CreateTime,
+            record_count: self.record_count,
+            records: self.records.into(),
+        }
+    }
 }
 
 /// Encodes a record from its encoded headers.

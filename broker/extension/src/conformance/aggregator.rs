@@ -33,7 +33,6 @@ impl Suite<'_> {
         assert_eq!(self.aggregator.fold(&none, &self.batch, false), Ok(vec![]), "no groups, no accumulators");
         assert_eq!(self.aggregator.fold(&none, &self.batch, true), Ok(vec![]), "no groups, no accumulators");
         assert_eq!(self.aggregator.result(&none), Ok(vec![]), "no groups, no values");
-        assert_eq!(self.aggregator.close(&none), Ok(vec![]), "no groups, no values");
     }
 
     fn groups_are_apart(&self) {
@@ -84,7 +83,13 @@ impl Suite<'_> {
         let all = self.all();
         for cut in [0, 1, 4, all.len() - 1, all.len()] {
             let parts = vec![self.fold(None, &all[..cut]), self.fold(None, &all[cut..])];
-            match self.aggregator.merge(&groups(vec![with(parts)])) {
+            let merged = self.aggregator.merge(&groups(vec![with(parts)]));
+            assert_eq!(
+                self.aggregator.merge(&groups(vec![])) == Err(ModuleCallError::Unsupported),
+                merged == Err(ModuleCallError::Unsupported),
+                "a merge without groups shows whether the aggregator can merge"
+            );
+            match merged {
                 Err(ModuleCallError::Unsupported) => return,
                 Err(fault) => panic!("no merge: {fault}"),
                 Ok(merged) => {
@@ -140,13 +145,13 @@ impl Suite<'_> {
     }
 
     fn worth(&self, accumulator: Bytes) -> Option<Bytes> {
-        let groups = groups(vec![with(vec![accumulator])]);
+        let window = Some(GroupWindow { start: Timestamp(0), end: Timestamp(10) });
+        let groups = groups(vec![Group { window, ..with(vec![accumulator]) }]);
         let values = self.aggregator.result(&groups).unwrap_or_else(|fault| panic!("no value: {fault}"));
         let value = only(values);
         if let Some(json) = &value {
             serde_json::from_slice::<serde::de::IgnoredAny>(json).expect("a value is JSON");
         }
-        self.aggregator.close(&groups).expect("a group with a value can be closed");
         value
     }
 }
@@ -156,10 +161,9 @@ fn groups(groups: Vec<Group>) -> Groups {
 }
 
 fn group(number: i64, accumulator: Option<Bytes>, places: &[u32]) -> Group {
-    let window = GroupWindow { start: Timestamp(number * 10), end: Timestamp(number * 10 + 10) };
     Group {
         key: format!("group-{number}"),
-        window: (number % 2 == 0).then_some(window),
+        window: None,
         accumulators: accumulator.into_iter().collect(),
         records: places.to_vec(),
     }

@@ -29,7 +29,18 @@ impl JsonFilter {
     /// Whether a record with this value is kept.
     #[must_use]
     pub fn keeps(&self, value: Option<&[u8]>) -> bool {
-        let found = value.and_then(|value| self.pointer.find(value));
+        self.keeps_found(value.and_then(|value| self.pointer.find(value)))
+    }
+
+    /// The path that the conditions are about.
+    #[must_use]
+    pub fn pointer(&self) -> &JsonPointer {
+        &self.pointer
+    }
+
+    /// Whether a record with this JSON text at the path is kept.
+    #[must_use]
+    pub fn keeps_found(&self, found: Option<&str>) -> bool {
         self.tests.iter().all(|test| holds(test, found))
     }
 }

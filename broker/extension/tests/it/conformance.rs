@@ -86,6 +86,9 @@ impl Aggregator for Bad {
 
     fn merge(&self, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
         let mut groups = groups.clone();
+        if self.breaks("a merge without groups") && !groups.groups.is_empty() {
+            return Err(ModuleCallError::Unsupported);
+        }
         if self.breaks("a merge") {
             groups.groups.iter_mut().for_each(|group| group.accumulators.truncate(1));
         }
@@ -96,13 +99,6 @@ impl Aggregator for Bad {
         match self.breaks("the rest is not") {
             true => Ok(groups.groups.iter().flat_map(|group| group.accumulators.clone()).collect()),
             false => self.count.subtract(groups, batch),
-        }
-    }
-
-    fn close(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
-        match self.breaks("can be closed") && !groups.groups.is_empty() {
-            true => Err(ModuleCallError::Unsupported),
-            false => self.count.close(groups),
         }
     }
 
@@ -123,7 +119,7 @@ fn the_suite_finds_wrong_aggregators() {
         "a value is JSON",
         "a merge",
         "the rest is not",
-        "can be closed",
+        "a merge without groups",
         "a migration from the present version",
     ];
     for error in errors {

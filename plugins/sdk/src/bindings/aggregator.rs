@@ -17,6 +17,9 @@ pub mod exports {
             /// keeps no state between calls, so that the broker can repeat calls and replace the module.
             ///
             /// Each `groups` is a groups layout, each result an answers layout.
+            ///
+            /// Only `result` gets the window of a group. In the other calls, one accumulator may belong to several windows, or to a session
+            /// that still grows. Several groups of one call may have the same key. The timestamp of a record is its event time.
             #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
             pub mod aggregator {
                 #[used]
@@ -436,105 +439,6 @@ pub mod exports {
                 }
                 #[doc(hidden)]
                 #[allow(non_snake_case, unused_unsafe)]
-                pub unsafe fn _export_close_cabi<T_: Guest>(
-                    arg0: *mut u8,
-                    arg1: usize,
-                ) -> *mut u8 {
-                    unsafe {
-                        #[cfg(target_arch = "wasm32")] _rt::run_ctors_once();
-                        let result1 = {
-                            let len0 = arg1;
-                            T_::close(
-                                <_ as From<
-                                    _rt::Vec<_>,
-                                >>::from(_rt::Vec::from_raw_parts(arg0.cast(), len0, len0)),
-                            )
-                        };
-                        let ptr2 = (&raw mut _RET_AREA.0).cast::<u8>();
-                        match result1 {
-                            Ok(e) => {
-                                *ptr2.add(0).cast::<u8>() = (0i32) as u8;
-                                let vec3 = <_ as Into<_rt::Vec<_>>>::into(e)
-                                    .into_boxed_slice();
-                                let ptr3 = vec3.as_ptr().cast::<u8>();
-                                let len3 = vec3.len();
-                                ::core::mem::forget(vec3);
-                                *ptr2
-                                    .add(2 * ::core::mem::size_of::<*const u8>())
-                                    .cast::<usize>() = len3;
-                                *ptr2
-                                    .add(::core::mem::size_of::<*const u8>())
-                                    .cast::<*mut u8>() = ptr3.cast_mut();
-                            }
-                            Err(e) => {
-                                *ptr2.add(0).cast::<u8>() = (1i32) as u8;
-                                use super::super::super::super::__with_name0::Fault as V5;
-                                match e {
-                                    V5::Unsupported => {
-                                        *ptr2
-                                            .add(::core::mem::size_of::<*const u8>())
-                                            .cast::<u8>() = (0i32) as u8;
-                                    }
-                                    V5::Failed(e) => {
-                                        *ptr2
-                                            .add(::core::mem::size_of::<*const u8>())
-                                            .cast::<u8>() = (1i32) as u8;
-                                        let vec4 = (e.into_bytes()).into_boxed_slice();
-                                        let ptr4 = vec4.as_ptr().cast::<u8>();
-                                        let len4 = vec4.len();
-                                        ::core::mem::forget(vec4);
-                                        *ptr2
-                                            .add(3 * ::core::mem::size_of::<*const u8>())
-                                            .cast::<usize>() = len4;
-                                        *ptr2
-                                            .add(2 * ::core::mem::size_of::<*const u8>())
-                                            .cast::<*mut u8>() = ptr4.cast_mut();
-                                    }
-                                }
-                            }
-                        };
-                        ptr2
-                    }
-                }
-                #[doc(hidden)]
-                #[allow(non_snake_case)]
-                pub unsafe fn __post_return_close<T_: Guest>(arg0: *mut u8) {
-                    unsafe {
-                        let l0 = i32::from(*arg0.add(0).cast::<u8>());
-                        match l0 {
-                            0 => {
-                                let l1 = *arg0
-                                    .add(::core::mem::size_of::<*const u8>())
-                                    .cast::<*mut u8>();
-                                let l2 = *arg0
-                                    .add(2 * ::core::mem::size_of::<*const u8>())
-                                    .cast::<usize>();
-                                let base3 = l1;
-                                let len3 = l2;
-                                _rt::cabi_dealloc(base3, len3 * 1, 1);
-                            }
-                            _ => {
-                                let l4 = i32::from(
-                                    *arg0.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
-                                );
-                                match l4 {
-                                    0 => {}
-                                    _ => {
-                                        let l5 = *arg0
-                                            .add(2 * ::core::mem::size_of::<*const u8>())
-                                            .cast::<*mut u8>();
-                                        let l6 = *arg0
-                                            .add(3 * ::core::mem::size_of::<*const u8>())
-                                            .cast::<usize>();
-                                        _rt::cabi_dealloc(l5, l6, 1);
-                                    }
-                                }
-                            }
-                        }
-                    }
-                }
-                #[doc(hidden)]
-                #[allow(non_snake_case, unused_unsafe)]
                 pub unsafe fn _export_migrate_cabi<T_: Guest>(
                     arg0: i32,
                     arg1: *mut u8,
@@ -651,7 +555,8 @@ pub mod exports {
                         groups: _rt::Vec<u8>,
                     ) -> ::core::result::Result<_rt::Vec<u8>, Fault>;
                     /// Merges the accumulators of each group, two or more, into one. They are in order of time. This happens when session
-                    /// windows grow together, and with parts of a window.
+                    /// windows grow together, and with parts of a window. A module that cannot merge returns `unsupported`, also for a call
+                    /// without groups: the broker finds it out with such a call.
                     #[allow(async_fn_in_trait)]
                     fn merge(
                         groups: _rt::Vec<u8>,
@@ -662,12 +567,8 @@ pub mod exports {
                         groups: _rt::Vec<u8>,
                         batch: _rt::Vec<u8>,
                     ) -> ::core::result::Result<_rt::Vec<u8>, Fault>;
-                    /// Returns the last value of each group. Its window has closed, and its accumulator is deleted after this call.
-                    #[allow(async_fn_in_trait)]
-                    fn close(
-                        groups: _rt::Vec<u8>,
-                    ) -> ::core::result::Result<_rt::Vec<u8>, Fault>;
-                    /// Converts each group's accumulator from `from-version` of this module's state to the present version.
+                    /// Converts each group's accumulator from `from-version` of this module's state to the present version. `from-version`
+                    /// is higher than the present version when a user returns to an older module.
                     #[allow(async_fn_in_trait)]
                     fn migrate(
                         from_version: u32,
@@ -711,13 +612,6 @@ pub mod exports {
                         "cabi_post_levada:plugin/aggregator@0.1.0#subtract")] unsafe
                         extern "C" fn _post_return_subtract(arg0 : * mut u8,) { unsafe {
                         $($path_to_types)*:: __post_return_subtract::<$ty > (arg0) } }
-                        #[unsafe (export_name = "levada:plugin/aggregator@0.1.0#close")]
-                        unsafe extern "C" fn export_close(arg0 : * mut u8, arg1 : usize,)
-                        -> * mut u8 { unsafe { $($path_to_types)*::
-                        _export_close_cabi::<$ty > (arg0, arg1) } } #[unsafe (export_name
-                        = "cabi_post_levada:plugin/aggregator@0.1.0#close")] unsafe
-                        extern "C" fn _post_return_close(arg0 : * mut u8,) { unsafe {
-                        $($path_to_types)*:: __post_return_close::<$ty > (arg0) } }
                         #[unsafe (export_name =
                         "levada:plugin/aggregator@0.1.0#migrate")] unsafe extern "C" fn
                         export_migrate(arg0 : i32, arg1 : * mut u8, arg2 : usize,) -> *
@@ -807,20 +701,20 @@ macro_rules! __export_aggregator_alone_impl {
         (link_section =
         "component-type:wit-bindgen:0.61.1:levada:sdk:aggregator-alone:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 524] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 514] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x85\x03\x01A\x02\x01\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xfb\x02\x01A\x02\x01\
 A\x05\x01B\x04\x01n\x05\x03key\x05value\x07headers\x09timestamp\x05place\x04\0\x06\
 fields\x03\0\0\x01q\x02\x0bunsupported\0\0\x06failed\x01s\0\x04\0\x05fault\x03\0\
-\x02\x03\0\x19levada:plugin/types@0.1.0\x05\0\x02\x03\0\0\x05fault\x01B\x0e\x02\x03\
+\x02\x03\0\x19levada:plugin/types@0.1.0\x05\0\x02\x03\0\0\x05fault\x01B\x0d\x02\x03\
 \x02\x01\x01\x04\0\x05fault\x03\0\0\x01p}\x01j\x01\x02\x01\x01\x01@\x03\x06group\
 s\x02\x05batch\x02\x0beach-record\x7f\0\x03\x04\0\x04fold\x01\x04\x01@\x01\x06gr\
 oups\x02\0\x03\x04\0\x06result\x01\x05\x04\0\x05merge\x01\x05\x01@\x02\x06groups\
-\x02\x05batch\x02\0\x03\x04\0\x08subtract\x01\x06\x04\0\x05close\x01\x05\x01@\x02\
-\x0cfrom-versiony\x06groups\x02\0\x03\x04\0\x07migrate\x01\x07\x04\0\x1elevada:p\
-lugin/aggregator@0.1.0\x05\x02\x04\0\x1blevada:sdk/aggregator-alone\x04\0\x0b\x16\
-\x01\0\x10aggregator-alone\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwi\
-t-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
+\x02\x05batch\x02\0\x03\x04\0\x08subtract\x01\x06\x01@\x02\x0cfrom-versiony\x06g\
+roups\x02\0\x03\x04\0\x07migrate\x01\x07\x04\0\x1elevada:plugin/aggregator@0.1.0\
+\x05\x02\x04\0\x1blevada:sdk/aggregator-alone\x04\0\x0b\x16\x01\0\x10aggregator-\
+alone\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.\
+3\x10wit-bindgen-rust\x060.61.1";
         };
     };
 }

@@ -3,12 +3,27 @@
 use super::LAYOUT_VERSION;
 use super::reader::{LayoutError, Reader, len_u32, put_nullable};
 
-/// Writes answers; none is null.
-pub(crate) fn encode_answers(answers: &[Option<Vec<u8>>]) -> Vec<u8> {
-    let mut bytes = vec![LAYOUT_VERSION, 0, 0, 0];
-    bytes.extend_from_slice(&len_u32(answers.len()).to_le_bytes());
-    answers.iter().for_each(|answer| put_nullable(&mut bytes, answer.as_deref()));
-    bytes
+/// Writes answers.
+pub(crate) struct AnswerWriter {
+    bytes: Vec<u8>,
+    count: usize,
+}
+
+impl AnswerWriter {
+    pub(crate) fn new() -> Self {
+        Self { bytes: vec![LAYOUT_VERSION, 0, 0, 0, 0, 0, 0, 0], count: 0 }
+    }
+
+    /// None is null.
+    pub(crate) fn put(&mut self, answer: Option<&[u8]>) {
+        put_nullable(&mut self.bytes, answer);
+        self.count += 1;
+    }
+
+    pub(crate) fn finish(mut self) -> Vec<u8> {
+        self.bytes[4..8].copy_from_slice(&len_u32(self.count).to_le_bytes());
+        self.bytes
+    }
 }
 
 /// Reads answers, for tests.

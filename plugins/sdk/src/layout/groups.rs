@@ -4,10 +4,11 @@ use super::LAYOUT_VERSION;
 use super::reader::{LayoutError, Reader, len_u32, put_bytes};
 use crate::{Call, Group, Window};
 
-/// The groups of one call.
-#[derive(Clone, Debug)]
+/// Reads the groups of one call. All groups use the same memory, because a call may have thousands.
 pub(crate) struct Groups<'a> {
-    pub(crate) groups: Vec<GroupRef<'a>>,
+    reader: Reader<'a>,
+    remaining: u32,
+    current: GroupRef<'a>,
 }
 
 /// A group with its accumulators and the indexes of its records.
@@ -19,17 +20,22 @@ pub(crate) struct GroupRef<'a> {
 }
 
 impl<'a> Groups<'a> {
-    pub(crate) fn parse(bytes: &'a [u8]) -> Result<Self, LayoutError> {
+    pub(crate) fn open(bytes: &'a [u8]) -> Result<Self, LayoutError> {
         let mut reader = Reader::open(bytes)?;
         reader.array::<3>()?;
-        let count = reader.u32()?;
+        let remaining = reader.u32()?;
         let call = Call { time_ms: reader.i64()?, seed: reader.u64()? };
-        let mut groups = Vec::new();
-        for _ in 0..count {
-            groups.push(group(&mut reader, call)?);
+        let group = Group { key: "", window: None, call };
+        Ok(Self { reader, remaining, current: GroupRef { group, accumulators: Vec::new(), records: Vec::new() } })
+    }
+
+    pub(crate) fn next_group(&mut self) -> Result<Option<&GroupRef<'a>>, LayoutError> {
+        if self.remaining == 0 {
+            return self.reader.close().map(|()| None);
         }
-        reader.close()?;
-        Ok(Self { groups })
+        self.remaining -= 1;
+        read_group(&mut self.reader, &mut self.current)?;
+        Ok(Some(&self.current))
     }
 
     /// Writes the head of a groups layout. The groups follow.
@@ -42,26 +48,27 @@ impl<'a> Groups<'a> {
     }
 }
 
-fn group<'a>(reader: &mut Reader<'a>, call: Call) -> Result<GroupRef<'a>, LayoutError> {
+fn read_group<'a>(reader: &mut Reader<'a>, into: &mut GroupRef<'a>) -> Result<(), LayoutError> {
+    let GroupRef { group, accumulators, records } = into;
     let [kind] = reader.array()?;
     if kind > 1 {
         return Err(reader.error("an unknown kind of group"));
     }
     let length = reader.u32()? as usize;
-    let key = reader.text(length)?;
-    let window = match kind {
+    group.key = reader.text(length)?;
+    group.window = match kind {
         1 => Some(Window { start_ms: reader.i64()?, end_ms: reader.i64()? }),
         _ => None,
     };
-    let mut accumulators = Vec::new();
+    accumulators.clear();
     for _ in 0..reader.u32()? {
         accumulators.push(reader.bytes()?);
     }
-    let mut records = Vec::new();
+    records.clear();
     for _ in 0..reader.u32()? {
         records.push(reader.u32()?);
     }
-    Ok(GroupRef { group: Group { key, window, call }, accumulators, records })
+    Ok(())
 }
 
 /// Writes a group, for tests.

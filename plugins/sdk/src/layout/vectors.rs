@@ -7,8 +7,8 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::{
-    Batch, GroupRef, Groups, Keys, RecordParts, SectionHead, VerdictWriter, decode_answers, decode_verdicts,
-    encode_answers, encode_keys, put_group, put_section,
+    AnswerWriter, Batch, GroupRef, Groups, Keys, RecordParts, SectionHead, VerdictWriter, decode_answers,
+    decode_verdicts, encode_keys, put_group, put_section,
 };
 use crate::transform::{Emitted, Source, Verdict};
 use crate::{Call, Fields, Group, KeyRecord, LayoutError, Record, Window};
@@ -19,6 +19,11 @@ fn each(name: &str, list: &str, mut run: impl FnMut(&str, &Value)) {
     let vectors = document[list].as_array().expect("a list");
     assert!(vectors.len() >= 3, "{name} has vectors");
     vectors.iter().for_each(|vector| run(vector["name"].as_str().expect("a name"), vector));
+}
+
+fn read_groups(bytes: &[u8]) -> Result<Vec<GroupRef<'_>>, LayoutError> {
+    let mut groups = Groups::open(bytes)?;
+    std::iter::from_fn(|| groups.next_group().map(Option::<&_>::cloned).transpose()).collect()
 }
 
 fn hex(value: &Value) -> Option<Vec<u8>> {
@@ -159,7 +164,7 @@ fn keys_are_read_and_written_as_the_contract_says() {
 fn groups_are_read_and_written_as_the_contract_says() {
     each("groups.json", "vectors", |name, vector| {
         let (hex, groups) = (bytes(&vector["hex"]), &vector["groups"]);
-        let read = Groups::parse(&hex).expect(name).groups;
+        let read = read_groups(&hex).expect(name);
         assert_eq!(read.len(), list(&groups["groups"]).len(), "{name}");
         let mut written = Groups::head(call(groups), read.len());
         for (read, expected) in read.iter().zip(list(&groups["groups"])) {
@@ -232,7 +237,9 @@ fn one_record_in_place_of_another_is_written_as_a_list_of_one() {
 fn answers_are_written_and_read_as_the_contract_says() {
     each("answers.json", "vectors", |name, vector| {
         let answers: Vec<_> = list(&vector["answers"]).iter().map(hex).collect();
-        let written = encode_answers(&answers);
+        let mut writer = AnswerWriter::new();
+        answers.iter().for_each(|answer| writer.put(answer.as_deref()));
+        let written = writer.finish();
         assert_eq!(written, bytes(&vector["hex"]), "{name}");
         assert_eq!(decode_answers(&written), Ok(answers), "{name}");
     });
@@ -248,7 +255,7 @@ fn invalid_and_truncated_layouts_are_rejected() {
         assert!(Keys::parse(&hex).and_then(|keys| keys.each(|_| ())).is_err(), "{name} was accepted");
     });
     each("groups.json", "refused", |name, vector| {
-        assert!(Groups::parse(&bytes(&vector["hex"])).is_err(), "{name} was accepted");
+        assert!(read_groups(&bytes(&vector["hex"])).is_err(), "{name} was accepted");
     });
     for file in ["batch.json", "keys.json", "groups.json"] {
         each(file, "vectors", |name, vector| {
@@ -258,7 +265,7 @@ fn invalid_and_truncated_layouts_are_rejected() {
                 let taken = match file {
                     "batch.json" => records(cut).is_ok(),
                     "keys.json" => Keys::parse(cut).and_then(|keys| keys.each(|_| ())).is_ok(),
-                    _ => Groups::parse(cut).is_ok(),
+                    _ => read_groups(cut).is_ok(),
                 };
                 assert!(!taken, "{name} was accepted, cut after {} bytes", cut.len());
             }

@@ -30,6 +30,8 @@ impl Aggregator for ModuleAggregator {
 
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError> {
         let ((groups_bytes, _), (bytes, call)) = (encode(groups)?, self.extension.encode(batch)?);
+        // A record takes time in each of its windows.
+        let call = Call { cpu: call.cpu.max(Call::for_records(call.moment, groups.fold_answers(true)).cpu), ..call };
         self.accumulators(call, groups, groups.fold_answers(each_record), move |store, exports| {
             exports.fold.call(store, (groups_bytes, bytes, each_record))
         })
@@ -37,11 +39,18 @@ impl Aggregator for ModuleAggregator {
 
     fn result(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
         let (bytes, call) = encode(groups)?;
-        self.values(call, groups, move |store, exports| exports.result.call(store, (bytes,)))
+        self.extension.call(
+            call,
+            || subject(groups),
+            move |store, exports| aggregator_exports(exports).result.call(store, (bytes,)),
+            |(result,)| Ok(decode_values(result?.into(), groups.groups.len(), &ModuleResultLimits::default())?),
+        )
     }
 
     fn merge(&self, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
         let (bytes, call) = encode(groups)?;
+        let accumulators = groups.groups.iter().map(|group| group.accumulators.len()).sum();
+        let call = Call { cpu: Call::for_records(call.moment, accumulators).cpu, ..call };
         self.accumulators(call, groups, groups.groups.len(), move |store, exports| exports.merge.call(store, (bytes,)))
     }
 
@@ -50,11 +59,6 @@ impl Aggregator for ModuleAggregator {
         self.accumulators(call, groups, groups.groups.len(), move |store, exports| {
             exports.subtract.call(store, (groups_bytes, bytes))
         })
-    }
-
-    fn close(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
-        let (bytes, call) = encode(groups)?;
-        self.values(call, groups, move |store, exports| exports.close.call(store, (bytes,)))
     }
 
     fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
@@ -78,20 +82,6 @@ impl ModuleAggregator {
             || subject(groups),
             move |store, exports| function(store, aggregator_exports(exports)),
             |(result,)| Ok(decode_accumulators(result?.into(), expected, &ModuleResultLimits::default())?),
-        )
-    }
-
-    fn values(
-        &self,
-        call: Call,
-        groups: &Groups,
-        function: impl FnOnce(&mut Store<State>, &AggregatorExports) -> CallResult + Send + 'static,
-    ) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
-        self.extension.call(
-            call,
-            || subject(groups),
-            move |store, exports| function(store, aggregator_exports(exports)),
-            |(result,)| Ok(decode_values(result?.into(), groups.groups.len(), &ModuleResultLimits::default())?),
         )
     }
 }

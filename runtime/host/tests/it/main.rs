@@ -4,6 +4,7 @@ mod compiler;
 mod conformance;
 mod failures;
 mod hostile;
+mod published;
 mod script;
 mod support;
 mod volume;
