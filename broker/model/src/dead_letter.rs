@@ -23,13 +23,15 @@ pub const GROUP: &str = "group";
 pub const MODULE: &str = "module";
 /// Header: the number of attempts.
 pub const ATTEMPTS: &str = "attempts";
+/// Header: the index of the step that failed, from 0, if the processor has several.
+pub const STEP: &str = "step";
 /// Header: how often the record was redriven. It is one of the record's own headers, so it is still there if the record fails
 /// again.
 pub const REDRIVE_COUNT: &str = "redrive_count";
 
 /// The headers that the broker adds to a dead letter, after the record's own headers.
-pub const ADDED: [&str; 8] =
-    [ERROR, ORIGINAL_TOPIC, ORIGINAL_PARTITION, ORIGINAL_OFFSET, ORIGINAL_TIMESTAMP, GROUP, MODULE, ATTEMPTS];
+pub const ADDED: [&str; 9] =
+    [ERROR, ORIGINAL_TOPIC, ORIGINAL_PARTITION, ORIGINAL_OFFSET, ORIGINAL_TIMESTAMP, GROUP, MODULE, ATTEMPTS, STEP];
 
 /// The name of the dead letter topic of a topic, if no other is set.
 ///

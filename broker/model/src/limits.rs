@@ -221,6 +221,10 @@ pub const DRY_RUN_PARTITIONS_MAX: u64 = 100_000;
 pub const DRY_RUN_BYTES_MAX: usize = 16 << 20;
 /// Most bytes of records and reasons in the result of a processor's dry run. Above it, the dry run ends and reports this.
 pub const DRY_RUN_OUTPUT_BYTES_MAX: usize = 32 << 20;
+/// Most memory of the windows of a processor's dry run. Above it, the dry run ends and reports this.
+pub const DRY_RUN_STATE_BYTES_MAX: usize = 64 << 20;
+/// Most records that the explanation of a window lists.
+pub const EXPLAINED_RECORDS_MAX: usize = 1_000;
 /// Most waiting jobs of one module; more are rejected.
 pub const MODULE_QUEUE_JOBS_MAX: usize = 256;
 /// How long a produce request, a read or a group waits for a module: until it is loaded, and until it returns. A read waits as
@@ -280,6 +284,8 @@ pub const PROCESSORS_MAX: usize = 200;
 pub const PROCESSOR_SOURCES_MAX: usize = 16;
 /// Most steps of one processor.
 pub const PROCESSOR_STEPS_MAX: usize = 16;
+/// Most JSON pointers in one list of a processor's document: of a key, or the fields that a step picks or sets.
+pub const PROCESSOR_POINTERS_MAX: usize = 64;
 /// Largest document of a processor, as JSON text.
 pub const PROCESSOR_DOCUMENT_BYTES_MAX: usize = 256 << 10;
 /// Allowed attempts for each record of a processor.
@@ -296,6 +302,28 @@ pub const PROCESSOR_TRANSACTION_TIMEOUT_MS: u64 = 5 * 60 * 1000;
 pub const PROCESSOR_BATCHES_AT_ONCE_MAX: usize = 16;
 /// Most batches that one processor works on at once, so that a processor with many partitions does not block others.
 pub const PROCESSOR_BATCHES_EACH_MAX: usize = 8;
+/// Most commits that all processors together make at once; the others wait.
+pub const PROCESSOR_COMMITS_AT_ONCE_MAX: usize = 16;
+/// A task commits at once when its old values and changes exceed this.
+pub const PROCESSOR_UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
+/// The size of the segments of a processor's internal topics.
+pub const PROCESSOR_SEGMENT_BYTES: u64 = 16 << 20;
+/// A processor stops regrouping while one of its window tasks has more than this to read.
+pub const PROCESSOR_REGROUPED_BYTES_MAX: u64 = 1 << 30;
+/// Most lines in the log of a processor; newer ones replace the oldest.
+pub const PROCESSOR_LOG_LINES_MAX: usize = 1_000;
+/// Most hopping or sliding windows that one record may change.
+pub const WINDOWS_PER_RECORD_MAX: usize = 10_000;
+/// Rows and accumulators at which one plan of the window operator ends. The next plan continues.
+pub const WINDOW_PLAN_ROWS_MAX: usize = 100_000;
+/// Bytes of stored accumulators at which one plan, or one call of an aggregator, ends.
+pub const WINDOW_PLAN_BYTES_MAX: usize = 4 << 20;
+/// Longest group key of a processor.
+pub const GROUP_KEY_BYTES_MAX: usize = 64 << 10;
+/// Largest record of a processor's change log.
+pub const STATE_BLOCK_BYTES_MAX: usize = 512 << 10;
+/// A task cleans its change log when the log exceeds twice its state by this size.
+pub const STATE_LOG_SLACK_BYTES: usize = 8 << 20;
 /// How long the first assignment of an empty group waits for more members (`group.initial.rebalance.delay.ms`).
 pub const INITIAL_REBALANCE_DELAY_MS: u64 = 500;
 /// Minimum time between two rebalances of a group.

@@ -50,6 +50,11 @@ const ORDERS: &[Order] = &[
         ],
     },
     Order {
+        folder: "runtime/streams/src",
+        parent: &[],
+        modules: &["types", "text", "calls", "plan", "store", "state", "planner", "change_log", "operator", "query"],
+    },
+    Order {
         folder: "broker/server/src",
         parent: &[],
         modules: &[
@@ -69,7 +74,7 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/server/src/routes",
         parent: &["routes"],
-        modules: &["read", "produce", "groups", "topics", "modules", "processors", "transactions", "cluster", "ws"],
+        modules: &["read", "produce", "groups", "topics", "log_stream", "modules", "processors", "transactions", "cluster", "ws"],
     },
 ];
 

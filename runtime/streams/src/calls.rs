@@ -1,0 +1,119 @@
+//! Calls an aggregator for any number of groups, in calls whose size a module accepts.
+
+use levada_extension::{Aggregator, Group, Groups, ModuleCallError, Moment};
+use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
+
+use crate::types::ProcessError;
+
+/// Enough to hide the cost of a call, and few enough for the CPU's cache.
+const CALL_GROUPS_MAX: usize = 1_024;
+
+/// Whether an aggregator can merge accumulators.
+///
+/// # Errors
+/// If the call fails for another reason.
+pub fn supports_merge(aggregator: &dyn Aggregator, moment: Moment) -> Result<bool, ModuleCallError> {
+    match aggregator.merge(&Groups { moment, groups: Vec::new() }) {
+        Ok(_) => Ok(true),
+        Err(ModuleCallError::Unsupported) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// The results of several calls.
+pub(crate) struct Answers<T> {
+    /// In order. A group that failed has the default value.
+    pub(crate) items: Vec<T>,
+    /// The indexes of the groups that failed, in order.
+    pub(crate) failures: Vec<(usize, ModuleCallError)>,
+}
+
+/// Makes calls. It uses the memory of the groups again for the next call.
+pub(crate) struct Caller {
+    groups: Groups,
+    spare: Vec<Group>,
+}
+
+impl Caller {
+    pub(crate) fn new(moment: Moment) -> Self {
+        Self { groups: Groups { moment, groups: Vec::new() }, spare: Vec::new() }
+    }
+
+    /// Calls `function` with one group for each item; `fill` gets an empty group. It repeats a call that fails with fewer
+    /// groups, until it has found `failures_max` groups that fail.
+    pub(crate) fn call<I, T: Default>(
+        &mut self,
+        items: &[I],
+        failures_max: usize,
+        fill: impl Fn(&I, &mut Group),
+        function: impl Fn(&mut Groups) -> Result<Vec<T>, ModuleCallError>,
+    ) -> Result<Answers<T>, ModuleCallError> {
+        let mut answers = Answers { items: Vec::with_capacity(items.len()), failures: Vec::new() };
+        let (mut done, mut size) = (0, BatchSize::default());
+        while done < items.len() {
+            let count = self.fill(items[done..].iter().take(size.max.min(CALL_GROUPS_MAX)), &fill);
+            match function(&mut self.groups).map_err(ProcessError::from) {
+                Ok(items) => answers.items.extend(items),
+                Err(ProcessError::Unavailable(error)) => return Err(error),
+                Err(ProcessError::Record(error)) if answers.failures.len() == failures_max => return Err(error),
+                Err(ProcessError::Record(_)) if count > 1 => {
+                    size.fail(count);
+                    continue;
+                }
+                Err(ProcessError::Record(error)) => {
+                    answers.items.push(T::default());
+                    answers.failures.push((done, error));
+                }
+            }
+            size.succeed(count);
+            done += count;
+        }
+        Ok(answers)
+    }
+
+    /// Makes the groups of one call from the first items, and returns their number.
+    fn fill<I>(&mut self, items: impl Iterator<Item = I>, fill: impl Fn(I, &mut Group)) -> usize {
+        self.spare.append(&mut self.groups.groups);
+        let mut bytes = 0;
+        for item in items {
+            let mut group = self.spare.pop().unwrap_or_default();
+            group.key.clear();
+            group.window = None;
+            group.accumulators.clear();
+            group.records.clear();
+            fill(item, &mut group);
+            bytes += group.key.len() + group.accumulators.iter().map(|bytes| bytes.len()).sum::<usize>();
+            self.groups.groups.push(group);
+            if bytes >= WINDOW_PLAN_BYTES_MAX {
+                break;
+            }
+        }
+        self.groups.groups.len()
+    }
+}
+
+/// The size of the next batch in a search for the item that fails. It halves at a failure, and doubles again after it.
+pub(crate) struct BatchSize {
+    pub(crate) max: usize,
+    /// The remaining items of the last batch that failed.
+    suspects: usize,
+}
+
+impl Default for BatchSize {
+    fn default() -> Self {
+        Self { max: usize::MAX, suspects: 0 }
+    }
+}
+
+impl BatchSize {
+    pub(crate) fn fail(&mut self, count: usize) {
+        *self = Self { max: count.div_ceil(2), suspects: count };
+    }
+
+    pub(crate) fn succeed(&mut self, count: usize) {
+        self.suspects = self.suspects.saturating_sub(count);
+        if self.suspects == 0 {
+            self.max = self.max.saturating_mul(2);
+        }
+    }
+}

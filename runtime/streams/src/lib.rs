@@ -1,0 +1,28 @@
+//! The window operator: it puts records into windows, calls an aggregator, and returns rows. Start at [`WindowOperator`].
+//!
+//! - *Stream time* is the highest time of the records so far. It closes windows.
+//! - A *part* is one stored accumulator: that of a window, of a session, or of a *pane* that several windows share.
+//! - A *group* is one key with its parts.
+//! - A *plan* has the aggregator calls that a batch needs. The window code never reads an accumulator.
+//!
+//! Not here: I/O, clocks and threads. The engine reads the records, and writes rows and changes in a transaction.
+
+mod calls;
+mod change_log;
+mod operator;
+mod plan;
+mod planner;
+mod query;
+mod state;
+mod store;
+mod text;
+mod types;
+
+pub use calls::supports_merge;
+pub use change_log::{Changes, CommitReader, RestoreError, StoredCommit};
+pub use operator::WindowOperator;
+pub use query::{Recomputation, Search, StateEntry, StateQuery};
+pub use text::{group_key, sink_records};
+pub use types::{
+    Calls, Emit, KeyedRecord, LateRecord, Outcome, ProcessError, Row, TIME_MS_MAX, WindowOptions, Windows,
+};

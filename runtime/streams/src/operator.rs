@@ -1,0 +1,338 @@
+//! The operator of one task: batches, idle time, commits, restore and migration. Not here: queries (`query`).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use levada_extension::{Aggregator, ModuleCallError};
+use levada_model::Timestamp;
+
+use crate::calls::{BatchSize, Caller};
+use crate::change_log::{ChangeLog, Changes, CommitReader, RestoreError, StoredCommit};
+use crate::plan::{Plan, PlanRows};
+use crate::planner::Planner;
+use crate::state::Progress;
+use crate::store::{Bounds, Part, Slot, Store};
+use crate::types::{Calls, Emit, KeyedRecord, Outcome, ProcessError, TIME_MS_MAX, WindowOptions, Windows};
+
+/// Accumulators that a migration converts together.
+const MIGRATION_PARTS: usize = 1_000;
+
+/// The windows of one partition.
+///
+/// A task calls [`process`](Self::process) for its records, and writes the rows. To commit, it writes the
+/// [`changes`](Self::changes) in the same transaction. When it knows the outcome, it calls [`commit`](Self::commit) or
+/// [`rollback`](Self::rollback). If it cannot find out the outcome, it must [`restore`](Self::restore) a new operator.
+pub struct WindowOperator {
+    pub(crate) options: WindowOptions,
+    pub(crate) input_version: u32,
+    pub(crate) store: Store,
+    pub(crate) committed: Progress,
+    progress: Progress,
+    before_run: Progress,
+    closing: Vec<(Bounds, Slot)>,
+    steps: BatchSize,
+    log: ChangeLog,
+}
+
+/// Records and time.
+impl WindowOperator {
+    /// An operator without state. `merges` says whether the aggregator [can merge](crate::supports_merge). Then hopping
+    /// windows with final rows share panes. Session windows always need this.
+    #[must_use]
+    pub fn new(options: WindowOptions, merges: bool) -> Self {
+        let overlap = matches!(options.windows, Windows::Hopping { size_ms, advance_ms } if advance_ms < size_ms);
+        let progress = Progress { has_panes: merges && overlap && options.emit == Emit::Final, ..Progress::default() };
+        Self {
+            options,
+            input_version: 0,
+            store: Store::default(),
+            committed: progress.clone(),
+            before_run: progress.clone(),
+            progress,
+            closing: Vec::new(),
+            steps: BatchSize::default(),
+            log: ChangeLog::EMPTY,
+        }
+    }
+
+    /// Changes the options that the state does not depend on. `emit` must not change for hopping windows that overlap.
+    pub fn reconfigure(&mut self, grace_ms: i64, emit: Emit) {
+        self.options = WindowOptions { grace_ms, emit, ..self.options };
+    }
+
+    /// Sets the version of the input. It increases when the task reads another topic; older parts then have no offsets.
+    pub fn set_input_version(&mut self, input_version: u32) {
+        self.input_version = input_version;
+    }
+
+    /// Whether the state needs an aggregator that can merge.
+    #[must_use]
+    pub fn needs_merge(&self) -> bool {
+        self.progress.has_panes || matches!(self.options.windows, Windows::Session { .. })
+    }
+
+    /// Processes the first records. Call it again while there are more, or a [backlog](Self::has_backlog). A commit is
+    /// possible after each call.
+    ///
+    /// When the aggregator fails, the operator uses fewer records until it has found the cause. So an outcome with failed
+    /// windows is that of one offset, or of one final row.
+    ///
+    /// # Errors
+    /// If the first record fails, or if the aggregator cannot be called now.
+    pub fn process(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> Result<Outcome, ProcessError> {
+        loop {
+            let (steps, result) = self.run_plan(calls, records);
+            let error = match result {
+                Ok(outcome) => {
+                    self.steps.succeed(steps);
+                    return Ok(outcome);
+                }
+                Err(error) => ProcessError::from(error),
+            };
+            self.undo();
+            match error {
+                ProcessError::Record(_) if steps > 1 => self.steps.fail(steps),
+                error => return Err(error),
+            }
+        }
+    }
+
+    /// Reverts the last call of [`process`](Self::process), unless it is committed.
+    pub fn undo(&mut self) {
+        self.store.undo_run();
+        self.progress.clone_from(&self.before_run);
+        self.closing = Vec::new();
+    }
+
+    /// Whether closed windows still wait for their final rows. One record can close millions of them.
+    #[must_use]
+    pub fn has_backlog(&self) -> bool {
+        self.progress.has_backlog()
+    }
+
+    /// None before the first record.
+    #[must_use]
+    pub fn stream_time(&self) -> Option<Timestamp> {
+        self.progress.stream_time.map(Timestamp)
+    }
+
+    /// The wall-clock time at which the last record was processed.
+    #[must_use]
+    pub fn last_record_at(&self) -> Option<Timestamp> {
+        self.progress.last_record.map(|last| Timestamp(last.wall_time))
+    }
+
+    /// Lets stream time follow the wall clock since the last record. This may leave a [backlog](Self::has_backlog).
+    pub fn advance_idle(&mut self, now: Timestamp) {
+        if let Some(last) = self.progress.last_record {
+            let time = last.stream_time.saturating_add(now.0.saturating_sub(last.wall_time));
+            self.progress.advance(time.min(TIME_MS_MAX), &self.options, &self.store);
+        }
+    }
+
+    /// The wall-clock time at which [`advance_idle`](Self::advance_idle) closes the next window.
+    #[must_use]
+    pub fn next_idle_close(&self) -> Option<Timestamp> {
+        let (last, end) = (self.progress.last_record?, self.progress.next_end(i64::MAX, &self.options, &self.store)?);
+        let closes_at = Some(end + self.options.close_delay()).filter(|time| *time <= TIME_MS_MAX)?;
+        Some(Timestamp(last.wall_time.saturating_add(closes_at - last.stream_time)))
+    }
+
+    fn begin_run(&mut self) {
+        self.store.begin_run();
+        self.before_run.clone_from(&self.progress);
+    }
+
+    /// Makes and executes one plan, and returns the number of its steps too.
+    fn run_plan(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> (usize, Result<Outcome, ModuleCallError>) {
+        self.begin_run();
+        self.progress.state_version.get_or_insert(calls.aggregator.state_version());
+        let mut planner = Planner {
+            options: self.options,
+            input_version: self.input_version,
+            now: calls.moment.time,
+            store: &mut self.store,
+            progress: &mut self.progress,
+            closing: &mut self.closing,
+            plan: Plan::default(),
+            outcome: Outcome::default(),
+            steps: 0,
+        };
+        let planned = planner.plan(records, self.steps.max);
+        let Planner { mut plan, outcome, steps, .. } = planner;
+        let result = planned.and_then(|()| {
+            self.store.planned().for_each(|handle| plan.keep(handle));
+            let failures_max = if steps > 1 { 0 } else { usize::MAX };
+            let PlanRows { mut rows, errors } = plan.execute(calls, &records[..outcome.used], failures_max)?;
+            self.store.apply(&plan);
+            let mut failed: Vec<_> =
+                errors.into_iter().rev().map(|(index, error)| (rows.remove(index), error)).collect();
+            failed.reverse();
+            if self.options.emit == Emit::Final {
+                // There is no earlier row that a tombstone could delete.
+                rows.retain(|row| row.value.is_some());
+            }
+            Ok(Outcome { rows, failed, ..outcome })
+        });
+        (steps, result)
+    }
+}
+
+/// Commits and memory.
+impl WindowOperator {
+    /// Whether a commit has anything to do. Idle time counts only if it has closed or removed a window.
+    #[must_use]
+    pub fn has_changes(&self) -> bool {
+        let (now, then) = (&self.progress, &self.committed);
+        self.store.changed().len() > 0
+            || (now.last_record, now.state_version) != (then.last_record, then.state_version)
+            || (now != then && then.next_end(now.open_from, &self.options, &self.store).is_some())
+            || self.store.ending_from(0).next().is_some_and(|(bounds, _)| bounds.end < now.gone_before)
+            || self.log.needs_sweep(&self.store)
+    }
+
+    /// Encodes the next commit. `note` has what the task needs after a restore, such as its positions.
+    #[must_use]
+    pub fn changes(&self, note: &[u8]) -> Changes {
+        self.log.write(&self.store, &self.progress, note)
+    }
+
+    /// Notes that the transaction with these changes has committed. The operator must be unchanged since it returned them.
+    pub fn commit(&mut self, changes: &Changes) {
+        self.log = changes.log_after;
+        self.store.commit(self.progress.gone_before);
+        self.continue_from(self.progress.clone());
+    }
+
+    /// Returns to the last commit.
+    pub fn rollback(&mut self) {
+        self.store.rollback();
+        self.closing = Vec::new();
+        self.continue_from(self.committed.clone());
+    }
+
+    /// Applies the next commit of the change log to a new operator.
+    ///
+    /// # Errors
+    /// If the log is damaged. The operator is then unusable.
+    pub fn restore(&mut self, commit: &StoredCommit) -> Result<(), RestoreError> {
+        let progress = self.log.read(commit, &mut self.store)?;
+        self.continue_from(progress);
+        Ok(())
+    }
+
+    /// Ends a restore.
+    ///
+    /// # Errors
+    /// If blocks are missing at the start or the end of the log.
+    pub fn finish_restore(&self, reader: CommitReader) -> Result<(), RestoreError> {
+        self.log.check_ends(&reader)
+    }
+
+    /// Sets by how much the change log may exceed twice the state before a sweep begins. It must exceed a commit without
+    /// changes. Tests use it to get sweeps with little data.
+    pub fn set_log_slack(&mut self, bytes: usize) {
+        self.log.slack_bytes = bytes;
+    }
+
+    /// An estimate of the memory of the state, with the old values.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.store.memory_bytes()
+    }
+
+    /// An estimate of the old and new values since the last commit.
+    #[must_use]
+    pub fn uncommitted_bytes(&self) -> usize {
+        self.store.uncommitted_bytes()
+    }
+
+    /// The number of stored windows and panes.
+    #[must_use]
+    pub fn part_count(&self) -> usize {
+        self.store.part_count()
+    }
+
+    /// Makes the next commit remove the closed windows, unless open windows need parts of that age.
+    pub fn forget_closed(&mut self) {
+        if !self.progress.has_panes && !matches!(self.options.windows, Windows::Sliding { .. }) {
+            self.progress.gone_before = self.progress.emitted_before;
+        }
+    }
+
+    fn continue_from(&mut self, committed: Progress) {
+        (self.progress, self.before_run, self.committed) = (committed.clone(), committed.clone(), committed);
+    }
+}
+
+/// New versions of an aggregator.
+impl WindowOperator {
+    /// The version of the accumulators; none before the first batch.
+    #[must_use]
+    pub fn state_version(&self) -> Option<u32> {
+        self.progress.state_version
+    }
+
+    /// Converts all accumulators for a new aggregator and back for the `old` one, and stores nothing. The old one may not
+    /// support the newer version: its author could not know it.
+    ///
+    /// # Errors
+    /// The first call that fails.
+    pub fn test_migration(&self, new: Calls<'_>, old: &dyn Aggregator) -> Result<(), ModuleCallError> {
+        let version = new.aggregator.state_version();
+        let Some(from_version) = self.state_version().filter(|from| *from != version) else { return Ok(()) };
+        let mut next_slot = 0;
+        while let Some(mut parts) = self.parts_from(&mut next_slot) {
+            self.convert(new, from_version, &mut parts)?;
+            match self.convert(Calls { aggregator: old, ..new }, version, &mut parts) {
+                Ok(()) | Err(ModuleCallError::Unsupported) => (),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Converts all accumulators for a new aggregator. Until the next commit, queries need the old one.
+    ///
+    /// # Errors
+    /// The first call that fails. The state is then unchanged.
+    pub fn migrate(&mut self, new: Calls<'_>) -> Result<(), ModuleCallError> {
+        let version = new.aggregator.state_version();
+        let Some(from_version) = self.state_version().filter(|from| *from != version) else { return Ok(()) };
+        self.begin_run();
+        let mut next_slot = 0;
+        while let Some(mut parts) = self.parts_from(&mut next_slot) {
+            self.convert(new, from_version, &mut parts).inspect_err(|_| self.undo())?;
+            parts.into_iter().for_each(|(slot, part)| self.store.insert(slot, part));
+        }
+        self.progress.state_version = Some(version);
+        Ok(())
+    }
+
+    /// Copies of the parts with accumulators of the next groups; none after the last one.
+    fn parts_from(&self, next_slot: &mut Slot) -> Option<Vec<(Slot, Part)>> {
+        let mut parts = Vec::new();
+        for (slot, group) in self.store.groups_from(*next_slot) {
+            parts.extend(group.parts.iter().filter(|part| part.accumulator.is_some()).map(|part| (slot, part.clone())));
+            *next_slot = slot + 1;
+            if parts.len() >= MIGRATION_PARTS {
+                break;
+            }
+        }
+        (!parts.is_empty()).then_some(parts)
+    }
+
+    fn convert(&self, calls: Calls<'_>, from_version: u32, parts: &mut [(Slot, Part)]) -> Result<(), ModuleCallError> {
+        let answers = Caller::new(calls.moment).call(
+            parts,
+            0,
+            |(slot, part), group| {
+                group.key.push_str(&self.store.group(*slot).key);
+                group.accumulators.extend(part.accumulator.clone().map(Bytes::from_owner));
+            },
+            |groups| calls.aggregator.migrate(from_version, groups),
+        )?;
+        parts.iter_mut().zip(answers.items).for_each(|((_, part), bytes)| part.accumulator = Some(Arc::from(&*bytes)));
+        Ok(())
+    }
+}

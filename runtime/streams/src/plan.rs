@@ -1,0 +1,294 @@
+//! A plan: the folds, merges and rows of a batch, with handles for accumulators that do not exist yet, and its execution.
+//!
+//! Consecutive folds into one accumulator are a *chain*: one group of a `fold` call. A merge, or a second fold that starts
+//! from the same accumulator, begins the next *level*. So the number of calls depends on the levels, not on the records.
+//! Not here: what a window is (`planner`).
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use levada_extension::{CallBatch, Group, GroupWindow, ModuleCallError, SectionWriter};
+use levada_model::Timestamp;
+use levada_model::limits::{WINDOW_PLAN_BYTES_MAX, WINDOW_PLAN_ROWS_MAX};
+
+use crate::calls::Caller;
+use crate::types::{Calls, KeyedRecord, Row};
+
+/// An accumulator of a plan. It has a value after the execution.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Handle(u32);
+
+#[derive(Default)]
+pub(crate) struct Plan {
+    nodes: Vec<Node>,
+    levels: Vec<Level>,
+    /// They come after all levels, because only rows use them.
+    pane_merges: Vec<Merge>,
+    failed_merges: BTreeMap<Handle, ModuleCallError>,
+    rows: Vec<Row>,
+    /// The index of each row that is not a tombstone, and its accumulator.
+    row_sources: Vec<(usize, Handle)>,
+    /// An estimate of the bytes that the calls move.
+    pub(crate) bytes: usize,
+}
+
+/// The rows of a plan.
+pub(crate) struct PlanRows {
+    pub(crate) rows: Vec<Row>,
+    /// The errors of the rows that have no value because a call failed, by index.
+    pub(crate) errors: BTreeMap<usize, ModuleCallError>,
+}
+
+#[derive(Default)]
+struct Node {
+    value: Bytes,
+    /// The size of the stored accumulator from which it is computed.
+    size: usize,
+    /// The first level that can use the value.
+    ready_at: usize,
+    /// The chain of the previous level that ends with this node.
+    ends_chain: Option<u32>,
+    /// Whether more than the next fold of its chain uses the value.
+    is_needed: bool,
+}
+
+#[derive(Default)]
+struct Level {
+    chains: Vec<Chain>,
+    merges: Vec<Merge>,
+}
+
+struct Chain {
+    key: Arc<str>,
+    from: Option<Handle>,
+    /// The index of each record, and the accumulator after it.
+    folds: Vec<(u32, Handle)>,
+}
+
+struct Merge {
+    key: Arc<str>,
+    from: Vec<Handle>,
+    into: Handle,
+}
+
+impl Plan {
+    pub(crate) fn is_full(&self) -> bool {
+        self.nodes.len().max(self.rows.len()) >= WINDOW_PLAN_ROWS_MAX || self.bytes >= WINDOW_PLAN_BYTES_MAX
+    }
+
+    /// A handle for a stored accumulator.
+    pub(crate) fn load(&mut self, accumulator: &Arc<[u8]>) -> Handle {
+        self.bytes += accumulator.len();
+        self.push(Node { value: Bytes::from_owner(accumulator.clone()), size: accumulator.len(), ..Node::default() })
+    }
+
+    /// The accumulator `from` with one more record.
+    pub(crate) fn fold(&mut self, key: &Arc<str>, from: Option<Handle>, record: usize) -> Handle {
+        let (ready_at, size, chain) = from.map_or((0, 0, None), |from| {
+            let node = self.node_mut(from);
+            node.is_needed |= node.ends_chain.is_none();
+            (node.ready_at, node.size, node.ends_chain.take())
+        });
+        let (level, chain) = match chain {
+            Some(chain) => (ready_at - 1, chain as usize),
+            None => {
+                let chains = &mut self.level(ready_at).chains;
+                chains.push(Chain { key: key.clone(), from, folds: Vec::new() });
+                (ready_at, chains.len() - 1)
+            }
+        };
+        let into = self.push(Node { size, ready_at: level + 1, ends_chain: Some(index_u32(chain)), ..Node::default() });
+        self.levels[level].chains[chain].folds.push((index_u32(record), into));
+        into
+    }
+
+    /// One accumulator for any number of them, in order of time. If the merge fails, the plan fails.
+    pub(crate) fn merge_sessions(&mut self, key: &Arc<str>, from: Vec<Handle>) -> Option<Handle> {
+        if from.len() < 2 {
+            return from.first().copied();
+        }
+        let (level, into) = self.push_merge(&from);
+        self.level(level).merges.push(Merge { key: key.clone(), from, into });
+        Some(into)
+    }
+
+    /// The same for an accumulator that only a row uses. If the merge fails, this row fails.
+    pub(crate) fn merge_panes(&mut self, key: &Arc<str>, from: Vec<Handle>) -> Option<Handle> {
+        if from.len() < 2 {
+            return from.first().copied();
+        }
+        let (_, into) = self.push_merge(&from);
+        self.pane_merges.push(Merge { key: key.clone(), from, into });
+        Some(into)
+    }
+
+    /// Adds a row. Without an accumulator, it is a tombstone.
+    pub(crate) fn add_row(&mut self, key: &Arc<str>, window: Option<GroupWindow>, time: i64, source: Option<Handle>) {
+        if let Some(source) = source {
+            self.keep(source);
+            self.bytes += key.len() + self.node(source).size;
+            self.row_sources.push((self.rows.len(), source));
+        }
+        self.rows.push(Row {
+            key: key.clone(),
+            window,
+            timestamp: Timestamp(time),
+            value: None,
+            accumulator: Bytes::new(),
+        });
+    }
+
+    /// Makes the execution compute this accumulator, also in the middle of a chain.
+    pub(crate) fn keep(&mut self, handle: Handle) {
+        self.node_mut(handle).is_needed = true;
+    }
+
+    /// A kept accumulator after the execution; none if its merge failed.
+    pub(crate) fn value(&self, handle: Handle) -> Option<&[u8]> {
+        (!self.failed_merges.contains_key(&handle)).then(|| &*self.node(handle).value)
+    }
+
+    /// Makes the calls. Up to `failures_max` rows may fail without a failure of the plan.
+    pub(crate) fn execute(
+        &mut self,
+        calls: Calls<'_>,
+        records: &[KeyedRecord<'_>],
+        failures_max: usize,
+    ) -> Result<PlanRows, ModuleCallError> {
+        let mut caller = Caller::new(calls.moment);
+        for level in mem::take(&mut self.levels) {
+            self.execute_folds(&mut caller, calls, &level.chains, records)?;
+            self.execute_merges(&mut caller, calls, &level.merges, 0)?;
+        }
+        let pane_merges = mem::take(&mut self.pane_merges);
+        self.execute_merges(&mut caller, calls, &pane_merges, failures_max)?;
+        self.compute_rows(&mut caller, calls, failures_max)
+    }
+
+    fn execute_folds(
+        &mut self,
+        caller: &mut Caller,
+        calls: Calls<'_>,
+        chains: &[Chain],
+        records: &[KeyedRecord<'_>],
+    ) -> Result<(), ModuleCallError> {
+        let (stepwise, at_once): (Vec<&Chain>, _) = chains
+            .iter()
+            .partition(|chain| chain.folds.iter().rev().skip(1).any(|(_, into)| self.node(*into).is_needed));
+        for (all, each_record) in [(stepwise, true), (at_once, false)] {
+            let answers = caller.call(
+                &all,
+                0,
+                |chain, group| {
+                    group.key.push_str(&chain.key);
+                    group.accumulators.extend(chain.from.map(|from| self.node(from).value.clone()));
+                    group.records.extend(chain.folds.iter().map(|(record, _)| record));
+                },
+                |groups| {
+                    let batch = select_records(calls, &mut groups.groups, records);
+                    calls.aggregator.fold(groups, &batch, each_record)
+                },
+            )?;
+            let folds =
+                all.iter().flat_map(|chain| &chain.folds[if each_record { 0 } else { chain.folds.len() - 1 }..]);
+            folds.zip(answers.items).for_each(|((_, into), value)| self.node_mut(*into).value = value);
+        }
+        Ok(())
+    }
+
+    fn execute_merges(
+        &mut self,
+        caller: &mut Caller,
+        calls: Calls<'_>,
+        merges: &[Merge],
+        failures_max: usize,
+    ) -> Result<(), ModuleCallError> {
+        let answers = caller.call(
+            merges,
+            failures_max,
+            |merge, group| {
+                group.key.push_str(&merge.key);
+                group.accumulators.extend(merge.from.iter().map(|from| self.node(*from).value.clone()));
+            },
+            |groups| calls.aggregator.merge(groups),
+        )?;
+        merges.iter().zip(answers.items).for_each(|(merge, value)| self.node_mut(merge.into).value = value);
+        self.failed_merges.extend(answers.failures.into_iter().map(|(index, error)| (merges[index].into, error)));
+        Ok(())
+    }
+
+    fn compute_rows(
+        &mut self,
+        caller: &mut Caller,
+        calls: Calls<'_>,
+        failures_max: usize,
+    ) -> Result<PlanRows, ModuleCallError> {
+        let (mut rows, mut sources) = (mem::take(&mut self.rows), mem::take(&mut self.row_sources));
+        let mut errors: BTreeMap<_, _> =
+            sources.iter().filter_map(|(row, source)| Some((*row, self.failed_merges.get(source)?.clone()))).collect();
+        sources.retain(|(row, _)| !errors.contains_key(row));
+        let answers = caller.call(
+            &sources,
+            failures_max,
+            |(row, source), group| {
+                group.key.push_str(&rows[*row].key);
+                group.window = rows[*row].window;
+                group.accumulators.push(self.node(*source).value.clone());
+            },
+            |groups| calls.aggregator.result(groups),
+        )?;
+        for ((row, source), value) in sources.iter().zip(answers.items) {
+            rows[*row].value = value;
+            rows[*row].accumulator = self.node(*source).value.clone();
+        }
+        errors.extend(answers.failures.into_iter().map(|(index, error)| (sources[index].0, error)));
+        Ok(PlanRows { rows, errors })
+    }
+
+    /// Returns the level and the result of a merge.
+    fn push_merge(&mut self, from: &[Handle]) -> (usize, Handle) {
+        from.iter().for_each(|from| self.keep(*from));
+        let level = from.iter().map(|from| self.node(*from).ready_at).max().unwrap_or(0);
+        (level, self.push(Node { ready_at: level + 1, ..Node::default() }))
+    }
+
+    fn push(&mut self, node: Node) -> Handle {
+        self.nodes.push(node);
+        Handle(index_u32(self.nodes.len() - 1))
+    }
+
+    fn level(&mut self, level: usize) -> &mut Level {
+        if level == self.levels.len() {
+            self.levels.push(Level::default());
+        }
+        &mut self.levels[level]
+    }
+
+    fn node(&self, handle: Handle) -> &Node {
+        &self.nodes[handle.0 as usize]
+    }
+
+    fn node_mut(&mut self, handle: Handle) -> &mut Node {
+        &mut self.nodes[handle.0 as usize]
+    }
+}
+
+/// Encodes the records that the groups contain, and changes the groups' indexes to those in the new batch.
+fn select_records(calls: Calls<'_>, groups: &mut [Group], records: &[KeyedRecord<'_>]) -> CallBatch {
+    let mut places = vec![None; records.len()];
+    groups.iter().flat_map(|group| &group.records).for_each(|index| places[*index as usize] = Some(0));
+    let mut writer = SectionWriter::default();
+    for (place, record) in places.iter_mut().zip(records).filter(|(place, _)| place.is_some()) {
+        *place = Some(writer.push(record.offset, record.time, record.key, record.value, record.headers));
+    }
+    for index in groups.iter_mut().flat_map(|group| &mut group.records) {
+        *index = places[*index as usize].expect("the record was selected");
+    }
+    CallBatch { moment: calls.moment, sections: vec![writer.finish(calls.topic.clone(), calls.partition)] }
+}
+
+fn index_u32(index: usize) -> u32 {
+    u32::try_from(index).expect("the size of a plan is limited")
+}

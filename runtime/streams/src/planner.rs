@@ -1,0 +1,257 @@
+//! What a record does to each kind of window, and the final rows of closed windows. The rules are those of Kafka Streams.
+//!
+//! The planner changes the store and writes a plan. It uses only keys and times, and calls no aggregator.
+
+use levada_extension::{GroupWindow, ModuleCallError};
+use levada_model::Timestamp;
+use levada_model::limits::{GROUP_KEY_BYTES_MAX, MODULE_CALL_RECORDS_MAX, WINDOWS_PER_RECORD_MAX};
+
+use crate::plan::Plan;
+use crate::state::{Arrival, Hops, Progress};
+use crate::store::{Bounds, Origin, Part, Slot, Store};
+use crate::types::{Emit, KeyedRecord, LateRecord, Outcome, TIME_MS_MAX, WindowOptions, Windows};
+
+pub(crate) struct Planner<'a> {
+    pub(crate) options: WindowOptions,
+    pub(crate) input_version: u32,
+    pub(crate) now: Timestamp,
+    pub(crate) store: &'a mut Store,
+    pub(crate) progress: &'a mut Progress,
+    /// The remaining windows with the end `emitted_before`, the next one last. It is computed again when it is empty.
+    pub(crate) closing: &'a mut Vec<(Bounds, Slot)>,
+    pub(crate) plan: Plan,
+    pub(crate) outcome: Outcome,
+    /// A step is what cannot be divided: the records of one offset, or one final row.
+    pub(crate) steps: usize,
+}
+
+/// The record that is planned.
+#[derive(Clone, Copy)]
+struct Input {
+    index: usize,
+    slot: Slot,
+    time: i64,
+    origin: Origin,
+}
+
+impl WindowOptions {
+    /// Whether the operator uses a record. As in Kafka Streams, only some kinds of window count tombstones.
+    pub(crate) fn accepts(&self, record: &KeyedRecord<'_>) -> bool {
+        (0..=TIME_MS_MAX).contains(&record.time.0)
+            && record.group.len() <= GROUP_KEY_BYTES_MAX
+            && (record.value.is_some() || matches!(self.windows, Windows::Hopping { .. } | Windows::Session { .. }))
+    }
+}
+
+impl Planner<'_> {
+    /// Plans the first records. Windows close after each record, not at the end of the batch: the next record can be late
+    /// for one window and on time for another one that shares its pane.
+    pub(crate) fn plan(&mut self, records: &[KeyedRecord<'_>], steps_max: usize) -> Result<(), ModuleCallError> {
+        let mut offsets = records.chunk_by(|one, next| one.offset == next.offset);
+        while self.steps < steps_max && !self.plan.is_full() {
+            if self.close_next_window() {
+                self.steps += 1;
+                continue;
+            }
+            let Some(records) = offsets.next().filter(|_| self.outcome.used < MODULE_CALL_RECORDS_MAX) else { break };
+            self.steps += 1;
+            for record in records {
+                while self.close_next_window() {}
+                self.add_record(record)?;
+                self.outcome.used += 1;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_record(&mut self, record: &KeyedRecord<'_>) -> Result<(), ModuleCallError> {
+        if !self.options.accepts(record) {
+            self.outcome.skipped += 1;
+            return Ok(());
+        }
+        let (index, time) = (self.outcome.used, record.time.0);
+        let origin =
+            Origin { newest: time, first: record.offset, last: record.offset, input_version: self.input_version };
+        let input = Input { index, slot: self.store.find_or_create(record.group), time, origin };
+        let windows = match self.options.windows {
+            Windows::None => {
+                self.fold(input, Bounds::ENDLESS);
+                Vec::new()
+            }
+            Windows::Hopping { size_ms, advance_ms } => {
+                self.add_to_hops(input, Hops { size: size_ms, advance: advance_ms })
+            }
+            Windows::Sliding { difference_ms } => self.add_to_sliding(input, difference_ms)?,
+            Windows::Session { gap_ms } => self.add_to_session(input, gap_ms),
+        };
+        self.plan.bytes += record_bytes(record) + size_of_val(&windows[..]);
+        if !windows.is_empty() {
+            let stream_time = Timestamp(self.progress.stream_time.unwrap_or(0));
+            self.outcome.late.push(LateRecord { index, windows, stream_time });
+        }
+        let stream_time = self.progress.advance(record.advances_to.0.min(time), &self.options, self.store);
+        self.progress.last_record = Some(Arrival { stream_time, wall_time: self.now.0 });
+        Ok(())
+    }
+
+    /// Like the following functions, it returns the windows for which the record is late.
+    fn add_to_hops(&mut self, input: Input, hops: Hops) -> Vec<GroupWindow> {
+        let mut late = Vec::new();
+        for window in hops.windows(input.time + 1, input.time) {
+            if window.end < self.progress.open_from {
+                late.extend(window.window());
+            } else if self.progress.has_panes {
+                self.fold(input, hops.pane(input.time)).is_window = false;
+                break;
+            } else {
+                self.fold(input, window);
+            }
+        }
+        late
+    }
+
+    fn add_to_session(&mut self, input: Input, gap: i64) -> Vec<GroupWindow> {
+        let Input { slot, time, .. } = input;
+        let group = self.store.group(slot);
+        let open = group.ending_in((time - gap).max(self.progress.open_from)..i64::MAX);
+        let joined: Vec<&Part> = open.take_while(|session| session.bounds.start <= time + gap).collect();
+        let bounds = Bounds {
+            start: joined.first().map_or(time, |first| first.bounds.start.min(time)),
+            end: joined.last().map_or(time, |last| last.bounds.end.max(time)),
+        };
+        if bounds.end < self.progress.open_from {
+            return Vec::from_iter(bounds.window());
+        }
+        if joined.iter().any(|session| session.bounds != bounds) {
+            let handles = joined.iter().filter_map(|session| session.handle(&mut self.plan)).collect();
+            let planned = self.plan.merge_sessions(&group.key, handles);
+            let origin = joined.iter().fold(Origin::NONE, |origin, session| origin.union(session.origin));
+            for old in joined.iter().map(|session| session.bounds).collect::<Vec<_>>() {
+                if self.options.emit == Emit::Changes {
+                    self.plan.add_row(&self.store.group(slot).key, old.window(), old.end, None);
+                }
+                self.store.remove(slot, old);
+            }
+            self.store.insert(slot, Part { origin, planned, ..Part::empty(bounds) });
+        }
+        self.fold(input, bounds);
+        Vec::new()
+    }
+
+    /// As a window slides, its records change only where one enters or leaves it. A group has a part for each of these ends,
+    /// also where the window becomes empty. So a new window has the same records as the part before it.
+    fn add_to_sliding(&mut self, input: Input, difference: i64) -> Result<Vec<GroupWindow>, ModuleCallError> {
+        let (slot, open_from) = (input.slot, self.progress.open_from);
+        let (enters, leaves) = (input.time.max(difference), input.time + difference + 1);
+        let mut late = Vec::new();
+        if enters < open_from {
+            late.extend(Bounds { start: enters - difference, end: enters }.window());
+            if leaves <= open_from {
+                return Ok(late);
+            }
+            let closed = self.store.group(slot).ending_in(enters + 1..open_from);
+            late.extend(closed.filter(|part| part.is_window).filter_map(|part| part.bounds.window()));
+        }
+        // Closed windows never change. A late record enters a part without a row, from which later windows get it.
+        let first = enters.max(open_from);
+        self.split_sliding(slot, Bounds { start: first - difference, end: first }, first == enters);
+        let after = Bounds { start: leaves - difference, end: leaves };
+        let is_new = self.split_sliding(slot, after, true);
+        let covering = self.store.group(slot).ending_in(first..leaves);
+        if covering.len() > WINDOWS_PER_RECORD_MAX {
+            let reason = format!(
+                "the record would change {} sliding windows: at most {WINDOWS_PER_RECORD_MAX} are allowed; use a smaller \
+                 difference_ms or hopping windows",
+                covering.len()
+            );
+            return Err(ModuleCallError::Failed { reason });
+        }
+        for bounds in covering.map(|part| part.bounds).collect::<Vec<_>>() {
+            self.fold(input, bounds);
+        }
+        if is_new && self.options.emit == Emit::Changes {
+            self.add_row(slot, after);
+        }
+        Ok(late)
+    }
+
+    /// Creates a part of sliding windows if it is missing. Returns whether there is a new window.
+    fn split_sliding(&mut self, slot: Slot, bounds: Bounds, is_window: bool) -> bool {
+        let part = match self.store.group(slot).ending_in(bounds.start..bounds.end + 1).next_back() {
+            Some(same) if same.bounds == bounds && (same.is_window || !is_window) => return false,
+            Some(before) => before.clone(),
+            None => Part::empty(bounds),
+        };
+        self.store.insert(slot, Part { bounds, is_window, ..part });
+        is_window
+    }
+
+    fn fold(&mut self, input: Input, bounds: Bounds) -> &mut Part {
+        let (key, part) = self.store.edit(input.slot, bounds);
+        let from = part.handle(&mut self.plan);
+        part.planned = Some(self.plan.fold(key, from, input.index));
+        part.origin = part.origin.union(input.origin);
+        if part.is_window && self.options.emit == Emit::Changes {
+            part.add_row(&mut self.plan, key);
+        }
+        part
+    }
+
+    fn add_row(&mut self, slot: Slot, bounds: Bounds) {
+        let group = self.store.group(slot);
+        if let Some(part) = group.get(bounds).filter(|part| part.has_row()) {
+            part.add_row(&mut self.plan, &group.key);
+        }
+    }
+
+    /// Plans the final row of the next closed window, in the order of end and key. False if there is none.
+    fn close_next_window(&mut self) -> bool {
+        if !self.progress.has_backlog() {
+            return false;
+        }
+        if self.closing.is_empty() {
+            self.find_closing();
+        }
+        let Some((bounds, slot)) = self.closing.pop() else { return false };
+        if self.progress.has_panes {
+            // The window is stored for queries, because its panes may get more records for later windows.
+            let group = self.store.group(slot);
+            let panes = group.ending_in(bounds.start + 1..bounds.end + 1).filter(|part| !part.is_window);
+            let window = Part::merge(&mut self.plan, &group.key, bounds, panes);
+            self.store.insert(slot, window);
+        }
+        self.add_row(slot, bounds);
+        match self.closing.is_empty() {
+            true => self.progress.finish_before(bounds.end + 1, &self.options),
+            false => (*self.store.group(slot).key).clone_into(self.progress.emitted_key.get_or_insert_default()),
+        }
+        true
+    }
+
+    fn find_closing(&mut self) {
+        let (store, progress) = (&*self.store, &mut *self.progress);
+        let Some(end) = progress.next_end(progress.open_from, &self.options, store) else {
+            return progress.finish_before(progress.open_from, &self.options);
+        };
+        progress.emitted_before = end;
+        *self.closing = match progress.panes(&self.options) {
+            None => store.ending_from(end).take_while(|(bounds, _)| bounds.end == end).collect(),
+            Some(hops) => {
+                let window = hops.first_ending_from(end);
+                let parts = store.ending_from(window.start + 1).take_while(|(bounds, _)| bounds.end <= end);
+                let mut slots: Vec<_> =
+                    parts.filter(|(bounds, _)| hops.is_pane(*bounds)).map(|(_, slot)| slot).collect();
+                slots.sort_unstable();
+                slots.dedup();
+                slots.into_iter().map(|slot| (window, slot)).collect()
+            }
+        };
+        self.closing.retain(|(_, slot)| Some(&*store.group(*slot).key) > progress.emitted_key.as_deref());
+        self.closing.sort_by_cached_key(|(_, slot)| std::cmp::Reverse(&*store.group(*slot).key));
+    }
+}
+
+fn record_bytes(record: &KeyedRecord<'_>) -> usize {
+    let headers = record.headers.iter().flat_map(|header| [Some(header.name.as_bytes()), header.value.as_deref()]);
+    [record.key, record.value].into_iter().chain(headers).flatten().map(<[u8]>::len).sum()
+}

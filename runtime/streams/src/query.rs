@@ -1,0 +1,282 @@
+//! Queries of the committed state, and the computation of one window from its records.
+
+use std::cmp::Reverse;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use levada_extension::{GroupWindow, ModuleCallError};
+use levada_model::{Offset, Timestamp};
+
+use crate::operator::WindowOperator;
+use crate::plan::{Plan, PlanRows};
+use crate::store::{Bounds, Part, Slot};
+use crate::types::{Calls, Emit, KeyedRecord, ProcessError, TIME_MS_MAX, WindowOptions, Windows};
+
+/// The groups and windows of one step of a search: a few milliseconds.
+const STEP_ITEMS_MAX: usize = 20_000;
+/// If more windows fail in one plan, the search fails. To find each one takes several calls.
+const FAILED_WINDOWS_MAX: usize = 16;
+
+/// The windows that a search returns. They meet all conditions. Keys are ordered by their bytes.
+#[derive(Clone, Debug, Default)]
+pub struct StateQuery {
+    /// Only this key.
+    pub key: Option<String>,
+    /// Only keys that begin with this text.
+    pub prefix: Option<String>,
+    /// The smallest key.
+    pub key_from: Option<String>,
+    /// Only keys before this one.
+    pub key_to: Option<String>,
+    /// The earliest start of a window.
+    pub from: Option<Timestamp>,
+    /// The latest start of a window.
+    pub to: Option<Timestamp>,
+    /// Only open, or only closed windows.
+    pub open: Option<bool>,
+    /// The last entry of the previous page.
+    pub after: Option<(String, Option<GroupWindow>)>,
+    /// Orders by value instead of key and window. Values that are not numbers come last.
+    pub largest_first: bool,
+    /// Most entries.
+    pub limit: usize,
+}
+
+/// A window at the last commit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateEntry {
+    /// The group key.
+    pub key: Arc<str>,
+    /// None for a running aggregate.
+    pub window: Option<GroupWindow>,
+    /// The latest time of its records.
+    pub timestamp: Timestamp,
+    /// JSON text; none if the aggregator returns no row, or fails.
+    pub value: Option<Bytes>,
+    /// Why the aggregator failed.
+    pub error: Option<String>,
+    /// Whether it accepts records.
+    pub open: bool,
+    /// Those of its first and its last record; none if the task has changed to another topic since the first one.
+    pub offsets: Option<RangeInclusive<Offset>>,
+}
+
+/// A query in progress. The operator may work between its steps, so its result is not a snapshot.
+#[derive(Debug)]
+pub struct Search {
+    query: StateQuery,
+    next_slot: Slot,
+    /// The first entries so far, in order.
+    entries: Vec<StateEntry>,
+}
+
+/// Computes one window again from records, with the same folds and merges as its operator.
+pub struct Recomputation {
+    options: WindowOptions,
+    key: Arc<str>,
+    bounds: Bounds,
+    /// Its stream time stays at 0, so no record is late.
+    operator: WindowOperator,
+}
+
+impl StateQuery {
+    /// Sorts entries, such as those of several tasks, and keeps `limit` of them.
+    pub fn keep_first(&self, entries: &mut Vec<StateEntry>) {
+        entries.sort_by(|one, other| (&one.key, one.window).cmp(&(&other.key, other.window)));
+        entries.dedup_by(|one, other| (&one.key, one.window) == (&other.key, other.window));
+        if self.largest_first {
+            entries.sort_by_cached_key(|entry| Reverse(entry.value.as_deref().and_then(numeric_rank)));
+        }
+        entries.truncate(self.limit);
+    }
+
+    fn matches_key(&self, key: &str) -> bool {
+        self.prefix.as_deref().is_none_or(|prefix| key.starts_with(prefix))
+            && self.key_from.as_deref().is_none_or(|from| key >= from)
+            && self.key_to.as_deref().is_none_or(|to| key < to)
+            && self.after.as_ref().is_none_or(|(after, _)| key >= after.as_str())
+    }
+
+    fn matches_window(&self, key: &str, bounds: Bounds, open_from: i64) -> bool {
+        let starts = self.from.map_or(0, |from| from.0)..=self.to.map_or(i64::MAX, |to| to.0);
+        (bounds == Bounds::ENDLESS || starts.contains(&bounds.start))
+            && self.open.is_none_or(|open| open == (bounds.end >= open_from))
+            && self.after.as_ref().is_none_or(|(after, window)| (key, bounds.window()) > (after.as_str(), *window))
+    }
+}
+
+impl Search {
+    /// Begins a search.
+    #[must_use]
+    pub fn new(query: StateQuery) -> Self {
+        Self { query, next_slot: 0, entries: Vec::new() }
+    }
+
+    /// Reads the next groups, and returns whether the search is complete.
+    ///
+    /// # Errors
+    /// If the aggregator cannot be called now, or fails for many windows.
+    pub fn step(&mut self, operator: &WindowOperator, calls: Calls<'_>) -> Result<bool, ModuleCallError> {
+        let (mut windows, mut next_slot) = (Vec::new(), None);
+        if let Some(key) = &self.query.key {
+            operator.store.find(key).into_iter().for_each(|slot| self.select(operator, slot, &mut windows));
+        } else {
+            for (visited, (slot, _)) in operator.store.groups_from(self.next_slot).enumerate() {
+                if visited + windows.len() >= STEP_ITEMS_MAX {
+                    next_slot = Some(slot);
+                    break;
+                }
+                self.select(operator, slot, &mut windows);
+            }
+        }
+        if !self.query.largest_first {
+            windows.sort_unstable_by_key(|(slot, bounds)| (&*operator.store.group(*slot).key, bounds.window()));
+            windows.truncate(self.query.limit);
+        }
+        self.evaluate(operator, calls, &windows)?;
+        self.next_slot = next_slot.unwrap_or(Slot::MAX);
+        Ok(next_slot.is_none())
+    }
+
+    /// The entries, in order.
+    #[must_use]
+    pub fn finish(self) -> Vec<StateEntry> {
+        self.entries
+    }
+
+    /// Adds the windows of a group that can be in the result.
+    fn select(&self, operator: &WindowOperator, slot: Slot, selected: &mut Vec<(Slot, Bounds)>) {
+        let (query, key, progress) = (&self.query, &operator.store.group(slot).key, &operator.committed);
+        let is_full = !query.largest_first && self.entries.len() == query.limit;
+        if !query.matches_key(key) || (is_full && self.entries.last().is_none_or(|last| last.key < *key)) {
+            return;
+        }
+        let parts = operator.store.committed_parts(slot);
+        let mut windows: Vec<_> = parts.iter().filter(|part| part.has_row()).map(|part| part.bounds).collect();
+        if let Some(hops) = progress.panes(&operator.options) {
+            for pane in parts.iter().filter(|part| !part.is_window) {
+                let end_from = windows.last().map_or(0, |last| last.end + 1).max(progress.emitted_before);
+                windows.extend(hops.windows(end_from.max(pane.bounds.end), pane.bounds.start));
+            }
+        }
+        windows.retain(|bounds| query.matches_window(key, *bounds, progress.open_from));
+        selected.extend(windows.into_iter().map(|bounds| (slot, bounds)));
+    }
+
+    fn evaluate(
+        &mut self,
+        operator: &WindowOperator,
+        calls: Calls<'_>,
+        windows: &[(Slot, Bounds)],
+    ) -> Result<(), ModuleCallError> {
+        let (mut plan, mut planned) = (Plan::default(), Vec::new());
+        for of_group in windows.chunk_by(|one, next| one.0 == next.0) {
+            let (key, parts) =
+                (&operator.store.group(of_group[0].0).key, operator.store.committed_parts(of_group[0].0));
+            for (_, bounds) in of_group {
+                let window = match parts.binary_search_by_key(bounds, |part| part.bounds) {
+                    Ok(index) => parts[index].clone(),
+                    Err(_) => Part::merge(
+                        &mut plan,
+                        key,
+                        *bounds,
+                        parts.iter().copied().filter(|pane| bounds.contains(pane.bounds)),
+                    ),
+                };
+                window.add_row(&mut plan, key);
+                planned.push(window);
+                if plan.is_full() {
+                    self.add_entries(operator, calls, std::mem::take(&mut plan), std::mem::take(&mut planned))?;
+                }
+            }
+        }
+        self.add_entries(operator, calls, plan, planned)
+    }
+
+    /// Executes a plan that has one row for each window.
+    fn add_entries(
+        &mut self,
+        operator: &WindowOperator,
+        calls: Calls<'_>,
+        mut plan: Plan,
+        windows: Vec<Part>,
+    ) -> Result<(), ModuleCallError> {
+        let PlanRows { rows, errors } = plan.execute(calls, &[], FAILED_WINDOWS_MAX)?;
+        for (index, (row, Part { bounds, origin, .. })) in rows.into_iter().zip(windows).enumerate() {
+            self.entries.push(StateEntry {
+                key: row.key,
+                window: row.window,
+                timestamp: row.timestamp,
+                // A copy, so that an entry does not keep the buffer of its whole call.
+                value: row.value.as_deref().map(Bytes::copy_from_slice),
+                error: errors.get(&index).map(ToString::to_string),
+                open: bounds.end >= operator.committed.open_from,
+                offsets: (origin.input_version == operator.input_version).then_some(origin.first..=origin.last),
+            });
+        }
+        self.query.keep_first(&mut self.entries);
+        Ok(())
+    }
+}
+
+impl Recomputation {
+    /// Begins to compute an entry of an operator with these options and this [`needs_merge`](WindowOperator::needs_merge).
+    #[must_use]
+    pub fn new(options: WindowOptions, needs_merge: bool, entry: &StateEntry) -> Self {
+        let all_time = Windows::Hopping { size_ms: TIME_MS_MAX + 1, advance_ms: TIME_MS_MAX + 1 };
+        let windows = if needs_merge { options.windows } else { all_time };
+        Self {
+            options,
+            key: entry.key.clone(),
+            bounds: entry.window.map_or(Bounds::ENDLESS, |window| Bounds { start: window.start.0, end: window.end.0 }),
+            operator: WindowOperator::new(WindowOptions { windows, grace_ms: 0, emit: Emit::Final }, true),
+        }
+    }
+
+    /// Takes the next records between the entry's offsets. Returns the offsets of those that belong to the window. It leaves
+    /// out records that make the aggregator fail, as the task did.
+    ///
+    /// # Errors
+    /// If the aggregator cannot be called now.
+    pub fn add(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> Result<Vec<Offset>, ModuleCallError> {
+        let times =
+            self.bounds.start..=self.bounds.end - i64::from(matches!(self.options.windows, Windows::Hopping { .. }));
+        let own = records.iter().filter(|record| {
+            *record.group == *self.key && times.contains(&record.time.0) && self.options.accepts(record)
+        });
+        let own: Vec<_> = own.map(|record| KeyedRecord { advances_to: Timestamp(0), ..*record }).collect();
+        let (mut rest, mut offsets) = (&own[..], Vec::new());
+        while let Some(first) = rest.first() {
+            let done = match self.operator.process(calls, rest) {
+                Ok(outcome) => {
+                    offsets.extend(rest[..outcome.used].iter().map(|record| record.offset));
+                    outcome.used
+                }
+                Err(ProcessError::Record(_)) => rest.partition_point(|record| record.offset == first.offset),
+                Err(ProcessError::Unavailable(error)) => return Err(error),
+            };
+            rest = &rest[done..];
+        }
+        offsets.dedup();
+        Ok(offsets)
+    }
+
+    /// The value, as JSON text; none without records or without a row.
+    ///
+    /// # Errors
+    /// If the aggregator fails.
+    pub fn value(&self, calls: Calls<'_>) -> Result<Option<Bytes>, ModuleCallError> {
+        let mut plan = Plan::default();
+        let parts = self.operator.store.groups_from(0).flat_map(|(_, group)| &group.parts);
+        Part::merge(&mut plan, &self.key, self.bounds, parts).add_row(&mut plan, &self.key);
+        Ok(plan.execute(calls, &[], 0)?.rows.pop().and_then(|row| row.value))
+    }
+}
+
+/// A key with the order of JSON numbers: that of doubles, and then that of the integers which round to the same double.
+fn numeric_rank(json: &[u8]) -> Option<(i64, Option<i128>)> {
+    let text = str::from_utf8(json).ok()?;
+    let bits = text.parse::<f64>().ok()?.to_bits().cast_signed();
+    Some((if bits < 0 { bits ^ i64::MAX } else { bits }, text.parse().ok()))
+}

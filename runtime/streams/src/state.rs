@@ -1,0 +1,134 @@
+//! The state of an operator besides its parts: stream time, and which windows are closed. Also the arithmetic of hopping windows.
+
+use serde::{Deserialize, Serialize};
+
+use crate::store::{Bounds, Store};
+use crate::types::{Emit, WindowOptions, Windows};
+
+/// It is committed with the parts. Its times never decrease: otherwise a longer grace would open windows again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    pub(crate) stream_time: Option<i64>,
+    /// Windows that end before this time are closed.
+    pub(crate) open_from: i64,
+    /// Windows that end before this time have given their final row.
+    pub(crate) emitted_before: i64,
+    /// The last key whose window with the end `emitted_before` has given its final row.
+    pub(crate) emitted_key: Option<String>,
+    /// A commit removes the parts that end before this time.
+    pub(crate) gone_before: i64,
+    pub(crate) last_record: Option<Arrival>,
+    /// Whether open hopping windows are stored as panes.
+    pub(crate) has_panes: bool,
+    /// The aggregator's version of the accumulators.
+    pub(crate) state_version: Option<u32>,
+}
+
+/// The times when a record was processed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Arrival {
+    pub(crate) stream_time: i64,
+    pub(crate) wall_time: i64,
+}
+
+/// Hopping or tumbling windows.
+#[derive(Clone, Copy)]
+pub(crate) struct Hops {
+    pub(crate) size: i64,
+    pub(crate) advance: i64,
+}
+
+impl WindowOptions {
+    /// A window closes when stream time is this far after its end.
+    pub(crate) fn close_delay(&self) -> i64 {
+        match self.windows {
+            Windows::None | Windows::Hopping { .. } => self.grace_ms,
+            Windows::Sliding { .. } => self.grace_ms + 1,
+            Windows::Session { gap_ms } => self.grace_ms + gap_ms + 1,
+        }
+    }
+
+    /// How long a part is kept after it has closed.
+    fn retention(&self) -> i64 {
+        match self.windows {
+            Windows::None => 0,
+            Windows::Hopping { size_ms: length, .. }
+            | Windows::Sliding { difference_ms: length }
+            | Windows::Session { gap_ms: length } => length,
+        }
+    }
+}
+
+impl Progress {
+    /// Moves stream time forward to `time`, and returns it. Windows that close and must give a row become the backlog.
+    pub(crate) fn advance(&mut self, time: i64, options: &WindowOptions, store: &Store) -> i64 {
+        let had_backlog = self.has_backlog();
+        let stream_time = *self.stream_time.insert(time.max(self.stream_time.unwrap_or(0)));
+        self.open_from = self.open_from.max(stream_time - options.close_delay() + 1);
+        if !had_backlog && (options.emit == Emit::Changes || self.next_end(self.open_from, options, store).is_none()) {
+            self.finish_before(self.open_from, options);
+        }
+        stream_time
+    }
+
+    /// Notes that all windows that end before a time have given their final row.
+    pub(crate) fn finish_before(&mut self, end: i64, options: &WindowOptions) {
+        (self.emitted_before, self.emitted_key) = (end, None);
+        self.gone_before = self.gone_before.max(end - options.retention());
+    }
+
+    /// The windows, if they are stored as panes.
+    pub(crate) fn panes(&self, options: &WindowOptions) -> Option<Hops> {
+        match options.windows {
+            Windows::Hopping { size_ms, advance_ms } if self.has_panes => {
+                Some(Hops { size: size_ms, advance: advance_ms })
+            }
+            _ => None,
+        }
+    }
+
+    /// The first end before `limit` of a window that has not given its final row.
+    pub(crate) fn next_end(&self, limit: i64, options: &WindowOptions, store: &Store) -> Option<i64> {
+        let end = match self.panes(options) {
+            _ if self.emitted_before >= limit => return None,
+            None => store.ending_from(self.emitted_before).next()?.0.end,
+            Some(hops) => {
+                let first = Some(hops.first_ending_from(self.emitted_before)).filter(|first| first.end < limit)?;
+                let (pane, _) = store.ending_from(first.start + 1).find(|(bounds, _)| hops.is_pane(*bounds))?;
+                hops.first_ending_from(pane.end.max(first.end)).end
+            }
+        };
+        (end < limit).then_some(end)
+    }
+
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.emitted_before < self.open_from
+    }
+}
+
+impl Hops {
+    /// The first window that ends at or after a time. No window begins before 0.
+    pub(crate) fn first_ending_from(self, end: i64) -> Bounds {
+        let start = (end - self.size + self.advance - 1).max(0) / self.advance * self.advance;
+        Bounds { start, end: start + self.size }
+    }
+
+    /// The windows that end at or after `end_from`, and begin at or before `start_to`.
+    pub(crate) fn windows(self, end_from: i64, start_to: i64) -> impl Iterator<Item = Bounds> {
+        let all = std::iter::successors(Some(self.first_ending_from(end_from)), move |window| {
+            Some(Bounds { start: window.start + self.advance, end: window.end + self.advance })
+        });
+        all.take_while(move |window| window.start <= start_to)
+    }
+
+    /// The pane that contains a time. Panes end wherever a window begins or ends.
+    pub(crate) fn pane(self, time: i64) -> Bounds {
+        let start = time - time % self.advance;
+        let cut = start + self.size % self.advance;
+        if time < cut { Bounds { start, end: cut } } else { Bounds { start: cut, end: start + self.advance } }
+    }
+
+    pub(crate) fn is_pane(self, bounds: Bounds) -> bool {
+        bounds.end - bounds.start < self.size
+    }
+}

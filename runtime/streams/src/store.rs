@@ -1,0 +1,391 @@
+//! The parts of all groups, in memory, with an index by end time.
+//!
+//! The store keeps two kinds of old values: those before the current *run* (one plan), to undo a plan that fails, and those
+//! of the last commit, for aborts and queries. Not here: what the parts mean (`planner`).
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+use std::mem;
+use std::ops::Range;
+use std::sync::Arc;
+
+use hashbrown::HashTable;
+use levada_extension::GroupWindow;
+use levada_model::{Offset, Timestamp};
+use slab::Slab;
+
+use crate::plan::{Handle, Plan};
+
+/// The memory of a group without its key: in the slab and the hash table, and the allocator's share.
+const GROUP_BYTES: usize = 128;
+/// The memory of a part without its accumulator: in its group and the index, and the allocator's share.
+const PART_BYTES: usize = 168;
+
+/// The number of a group.
+pub(crate) type Slot = usize;
+
+/// The times of a part, which identify it in its group. Parts are ordered by their end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Bounds {
+    pub(crate) end: i64,
+    pub(crate) start: i64,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Part {
+    pub(crate) bounds: Bounds,
+    /// False for a part that gives no row itself, such as a pane.
+    pub(crate) is_window: bool,
+    pub(crate) origin: Origin,
+    /// None without records.
+    pub(crate) accumulator: Option<Arc<[u8]>>,
+    /// The accumulator that the current plan gives it.
+    pub(crate) planned: Option<Handle>,
+    /// The last run that changed it.
+    pub(crate) run: u64,
+}
+
+/// The records that an accumulator contains.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Origin {
+    /// Their latest time.
+    pub(crate) newest: i64,
+    pub(crate) first: Offset,
+    pub(crate) last: Offset,
+    /// The oldest input that they come from. Offsets of an earlier input are those of another topic.
+    pub(crate) input_version: u32,
+}
+
+pub(crate) struct Group {
+    pub(crate) key: Arc<str>,
+    /// In order.
+    pub(crate) parts: VecDeque<Part>,
+}
+
+#[derive(Default)]
+pub(crate) struct Store {
+    groups: Slab<Group>,
+    /// The hash of each key, so that the table grows without reading the keys.
+    slots: HashTable<(u64, Slot)>,
+    hasher: RandomState,
+    by_end: BTreeSet<(Bounds, Slot)>,
+    /// The groups that were created since the last commit.
+    new_groups: Vec<Slot>,
+    before_run: Vec<(Slot, Bounds, Option<Part>)>,
+    before_commit: BTreeMap<(Slot, Bounds), Option<Part>>,
+    run: u64,
+    committed_run: u64,
+    part_count: usize,
+    /// The bytes of all keys and accumulators.
+    content_bytes: usize,
+    /// The same at the last commit, without the accumulators that have changed since.
+    unchanged_bytes: usize,
+    /// The bytes of the accumulators in `before_commit`.
+    old_bytes: usize,
+}
+
+impl Bounds {
+    /// Those of a running aggregate. No other bounds are greater.
+    pub(crate) const ENDLESS: Self = Self { start: 0, end: i64::MAX };
+
+    pub(crate) fn window(self) -> Option<GroupWindow> {
+        (self != Self::ENDLESS).then_some(GroupWindow { start: Timestamp(self.start), end: Timestamp(self.end) })
+    }
+
+    pub(crate) fn contains(self, other: Self) -> bool {
+        self.start <= other.start && other.end <= self.end
+    }
+
+    fn first_with_end(end: i64) -> Self {
+        Self { start: i64::MIN, end }
+    }
+}
+
+impl Origin {
+    pub(crate) const NONE: Self =
+        Self { newest: -1, first: Offset(u64::MAX), last: Offset(0), input_version: u32::MAX };
+
+    pub(crate) fn union(self, other: Self) -> Self {
+        Self {
+            newest: self.newest.max(other.newest),
+            first: self.first.min(other.first),
+            last: self.last.max(other.last),
+            input_version: self.input_version.min(other.input_version),
+        }
+    }
+}
+
+impl Part {
+    pub(crate) fn empty(bounds: Bounds) -> Self {
+        Self { bounds, is_window: true, origin: Origin::NONE, accumulator: None, planned: None, run: 0 }
+    }
+
+    pub(crate) fn has_row(&self) -> bool {
+        self.is_window && (self.planned.is_some() || self.accumulator.is_some())
+    }
+
+    /// Its newest accumulator.
+    pub(crate) fn handle(&self, plan: &mut Plan) -> Option<Handle> {
+        self.planned.or_else(|| Some(plan.load(self.accumulator.as_ref()?)))
+    }
+
+    /// The window that consists of these parts.
+    pub(crate) fn merge<'a>(
+        plan: &mut Plan,
+        key: &Arc<str>,
+        bounds: Bounds,
+        parts: impl Iterator<Item = &'a Self>,
+    ) -> Self {
+        let (mut origin, mut handles) = (Origin::NONE, Vec::new());
+        for part in parts {
+            origin = origin.union(part.origin);
+            handles.extend(part.handle(plan));
+        }
+        Self { origin, planned: plan.merge_panes(key, handles), ..Self::empty(bounds) }
+    }
+
+    pub(crate) fn add_row(&self, plan: &mut Plan, key: &Arc<str>) {
+        let source = self.handle(plan);
+        plan.add_row(key, self.bounds.window(), self.origin.newest, source);
+    }
+
+    fn size(&self) -> usize {
+        self.accumulator.as_ref().map_or(0, |bytes| bytes.len())
+    }
+}
+
+impl Group {
+    pub(crate) fn get(&self, bounds: Bounds) -> Option<&Part> {
+        self.position(bounds).ok().map(|index| &self.parts[index])
+    }
+
+    /// The parts that end in a range of times.
+    pub(crate) fn ending_in(&self, ends: Range<i64>) -> impl DoubleEndedIterator<Item = &Part> + ExactSizeIterator {
+        let [from, to] = [ends.start, ends.end].map(|end| self.parts.partition_point(|part| part.bounds.end < end));
+        self.parts.range(from..to.max(from))
+    }
+
+    fn position(&self, bounds: Bounds) -> Result<usize, usize> {
+        match self.parts.back() {
+            Some(last) if last.bounds == bounds => Ok(self.parts.len() - 1),
+            _ => self.parts.binary_search_by_key(&bounds, |part| part.bounds),
+        }
+    }
+}
+
+/// Reading.
+impl Store {
+    pub(crate) fn find(&self, key: &str) -> Option<Slot> {
+        self.find_hashed(key, self.hasher.hash_one(key))
+    }
+
+    pub(crate) fn group(&self, slot: Slot) -> &Group {
+        &self.groups[slot]
+    }
+
+    /// The groups in the order of their slots.
+    pub(crate) fn groups_from(&self, first: Slot) -> impl Iterator<Item = (Slot, &Group)> {
+        (first..self.groups.capacity()).filter_map(|slot| Some((slot, self.groups.get(slot)?)))
+    }
+
+    /// The parts of all groups that end at or after a time, in order. Running aggregates do not end.
+    pub(crate) fn ending_from(&self, end: i64) -> impl Iterator<Item = (Bounds, Slot)> {
+        self.by_end.range((Bounds::first_with_end(end), 0)..).copied()
+    }
+
+    /// The parts of a group at the last commit, in order.
+    pub(crate) fn committed_parts(&self, slot: Slot) -> Vec<&Part> {
+        let old = self.before_commit.range((slot, Bounds::first_with_end(0))..=(slot, Bounds::ENDLESS));
+        let unchanged = self.groups[slot].parts.iter().filter(|part| part.run <= self.committed_run);
+        let mut parts: Vec<_> = unchanged.chain(old.filter_map(|(_, part)| part.as_ref())).collect();
+        parts.sort_by_key(|part| part.bounds);
+        // A part whose change was undone is in both lists.
+        parts.dedup_by_key(|part| part.bounds);
+        parts
+    }
+
+    /// The parts that were changed or removed since the last commit, group by group.
+    pub(crate) fn changed(&self) -> impl ExactSizeIterator<Item = (Slot, Bounds)> {
+        self.before_commit.keys().copied()
+    }
+
+    pub(crate) fn committed_run(&self) -> u64 {
+        self.committed_run
+    }
+
+    pub(crate) fn part_count(&self) -> usize {
+        self.part_count
+    }
+
+    pub(crate) fn content_bytes(&self) -> usize {
+        self.content_bytes
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let parts = self.part_count + self.before_commit.len();
+        self.groups.len() * GROUP_BYTES + parts * PART_BYTES + self.content_bytes + self.old_bytes
+    }
+
+    /// The size of the old and the new values of all changed parts.
+    pub(crate) fn uncommitted_bytes(&self) -> usize {
+        self.before_commit.len() * PART_BYTES + self.old_bytes + self.content_bytes.saturating_sub(self.unchanged_bytes)
+    }
+
+    fn find_hashed(&self, key: &str, hash: u64) -> Option<Slot> {
+        self.slots.find(hash, |(other, slot)| *other == hash && *self.groups[*slot].key == *key).map(|(_, slot)| *slot)
+    }
+}
+
+/// Changing.
+impl Store {
+    /// A slot is valid until the next commit or rollback, and as long as its group has parts.
+    pub(crate) fn find_or_create(&mut self, key: &str) -> Slot {
+        let hash = self.hasher.hash_one(key);
+        self.find_hashed(key, hash).unwrap_or_else(|| {
+            let slot = self.groups.insert(Group { key: key.into(), parts: VecDeque::with_capacity(1) });
+            self.slots.insert_unique(hash, (hash, slot), |(hash, _)| *hash);
+            self.new_groups.push(slot);
+            self.content_bytes += key.len();
+            slot
+        })
+    }
+
+    pub(crate) fn begin_run(&mut self) {
+        self.run += 1;
+        self.before_run.clear();
+    }
+
+    /// A part for a change in this run, and its key. A missing part is created empty. The caller must not change its bounds
+    /// or its stored accumulator.
+    pub(crate) fn edit(&mut self, slot: Slot, bounds: Bounds) -> (&Arc<str>, &mut Part) {
+        let index = self.groups[slot].position(bounds).unwrap_or_else(|index| {
+            self.insert(slot, Part::empty(bounds));
+            index
+        });
+        let part = &mut self.groups[slot].parts[index];
+        if part.run != self.run {
+            let before = Some(part.clone());
+            part.run = self.run;
+            self.keep_committed(slot, bounds, before.as_ref());
+            self.before_run.push((slot, bounds, before));
+        }
+        let Group { key, parts } = &mut self.groups[slot];
+        (key, &mut parts[index])
+    }
+
+    /// Adds or replaces a part in this run.
+    pub(crate) fn insert(&mut self, slot: Slot, part: Part) {
+        let bounds = part.bounds;
+        let before = self.change(slot, bounds, Some(Part { run: self.run, ..part }));
+        self.before_run.push((slot, bounds, before));
+    }
+
+    /// Removes a part in this run.
+    pub(crate) fn remove(&mut self, slot: Slot, bounds: Bounds) {
+        let before = self.change(slot, bounds, None);
+        self.before_run.push((slot, bounds, before));
+    }
+
+    /// The accumulators that the parts of this run wait for.
+    pub(crate) fn planned(&self) -> impl Iterator<Item = Handle> {
+        self.before_run.iter().filter_map(|(slot, bounds, _)| self.groups[*slot].get(*bounds)?.planned)
+    }
+
+    /// Stores the accumulators of an executed plan. It copies them, because they share the buffer of their call.
+    pub(crate) fn apply(&mut self, plan: &Plan) {
+        for (slot, bounds, _) in &self.before_run {
+            let group = &mut self.groups[*slot];
+            let Ok(index) = group.position(*bounds) else { continue };
+            let part = &mut group.parts[index];
+            if let Some(handle) = part.planned.take() {
+                self.content_bytes -= part.size();
+                part.accumulator = plan.value(handle).map(Arc::from);
+                self.content_bytes += part.size();
+            }
+        }
+    }
+
+    pub(crate) fn undo_run(&mut self) {
+        while let Some((slot, bounds, before)) = self.before_run.pop() {
+            self.change(slot, bounds, before);
+        }
+    }
+
+    /// Forgets the old values, and removes the parts that end before a time.
+    pub(crate) fn commit(&mut self, gone_before: i64) {
+        while let Some((bounds, slot)) = self.by_end.first().copied().filter(|(bounds, _)| bounds.end < gone_before) {
+            self.set(slot, bounds, None);
+            self.remove_if_empty(slot);
+        }
+        let removals = mem::take(&mut self.before_commit).into_keys().map(|(slot, _)| slot);
+        removals.chain(mem::take(&mut self.new_groups)).for_each(|slot| self.remove_if_empty(slot));
+        self.before_run = Vec::new();
+        (self.committed_run, self.old_bytes, self.unchanged_bytes) = (self.run, 0, self.content_bytes);
+    }
+
+    pub(crate) fn rollback(&mut self) {
+        for ((slot, bounds), before) in mem::take(&mut self.before_commit) {
+            self.set(slot, bounds, before);
+        }
+        self.commit(i64::MIN);
+    }
+
+    /// Sets or removes a part without keeping its old value, and returns that.
+    pub(crate) fn set(&mut self, slot: Slot, bounds: Bounds, part: Option<Part>) -> Option<Part> {
+        self.content_bytes += part.as_ref().map_or(0, Part::size);
+        let group = &mut self.groups[slot];
+        let before = match (group.position(bounds), part) {
+            (Ok(index), Some(part)) => Some(mem::replace(&mut group.parts[index], part)),
+            (Ok(index), None) => {
+                self.part_count -= 1;
+                self.by_end.remove(&(bounds, slot));
+                group.parts.shrink_to(4 * group.parts.len().next_power_of_two());
+                group.parts.remove(index)
+            }
+            (Err(index), Some(part)) => {
+                self.part_count += 1;
+                self.by_end.extend((bounds != Bounds::ENDLESS).then_some((bounds, slot)));
+                // Most groups have one or two parts. The usual growth would reserve four.
+                if group.parts.len() < 4 {
+                    group.parts.reserve_exact(1);
+                }
+                group.parts.insert(index, part);
+                None
+            }
+            (Err(_), None) => None,
+        };
+        self.content_bytes -= before.as_ref().map_or(0, Part::size);
+        before
+    }
+
+    pub(crate) fn remove_if_empty(&mut self, slot: Slot) {
+        if self.groups.get(slot).is_some_and(|group| group.parts.is_empty()) {
+            let key = self.groups.remove(slot).key;
+            let entry = self.slots.find_entry(self.hasher.hash_one(&*key), |(_, other)| *other == slot);
+            entry.expect("each group is in the table").remove();
+            self.content_bytes -= key.len();
+        }
+    }
+
+    fn change(&mut self, slot: Slot, bounds: Bounds, part: Option<Part>) -> Option<Part> {
+        let is_removal = part.is_none();
+        let before = self.set(slot, bounds, part);
+        self.keep_committed(slot, bounds, before.as_ref());
+        // A session gets new bounds with each record. The change log does not need those between two commits.
+        if is_removal && matches!(self.before_commit.get(&(slot, bounds)), Some(None)) {
+            self.before_commit.remove(&(slot, bounds));
+        }
+        before
+    }
+
+    /// Keeps the value before a change, if it is the first change since the last commit.
+    fn keep_committed(&mut self, slot: Slot, bounds: Bounds, before: Option<&Part>) {
+        if before.is_none_or(|part| part.run <= self.committed_run) {
+            self.before_commit.entry((slot, bounds)).or_insert_with(|| {
+                self.old_bytes += before.map_or(0, Part::size);
+                self.unchanged_bytes -= before.map_or(0, Part::size);
+                before.cloned()
+            });
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The JSON text of group keys and of rows.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use levada_model::Record;
+use serde::Serialize;
+
+use crate::types::Row;
+
+/// The group key for the JSON values at one or more pointers. One string gives its text, another value its JSON text, and
+/// several values a JSON array. None if a value is missing or null.
+#[must_use]
+pub fn group_key<'a>(found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
+    if let [one] = found {
+        let json = one.filter(|json| *json != "null")?;
+        return match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+            Some(text) if text.contains('\\') => serde_json::from_str(json).ok().map(Cow::Owned),
+            text => Some(text.unwrap_or(json).into()),
+        };
+    }
+    let mut key = String::new();
+    for json in found {
+        let json = json.filter(|json| *json != "null")?;
+        key.push(if key.is_empty() { '[' } else { ',' });
+        // Producers escape different characters of the same string.
+        match json.starts_with('"') && json.contains('\\') {
+            true => key.push_str(&serde_json::from_str::<serde_json::Value>(json).ok()?.to_string()),
+            false => key.push_str(json),
+        }
+    }
+    Some((key + "]").into())
+}
+
+/// One record for each row. The value is `{"key","window_start","window_end","value"}`, or null for a tombstone. The key is
+/// the same without `value`. With `plain_key`, and without a window, it is the group key.
+#[must_use]
+pub fn sink_records(rows: &[Row], plain_key: bool) -> Vec<Record> {
+    let mut text = Vec::with_capacity(rows.len() * 192);
+    let mut ranges = Vec::with_capacity(rows.len());
+    for row in rows {
+        let start = text.len();
+        put_member(&mut text, b"{\"key\":", &*row.key);
+        if let Some(window) = row.window {
+            put_member(&mut text, b",\"window_start\":", window.start);
+            put_member(&mut text, b",\"window_end\":", window.end);
+        }
+        let shared = start..text.len();
+        let value = row.value.as_ref().map(|value| {
+            text.extend_from_slice(b",\"value\":");
+            text.extend_from_slice(value);
+            text.push(b'}');
+            start..text.len()
+        });
+        let key_start = text.len();
+        if plain_key || row.window.is_none() {
+            text.extend_from_slice(row.key.as_bytes());
+        } else {
+            text.extend_from_within(shared);
+            text.push(b'}');
+        }
+        ranges.push((key_start..text.len(), value));
+    }
+    let text = Bytes::from(text);
+    let records = ranges.into_iter().map(|(key, value)| Record {
+        key: Some(text.slice(key)),
+        value: value.map(|value| text.slice(value)),
+        headers: Vec::new(),
+    });
+    records.collect()
+}
+
+fn put_member(text: &mut Vec<u8>, name: &[u8], value: impl Serialize) {
+    text.extend_from_slice(name);
+    serde_json::to_writer(text, &value).expect("strings and numbers have a JSON form");
+}

@@ -1,0 +1,151 @@
+//! What goes into the window operator, and what comes out.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use levada_extension::{Aggregator, GroupWindow, ModuleCallError, Moment};
+use levada_model::{Header, Offset, PartitionIndex, Timestamp, TopicName};
+use thiserror::Error;
+
+/// The largest time of a record, and the largest length of a window: 2^53 − 1, which every JSON reader gets exactly.
+pub const TIME_MS_MAX: i64 = (1 << 53) - 1;
+
+/// How records are put into windows. All lengths are between 1 and [`TIME_MS_MAX`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Windows {
+    /// One running aggregate for each key.
+    None,
+    /// Windows `[start, end)` that begin at the multiples of the advance. They are *tumbling* if it equals the size.
+    Hopping {
+        /// The length of a window.
+        size_ms: i64,
+        /// At most the size.
+        advance_ms: i64,
+    },
+    /// Windows `[end − difference, end]`: one for each different set of records (KIP-450).
+    Sliding {
+        /// The largest distance of two records in a window.
+        difference_ms: i64,
+    },
+    /// Windows `[start, end]` from the first to the last record of a period of activity.
+    Session {
+        /// The largest distance of two consecutive records in a session.
+        gap_ms: i64,
+    },
+}
+
+/// When a window gives a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Emit {
+    /// For each of its records.
+    Changes,
+    /// Once, when it closes.
+    Final,
+}
+
+/// The settings of an operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WindowOptions {
+    /// The kind of window.
+    pub windows: Windows,
+    /// How long a window stays open after its end: 0 to [`TIME_MS_MAX`].
+    pub grace_ms: i64,
+    /// When a window gives a row.
+    pub emit: Emit,
+}
+
+/// The aggregator for a call of the operator, and what it is told about the call.
+#[derive(Clone, Copy)]
+pub struct Calls<'a> {
+    /// A module blocks the thread while it runs.
+    pub aggregator: &'a dyn Aggregator,
+    /// The wall-clock time, and the random seed for a module.
+    pub moment: Moment,
+    /// The topic that the task reads.
+    pub topic: &'a TopicName,
+    /// The partition that the task reads.
+    pub partition: PartitionIndex,
+}
+
+/// A record after the steps, with its group key and its event time.
+#[derive(Clone, Copy, Debug)]
+pub struct KeyedRecord<'a> {
+    /// The group key.
+    pub group: &'a str,
+    /// Offsets never decrease. Records with the same offset are used together or not at all.
+    pub offset: Offset,
+    /// The event time.
+    pub time: Timestamp,
+    /// The time to which the record advances stream time: its event time, or less if that is too far ahead.
+    pub advances_to: Timestamp,
+    /// The key for the aggregator.
+    pub key: Option<&'a [u8]>,
+    /// The value for the aggregator; none is a tombstone.
+    pub value: Option<&'a [u8]>,
+    /// The headers for the aggregator.
+    pub headers: &'a [Header],
+}
+
+/// The result for the first records of a batch.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// The number of these records. It is 0 if the call only closed windows.
+    pub used: usize,
+    /// Their order does not depend on where batches or commits end.
+    pub rows: Vec<Row>,
+    /// Windows whose value the aggregator could not compute. Their rows have no value.
+    pub failed: Vec<(Row, ModuleCallError)>,
+    /// Records that came too late for at least one window.
+    pub late: Vec<LateRecord>,
+    /// Records with a time outside 0 to [`TIME_MS_MAX`] or too long a group key, and tombstones with sliding windows or
+    /// without windows.
+    pub skipped: u64,
+}
+
+/// The value of a window.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Row {
+    /// The group key.
+    pub key: Arc<str>,
+    /// None for a running aggregate.
+    pub window: Option<GroupWindow>,
+    /// The latest time of the window's records.
+    pub timestamp: Timestamp,
+    /// JSON text; none is a tombstone.
+    pub value: Option<Bytes>,
+    /// The accumulator, for a dead letter. It is empty if the window has none.
+    pub accumulator: Bytes,
+}
+
+/// A record that closed windows have rejected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LateRecord {
+    /// Its index in the batch.
+    pub index: usize,
+    /// The windows. Each one counts as one late record.
+    pub windows: Vec<GroupWindow>,
+    /// The stream time when the record arrived.
+    pub stream_time: Timestamp,
+}
+
+/// Why a batch has no outcome. The state is unchanged.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ProcessError {
+    /// The aggregator cannot be called now. No record is the cause.
+    #[error(transparent)]
+    Unavailable(ModuleCallError),
+    /// The first record of the batch fails, or another one with its offset.
+    #[error(transparent)]
+    Record(ModuleCallError),
+}
+
+impl From<ModuleCallError> for ProcessError {
+    fn from(error: ModuleCallError) -> Self {
+        match error {
+            ModuleCallError::Busy(_) | ModuleCallError::Off | ModuleCallError::NotLoaded { .. } => {
+                Self::Unavailable(error)
+            }
+            _ => Self::Record(error),
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! Tests of the window operator: worked examples, random runs against a naive model, and single rules.
+
+mod examples;
+mod model;
+mod queries;
+mod random_runs;
+mod rules;
+mod support;

@@ -1,0 +1,170 @@
+//! Random records, batches, commits, aborts and kills. The committed rows and the state must always be those of the model.
+
+use levada_streams::{Emit, ProcessError, Recomputation, StateQuery, WindowOptions, Windows};
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use crate::model::Model;
+use crate::support::{Concat, Event, Task, all, calls, keyed, show};
+
+/// What follows a batch.
+#[derive(Clone, Copy, Debug)]
+enum Then {
+    Continue,
+    Undo,
+    Commit,
+    Abort,
+    Kill,
+    /// The transaction commits, but the task does not get the answer and starts again.
+    LoseAnswer,
+}
+
+/// What a task has done.
+#[derive(Clone, Default)]
+struct Done {
+    position: usize,
+    rows: Vec<String>,
+    late: Vec<usize>,
+}
+
+proptest! {
+    #[test]
+    fn batches_of_any_size_give_the_rows_of_the_model(
+        options in options(), merges: bool, events in events(), size in 1..100_usize,
+    ) {
+        check_run(options, merges, &events, &vec![(size, Then::Continue); events.len()]);
+    }
+
+    #[test]
+    fn aborts_kills_and_sweeps_change_no_row_and_no_state(
+        options in options(), merges: bool, events in events(), script in script(),
+    ) {
+        check_run(options, merges, &events, &script);
+    }
+
+    #[test]
+    fn the_records_between_the_offsets_of_a_window_give_its_value_again(
+        options in options(), merges: bool, events in events(),
+    ) {
+        check_recomputation(options, merges, &events);
+    }
+}
+
+fn options() -> impl Strategy<Value = WindowOptions> {
+    (0..8, 1..14_i64, 1..14_i64, select(&[0, 0, 3, 12, 200][..]), any::<bool>()).prop_map(
+        |(kind, one, other, grace_ms, is_final)| {
+            let windows = match kind {
+                0 => Windows::None,
+                1 => Windows::Hopping { size_ms: one, advance_ms: one },
+                2 | 3 => Windows::Hopping { size_ms: one.max(other), advance_ms: one.min(other) },
+                4 | 5 => Windows::Sliding { difference_ms: one },
+                _ => Windows::Session { gap_ms: one },
+            };
+            WindowOptions { windows, grace_ms, emit: if is_final && kind > 0 { Emit::Final } else { Emit::Changes } }
+        },
+    )
+}
+
+/// Times rise with jumps. Some records are out of order, are tombstones, or make the aggregator fail.
+fn events() -> impl Strategy<Value = Vec<Event>> {
+    let keys = select(&["a", "a", "a", "b", "b", "c", ""][..]);
+    let steps = select(&[0, 0, 0, 1, 1, 1, 2, 2, 3, 5, 30][..]);
+    vec((keys, steps, -30..20_i64, 0..20), 0..60).prop_map(|events| {
+        let mut now = 0;
+        let events = events.into_iter().enumerate().map(|(index, (key, step, delay, kind))| {
+            now += step;
+            match kind {
+                0 => (key.to_owned(), now, Some("fold".to_owned())),
+                _ => (key.to_owned(), now - delay.max(0), (kind > 1).then(|| format!("{index},"))),
+            }
+        });
+        events.collect()
+    })
+}
+
+fn script() -> impl Strategy<Value = Vec<(usize, Then)>> {
+    use Then::{Abort, Commit, Continue, Kill, LoseAnswer, Undo};
+    let then = [Continue, Continue, Continue, Undo, Abort, Abort, Kill, LoseAnswer].into_iter().chain([Commit; 8]);
+    vec((0..5_usize, select(then.collect::<Vec<_>>())), 0..80)
+}
+
+fn check_run(options: WindowOptions, merges: bool, events: &[Event], script: &[(usize, Then)]) -> Task {
+    let (mut task, mut done, mut committed) = (Task::with(options, merges), Done::default(), Done::default());
+    let mut state = Vec::new();
+    for (size, then) in script {
+        task.operator.set_log_slack(0);
+        let before = done.clone();
+        process(&mut task, &events[..events.len().min(done.position + size)], &mut done);
+        assert_eq!(task.search(&Concat(1), all()), state, "a query reads the last commit");
+        match then {
+            Then::Continue => continue,
+            Then::Undo => {
+                task.operator.undo();
+                done = before;
+                continue;
+            }
+            Then::Commit => task.commit(&vec![0; done.position]),
+            Then::LoseAnswer => drop(task.write(&vec![0; done.position])),
+            Then::Abort => task.operator.rollback(),
+            Then::Kill => (),
+        }
+        if matches!(then, Then::Commit | Then::LoseAnswer) {
+            committed = done;
+        }
+        if matches!(then, Then::Kill | Then::LoseAnswer) {
+            assert_eq!(task.restart().expect("a valid log").len(), committed.position);
+        }
+        if matches!(then, Then::Commit | Then::LoseAnswer) {
+            state = task.search(&Concat(1), all());
+        }
+        done = committed.clone();
+    }
+    while done.position < events.len() || task.operator.has_backlog() {
+        process(&mut task, events, &mut done);
+    }
+    check_end(&mut task, &done, &Model::run(options, merges, events));
+    task
+}
+
+fn process(task: &mut Task, events: &[Event], done: &mut Done) {
+    match task.operator.process(calls(&Concat(1)), &keyed(events)[done.position..]) {
+        Ok(outcome) => {
+            done.rows.extend(outcome.rows.iter().map(show));
+            done.late.extend(outcome.late.iter().map(|late| done.position + late.index));
+            done.position += outcome.used;
+        }
+        Err(ProcessError::Record(_)) => done.position += 1,
+        Err(error) => panic!("{error}"),
+    }
+}
+
+fn check_end(task: &mut Task, done: &Done, model: &Model) {
+    assert_eq!(done.rows, model.rows);
+    assert_eq!(done.late, model.late);
+    task.commit(b"");
+    let before = (task.operator.memory_bytes(), task.search(&Concat(1), all()));
+    task.restart().expect("a valid log");
+    assert_eq!((task.operator.memory_bytes(), task.search(&Concat(1), all())), before);
+    assert_eq!(task.state(StateQuery { open: Some(true), ..all() }), model.state(true));
+    let closed = model.state(false);
+    for entry in task.state(StateQuery { open: Some(false), ..all() }) {
+        assert!(closed.contains(&entry), "{entry} is not in {closed:?}");
+    }
+}
+
+fn check_recomputation(mut options: WindowOptions, merges: bool, events: &[Event]) {
+    if matches!(options.windows, Windows::Session { .. }) {
+        // A session can grow back over the time of a record that was late.
+        options.grace_ms = 200;
+    }
+    let task = check_run(options, merges, events, &[]);
+    for entry in task.search(&Concat(1), all()) {
+        let (range, mut records) = (entry.offsets.clone().expect("offsets"), keyed(events));
+        records.retain(|record| range.contains(&record.offset));
+        let mut again = Recomputation::new(options, task.operator.needs_merge(), &entry);
+        let offsets = again.add(calls(&Concat(1)), &records).expect("offsets");
+        assert_eq!((offsets.first(), offsets.last()), (Some(range.start()), Some(range.end())));
+        assert_eq!(again.value(calls(&Concat(1))), Ok(entry.value));
+    }
+}
