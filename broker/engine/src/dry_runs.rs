@@ -1,14 +1,19 @@
 //! Dry runs: a module or a processor's document on given or stored records. Nothing is stored. Each dry run has
-//! instances of its modules, so that the same one always has the same results.
+//! instances of its modules, so that the same one always has the same results. The explanation of a window is a dry run too.
 
 mod assignor;
+mod explain;
+mod history;
 mod module;
 mod processor;
+mod report;
 mod types;
+mod windows;
 
+pub(crate) use explain::explain_window;
 pub(crate) use module::dry_run_module;
 pub(crate) use processor::dry_run_processor;
 pub use types::{
-    DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunSide, DryRunTopic,
-    ProcessorDryRun,
+    CompareWith, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,
+    DryRunTopic, ExplainedRecord, Explanation, ProcessorDryRun,
 };

@@ -53,6 +53,8 @@ pub struct EngineOptions {
     pub maintenance_interval: Duration,
     /// Most memory for the keys of the log that is being compacted. If there are more keys, it takes further passes.
     pub compaction_memory_bytes: usize,
+    /// Most memory for the state of all processors. Above it, those with more than their share stop reading.
+    pub streams_memory_bytes: u64,
     /// Most files that the logs keep open; working threads may exceed it for a moment. The least recently used logs are
     /// closed first.
     pub log_files_max: usize,
@@ -186,13 +188,20 @@ impl Engine {
         let writer = RecordWriter::new(topics.clone(), transactions.clone(), options.auto_create_topics);
         let writer = Arc::new(writer);
         let dead_letters = Arc::new(DeadLetters::new(topics.clone(), groups.clone(), transactions.clone()));
-        let processors =
-            Processors::new(topics.clone(), groups.clone(), transactions.clone(), writer.clone(), dead_letters.clone());
+        let processors = Processors::new(
+            topics.clone(),
+            groups.clone(),
+            transactions.clone(),
+            writer.clone(),
+            dead_letters.clone(),
+            options.streams_memory_bytes,
+        );
+        let processors = Arc::new(processors);
         let parts = Parts {
             compaction: Compaction::start(&context, options.maintenance_interval),
             executor: Executor::new(groups.clone(), transactions.clone(), writer.clone()),
-            module_changes: Arc::new(ModuleChanges::new(topics.clone(), groups.clone())),
-            processors: Arc::new(processors),
+            module_changes: Arc::new(ModuleChanges::new(topics.clone(), groups.clone(), processors.clone())),
+            processors,
             context,
             topics,
             groups,

@@ -45,9 +45,10 @@ mod engine;
 mod tests;
 
 pub use compaction::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
+pub use counters::Durations;
 pub use dry_runs::{
-    DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunSide, DryRunTopic,
-    ProcessorDryRun,
+    CompareWith, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,
+    DryRunTopic, ExplainedRecord, Explanation, ProcessorDryRun,
 };
 pub use engine::{Engine, EngineOptions, Health, Stats};
 pub use error::{
@@ -65,9 +66,15 @@ pub use levada_coordinator::{
     Start as GroupStart, TransactionHandle, TransactionOutcome, TransactionState, TransactionView,
 };
 pub use levada_partition::{CpuWork as Work, Isolation, PartitionError, PartitionUnavailable, run_cpu_work as compute};
-pub use metadata::{Guarantee, ModuleUse, OnError, ProcessorSpec, ProcessorStep, SourceSpec, StartPosition, Then};
+pub use levada_streams::{StateEntry, StateQuery};
+pub use metadata::{
+    AggregateSpec, AggregationSpec, EmitSpec, FieldSource, Guarantee, KeyPointers, ModuleUse, OnError, ProcessorSpec,
+    ProcessorStep, SinkKey, SourceSpec, StartPosition, Then, WindowShape, WindowSpec,
+};
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
-pub use processors::{FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting};
+pub use processors::{
+    FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting, ResetOutcome,
+};
 pub use produce::{Accepted, Acks, BatchesRequest, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};
 pub use read::{
     FetchRequest, Fetched, FetchedRecords, Filtered, Positions, RecordFilter, TimeOffset, TopicPart, TopicReader,

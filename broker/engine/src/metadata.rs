@@ -20,12 +20,13 @@ use thiserror::Error;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
+pub use levada_metadata::{
+    AggregateSpec, AggregationSpec, EmitSpec, FieldSource, Guarantee, KeyPointers, ModuleUse, OnError, ProcessorSpec,
+    ProcessorStep, SinkKey, SourceSpec, StartPosition, Then, WindowShape, WindowSpec,
+};
 pub(crate) use levada_metadata::{
     Applied, Command, Image, ModuleImage, ModuleSetting, ModuleVersionImage, PartitionImage, ProcessorImage, Refusal,
-    Stage, TopicImage, find_cycle, module_uses, topic_modules,
-};
-pub use levada_metadata::{
-    Guarantee, ModuleUse, OnError, ProcessorSpec, ProcessorStep, SourceSpec, StartPosition, Then,
+    SourcePosition, Stage, StateImage, StateLayout, TopicImage, find_cycle, module_uses, topic_modules,
 };
 pub(crate) use store::RedbMetadata;
 

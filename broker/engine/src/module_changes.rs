@@ -4,13 +4,14 @@
 //! may be slow. Then the change is made if the uses are still the same; otherwise the checks are repeated.
 
 use std::collections::BTreeSet;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{
     ModuleConfigError, ModuleDescription, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWorld,
 };
-use levada_model::{ModuleName, ModuleRef, Principal, Timestamp, TopicConfig, limits};
+use levada_model::{ModuleName, ModuleRef, Principal, ProcessorName, Timestamp, TopicConfig, limits};
 use levada_partition::run_blocking;
 use serde_json::Value;
 
@@ -66,11 +67,28 @@ pub struct PutModule {
     pub created: bool,
 }
 
+/// The result of an async method of a trait object.
+pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The processors whose state a module has made.
+pub(crate) trait Aggregations: Send + Sync {
+    /// Tests whether a version can take over the state of a processor.
+    fn check_version<'a>(
+        &'a self,
+        name: &'a ProcessorName,
+        version: Arc<dyn ModuleVersion>,
+    ) -> BoxFuture<'a, Result<(), ModuleError>>;
+
+    /// Waits until the tasks of a processor no longer use the earlier version.
+    fn follow_version(self: Arc<Self>, name: &ProcessorName) -> BoxFuture<'static, ()>;
+}
+
 /// Changes the modules of the registry.
 pub(crate) struct ModuleChanges {
     context: Arc<Context>,
     topics: Arc<TopicChanges>,
     groups: Arc<Groups>,
+    aggregations: Arc<dyn Aggregations>,
 }
 
 /// A change of a module.
@@ -89,11 +107,13 @@ struct Change {
 struct Follower {
     by: ModuleUse,
     config: String,
+    /// Whether it is the aggregate of a processor.
+    aggregates: bool,
 }
 
 impl ModuleChanges {
-    pub(crate) fn new(topics: Arc<TopicChanges>, groups: Arc<Groups>) -> Self {
-        Self { context: topics.context().clone(), topics, groups }
+    pub(crate) fn new(topics: Arc<TopicChanges>, groups: Arc<Groups>, aggregations: Arc<dyn Aggregations>) -> Self {
+        Self { context: topics.context().clone(), topics, groups, aggregations }
     }
 
     /// Adds a version.
@@ -225,6 +245,12 @@ impl ModuleChanges {
                 Some(active) => self.check_followers(&change.name, active.clone()).await?,
                 None => BTreeSet::new(),
             };
+            let processors: Vec<_> = checked.iter().filter_map(aggregating).collect();
+            if let Some((version, _)) = &change.active {
+                for processor in &processors {
+                    self.aggregations.check_version(processor, version.clone()).await?;
+                }
+            }
             let (no_joins, votes) = match &change.active {
                 Some(_) => (Some(self.context.modules.joins.clone().write_owned().await), self.votes().await?),
                 None => (None, Vec::new()),
@@ -235,6 +261,9 @@ impl ModuleChanges {
                 this.store_change(&change, &checked, &votes)
             });
             if let Some(module) = changed.await? {
+                for processor in &processors {
+                    self.aggregations.clone().follow_version(processor).await;
+                }
                 return Ok(module);
             }
         }
@@ -339,9 +368,21 @@ impl ModuleChanges {
     }
 }
 
-fn check_follower(Follower { by, config }: &Follower, version: &dyn ModuleVersion) -> Result<(), ModuleConfigError> {
+/// The processor, if the use is its aggregate.
+fn aggregating(follower: &Follower) -> Option<ProcessorName> {
+    match &follower.by {
+        ModuleUse::Processor(name) if follower.aggregates => Some(name.clone()),
+        _ => None,
+    }
+}
+
+fn check_follower(
+    Follower { by, config, aggregates }: &Follower,
+    version: &dyn ModuleVersion,
+) -> Result<(), ModuleConfigError> {
     match by {
         ModuleUse::Partitioner(_) => version.partitioner(config).map(drop),
+        ModuleUse::Processor(_) if *aggregates => version.aggregator(config).map(drop),
         ModuleUse::Validator(_) | ModuleUse::Processor(_) => version.transform(config).map(drop),
         ModuleUse::Assignor(_) => version.assignor("module", config).map(drop),
     }
@@ -374,16 +415,24 @@ fn followers(image: &Image, votes: &[AssignorVote], name: &ModuleName) -> BTreeS
         let partitioner = config.partitioner.map(|named| (ModuleUse::Partitioner(topic.clone()), named));
         let validator = config.validator.map(|named| (ModuleUse::Validator(topic.clone()), named));
         let named = partitioner.into_iter().chain(validator).filter(|(_, named)| follows(&named.module, name));
-        followers.extend(named.map(|(by, named)| Follower { by, config: named.config }));
+        followers.extend(named.map(|(by, named)| Follower { by, config: named.config, aggregates: false }));
     }
     for (processor, image) in &image.processors {
-        let configs = image.spec.configs_of(name).map(str::to_owned);
-        followers.extend(configs.map(|config| Follower { by: ModuleUse::Processor(processor.clone()), config }));
+        let steps = image.spec.configs_of(name).map(|config| (config, false));
+        let aggregator = image.spec.aggregator().filter(|(module, _)| follows(module, name));
+        for (config, aggregates) in steps.chain(aggregator.map(|(_, config)| (config, true))) {
+            followers.insert(Follower {
+                by: ModuleUse::Processor(processor.clone()),
+                config: config.to_owned(),
+                aggregates,
+            });
+        }
     }
     let votes = votes.iter().filter(|vote| follows(&vote.module, name));
     followers.extend(votes.map(|AssignorVote { group, config, .. }| Follower {
         by: ModuleUse::Assignor(group.clone()),
         config: config.clone(),
+        aggregates: false,
     }));
     followers
 }

@@ -1,16 +1,45 @@
-//! Processors: they read records of topics, run steps on them, and write the results to a topic. Their positions are
-//! committed offsets.
+//! Processors: they read records of topics, run steps on them, aggregate them in windows if their document says so, and write the
+//! results to a topic. A good place to start is `task`.
 //!
-//! Not here: windows and aggregates (they come later), and how a module runs (the host).
+//! Not here: what a window means (`levada_streams`), and how a module runs (the host).
 
-mod changes;
-mod check;
+// From stored records to the outputs of the steps.
+mod aggregation;
 mod input;
+mod judged;
 mod pipeline;
-mod runner;
+mod regrouped;
+mod scan;
+
+// What all tasks share.
+mod bisection;
+mod halt;
+mod log;
+mod positions;
+mod progress;
 mod session;
+mod source;
 mod task;
 mod turn;
+
+// The three kinds of tasks, and the state of windows.
+mod forward_task;
+mod memory;
+mod regroup_task;
+mod state_log;
+mod stores;
+mod window_output;
+mod window_task;
+
+// A processor as a whole, and the calls of operators.
+mod changes;
+mod check;
+mod control;
+mod generations;
+mod queries;
+mod runner;
+mod status;
+mod takeover;
 mod types;
 
 use std::collections::BTreeMap;
@@ -25,16 +54,24 @@ use tokio::task::JoinHandle;
 use crate::context::Context;
 use crate::dead_letters::DeadLetters;
 use crate::groups::Groups;
-use crate::metadata::ProcessorImage;
 use crate::produce::RecordWriter;
 use crate::topics::TopicChanges;
 use crate::transactions::Transactions;
-use runner::{Control, Runner};
+use control::Control;
+use memory::StateMemory;
+use runner::{Definition, Runner};
 
+pub(crate) use aggregation::{Aggregation, LoadedAggregator};
 pub(crate) use input::Input;
-pub(crate) use pipeline::{Judged, Output, Pipeline, StepError, StepResult, Versions};
-pub(crate) use session::resolve_position;
-pub use types::{FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting};
+pub(crate) use judged::{Judged, Output, StepError};
+pub(crate) use pipeline::{Pipeline, StepResult, Versions};
+pub(crate) use positions::resolve_position;
+pub(crate) use regrouped::partition_of;
+pub(crate) use state_log::UsedModule;
+pub use types::{
+    FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting, ResetOutcome,
+};
+pub(crate) use window_output::{describe_window, source_location};
 
 /// The processors of this node.
 ///
@@ -48,7 +85,12 @@ pub(crate) struct Processors {
     dead_letters: Arc<DeadLetters>,
     registry: Mutex<Registry>,
     /// For the batches that are processed at the same time.
-    permits: Semaphore,
+    permits: Arc<Semaphore>,
+    /// For the commits that run at the same time.
+    commits: Semaphore,
+    /// For the change logs that are read at the same time: one for each core.
+    restores: Semaphore,
+    memory: Arc<StateMemory>,
 }
 
 #[derive(Default)]
@@ -62,7 +104,7 @@ struct Registry {
 struct Running {
     control: Arc<Control>,
     /// What the runner was last notified of.
-    image: Arc<ProcessorImage>,
+    definition: Definition,
     /// None after the engine was closed.
     runner: Option<JoinHandle<()>>,
 }
@@ -80,6 +122,7 @@ impl Processors {
         transactions: Arc<Transactions>,
         writer: Arc<RecordWriter>,
         dead_letters: Arc<DeadLetters>,
+        memory_bytes: u64,
     ) -> Self {
         Self {
             context: topics.context().clone(),
@@ -89,7 +132,10 @@ impl Processors {
             writer,
             dead_letters,
             registry: Mutex::default(),
-            permits: Semaphore::new(limits::PROCESSOR_BATCHES_AT_ONCE_MAX),
+            permits: Arc::new(Semaphore::new(limits::PROCESSOR_BATCHES_AT_ONCE_MAX)),
+            commits: Semaphore::new(limits::PROCESSOR_COMMITS_AT_ONCE_MAX),
+            restores: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)),
+            memory: Arc::new(StateMemory::new(memory_bytes)),
         }
     }
 
@@ -107,18 +153,19 @@ impl Processors {
             }
             !is_deleted || !running.has_ended()
         });
-        for (name, image) in &image.processors {
+        for name in image.processors.keys() {
+            let definition = Definition::find(&image, name).expect("the image has it");
             match registry.running.get_mut(name).filter(|running| !running.has_ended()) {
-                Some(running) if Arc::ptr_eq(&running.image, image) => (),
+                Some(running) if running.definition.is_same(&definition) => (),
                 Some(running) => {
-                    running.image = image.clone();
+                    running.definition = definition;
                     running.control.notify(false);
                 }
                 None => {
-                    let control = Arc::new(Control::new(image.paused));
+                    let control = Arc::new(Control::new(definition.image.paused));
                     let runner = Runner::new(name.clone(), control.clone(), Arc::downgrade(self));
                     let runner = Some(runtime.spawn(runner.run()));
-                    registry.running.insert(name.clone(), Running { control, image: image.clone(), runner });
+                    registry.running.insert(name.clone(), Running { control, definition, runner });
                 }
             }
         }
@@ -130,6 +177,11 @@ impl Processors {
         let registry = self.registry.lock();
         let states = registry.running.values().map(|running| running.control.state());
         states.filter(|state| matches!(state, ProcessorState::Failed { .. })).count() as u64
+    }
+
+    /// The memory of all windows, and its limit, in bytes.
+    pub(crate) fn state_memory(&self) -> (u64, u64) {
+        (self.memory.used_bytes(), self.memory.limit_bytes)
     }
 
     /// Ends all tasks, wherever they are, and waits for them. Work that is not committed is done again after the next

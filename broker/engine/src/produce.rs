@@ -77,7 +77,7 @@ impl RecordWriter {
         Ok(self.begin_authorized(who, topic, request).await?.produced().await)
     }
 
-    /// The same for this topic, and not for a later one of the same name.
+    /// The same for this topic, and not for a later one of the same name. Does not wait until the records are stored.
     ///
     /// # Errors
     /// See [`ProduceError`]; nothing was stored then.
@@ -86,12 +86,12 @@ impl RecordWriter {
         who: &Principal,
         topic: &Arc<Topic>,
         request: ProduceRequest,
-    ) -> Result<Produced, ProduceError> {
+    ) -> Result<Accepted, ProduceError> {
         self.context.authorize(who, Operation::Write, Resource::Topic(topic.name()))?;
         if topic.is_deleted() {
             return Err(ProduceError::NotFound(topic.name().clone()));
         }
-        Ok(self.begin_in(who, topic, request).await?.produced().await)
+        self.begin_in(who, topic, request).await
     }
 
     /// Stores records without the checks that come before the partitions' own, like a request that was checked long

@@ -43,6 +43,7 @@ fn options(storage: Arc<dyn Storage>, clock: Arc<ManualClock>) -> EngineOptions 
         producer_expiration: Duration::from_secs(60),
         maintenance_interval: Duration::from_secs(60),
         compaction_memory_bytes: 1 << 20,
+        streams_memory_bytes: 1 << 30,
         log_files_max: usize::MAX,
         file_bytes_max: None,
         linger: Duration::ZERO,

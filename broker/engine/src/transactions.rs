@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_coordinator::{
-    AddError, Now, Producer, Progress, TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionStep,
-    TransactionView,
+    AddError, Now, Producer, Progress, TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionState,
+    TransactionStep, TransactionView,
 };
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, Operation, Principal, ProducerId, Resource, TransactionalId, limits};
@@ -117,6 +117,23 @@ impl Transactions {
             })
         })
         .await
+    }
+
+    /// Waits until the last transaction of an id can be read, if its outcome is decided.
+    ///
+    /// # Errors
+    /// Those of the coordinator.
+    pub(crate) async fn wait_for_markers(&self, id: &TransactionalId) -> Result<(), TransactionError> {
+        let Some(coordinator) = self.shards.by_key(id.as_str()) else { return Ok(()) };
+        let (woken, mut watch) = (Arc::default(), None);
+        loop {
+            let open = coordinator.read_latest(|machine| machine.transaction(id, 0)).await?;
+            match (open.map(|open| open.state), &watch) {
+                (None | Some(TransactionState::Ongoing), _) => return Ok(()),
+                (Some(TransactionState::Prepared(_)), None) => watch = Some(coordinator.watches().register(id, &woken)),
+                (Some(TransactionState::Prepared(_)), Some(_)) => woken.notified().await,
+            }
+        }
     }
 
     /// Adds partitions to a transaction, durably: before each append, and cheap if the transaction has them. From then

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::{
     Applied, Command, Image, ModuleImage, ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, Refusal,
-    Stage, TopicImage, find_cycle, module_uses, topic_modules,
+    Stage, StateLayout, TopicImage, find_cycle, module_uses, topic_modules,
 };
 
 impl Image {
@@ -68,21 +68,32 @@ impl Image {
                 self.modules.remove(name);
                 Ok(Applied::Done)
             }
-            Command::PutProcessor { name, owner, spec } => self.put_processor(name, owner, spec),
-            Command::PauseProcessor { name, paused } => {
-                let processor = self.processor(name)?;
-                if processor.paused != *paused {
-                    let changed = ProcessorImage { paused: *paused, ..ProcessorImage::clone(&processor) };
-                    self.processors.insert(name.clone(), Arc::new(changed));
-                }
-                Ok(Applied::Done)
+            Command::PutProcessor { name, owner, spec, layout } => {
+                self.put_processor(name, owner, spec, layout.as_ref())
             }
-            Command::DeleteProcessor { name } => {
-                self.processor(name)?;
+            Command::ResetProcessor { name, layout } => self.reset_state(name, layout),
+            Command::RegroupProcessor { name, layout } => self.regroup_state(name, layout),
+            Command::PauseProcessor { name, paused } => self.pause_processor(name, *paused),
+            Command::DeleteProcessor { name, keep_state } => {
+                if *keep_state || self.remove_state(name).is_none() {
+                    self.processor(name)?;
+                }
                 self.processors.remove(name);
                 Ok(Applied::Done)
             }
         }
+    }
+
+    pub(crate) fn pause_processor(&mut self, name: &ProcessorName, paused: bool) -> Result<Applied, Refusal> {
+        let processor = self.processor(name)?;
+        if processor.paused != paused {
+            let changed = ProcessorImage { paused, ..ProcessorImage::clone(&processor) };
+            self.processors.insert(name.clone(), Arc::new(changed));
+        }
+        if let Some(state) = self.states.get_mut(name).filter(|state| state.is_empty && !paused) {
+            Arc::make_mut(state).is_empty = false;
+        }
+        Ok(Applied::Done)
     }
 
     fn alter(
@@ -169,6 +180,7 @@ impl Image {
         name: &ProcessorName,
         owner: &Principal,
         spec: &Arc<ProcessorSpec>,
+        layout: Option<&StateLayout>,
     ) -> Result<Applied, Refusal> {
         let there = self.processors.get(name).cloned();
         if there.is_none() && self.processors.len() >= limits::PROCESSORS_MAX {
@@ -189,6 +201,7 @@ impl Image {
         if let Some(cycle) = find_cycle(name, spec, others) {
             return Err(Refusal::ProcessorCycle(cycle));
         }
+        self.put_state(name, spec, layout, new.paused)?;
         let is_new = new.version == 1;
         self.processors.insert(name.clone(), Arc::new(new));
         Ok(Applied::Processor { is_new })
@@ -207,7 +220,7 @@ impl Image {
         image.is_some_and(|image| module.version.is_none_or(|number| image.version(number).is_some()))
     }
 
-    fn processor(&self, name: &ProcessorName) -> Result<Arc<ProcessorImage>, Refusal> {
+    pub(crate) fn processor(&self, name: &ProcessorName) -> Result<Arc<ProcessorImage>, Refusal> {
         self.processors.get(name).cloned().ok_or_else(|| Refusal::NoProcessor(name.clone()))
     }
 
@@ -222,7 +235,7 @@ impl Image {
 
 impl TopicImage {
     /// Makes the first `count` partitions active and all others retire. One that becomes active again gets a new epoch.
-    fn resize(&mut self, count: u32) {
+    pub(crate) fn resize(&mut self, count: u32) {
         let count = count as usize;
         for (index, partition) in self.partitions.iter_mut().enumerate() {
             let PartitionImage { stage, leader_epoch, .. } = **partition;
@@ -239,6 +252,6 @@ impl TopicImage {
     }
 }
 
-fn check_count(count: u32) -> Result<(), Refusal> {
+pub(crate) fn check_count(count: u32) -> Result<(), Refusal> {
     if (1..=limits::PARTITIONS_MAX).contains(&count) { Ok(()) } else { Err(Refusal::PartitionCount { got: count }) }
 }

@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::{
-    Command, Guarantee, ModuleVersionImage, OnError, ProcessorSpec, ProcessorStep, SourceSpec, StartPosition, Then,
+    AggregateSpec, AggregationSpec, Command, EmitSpec, Guarantee, ModuleVersionImage, OnError, ProcessorSpec,
+    ProcessorStep, SinkKey, SourcePosition, SourceSpec, StartPosition, StateLayout, Then,
 };
 
 fn module() -> impl Strategy<Value = ModuleName> {
@@ -25,7 +26,7 @@ fn processor() -> impl Strategy<Value = ProcessorName> {
 }
 
 /// A processor with one step.
-fn spec(module: ModuleName, goes_back: bool) -> Arc<ProcessorSpec> {
+fn spec(module: ModuleName, goes_back: bool, counts: bool) -> Arc<ProcessorSpec> {
     let topics = if goes_back { ["b", "a"] } else { ["a", "b"] };
     let [source, sink] = topics.map(|name| TopicName::new(name).expect("within the rule"));
     let module = ModuleRef { name: module, version: None };
@@ -33,11 +34,30 @@ fn spec(module: ModuleName, goes_back: bool) -> Arc<ProcessorSpec> {
         sources: vec![SourceSpec { topic: source, start: StartPosition::Earliest }],
         timestamp: None,
         steps: vec![ProcessorStep::Transform { module, config: "{}".to_owned() }],
+        aggregation: counts.then_some(AggregationSpec {
+            group_by: None,
+            window: None,
+            aggregate: AggregateSpec::Count,
+            emit: EmitSpec::Changes,
+            idle_ms: None,
+            late: None,
+            sink_key: SinkKey::Window,
+        }),
         sink,
         on_error: OnError { attempts: 1, then: Then::Skip },
         guarantee: Guarantee::ExactlyOnce,
         commit_interval_ms: 0,
         document: "{}".to_owned(),
+    })
+}
+
+/// A processor, and a layout with topic ids that only this processor has.
+fn layout() -> impl Strategy<Value = (ProcessorName, StateLayout)> {
+    (processor(), 1..3_u32, any::<bool>(), 0..9_u64).prop_map(|(name, task_count, regroups, next)| {
+        let first = u128::from(name.as_str().as_bytes()[0]) << 16 | u128::from(task_count) << 8;
+        let [change_log, groups, topic] = [0, 1, 2].map(|number| TopicId(Uuid::from_u128(first + number)));
+        let positions = vec![SourcePosition { topic, partition: PartitionIndex(0), next: Offset(next) }];
+        (name, StateLayout { task_count, change_log, groups: regroups.then_some(groups), positions })
     })
 }
 
@@ -96,10 +116,15 @@ pub fn command() -> impl Strategy<Value = Command> {
         }),
         (module(), 0..4_u32).prop_map(|(name, version)| Command::ActivateModule { name, version }),
         module().prop_map(|name| Command::DeleteModule { name }),
-        (processor(), module(), any::<bool>()).prop_map(|(name, module, goes_back)| {
-            Command::PutProcessor { name, owner: Principal::anonymous(), spec: spec(module, goes_back) }
-        }),
+        (layout(), module(), any::<[bool; 3]>()).prop_map(
+            |((name, layout), module, [goes_back, counts, has_layout])| {
+                let (spec, layout) = (spec(module, goes_back, counts), has_layout.then_some(layout));
+                Command::PutProcessor { name, owner: Principal::anonymous(), spec, layout }
+            }
+        ),
+        layout().prop_map(|(name, layout)| Command::ResetProcessor { name, layout }),
+        layout().prop_map(|(name, layout)| Command::RegroupProcessor { name, layout }),
         (processor(), any::<bool>()).prop_map(|(name, paused)| Command::PauseProcessor { name, paused }),
-        processor().prop_map(|name| Command::DeleteProcessor { name }),
+        (processor(), any::<bool>()).prop_map(|(name, keep_state)| Command::DeleteProcessor { name, keep_state }),
     ]
 }

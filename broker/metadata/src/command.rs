@@ -12,7 +12,7 @@ use serde_json::Value;
 use thiserror::Error;
 
 use crate::serialized::{principal, shared};
-use crate::{Cycle, ModuleSetting, ModuleVersionImage, ProcessorSpec};
+use crate::{Cycle, ModuleSetting, ModuleVersionImage, ProcessorSpec, StateLayout};
 
 /// A change of the metadata. The names of variants and fields are part of the serialized form.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -98,6 +98,23 @@ pub enum Command {
         /// What it does; checked by the proposer.
         #[serde(with = "shared")]
         spec: Arc<ProcessorSpec>,
+        /// For the new generation, if the document has an aggregate and no state fits it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        layout: Option<StateLayout>,
+    },
+    /// Begins a new generation of a processor's state, and pauses the processor.
+    ResetProcessor {
+        /// The processor.
+        name: ProcessorName,
+        /// With topic ids that were never used before.
+        layout: StateLayout,
+    },
+    /// Makes the window tasks of a processor read regrouped records. They keep their state.
+    RegroupProcessor {
+        /// The processor.
+        name: ProcessorName,
+        /// Its present layout, with an id for the new topic, and the positions at which the window tasks have stopped.
+        layout: StateLayout,
     },
     /// Pauses a processor, or resumes it.
     PauseProcessor {
@@ -106,10 +123,13 @@ pub enum Command {
         /// Whether it is paused from now on.
         paused: bool,
     },
-    /// Deletes a processor.
+    /// Deletes a processor, or the state that was kept of a deleted one.
     DeleteProcessor {
         /// The processor.
         name: ProcessorName,
+        /// Whether its state stays for a later processor of this name.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        keep_state: bool,
     },
 }
 
@@ -198,4 +218,13 @@ pub enum Refusal {
     /// The processor would form a cycle with the existing ones, paused ones included.
     #[error("{0}")]
     ProcessorCycle(Cycle),
+    /// The document does not fit the state of the processor.
+    #[error("the state of the processor depends on {field}")]
+    StateConflict {
+        /// A JSON pointer into the document.
+        field: String,
+    },
+    /// The command was made for another state of the processor.
+    #[error("the state of processor {0} has changed")]
+    StateChanged(ProcessorName),
 }

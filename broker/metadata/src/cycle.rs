@@ -15,18 +15,30 @@ use crate::{ProcessorSpec, Then};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cycle {
-    /// Whether the processor writes to it as dead letters, and not by its sink.
+    /// Whether the processor writes to it as dead letters.
     pub by_dead_letters: bool,
     hops: Vec<Hop>,
 }
 
-/// One step of a path: a processor, with a source and its sink or dead letters.
+/// One step of a path: a processor, with a source and a topic to which it writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Hop {
     processor: ProcessorName,
     from: TopicName,
     to: TopicName,
+}
+
+impl Cycle {
+    /// The field of the processor's document with which the cycle begins, as a JSON pointer.
+    #[must_use]
+    pub fn pointer(&self, spec: &ProcessorSpec) -> &'static str {
+        match self.hops.first() {
+            _ if self.by_dead_letters => "/on_error/topic",
+            Some(first) if first.to != spec.sink => "/late/topic",
+            _ => "/sink/topic",
+        }
+    }
 }
 
 impl fmt::Display for Cycle {
@@ -68,7 +80,8 @@ fn hops(name: &ProcessorName, spec: &ProcessorSpec) -> Vec<(Hop, bool)> {
             Then::DeadLetter(None) => dead_letter::topic_of(&source.topic).ok(),
             Then::Skip | Then::Pause => None,
         };
-        let targets = iter::once((spec.sink.clone(), false)).chain(letters.map(|letters| (letters, true)));
+        let outputs = iter::once(&spec.sink).chain(spec.late_topic()).map(|topic| (topic.clone(), false));
+        let targets = outputs.chain(letters.map(|letters| (letters, true)));
         hops.extend(targets.map(|(to, by_dead_letters)| {
             (Hop { processor: name.clone(), from: source.topic.clone(), to }, by_dead_letters)
         }));

@@ -11,7 +11,7 @@ use levada_model::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::ProcessorSpec;
+use crate::{ProcessorSpec, StateImage};
 
 /// All metadata at one moment.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,6 +28,8 @@ pub struct Image {
     pub modules: BTreeMap<ModuleName, Arc<ModuleImage>>,
     /// Processors by name.
     pub processors: BTreeMap<ProcessorName, Arc<ProcessorImage>>,
+    /// The states of processors with an aggregate, also of deleted ones whose state was kept.
+    pub states: BTreeMap<ProcessorName, Arc<StateImage>>,
 }
 
 /// A topic in the metadata.

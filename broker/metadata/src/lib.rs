@@ -5,6 +5,7 @@
 //! Commands and their results have a serialized form ([`Command::to_bytes`], [`encode_result`]). Not here: I/O, clocks,
 //! random numbers, and how an image is stored.
 
+mod aggregation;
 mod apply;
 #[cfg(feature = "arbitrary")]
 pub mod arbitrary;
@@ -13,11 +14,14 @@ mod cycle;
 mod image;
 mod processor;
 mod serialized;
+mod state;
 mod uses;
 
+pub use aggregation::{AggregateSpec, AggregationSpec, EmitSpec, KeyPointers, SinkKey, WindowShape, WindowSpec};
 pub use command::{Applied, Command, Refusal};
 pub use cycle::{Cycle, find_cycle};
 pub use image::{Image, ModuleImage, ModuleVersionImage, PartitionImage, ProcessorImage, Stage, TopicImage};
-pub use processor::{Guarantee, OnError, ProcessorSpec, ProcessorStep, SourceSpec, StartPosition, Then};
+pub use processor::{FieldSource, Guarantee, OnError, ProcessorSpec, ProcessorStep, SourceSpec, StartPosition, Then};
 pub use serialized::{SerializedError, decode_result, encode_result};
+pub use state::{SourcePosition, StateImage, StateLayout};
 pub use uses::{ModuleSetting, ModuleUse, module_uses, topic_modules};

@@ -3,6 +3,8 @@
 use levada_model::{JsonTest, ModuleName, ModuleRef, Offset, Timestamp, TopicName};
 use serde::{Deserialize, Serialize};
 
+use crate::aggregation::{AggregateSpec, AggregationSpec, KeyPointers};
+
 /// What a processor does. `document` is the JSON text that a user stored, word for word.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -13,6 +15,9 @@ pub struct ProcessorSpec {
     pub timestamp: Option<String>,
     /// In the order in which records pass them.
     pub steps: Vec<ProcessorStep>,
+    /// None: the records of the last step go to the sink.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aggregation: Option<AggregationSpec>,
     /// The topic to which it writes.
     pub sink: TopicName,
     /// What happens to records that fail.
@@ -63,6 +68,15 @@ pub enum ProcessorStep {
         /// All must hold.
         tests: Vec<JsonTest>,
     },
+    /// Built in: makes a new JSON object from the value.
+    Map {
+        /// JSON pointers to the fields that stay, each at its place; none: all stay.
+        pick: Option<Vec<String>>,
+        /// JSON pointers to the fields that are set after that, in order.
+        set: Vec<(String, FieldSource)>,
+    },
+    /// Built in: takes the key from the value. A record without these fields is skipped.
+    Rekey(KeyPointers),
     /// A module.
     Transform {
         /// Which.
@@ -70,6 +84,16 @@ pub enum ProcessorStep {
         /// Its config as JSON text.
         config: String,
     },
+}
+
+/// The new value of a field.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FieldSource {
+    /// This JSON text.
+    Constant(String),
+    /// What the step's input has at this JSON pointer. If it has nothing, the field is not set.
+    Pointer(String),
 }
 
 /// What happens to a record that fails.
@@ -106,21 +130,36 @@ pub enum Guarantee {
 }
 
 impl ProcessorSpec {
-    /// The modules of its steps, in order.
+    /// The modules of its steps, in order, and then that of its aggregate.
     pub fn modules(&self) -> impl Iterator<Item = &ModuleRef> {
-        self.steps.iter().filter_map(|step| match step {
-            ProcessorStep::Transform { module, .. } => Some(module),
-            ProcessorStep::Filter { .. } => None,
-        })
+        self.transforms().chain(self.aggregator()).map(|(module, _)| module)
+    }
+
+    /// The module of its aggregate, with its config.
+    #[must_use]
+    pub fn aggregator(&self) -> Option<(&ModuleRef, &str)> {
+        match &self.aggregation.as_ref()?.aggregate {
+            AggregateSpec::Module { module, config } => Some((module, config)),
+            _ => None,
+        }
+    }
+
+    /// The topic for its late records.
+    #[must_use]
+    pub fn late_topic(&self) -> Option<&TopicName> {
+        self.aggregation.as_ref()?.late.as_ref()
     }
 
     /// The configs of those steps that follow the active version of this module.
     pub fn configs_of<'a>(&'a self, name: &'a ModuleName) -> impl Iterator<Item = &'a str> {
-        self.steps.iter().filter_map(move |step| match step {
-            ProcessorStep::Transform { module, config } if module.name == *name && module.version.is_none() => {
-                Some(&**config)
-            }
-            ProcessorStep::Transform { .. } | ProcessorStep::Filter { .. } => None,
+        let following = self.transforms().filter(move |(module, _)| module.name == *name && module.version.is_none());
+        following.map(|(_, config)| config)
+    }
+
+    fn transforms(&self) -> impl Iterator<Item = (&ModuleRef, &str)> {
+        self.steps.iter().filter_map(|step| match step {
+            ProcessorStep::Transform { module, config } => Some((module, &**config)),
+            ProcessorStep::Filter { .. } | ProcessorStep::Map { .. } | ProcessorStep::Rekey(_) => None,
         })
     }
 }

@@ -9,8 +9,8 @@ use thiserror::Error;
 
 use crate::{Applied, Command, Refusal};
 
-/// The format that this version writes, and the newest one that it reads.
-const FORMAT: u32 = 1;
+/// The format that this version writes, and the newest one that it reads. Format 2 added the states of processors.
+const FORMAT: u32 = 2;
 
 /// Bytes that are no command or result that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -92,7 +92,7 @@ pub fn decode_result(bytes: &[u8]) -> Result<Result<Applied, Refusal>, Serialize
 
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, SerializedError> {
     match parse(bytes)? {
-        FormatOnly { format: FORMAT } => parse(bytes),
+        FormatOnly { format: 1..=FORMAT } => parse(bytes),
         FormatOnly { format } if format > FORMAT => Err(SerializedError::NewerFormat { format }),
         FormatOnly { format } => Err(SerializedError::Invalid(format!("format {format} was never used"))),
     }

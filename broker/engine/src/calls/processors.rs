@@ -1,12 +1,14 @@
 //! Processors: the calls of operators.
 
-use levada_model::{Operation, Principal, ProcessorName, Resource};
+use levada_extension::LogPage;
+use levada_model::{Operation, Principal, ProcessorName, Resource, Timestamp};
+use levada_streams::{StateEntry, StateQuery};
 
-use crate::dry_runs::{ProcessorDryRun, dry_run_processor};
+use crate::dry_runs::{CompareWith, Explanation, ProcessorDryRun, dry_run_processor, explain_window};
 use crate::engine::Engine;
 use crate::error::ProcessorError;
 use crate::metadata::{ProcessorSpec, StartPosition};
-use crate::processors::{ProcessorInfo, ProcessorReset, ProcessorTask};
+use crate::processors::{ProcessorInfo, ProcessorReset, ResetOutcome};
 
 impl Engine {
     /// Creates a processor, or changes its document at the next batch boundary. Returns when the tasks run with the new
@@ -72,7 +74,7 @@ impl Engine {
         self.parts.processors.pause(name, paused).await
     }
 
-    /// Sets the positions of a processor that does not run. Returns them.
+    /// Sets the positions of a processor that does not run. One with state loses it, and is paused afterwards.
     ///
     /// # Errors
     /// See [`ProcessorError`].
@@ -81,12 +83,12 @@ impl Engine {
         who: &Principal,
         name: &ProcessorName,
         reset: ProcessorReset,
-    ) -> Result<Vec<ProcessorTask>, ProcessorError> {
+    ) -> Result<ResetOutcome, ProcessorError> {
         self.authorize_processor(who, Operation::Alter, name)?;
         self.parts.processors.reset(name, reset).await
     }
 
-    /// Deletes a processor, and its positions unless `keep_state` is set.
+    /// Deletes a processor, and its positions and state unless `keep_state` is set.
     ///
     /// # Errors
     /// See [`ProcessorError`].
@@ -100,6 +102,35 @@ impl Engine {
         self.parts.processors.delete(name, keep_state).await
     }
 
+    /// Committed values of a processor's windows, and whether more follow. `who` must be allowed to read the sink.
+    ///
+    /// # Errors
+    /// See [`ProcessorError`]; [`ProcessorError::Busy`] while the state is being restored.
+    pub async fn processor_state(
+        &self,
+        who: &Principal,
+        name: &ProcessorName,
+        query: StateQuery,
+    ) -> Result<(Vec<StateEntry>, bool), ProcessorError> {
+        self.authorize_processor(who, Operation::Read, name)?;
+        self.parts.processors.query(who, name, query).await
+    }
+
+    /// Lines of a processor's log, starting with number `from`: errors, rejected and late records, and what its modules log.
+    ///
+    /// # Errors
+    /// See [`ProcessorError`].
+    pub async fn processor_logs(
+        &self,
+        who: &Principal,
+        name: &ProcessorName,
+        from: u64,
+        lines_max: usize,
+    ) -> Result<LogPage, ProcessorError> {
+        self.authorize_processor(who, Operation::Read, name)?;
+        self.parts.processors.logs(who, name, from, lines_max).await
+    }
+
     /// Runs a document on stored records, and stores nothing.
     ///
     /// # Errors
@@ -110,12 +141,44 @@ impl Engine {
         spec: ProcessorSpec,
         from: StartPosition,
         max_records: usize,
+        compare_with: Option<CompareWith>,
     ) -> Result<ProcessorDryRun, ProcessorError> {
         if self.parts.context.is_closing() {
             return Err(ProcessorError::Closing);
         }
         self.parts.processors.check(who, &spec).await?;
-        dry_run_processor(&self.parts.context, who, &spec, from, max_records).await
+        let compared = match compare_with {
+            None => None,
+            Some(CompareWith::Document(other)) => Some(*other),
+            Some(CompareWith::Active(name)) => {
+                self.authorize_processor(who, Operation::Read, &name)?;
+                Some(ProcessorSpec::clone(&self.parts.processors.image(&name)?.spec))
+            }
+        };
+        if let Some(other) = &compared {
+            self.parts.processors.check(who, other).await.map_err(|mut error| {
+                if let ProcessorError::Document(fields) = &mut error {
+                    fields.iter_mut().for_each(|(pointer, _)| pointer.insert_str(0, "/compare_with"));
+                }
+                error
+            })?;
+        }
+        dry_run_processor(&self.parts.context, who, &spec, from, max_records, compared.as_ref()).await
+    }
+
+    /// The records and modules that made the committed value of a window. A running aggregate has no `window_start`.
+    ///
+    /// # Errors
+    /// See [`ProcessorError`].
+    pub async fn explain_window(
+        &self,
+        who: &Principal,
+        name: &ProcessorName,
+        key: String,
+        window_start: Option<Timestamp>,
+    ) -> Result<Explanation, ProcessorError> {
+        self.authorize_processor(who, Operation::Read, name)?;
+        explain_window(&self.parts.context, &self.parts.processors, who, name, key, window_start).await
     }
 
     fn authorize_processor(

@@ -33,6 +33,8 @@ pub(crate) struct Origin<'a> {
     pub(crate) module: Option<&'a ModuleRef>,
     /// The number of attempts.
     pub(crate) attempts: Option<u32>,
+    /// The index of the step that failed.
+    pub(crate) step: Option<usize>,
 }
 
 /// A dead letter that is not stored yet.
@@ -81,6 +83,7 @@ pub(super) async fn read_letters(
                 error: &reject.reason,
                 module: None,
                 attempts: reject.attempts,
+                step: None,
             };
             let record = origin.add_to(record.clone());
             size_bytes += record.size_bytes();
@@ -162,6 +165,7 @@ impl Origin<'_> {
             (dead_letter::GROUP, Some(self.group.to_string())),
             (dead_letter::MODULE, self.module.map(ToString::to_string)),
             (dead_letter::ATTEMPTS, self.attempts.map(|attempts| attempts.to_string())),
+            (dead_letter::STEP, self.step.map(|step| step.to_string())),
         ];
         let headers = headers.into_iter().filter_map(|(name, value)| Some((name, value?)));
         record

@@ -1,20 +1,19 @@
-//! Dry runs of processors' documents on stored records.
+//! Dry runs of processors' documents on stored records. Not here: their windows (`windows`).
 
-use std::sync::Arc;
-use std::time::Duration;
+use levada_model::{Principal, limits};
+use levada_partition::run_blocking;
 
-use levada_extension::{CallBatch, Moment};
-use levada_model::{Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
-use levada_partition::{Isolation, run_blocking};
-
+use super::history::{History, Steps};
+use super::report::{Report, RowId};
 use super::types::ProcessorDryRun;
+use super::windows::{SourceOutputs, run_windows};
 use crate::context::Context;
 use crate::error::{FetchError, ProcessorError};
 use crate::metadata::{ProcessorSpec, StartPosition};
-use crate::processors::{Input, Judged, Output, Pipeline, StepError, StepResult, Versions, resolve_position};
-use crate::read::{FetchRequest, fetch};
+use crate::processors::{Pipeline, resolve_position};
 
-/// Runs a document that was checked, on the same number of records from each partition of its sources.
+/// Runs a document that was checked, on the same number of records from each partition of its sources. A document to compare
+/// with gets the same records.
 ///
 /// # Errors
 /// See [`ProcessorError`].
@@ -24,144 +23,95 @@ pub(crate) async fn dry_run_processor(
     spec: &ProcessorSpec,
     from: StartPosition,
     max_records: usize,
+    compared: Option<&ProcessorSpec>,
 ) -> Result<ProcessorDryRun, ProcessorError> {
-    let pipeline = Pipeline::new(spec);
-    let pipeline =
-        pipeline.map_err(|error| ProcessorError::Document(vec![("/timestamp/json".to_owned(), error.to_string())]))?;
-    let pipeline = Arc::new(pipeline);
-    let versions = pipeline.versions(&context.modules).await.map_err(ProcessorError::busy)?;
-    let modules = context.modules.clone();
-    let versions = run_blocking(move || versions.for_dry_run(&modules)).await.map_err(ProcessorError::busy)?;
-    let mut partitions = Vec::new();
-    for source in &spec.sources {
-        let topic = context.readable_topic(who, &source.topic).map_err(fetch_error)?;
+    let specs: Vec<_> = [spec].into_iter().chain(compared).collect();
+    let (mut max_records, mut truncated) = (max_records.min(limits::DRY_RUN_RECORDS_MAX), false);
+    loop {
+        let histories = read_sources(context, who, &specs, from, max_records).await.map_err(fetch_error)?;
+        let report = run_document(context, spec, &histories).await?;
+        let Some(compared) = compared else { return Ok(report.result) };
+        let other = run_document(context, compared, &histories).await?;
+        if !report.result.truncated && !other.result.truncated {
+            return Ok(ProcessorDryRun { truncated, ..run_blocking(move || report.compare(other)).await });
+        }
+        // Runs that ended at different records would have differences that the documents do not have.
+        (max_records, truncated) =
+            (histories.iter().map(History::record_count).sum::<usize>().min(max_records) / 2, true);
+    }
+}
+
+async fn read_sources(
+    context: &Context,
+    who: &Principal,
+    specs: &[&ProcessorSpec],
+    from: StartPosition,
+    max_records: usize,
+) -> Result<Vec<History>, FetchError> {
+    let mut histories: Vec<History> = Vec::new();
+    for source in specs.iter().flat_map(|spec| &spec.sources) {
+        if histories.iter().any(|history| *history.topic.name() == source.topic) {
+            continue;
+        }
+        let topic = context.readable_topic(who, &source.topic)?;
         for partition in topic.state_full().partitions() {
-            let from = resolve_position(context, &topic, partition, from).await.map_err(fetch_error)?;
-            partitions.push((source.topic.clone(), partition.index(), StartPosition::Offset(from)));
+            let from = resolve_position(context, &topic, partition, from).await?;
+            histories.push(History::new(topic.clone(), partition.index(), from));
         }
     }
-    let max_records = max_records.min(limits::DRY_RUN_RECORDS_MAX);
-    let share = max_records.div_ceil(partitions.len().max(1));
-    let bytes = limits::DRY_RUN_BYTES_MAX / partitions.len().max(1);
-    let mut report = Report::default();
-    for (topic, partition, from) in partitions {
-        let before = usize::try_from(report.result.records_in).unwrap_or(usize::MAX);
-        let left = share.min(max_records.saturating_sub(before));
-        let run = PartitionRun { context, who, pipeline: &pipeline, versions: &versions, topic, partition };
-        run.run(from, left, bytes, &mut report).await?;
+    let (count, mut left) = (histories.len(), max_records);
+    for history in &mut histories {
+        history.read(context, None, left.min(max_records.div_ceil(count)), limits::DRY_RUN_BYTES_MAX / count).await?;
+        left = left.saturating_sub(history.record_count());
     }
-    Ok(report.result)
+    Ok(histories)
 }
 
-/// The result so far.
-#[derive(Default)]
-struct Report {
-    result: ProcessorDryRun,
-    bytes: usize,
-}
-
-impl Report {
-    /// Adds the result for a part. Returns whether there is room for more.
-    fn add(&mut self, partition: PartitionIndex, judged: Judged) -> bool {
-        for Output { offset, timestamp, record } in judged.outputs {
-            if !self.fits(record.size_bytes()) {
-                return false;
-            }
-            self.result.rows.push((partition, offset, timestamp, record));
-        }
-        for (offset, rejection) in judged.rejected {
-            if !self.fits(rejection.reason.len()) {
-                return false;
-            }
-            self.result.failed.push((partition, offset, rejection.reason));
-        }
-        true
+async fn run_document(
+    context: &Context,
+    spec: &ProcessorSpec,
+    histories: &[History],
+) -> Result<Report, ProcessorError> {
+    let steps = Steps::new(context, Pipeline::new(spec)).await?;
+    let (mut report, mut sources, mut output_bytes) = (Report::default(), Vec::new(), 0);
+    let mut own = Vec::new();
+    for source in &spec.sources {
+        own.extend((0..histories.len()).filter(|index| *histories[*index].topic.name() == source.topic));
     }
-
-    fn fits(&mut self, bytes: usize) -> bool {
-        self.bytes += bytes;
-        self.result.truncated |= self.bytes > limits::DRY_RUN_OUTPUT_BYTES_MAX;
-        !self.result.truncated
-    }
-}
-
-/// Runs a document on one partition.
-struct PartitionRun<'a> {
-    context: &'a Context,
-    who: &'a Principal,
-    pipeline: &'a Arc<Pipeline>,
-    versions: &'a Arc<Versions>,
-    topic: TopicName,
-    partition: PartitionIndex,
-}
-
-impl PartitionRun<'_> {
-    async fn run(
-        &self,
-        mut from: StartPosition,
-        mut left: usize,
-        mut bytes_left: usize,
-        report: &mut Report,
-    ) -> Result<(), ProcessorError> {
-        while left > 0 && bytes_left > 0 && !report.result.truncated {
-            let request = FetchRequest {
-                from,
-                max_records: left,
-                max_bytes: bytes_left,
-                wait: Duration::ZERO,
-                isolation: Isolation::ReadCommitted,
-                filter: None,
-                as_stored: false,
-            };
-            let topic = self.context.readable_topic(self.who, &self.topic).map_err(fetch_error)?;
-            let fetched = fetch(self.context, &topic, self.partition, request).await.map_err(fetch_error)?;
-            if from == StartPosition::Offset(fetched.next_offset) {
-                return Ok(());
-            }
-            from = StartPosition::Offset(fetched.next_offset);
-            // The same for all calls, so that the same dry run has the same result.
-            let moment = Moment { time: Timestamp(0), seed: 0 };
-            let input = Input::new(&self.topic, fetched, None, moment, self.pipeline.timestamp.as_ref()).await;
-            let count = input.batch.record_count() + input.timeless.len();
-            left = left.saturating_sub(count);
-            bytes_left = bytes_left.saturating_sub(input.batch.sections.iter().map(|it| it.records.len()).sum());
-            report.result.records_in += count as u64;
-            self.judge(input.batch, report).await?;
+    for index in own {
+        let History { topic, partition, batches, .. } = &histories[index];
+        let (mut batches, mut outputs) = (batches.clone(), Vec::new());
+        while output_bytes <= limits::DRY_RUN_OUTPUT_BYTES_MAX
+            && let Some(judged) = steps.judge_next(&mut batches).await?
+        {
+            // A record that makes a module trap is only among the rejected ones.
+            report.result.records_in += judged.inputs.len().max(judged.rejected.len()) as u64;
+            report.result.skipped += judged.skipped.len() as u64;
+            output_bytes += judged.outputs.iter().map(|output| output.record.size_bytes()).sum::<usize>();
+            outputs.extend(judged.outputs);
+            judged
+                .rejected
+                .into_iter()
+                .for_each(|(offset, rejection)| report.add_failure(*partition, offset, rejection.reason));
         }
-        Ok(())
-    }
-
-    /// Runs the steps on a batch. A batch that fails is processed again in parts.
-    async fn judge(&self, batch: CallBatch, report: &mut Report) -> Result<(), ProcessorError> {
-        let mut parts = if batch.sections.is_empty() { Vec::new() } else { vec![batch] };
-        while let Some(mut part) = parts.pop() {
-            let StepResult { records, judged } = self.pipeline.run(self.versions, part.clone()).await;
-            if records < part.record_count()
-                && let Ok((front, back)) = part.split_at(records)
-            {
-                parts.push(back);
-                part = front;
-            }
-            let judged = match judged {
-                Ok(judged) => judged,
-                Err(StepError::Busy(reason)) => return Err(ProcessorError::busy(reason)),
-                Err(StepError::Failed(rejection)) => match part.split_at(part.record_count() / 2) {
-                    Ok((front, back)) if part.record_count() > 1 => {
-                        parts.extend([back, front]);
-                        continue;
-                    }
-                    _ => {
-                        let at = part.records().find_map(Result::ok).map_or(Offset(0), |record| record.offset);
-                        Judged { rejected: [(at, rejection)].into(), ..Judged::default() }
-                    }
-                },
-            };
-            if !report.add(self.partition, judged) {
-                return Ok(());
-            }
+        if spec.aggregation.is_some() {
+            sources.push(SourceOutputs { topic: topic.clone(), partition: *partition, outputs });
+            continue;
         }
-        Ok(())
+        for (number, output) in
+            outputs.chunk_by(|one, next| one.offset == next.offset).flat_map(|same| same.iter().enumerate())
+        {
+            report.add_row(
+                RowId::Output(index, output.offset, number),
+                (*partition, output.offset, output.timestamp, output.record.clone()),
+            );
+        }
     }
+    if let Some(aggregation) = &spec.aggregation {
+        report = run_windows(context, aggregation, sources, report).await?;
+    }
+    report.result.truncated |= output_bytes > limits::DRY_RUN_OUTPUT_BYTES_MAX;
+    Ok(report)
 }
 
 fn fetch_error(error: FetchError) -> ProcessorError {

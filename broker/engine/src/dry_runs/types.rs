@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_extension::{LogLine, ModuleCallError, ModuleWorld, Verdict};
-use levada_model::{InstanceId, MemberId, Offset, PartitionIndex, Record, Timestamp, TopicName};
+use levada_model::{
+    InstanceId, MemberId, ModuleDigest, ModuleName, Offset, PartitionIndex, ProcessorName, Record, Timestamp, TopicName,
+};
+use levada_streams::StateEntry;
 
-use crate::metadata::StartPosition;
+use crate::metadata::{ProcessorSpec, StartPosition};
 
 /// A dry run of a module.
 #[derive(Clone, Debug)]
@@ -143,12 +146,62 @@ pub enum DryRunOutput {
 /// The result of a dry run of a processor.
 #[derive(Clone, Debug, Default)]
 pub struct ProcessorDryRun {
-    /// The records that the sink would get, each with the partition and offset of its input.
-    pub rows: Vec<(PartitionIndex, Offset, Timestamp, Record)>,
+    /// The records that the sink would get. In a comparison, only those that differ.
+    pub rows: Vec<DryRunRow>,
     /// Records that failed, each with the reason.
     pub failed: Vec<(PartitionIndex, Offset, String)>,
     /// Records that were read.
     pub records_in: u64,
-    /// Whether the dry run ended at the limit for its output.
+    /// How often a record was late for a window.
+    pub dropped_late: u64,
+    /// Records without a valid time or a group key.
+    pub skipped: u64,
+    /// In a comparison: the rows that differ, each with that of the other document. Of a window, the last row counts.
+    pub differences: Option<Vec<(Option<DryRunRow>, Option<DryRunRow>)>>,
+    /// Whether the dry run ended at a limit.
     pub truncated: bool,
+}
+
+/// A record for the sink, after the partition and offset of the input that caused it.
+pub type DryRunRow = (PartitionIndex, Offset, Timestamp, Record);
+
+/// The other document in a dry run of a processor.
+#[derive(Clone, Debug)]
+pub enum CompareWith {
+    /// That of this processor.
+    Active(ProcessorName),
+    /// This one.
+    Document(Box<ProcessorSpec>),
+}
+
+/// The records and modules that made the value of a window.
+#[derive(Clone, Debug)]
+pub struct Explanation {
+    /// The committed window.
+    pub entry: StateEntry,
+    /// The value that the records give now, as JSON text.
+    pub recomputed: Option<Bytes>,
+    /// Whether both values are equal; none if not all records were read.
+    pub matches: Option<bool>,
+    /// In the order in which they were processed.
+    pub records: Vec<ExplainedRecord>,
+    /// The oldest first. For regrouped records it has only the aggregators.
+    pub modules: Vec<(ModuleName, ModuleDigest)>,
+    /// Whether a limit cut the list of records.
+    pub truncated: bool,
+    /// Whether some of the records are deleted.
+    pub expired: bool,
+}
+
+/// A record of a window, in its source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExplainedRecord {
+    /// Its topic.
+    pub topic: TopicName,
+    /// Its partition.
+    pub partition: PartitionIndex,
+    /// Its offset.
+    pub offset: Offset,
+    /// Its event time.
+    pub time: Timestamp,
 }

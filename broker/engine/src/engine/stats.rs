@@ -1,6 +1,7 @@
 //! Numbers for the metrics page.
 
 use super::Engine;
+use crate::counters::Durations;
 use crate::groups::GroupStats;
 
 /// Numbers since the start, and current sizes. Counters only grow.
@@ -77,6 +78,14 @@ pub struct Stats {
     pub processor_skipped: u64,
     /// Records that failed.
     pub processor_errors: u64,
+    /// How often a record came too late for a window.
+    pub processor_late: u64,
+    /// How long the commits of processors took.
+    pub processor_commits: Durations,
+    /// The memory of the state of all processors.
+    pub processor_state_bytes: u64,
+    /// Its limit.
+    pub processor_state_bytes_max: u64,
     /// Transactions that are open or being ended, of the coordinators that are loaded.
     pub transactions_open: u64,
     /// Transactions that began. One without records before a restart counts again.
@@ -96,6 +105,7 @@ impl Engine {
         let context = &self.parts.context;
         let (logs, engine) = (context.directory.counters(), &context.counters);
         let (topics, metadata) = (context.catalog.topics(), context.metadata.image());
+        let (processor_state_bytes, processor_state_bytes_max) = self.parts.processors.state_memory();
         let mut stats = Stats {
             topics: topics.len() as u64,
             appended_records: logs.appended_records.get(),
@@ -126,6 +136,10 @@ impl Engine {
             processor_records_out: engine.processor_records_out.get(),
             processor_skipped: engine.processor_skipped.get(),
             processor_errors: engine.processor_errors.get(),
+            processor_late: engine.processor_late.get(),
+            processor_commits: engine.processor_commits.get(),
+            processor_state_bytes,
+            processor_state_bytes_max,
             transactions_open: self.parts.transactions.open_count(),
             transactions_begun: engine.transactions_begun.get(),
             transactions_committed: engine.transactions_committed.get(),

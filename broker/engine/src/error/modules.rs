@@ -3,7 +3,7 @@
 use levada_extension::{ModuleConfigError, ModuleLoadError};
 use levada_log::StorageError;
 use levada_metadata::ModuleUse;
-use levada_model::{Denied, ModuleName, ModuleRef};
+use levada_model::{Denied, ModuleName, ModuleRef, ProcessorName};
 use thiserror::Error;
 
 use super::FetchError;
@@ -70,6 +70,14 @@ pub enum ModuleError {
     /// The records of a dry run cannot be read.
     #[error(transparent)]
     Fetch(#[from] FetchError),
+    /// The version cannot take over the state of a processor. The active version stays.
+    #[error("the version cannot take over the state of processor {processor}: {reason}")]
+    StateConflict {
+        /// The processor.
+        processor: ProcessorName,
+        /// Why, and what to do.
+        reason: String,
+    },
     /// The host has no room now; try again.
     #[error("{0}")]
     Busy(String),

@@ -21,6 +21,25 @@ pub enum ProcessorError {
     /// The call needs a processor that is paused or failed.
     #[error("the processor runs; pause it first")]
     Running,
+    /// The document does not fit the state that the processor has.
+    #[error("{field}: {reason}")]
+    StateConflict {
+        /// A JSON pointer into the document.
+        field: String,
+        /// Why, and what to do.
+        reason: String,
+    },
+    /// The call needs a processor with an aggregate.
+    #[error("processor {0} has no aggregate, so it has no state")]
+    Stateless(ProcessorName),
+    /// The state does not have the window.
+    #[error(
+        "key {key:?} has no window with this window_start: the state lists its windows; a closed one stays for one more length"
+    )]
+    NoWindow {
+        /// The group key.
+        key: String,
+    },
     /// There are too many processors.
     #[error("there are {limit} processors already")]
     TooMany {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use levada_metadata::{ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, TopicImage};
+use levada_metadata::{ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, StateImage, TopicImage};
 use levada_model::{
     ClusterId, ModuleName, NameError, PartitionIndex, Principal, ProcessorName, ProducerId, TopicId, TopicName,
 };
@@ -174,6 +174,16 @@ pub(crate) fn decode_processor(key: &[u8], value: &[u8]) -> Result<(ProcessorNam
     let ProcessorRow { owner, version, paused, spec } = decode::<ProcessorRow<ProcessorSpec>>(FORMAT, value)?;
     let processor = ProcessorImage { owner: Principal::named(&owner), version, paused, spec: Arc::new(spec) };
     Ok((name(key, ProcessorName::new)?, processor))
+}
+
+/// The state of a processor: name → generation, tasks, topics, first positions.
+pub(crate) fn encode_state(name: &ProcessorName, state: &StateImage) -> (Vec<u8>, Vec<u8>) {
+    (name.as_str().as_bytes().to_vec(), encode(FORMAT, state))
+}
+
+/// Reads the row of a processor's state.
+pub(crate) fn decode_state(key: &[u8], value: &[u8]) -> Result<(ProcessorName, StateImage), String> {
+    Ok((name(key, ProcessorName::new)?, decode(FORMAT, value)?))
 }
 
 fn name<T>(key: &[u8], new: impl FnOnce(&str) -> Result<T, NameError>) -> Result<T, String> {

@@ -23,9 +23,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::backend::FileBackend;
 use super::rows::{self, CLUSTER_KEY, ClusterRow};
-use super::{
-    Change, Command, Image, Metadata, MetadataError, ModuleImage, PartitionImage, ProcessorImage, Proposal, TopicImage,
-};
+use super::{Change, Command, Image, Metadata, MetadataError, ModuleImage, PartitionImage, Proposal, TopicImage};
 use crate::OpenError;
 
 const FILE: &str = "metadata.redb";
@@ -45,6 +43,7 @@ const PARTITIONS: Table = TableDefinition::new("partitions");
 const MODULES: Table = TableDefinition::new("modules");
 const MODULE_VERSIONS: Table = TableDefinition::new("module_versions");
 const PROCESSORS: Table = TableDefinition::new("processors");
+const STATES: Table = TableDefinition::new("processor_states");
 
 /// The metadata of a single node.
 pub(crate) struct RedbMetadata {
@@ -281,6 +280,7 @@ fn create(storage: &dyn Storage, data_dir: &Path) -> Result<(), OpenError> {
         deletions: BTreeMap::new(),
         modules: BTreeMap::new(),
         processors: BTreeMap::new(),
+        states: BTreeMap::new(),
     };
     let nothing = Image { next_producer_id: ProducerId(-1), ..image.clone() };
     let written = database(FileBackend(file)).map_err(redb::Error::from);
@@ -304,7 +304,8 @@ fn load(database: &Database) -> Result<Stored, String> {
         topics,
         deletions: deletions.collect::<Result<_, _>>()?,
         modules: load_modules(&read)?,
-        processors: load_processors(&read)?,
+        processors: load_by_processor(&read, PROCESSORS, rows::decode_processor)?,
+        states: load_by_processor(&read, STATES, rows::decode_state)?,
     };
     Ok(Stored { image, is_old })
 }
@@ -340,9 +341,13 @@ fn load_topics(read: &ReadTransaction) -> Result<(BTreeMap<TopicName, Arc<TopicI
     }
 }
 
-fn load_processors(read: &ReadTransaction) -> Result<BTreeMap<ProcessorName, Arc<ProcessorImage>>, String> {
-    let processors = later_rows_of(read, PROCESSORS)?.into_iter().map(|(key, value)| {
-        let (name, processor) = rows::decode_processor(&key, &value)
+fn load_by_processor<T>(
+    read: &ReadTransaction,
+    table: Table,
+    decode: impl Fn(&[u8], &[u8]) -> Result<(ProcessorName, T), String>,
+) -> Result<BTreeMap<ProcessorName, Arc<T>>, String> {
+    let processors = later_rows_of(read, table)?.into_iter().map(|(key, value)| {
+        let (name, processor) = decode(&key, &value)
             .map_err(|error| format!("the row of processor {:?}: {error}", String::from_utf8_lossy(&key)))?;
         Ok((name, Arc::new(processor)))
     });
@@ -407,7 +412,8 @@ fn persist(database: &Database, old: &Image, new: &Image) -> Result<(), redb::Er
     persist_topics(&write, old, new)?;
     persist_deletions(&write, old, new)?;
     persist_modules(&write, old, new)?;
-    persist_processors(&write, old, new)?;
+    persist_by_processor(&write, PROCESSORS, [&old.processors, &new.processors], rows::encode_processor)?;
+    persist_by_processor(&write, STATES, [&old.states, &new.states], rows::encode_state)?;
     write.commit()?;
     Ok(())
 }
@@ -460,15 +466,20 @@ fn persist_deletions(write: &WriteTransaction, old: &Image, new: &Image) -> Resu
     Ok(())
 }
 
-fn persist_processors(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
-    let mut processors = write.open_table(PROCESSORS)?;
-    for (name, image) in &new.processors {
-        if old.processors.get(name).is_none_or(|was| !Arc::ptr_eq(was, image)) {
-            let (key, value) = rows::encode_processor(name, image);
+fn persist_by_processor<T>(
+    write: &WriteTransaction,
+    table: Table,
+    [old, new]: [&BTreeMap<ProcessorName, Arc<T>>; 2],
+    encode: impl Fn(&ProcessorName, &T) -> (Vec<u8>, Vec<u8>),
+) -> Result<(), redb::Error> {
+    let mut processors = write.open_table(table)?;
+    for (name, image) in new {
+        if old.get(name).is_none_or(|was| !Arc::ptr_eq(was, image)) {
+            let (key, value) = encode(name, image);
             processors.insert(&*key, &*value)?;
         }
     }
-    for name in old.processors.keys().filter(|name| !new.processors.contains_key(*name)) {
+    for name in old.keys().filter(|name| !new.contains_key(*name)) {
         processors.remove(name.as_str().as_bytes())?;
     }
     Ok(())

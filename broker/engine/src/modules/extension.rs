@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_extension::{
-    Assignor, CallBatch, ModuleBusy, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleVersion, ModuleWork,
-    Partitioner, Transform, Verdict,
+    Aggregator, Assignor, CallBatch, ModuleBusy, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleVersion,
+    ModuleWork, Partitioner, Transform, Verdict,
 };
 use levada_model::{ModuleRef, limits};
 use parking_lot::Mutex;
@@ -32,6 +32,12 @@ impl FromModule for dyn Partitioner {
 impl FromModule for dyn Transform {
     fn create(version: &dyn ModuleVersion, _: &ModuleRef, config: &str) -> Result<Arc<Self>, ModuleConfigError> {
         version.transform(config)
+    }
+}
+
+impl FromModule for dyn Aggregator {
+    fn create(version: &dyn ModuleVersion, _: &ModuleRef, config: &str) -> Result<Arc<Self>, ModuleConfigError> {
+        version.aggregator(config)
     }
 }
 

@@ -1,24 +1,24 @@
-//! Changes of processors, and their description.
+//! Changes of processors.
 //!
 //! A change is a command to the metadata; then its caller waits until the runner has followed it. Each change continues if the
 //! future of the caller is dropped.
 
-use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_extension::{ModuleDigest, TopicPartition};
-use levada_model::{Backoff, GroupName, ModuleRef, Principal, ProcessorName, TransactionalId, limits};
-use levada_partition::{Isolation, run_blocking, run_to_completion};
+use levada_extension::ModuleDigest;
+use levada_model::{Backoff, GroupName, ModuleRef, Principal, ProcessorName, limits};
+use levada_partition::{run_blocking, run_to_completion};
 use tokio::time::{sleep, timeout};
 
 use super::Processors;
 use super::check::check;
-use super::runner::Control;
-use super::session::{Position, PositionError, resolve_position};
-use super::types::{ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask};
-use crate::error::{FetchError, GroupError, ProcessorError, TopicError};
-use crate::metadata::{Applied, Change, Command, Guarantee, ProcessorImage, ProcessorSpec, Refusal};
+use super::control::Control;
+use super::generations::state_conflict;
+use super::runner::Definition;
+use super::types::{ProcessorInfo, ProcessorReset, ResetOutcome};
+use crate::error::{GroupError, ProcessorError, TopicError};
+use crate::metadata::{Applied, Change, Command, ProcessorImage, ProcessorSpec, Refusal};
 use crate::topics::ProposeError;
 
 /// How long a caller waits until the tasks have followed a change.
@@ -55,22 +55,25 @@ impl Processors {
             let changes = this.lock_changes(&name).await;
             let before = this.image(&name).ok();
             let spec = Arc::new(spec);
-            let command = Command::PutProcessor { name: name.clone(), owner: who.clone(), spec: spec.clone() };
-            let (image, is_new) = loop {
-                match this.propose(command.clone(), checked).await? {
+            this.follow_image();
+            let (definition, is_new) = loop {
+                let layout = this.layout_for(&name, &spec).await?;
+                let command =
+                    Command::PutProcessor { name: name.clone(), owner: who.clone(), spec: spec.clone(), layout };
+                match this.propose(command, checked).await? {
                     Some(Change { applied, image }) => {
-                        let image = image.processors.get(&name).cloned();
-                        let image = image.ok_or_else(|| ProcessorError::NotFound(name.clone()))?;
-                        break (image, applied == Applied::Processor { is_new: true });
+                        let definition =
+                            Definition::find(&image, &name).ok_or_else(|| ProcessorError::NotFound(name.clone()))?;
+                        break (definition, applied == Applied::Processor { is_new: true });
                     }
                     // Another version of a module is active since the check.
                     None => checked = this.check(&who, &spec).await?,
                 }
             };
-            let change = this.notify(&name, before.is_some_and(|before| Arc::ptr_eq(&before, &image)));
+            let change = this.notify(&name, before.is_some_and(|before| Arc::ptr_eq(&before, &definition.image)));
             drop(changes);
             let this = followed(this, change).await?;
-            Ok((this.info(&name, &image).await?, is_new))
+            Ok((this.info(&name, &definition).await?, is_new))
         })
         .await
     }
@@ -91,16 +94,16 @@ impl Processors {
             let before = this.image(&name)?;
             let command = Command::PauseProcessor { name: name.clone(), paused };
             this.propose(command, Vec::new()).await?;
-            let image = this.image(&name)?;
-            let change = this.notify(&name, !paused && Arc::ptr_eq(&before, &image));
+            let definition = this.definition(&name)?;
+            let change = this.notify(&name, !paused && Arc::ptr_eq(&before, &definition.image));
             drop(changes);
             let this = followed(this, change).await?;
-            this.info(&name, &image).await
+            this.info(&name, &definition).await
         })
         .await
     }
 
-    /// Sets the positions of a processor that does not run. Returns them.
+    /// Sets the positions of a processor that does not run, and discards its state.
     ///
     /// # Errors
     /// See [`ProcessorError`].
@@ -108,31 +111,34 @@ impl Processors {
         self: &Arc<Self>,
         name: &ProcessorName,
         reset: ProcessorReset,
-    ) -> Result<Vec<ProcessorTask>, ProcessorError> {
+    ) -> Result<ResetOutcome, ProcessorError> {
         self.image(name)?;
         let (this, name) = (self.clone(), name.clone());
         complete(async move {
             let _changes = this.lock_changes(&name).await;
-            let image = this.image(&name)?;
             this.follow_image();
-            if this.control(&name).is_some_and(|control| control.state() == ProcessorState::Running) {
-                return Err(ProcessorError::Running);
+            let outcome = this.begin_again(&name, reset).await?;
+            if !reset.dry_run {
+                let change = this.notify(&name, false);
+                followed(this, change).await?;
             }
-            this.reset_positions(&name, &image, reset).await
+            Ok(outcome)
         })
         .await
     }
 
-    /// Deletes a processor, and its positions unless `keep_state` is set.
+    /// Deletes a processor, and its positions and state unless `keep_state` is set. Also deletes a state that was kept.
     ///
     /// # Errors
     /// See [`ProcessorError`].
     pub(crate) async fn delete(self: &Arc<Self>, name: &ProcessorName, keep_state: bool) -> Result<(), ProcessorError> {
-        self.image(name)?;
+        if !self.context.metadata.image().states.contains_key(name) {
+            self.image(name)?;
+        }
         let (this, name) = (self.clone(), name.clone());
         complete(async move {
             let _changes = this.lock_changes(&name).await;
-            this.propose(Command::DeleteProcessor { name: name.clone() }, Vec::new()).await?;
+            this.propose(Command::DeleteProcessor { name: name.clone(), keep_state }, Vec::new()).await?;
             let change = this.notify(&name, false);
             let this = followed(this, change).await?;
             if keep_state { Ok(()) } else { this.delete_positions(&name).await }
@@ -140,94 +146,51 @@ impl Processors {
         .await
     }
 
-    /// A page of the processors after a name, and whether there are more.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
-    pub(crate) async fn list(
-        &self,
-        after: Option<&ProcessorName>,
-        limit: usize,
-        is_visible: impl Fn(&ProcessorName) -> bool,
-    ) -> Result<(Vec<ProcessorInfo>, bool), ProcessorError> {
-        let image = self.context.metadata.image();
-        let after = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let rest = image.processors.range((after, Bound::Unbounded));
-        let mut visible = rest.filter(|(name, _)| is_visible(name));
-        let mut infos = Vec::new();
-        for (name, image) in visible.by_ref().take(limit) {
-            infos.push(self.info(name, image).await?);
-        }
-        Ok((infos, visible.next().is_some()))
-    }
-
-    /// A processor.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
-    pub(crate) async fn get(&self, name: &ProcessorName) -> Result<ProcessorInfo, ProcessorError> {
-        let image = self.image(name)?;
-        self.info(name, &image).await
-    }
-
     /// Makes the runners match the metadata. Returns the change that the runner of this processor has to follow; none if it has
     /// ended. With `retries`, a processor that has failed starts again, although it was not changed.
-    fn notify(self: &Arc<Self>, name: &ProcessorName, retries: bool) -> Option<(Arc<Control>, u64)> {
+    pub(super) fn notify(self: &Arc<Self>, name: &ProcessorName, retries: bool) -> Option<(Arc<Control>, u64)> {
         self.follow_image();
         let control = self.control(name)?;
         let change = control.notify(retries);
         Some((control, change))
     }
 
-    fn image(&self, name: &ProcessorName) -> Result<Arc<ProcessorImage>, ProcessorError> {
-        let image = self.context.metadata.image();
-        image.processors.get(name).cloned().ok_or_else(|| ProcessorError::NotFound(name.clone()))
+    pub(crate) fn image(&self, name: &ProcessorName) -> Result<Arc<ProcessorImage>, ProcessorError> {
+        self.definition(name).map(|definition| definition.image)
     }
 
-    /// Changes the metadata, unless another version of a module is active since the check. Returns the processor, and
-    /// whether it is new.
-    async fn propose(
+    pub(super) fn definition(&self, name: &ProcessorName) -> Result<Definition, ProcessorError> {
+        Definition::find(&self.context.metadata.image(), name).ok_or_else(|| ProcessorError::NotFound(name.clone()))
+    }
+
+    /// Changes the metadata, unless another version of a module is active since the check. Returns when the internal topics
+    /// match them.
+    pub(super) async fn propose(
         self: &Arc<Self>,
         command: Command,
         checked: Vec<(ModuleRef, ModuleDigest)>,
     ) -> Result<Option<Change>, ProcessorError> {
         let this = self.clone();
         run_blocking(move || {
-            let _changes = this.topics.begin_change().map_err(|error| match error {
+            let changes = this.topics.begin_change().map_err(|error| match error {
                 TopicError::Fenced { reason, possible } => ProcessorError::Fenced { reason, possible },
                 _ => ProcessorError::Closing,
             })?;
+            let spec = if let Command::PutProcessor { spec, .. } = &command { Some(spec.clone()) } else { None };
+            let states = this.context.metadata.image().states.clone();
             match this.topics.propose_if(command, |_| this.context.modules.are_active(&checked)) {
-                Ok(change) => Ok(change),
-                Err(ProposeError::Refused(refusal)) => Err(refusal_error(refusal)),
+                Ok(change) => {
+                    drop(changes);
+                    if change.as_ref().is_some_and(|change| change.image.states != states) {
+                        this.topics.follow_image();
+                    }
+                    Ok(change)
+                }
+                Err(ProposeError::Refused(refusal)) => Err(refusal_error(refusal, spec.as_deref())),
                 Err(ProposeError::Fenced { reason, possible }) => Err(ProcessorError::Fenced { reason, possible }),
             }
         })
         .await
-    }
-
-    /// Describes a processor; without tasks while its positions are being loaded.
-    async fn info(&self, name: &ProcessorName, image: &ProcessorImage) -> Result<ProcessorInfo, ProcessorError> {
-        let tasks = match self.tasks(name, image).await {
-            Err(ProcessorError::Busy { reason, .. }) => {
-                tracing::debug!(processor = %name, %reason, "the positions of a processor are not known now");
-                Vec::new()
-            }
-            tasks => tasks?,
-        };
-        let state = match self.control(name) {
-            Some(control) => control.state(),
-            None if image.paused => ProcessorState::Paused,
-            None => ProcessorState::Running,
-        };
-        Ok(ProcessorInfo {
-            name: name.clone(),
-            owner: image.owner.clone(),
-            version: image.version,
-            document: image.spec.document.clone(),
-            state,
-            tasks,
-        })
     }
 
     /// Deletes the positions of a deleted processor.
@@ -249,73 +212,13 @@ impl Processors {
             }
         }
     }
-
-    /// The tasks by source and partition. Without a committed position, a task is at the log start.
-    async fn tasks(&self, name: &ProcessorName, image: &ProcessorImage) -> Result<Vec<ProcessorTask>, ProcessorError> {
-        let committed = self.groups.positions(&GroupName::of_processor(name)).await?;
-        let control = self.control(name);
-        let mut tasks = Vec::new();
-        for topic in image.spec.sources.iter().filter_map(|source| self.context.catalog.get(&source.topic)) {
-            for partition in topic.state_full().partitions() {
-                let at = TopicPartition { topic: topic.id(), partition: partition.index() };
-                let position = committed.get(&at).map(Position::from_commit);
-                let position = position.unwrap_or(Position { next: partition.log_start(), stream_time: None });
-                let key = (topic.id(), partition.index());
-                let (counts, waiting) = control.as_ref().map(|control| control.progress_of(key)).unwrap_or_default();
-                tasks.push(ProcessorTask {
-                    topic: topic.name().clone(),
-                    partition: partition.index(),
-                    position: position.next,
-                    lag: partition.lag(position.next, Isolation::ReadCommitted),
-                    stream_time: position.stream_time,
-                    skipped: counts.skipped,
-                    lost: counts.lost,
-                    errors: counts.errors,
-                    records_in: counts.records_in,
-                    records_out: counts.records_out,
-                    waiting,
-                });
-            }
-        }
-        Ok(tasks)
-    }
-
-    /// Commits new positions, after open transactions of the tasks were aborted.
-    async fn reset_positions(
-        &self,
-        name: &ProcessorName,
-        image: &ProcessorImage,
-        reset: ProcessorReset,
-    ) -> Result<Vec<ProcessorTask>, ProcessorError> {
-        let context = &self.context;
-        let mut tasks = self.tasks(name, image).await?;
-        let mut commits = Vec::new();
-        for task in &mut tasks {
-            let topic = context.catalog.get(&task.topic);
-            let partition = topic.as_ref().and_then(|topic| topic.state().partition(task.partition).cloned());
-            let (Some(topic), Some(partition)) = (topic, partition) else { continue };
-            let next = resolve_position(context, &topic, &partition, reset.start).await.map_err(PositionError::from)?;
-            (task.position, task.stream_time) = (next, None);
-            task.lag = partition.lag(next, Isolation::ReadCommitted);
-            commits.push(Position { next, stream_time: None }.to_commit(context, &topic, &partition));
-            if !reset.dry_run && image.spec.guarantee == Guarantee::ExactlyOnce {
-                let id = TransactionalId::of_processor(name, topic.id(), partition.index());
-                self.transactions.start_producer(&id, limits::PROCESSOR_TRANSACTION_TIMEOUT_MS).await?;
-            }
-        }
-        if !reset.dry_run && !commits.is_empty() {
-            let committed = self.groups.commit_positions(&GroupName::of_processor(name), commits).await;
-            committed.map_err(|error| ProcessorError::possible(error.into()))?;
-        }
-        Ok(tasks)
-    }
 }
 
 /// Completes a change, even if the caller's future is dropped.
 ///
 /// # Errors
 /// Those of the change, and [`ProcessorError::Busy`] after [`FOLLOW_WAIT_MAX`].
-async fn complete<T: Send + 'static>(
+pub(super) async fn complete<T: Send + 'static>(
     change: impl Future<Output = Result<T, ProcessorError>> + Send + 'static,
 ) -> Result<T, ProcessorError> {
     match timeout(FOLLOW_WAIT_MAX, run_to_completion(change)).await {
@@ -328,7 +231,7 @@ async fn complete<T: Send + 'static>(
 }
 
 /// Waits until the tasks have followed a change. Keeps no engine alive meanwhile.
-async fn followed(
+pub(super) async fn followed(
     processors: Arc<Processors>,
     change: Option<(Arc<Control>, u64)>,
 ) -> Result<Arc<Processors>, ProcessorError> {
@@ -339,30 +242,21 @@ async fn followed(
     weak.upgrade().ok_or(ProcessorError::Closing)
 }
 
-fn refusal_error(refusal: Refusal) -> ProcessorError {
+fn refusal_error(refusal: Refusal, spec: Option<&ProcessorSpec>) -> ProcessorError {
     match refusal {
         Refusal::NoProcessor(name) => ProcessorError::NotFound(name),
         Refusal::TooManyProcessors => ProcessorError::TooMany { limit: limits::PROCESSORS_MAX },
         // The module was deleted after the check.
-        refusal @ Refusal::MissingModule { .. } => {
+        refusal @ Refusal::MissingStepModule(_) => {
             ProcessorError::Document(vec![("/steps".to_owned(), refusal.to_string())])
         }
         Refusal::ProcessorCycle(cycle) => {
-            let at = if cycle.by_dead_letters { "/on_error/topic" } else { "/sink/topic" };
+            let at = spec.map_or("", |spec| cycle.pointer(spec));
             ProcessorError::Document(vec![(at.to_owned(), cycle.to_string())])
         }
+        Refusal::StateConflict { field } => state_conflict(field, true),
+        refusal @ Refusal::StateChanged(_) => ProcessorError::busy(refusal),
         // Refusals of changes of topics and modules.
         refusal => ProcessorError::Fenced { reason: refusal.to_string(), possible: false },
-    }
-}
-
-impl From<PositionError> for ProcessorError {
-    fn from(error: PositionError) -> Self {
-        match error {
-            PositionError::Group(error) => error.into(),
-            PositionError::Fetch(FetchError::Closing) => Self::Closing,
-            PositionError::Fetch(FetchError::Storage(error)) => Self::Storage(error),
-            PositionError::Fetch(error) => Self::busy(error),
-        }
     }
 }

@@ -4,52 +4,43 @@
 //! The steps have no effects, so a batch that fails can be processed again in parts. Not here: what happens to records
 //! that fail (`turn`).
 
-use std::collections::BTreeMap;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_extension::{
-    CallBatch, CallRecord, CallSection, JsonFilter, JsonPointer, JsonPointerError, MalformedRecord, ModuleCallError,
-    ModuleLoadError, ModuleVersion, ModuleWork, OutputRoom, Transform, Verdict,
+    CallBatch, CallRecord, CallSection, JsonMap, JsonPointerError, MalformedRecord, MappedValue, ModuleCallError,
+    ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, OutputRoom, Transform, Verdict,
 };
-use levada_model::{ModuleRef, Offset, Record, Timestamp};
+use levada_model::ModuleRef;
 use levada_partition::{CpuWork, run_cpu_work};
 
-use crate::metadata::{ProcessorSpec, ProcessorStep};
+use super::judged::{Judged, Output, Rejection, StepError};
+use super::scan::Scan;
+use crate::metadata::{AggregationSpec, FieldSource, ProcessorSpec, ProcessorStep};
 use crate::modules::{Extension, Modules, TimeSlice, judge, run_on_host};
 
 /// The steps of a processor.
 pub(crate) struct Pipeline {
-    steps: Vec<Step>,
-    /// The location of a record's timestamp in its value, if the document names one.
-    pub(crate) timestamp: Option<JsonPointer>,
+    /// The first one is a scan.
+    stages: Vec<Stage>,
+    step_count: usize,
 }
 
-enum Step {
-    Filter(JsonFilter),
-    Module(Arc<Extension<dyn Transform>>),
+/// One pass over a batch.
+enum Stage {
+    Scan(Scan),
+    Module(ModuleStep),
+}
+
+/// A step that is a module.
+struct ModuleStep {
+    index: usize,
+    extension: Extension<dyn Transform>,
 }
 
 /// The versions of a pipeline's modules that were active at the same moment, by step.
 pub(crate) struct Versions(Vec<Arc<dyn ModuleVersion>>);
-
-/// An output of the steps.
-#[derive(Clone)]
-pub(crate) struct Output {
-    /// The offset of its input.
-    pub(crate) offset: Offset,
-    pub(crate) timestamp: Timestamp,
-    pub(crate) record: Record,
-}
-
-/// The result for a batch.
-#[derive(Default)]
-pub(crate) struct Judged {
-    /// In order.
-    pub(crate) outputs: Vec<Output>,
-    /// Records that a module rejects. They have no outputs.
-    pub(crate) rejected: BTreeMap<Offset, Rejection>,
-}
 
 /// The result of the steps for the first records of a batch.
 pub(crate) struct StepResult {
@@ -58,38 +49,48 @@ pub(crate) struct StepResult {
     pub(crate) judged: Result<Judged, StepError>,
 }
 
-/// Why a record or a batch failed.
-#[derive(Clone, Debug)]
-pub(crate) struct Rejection {
-    /// The module that failed, if it was one.
-    pub(crate) module: Option<ModuleRef>,
-    pub(crate) reason: String,
-}
-
-/// Why a batch has no result.
-pub(crate) enum StepError {
-    /// No record is the cause. A retry may succeed.
-    Busy(String),
-    /// It failed, perhaps because of one record.
-    Failed(Rejection),
-}
-
 impl Pipeline {
+    /// For the records of the sources. With an aggregate, the outputs have group keys.
+    ///
     /// # Errors
-    /// When the pointer to the timestamp is invalid.
+    /// When a pointer is invalid.
     pub(crate) fn new(spec: &ProcessorSpec) -> Result<Self, JsonPointerError> {
-        let steps = spec.steps.iter().map(|step| {
-            Ok(match step {
-                ProcessorStep::Filter { pointer, tests } => {
-                    Step::Filter(JsonFilter::new(pointer.parse()?, tests.clone()))
+        let (mut stages, mut scan) = (Vec::new(), Scan::first(spec.timestamp.as_deref())?);
+        for (index, step) in spec.steps.iter().enumerate() {
+            match step {
+                ProcessorStep::Filter { pointer, tests } => scan.add_filter(index, pointer, tests)?,
+                ProcessorStep::Rekey(key) => scan.add_rekey(index, key)?,
+                ProcessorStep::Map { pick, set } => {
+                    stages.push(Stage::Scan(mem::take(&mut scan).end_with_map(index, json_map(pick.as_deref(), set)?)));
                 }
                 ProcessorStep::Transform { module, config } => {
-                    Step::Module(Arc::new(Extension::new(module.clone(), config)))
+                    push_scan(&mut stages, mem::take(&mut scan));
+                    stages.push(Stage::Module(ModuleStep { index, extension: Extension::new(module.clone(), config) }));
                 }
-            })
-        });
-        let timestamp = spec.timestamp.as_deref().map(str::parse).transpose()?;
-        Ok(Self { steps: steps.collect::<Result<_, _>>()?, timestamp })
+            }
+        }
+        if let Some(aggregation) = &spec.aggregation {
+            scan = scan.end_with_group(aggregation, false)?;
+        }
+        push_scan(&mut stages, scan);
+        Ok(Self { stages, step_count: spec.steps.len() })
+    }
+
+    /// For regrouped records, which have passed the steps.
+    ///
+    /// # Errors
+    /// When a pointer is invalid.
+    pub(crate) fn regrouped(spec: &AggregationSpec) -> Result<Self, JsonPointerError> {
+        Ok(Self { stages: vec![Stage::Scan(Scan::first(None)?.end_with_group(spec, true)?)], step_count: 0 })
+    }
+
+    /// The steps that are modules: index, module, and the digest of its version.
+    pub(super) fn digests<'a>(
+        &'a self,
+        versions: &'a Versions,
+    ) -> impl Iterator<Item = (usize, &'a ModuleRef, ModuleDigest)> {
+        let steps = self.modules().zip(&versions.0);
+        steps.map(|(step, version)| (step.index, step.extension.module(), version.describe().digest))
     }
 
     /// The active versions of the modules.
@@ -98,9 +99,8 @@ impl Pipeline {
     /// Why one cannot be used now.
     pub(crate) async fn versions(&self, modules: &Arc<Modules>) -> Result<Arc<Versions>, String> {
         let mut versions = Vec::new();
-        for step in &self.steps {
-            let Step::Module(extension) = step else { continue };
-            let module = extension.module();
+        for step in self.modules() {
+            let module = step.extension.module();
             let version = modules.version(module).await.map_err(|error| format!("module {module}: {error}"))?;
             versions.push(version);
         }
@@ -123,17 +123,16 @@ impl Pipeline {
     fn judge_slice(&self, versions: &Versions, batch: CallBatch) -> StepResult {
         let cpu = || versions.0.first().map_or(Duration::ZERO, |version| version.thread_cpu());
         let (all, mut slice) = (batch.record_count(), TimeSlice::new(&cpu, batch));
-        let (mut done, mut records) = (Judged::default(), 0);
+        let (mut done, mut records) = (Judged::new(self.step_count), 0);
         loop {
             let (part_records, judged) = match slice.next() {
                 Ok(Some(part)) => (part.record_count(), self.judge(versions, part)),
                 Ok(None) => return StepResult { records, judged: Ok(done) },
-                Err(error) => (all - records, Err(step_error(error.into(), None))),
+                Err(error) => (all - records, Err(error.into())),
             };
             match judged {
-                Ok(Judged { outputs, rejected }) => {
-                    done.outputs.extend(outputs);
-                    done.rejected.extend(rejected);
+                Ok(part) => {
+                    done.extend(part);
                     records += part_records;
                 }
                 // The records before the error are done. The next job begins with it.
@@ -144,42 +143,83 @@ impl Pipeline {
     }
 
     fn judge(&self, versions: &Versions, mut batch: CallBatch) -> Result<Judged, StepError> {
-        let (mut versions, mut rejected) = (versions.0.iter(), BTreeMap::new());
+        let (mut versions, mut judged) = (versions.0.iter(), Judged::new(self.step_count));
         // None: the batch is unchanged.
         let mut outputs: Option<Vec<Output>> = None;
-        for step in &self.steps {
-            if let Some(outputs) = outputs.take() {
-                let Some(next) = next_batch(&batch, outputs) else {
-                    return Ok(Judged { outputs: Vec::new(), rejected });
-                };
+        for stage in &self.stages {
+            if let Some(outputs) = outputs {
+                let Some(next) = next_batch(&batch, outputs) else { return Ok(judged.finish(Vec::new())) };
                 batch = next;
             }
-            let (verdicts, module) = match step {
-                Step::Filter(filter) => (judge(filter, &batch), None),
-                Step::Module(extension) => {
+            outputs = match stage {
+                Stage::Scan(scan) => scan.run(&batch, &mut judged)?,
+                Stage::Module(step) => {
                     let version = versions.next().expect("each step that is a module has a version");
-                    let transform = extension.create(&**version);
-                    let transform =
-                        transform.map_err(|error| StepError::Busy(format!("{}: {error}", extension.module())))?;
-                    (judge(&*transform, &batch), Some(extension.module()))
+                    step.run(&**version, &batch, &mut judged)?
                 }
             };
-            let verdicts = verdicts.map_err(|fault| step_error(fault, module))?;
-            if !verdicts.iter().all(|verdict| *verdict == Verdict::Pass) {
-                let applied = apply(&batch, verdicts, module, &mut rejected);
-                outputs = Some(applied.map_err(|fault| step_error(fault, module))?);
+        }
+        let outputs = outputs.map_or_else(|| batch.records().map(|record| output(&record?)).collect(), Ok)?;
+        Ok(judged.finish(outputs))
+    }
+
+    fn modules(&self) -> impl Iterator<Item = &ModuleStep> {
+        self.stages.iter().filter_map(|stage| match stage {
+            Stage::Module(step) => Some(step),
+            Stage::Scan(_) => None,
+        })
+    }
+}
+
+impl ModuleStep {
+    /// As [`Scan::run`].
+    fn run(
+        &self,
+        version: &dyn ModuleVersion,
+        batch: &CallBatch,
+        judged: &mut Judged,
+    ) -> Result<Option<Vec<Output>>, StepError> {
+        let transform = self.extension.create(version);
+        let transform = transform.map_err(|error| StepError::Busy(format!("{}: {error}", self.extension.module())))?;
+        let outputs = judge(&*transform, batch).and_then(|verdicts| self.apply(batch, verdicts, judged));
+        outputs.map_err(|fault| match fault {
+            ModuleCallError::Busy(busy) => StepError::Busy(busy.reason),
+            fault => StepError::Failed(self.rejection(fault)),
+        })
+    }
+
+    fn apply(
+        &self,
+        batch: &CallBatch,
+        verdicts: Vec<Verdict>,
+        judged: &mut Judged,
+    ) -> Result<Option<Vec<Output>>, ModuleCallError> {
+        if verdicts.iter().all(|verdict| *verdict == Verdict::Pass) {
+            judged.passed[self.index].extend(batch.records().flatten().map(|record| record.offset));
+            return Ok(None);
+        }
+        let (mut outputs, mut room) = (Vec::new(), OutputRoom::default());
+        for (index, (record, verdict)) in batch.records().zip(verdicts).enumerate() {
+            let record = record?;
+            if let Verdict::Reject(reason) = verdict {
+                judged.rejected.entry(record.offset).or_insert(self.rejection(reason));
+            } else if verdict != Verdict::Drop {
+                let input = output(&record)?;
+                room.take(index, &input.record, &verdict)?;
+                let Verdict::Emit(emitted) = verdict else {
+                    outputs.push(input);
+                    continue;
+                };
+                let emitted = emitted.into_iter().map(|emitted| emitted.in_place_of(input.timestamp, &input.record));
+                outputs.extend(emitted.map(|(timestamp, record)| Output::new(input.offset, timestamp, record)));
             }
         }
-        let mut outputs = match outputs {
-            Some(outputs) => outputs,
-            None => {
-                let outputs: Result<_, MalformedRecord> = batch.records().map(|record| output(&record?)).collect();
-                outputs.map_err(|error| step_error(error.into(), None))?
-            }
-        };
-        // If a later step rejects one of a record's outputs, the record is rejected, with all of them.
-        outputs.retain(|output| !rejected.contains_key(&output.offset));
-        Ok(Judged { outputs, rejected })
+        judged.passed[self.index].extend(outputs.iter().map(|output| output.offset));
+        Ok(Some(outputs))
+    }
+
+    fn rejection(&self, reason: impl ToString) -> Rejection {
+        Rejection { module: Some(self.extension.module().clone()), step: Some(self.index), ..Rejection::new(reason) }
     }
 }
 
@@ -194,10 +234,22 @@ impl Versions {
     }
 }
 
-fn step_error(fault: ModuleCallError, module: Option<&ModuleRef>) -> StepError {
-    match fault {
-        ModuleCallError::Busy(busy) => StepError::Busy(busy.reason),
-        fault => StepError::Failed(Rejection { module: module.cloned(), reason: fault.to_string() }),
+fn json_map(pick: Option<&[String]>, set: &[(String, FieldSource)]) -> Result<JsonMap, JsonPointerError> {
+    let pick = pick.map(|pick| pick.iter().map(|pointer| pointer.parse()).collect()).transpose()?;
+    let set = set.iter().map(|(target, source)| {
+        let value = match source {
+            FieldSource::Constant(text) => MappedValue::Constant(text.clone()),
+            FieldSource::Pointer(pointer) => MappedValue::Input(pointer.parse()?),
+        };
+        Ok((target.parse()?, value))
+    });
+    Ok(JsonMap::new(pick, set.collect::<Result<_, _>>()?))
+}
+
+/// Adds a scan, unless it has nothing to do. The first one always lists the inputs.
+fn push_scan(stages: &mut Vec<Stage>, scan: Scan) {
+    if stages.is_empty() || !scan.is_empty() {
+        stages.push(Stage::Scan(scan));
     }
 }
 
@@ -210,37 +262,5 @@ fn next_batch(batch: &CallBatch, outputs: Vec<Output>) -> Option<CallBatch> {
 }
 
 fn output(record: &CallRecord<'_>) -> Result<Output, MalformedRecord> {
-    Ok(Output { offset: record.offset, timestamp: record.timestamp, record: record.to_record()? })
-}
-
-/// The outputs for verdicts on a batch. Adds the rejected records to `rejected`.
-fn apply(
-    batch: &CallBatch,
-    verdicts: Vec<Verdict>,
-    module: Option<&ModuleRef>,
-    rejected: &mut BTreeMap<Offset, Rejection>,
-) -> Result<Vec<Output>, ModuleCallError> {
-    let (mut outputs, mut room) = (Vec::new(), OutputRoom::default());
-    for (index, (record, verdict)) in batch.records().zip(verdicts).enumerate() {
-        let record = record?;
-        let input = match verdict {
-            Verdict::Drop | Verdict::Reject(_) => None,
-            Verdict::Pass | Verdict::Emit(_) => {
-                let input = output(&record)?;
-                room.take(index, &input.record, &verdict)?;
-                Some(input)
-            }
-        };
-        match (verdict, input) {
-            (Verdict::Emit(emitted), Some(Output { offset, timestamp, record })) => {
-                let emitted = emitted.into_iter().map(|emitted| emitted.in_place_of(timestamp, &record));
-                outputs.extend(emitted.map(|(timestamp, record)| Output { offset, timestamp, record }));
-            }
-            (Verdict::Reject(reason), _) => {
-                rejected.entry(record.offset).or_insert(Rejection { module: module.cloned(), reason });
-            }
-            (_, input) => outputs.extend(input),
-        }
-    }
-    Ok(outputs)
+    Ok(Output::new(record.offset, record.timestamp, record.to_record()?))
 }

@@ -1,175 +1,58 @@
-//! Runs the tasks of a processor: one for each partition of its sources. They are started again when the document
-//! changes, and stopped when the processor is paused or one of them fails.
+//! Runs the tasks of a processor. They are started again when the document or the version of its aggregator changes, and stopped
+//! when the processor is paused or one of them fails. Not here: which tasks it has (`start`).
 //!
 //! A runner keeps no engine alive while it waits.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+mod start;
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::thread;
 use std::time::Duration;
 
-use levada_model::{Offset, ProcessorName, TopicName};
-use levada_partition::{Isolation, WaitingReader};
-use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use levada_extension::{LogLevel, ModuleDigest};
+use levada_model::ProcessorName;
+use levada_partition::WaitingReader;
+use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::Processors;
-use super::session::{PositionError, begin_positions};
-use super::task::{Failure, Plan, Task, TaskEnd};
-use super::turn::Bisection;
-use super::types::{ProcessorState, ProcessorWaiting};
-use crate::catalog::Topic;
-use crate::counters::Counters;
-use crate::error::FetchError;
-use crate::metadata::{ProcessorImage, find_cycle};
+use super::control::Control;
+use super::halt::{Failure, Halt, TaskEnd};
+use super::stores::Stores;
+use super::task::reached;
+use super::types::ProcessorState;
+use crate::metadata::{Image, ProcessorImage, StateImage, find_cycle};
 use crate::read::PartitionKey;
 
-/// The wait before positions are begun again after an error.
+/// The wait before tasks are started again after an error.
 const RETRY_WAIT: Duration = Duration::from_millis(100);
 
-/// The state of a processor, and requests to its runner.
-pub(crate) struct Control {
-    /// Counts the changes of which the runner was notified.
-    changes: AtomicU64,
-    /// Whether a failed processor must start again.
-    retries: AtomicBool,
-    woken: Arc<Notify>,
-    status: watch::Sender<Status>,
-    closing: Notify,
-    progress: Mutex<BTreeMap<PartitionKey, Arc<Progress>>>,
+/// Everything in the metadata that the tasks of a processor depend on.
+#[derive(Clone)]
+pub(super) struct Definition {
+    pub(super) image: Arc<ProcessorImage>,
+    pub(super) state: Option<Arc<StateImage>>,
+    /// The version of its aggregator's module.
+    pub(super) aggregator: Option<ModuleDigest>,
 }
 
-#[derive(Clone, Debug)]
-struct Status {
-    /// The last change that the tasks have followed.
-    followed: u64,
-    state: ProcessorState,
-    /// Why tasks start later.
-    waiting: Option<String>,
-}
-
-impl Control {
-    pub(super) fn new(paused: bool) -> Self {
-        let state = if paused { ProcessorState::Paused } else { ProcessorState::Running };
-        Self {
-            changes: AtomicU64::new(0),
-            retries: AtomicBool::new(false),
-            woken: Arc::default(),
-            status: watch::Sender::new(Status { followed: 0, state, waiting: None }),
-            closing: Notify::new(),
-            progress: Mutex::default(),
-        }
-    }
-
-    pub(crate) fn state(&self) -> ProcessorState {
-        self.status.borrow().state.clone()
-    }
-
-    /// The counts of a partition's task, and why it waits.
-    pub(super) fn progress_of(&self, partition: PartitionKey) -> (Counts, Option<ProcessorWaiting>) {
-        let progress = self.progress.lock().get(&partition).cloned().unwrap_or_default();
-        let waiting = progress.waiting().or_else(|| {
-            let reason = self.status.borrow().waiting.clone()?;
-            Some(ProcessorWaiting { reason, offset: None, attempts: None })
+impl Definition {
+    pub(super) fn find(metadata: &Image, name: &ProcessorName) -> Option<Self> {
+        let image = metadata.processors.get(name)?.clone();
+        let aggregator = image.spec.aggregator().and_then(|(named, _)| {
+            let module = metadata.modules.get(&named.name)?;
+            Some(module.version(named.version.unwrap_or(module.active))?.digest)
         });
-        (progress.counts(), waiting)
+        Some(Self { image, state: metadata.states.get(name).cloned(), aggregator })
     }
 
-    /// Notifies the runner that the metadata have changed. With `retries`, a failed processor starts again. Returns the
-    /// number of this change.
-    pub(crate) fn notify(&self, retries: bool) -> u64 {
-        if retries {
-            self.retries.store(true, Ordering::Release);
-            self.status.send_if_modified(|status| {
-                let is_failed = matches!(status.state, ProcessorState::Failed { .. });
-                if is_failed {
-                    status.state = ProcessorState::Running;
-                }
-                is_failed
-            });
-        }
-        let number = self.changes.fetch_add(1, Ordering::AcqRel) + 1;
-        self.woken.notify_one();
-        number
-    }
-
-    /// Waits until the tasks have followed a change: old tasks have ended, and new ones run with committed positions.
-    pub(crate) async fn followed(&self, change: u64) {
-        // The sender is in `self`.
-        let _ = self.status.subscribe().wait_for(|status| status.followed >= change).await;
-    }
-
-    /// The runner has ended.
-    pub(super) fn end(&self) {
-        self.status.send_modify(|status| {
-            status.followed = u64::MAX;
-            status.waiting = None;
-            if thread::panicking() {
-                status.state = ProcessorState::Failed { reason: "its runner panicked".to_owned(), at: None };
-            }
-        });
-    }
-
-    /// Ends the runner, and the tasks wherever they are.
-    pub(super) fn close(&self) {
-        self.closing.notify_one();
-        self.end();
-    }
-
-    fn progress(&self, partition: PartitionKey) -> Arc<Progress> {
-        self.progress.lock().entry(partition).or_default().clone()
-    }
-}
-
-/// What the task of a partition has committed since the broker started, and why it waits. Later tasks of the partition
-/// continue it.
-#[derive(Debug, Default)]
-pub(super) struct Progress {
-    counts: Mutex<Counts>,
-    waiting: Mutex<Option<ProcessorWaiting>>,
-}
-
-/// Counts of a task.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Counts {
-    pub(super) skipped: u64,
-    pub(super) lost: u64,
-    pub(super) errors: u64,
-    pub(super) records_in: u64,
-    pub(super) records_out: u64,
-    pub(super) dead_letters: u64,
-}
-
-impl Progress {
-    /// Adds counts that are committed.
-    pub(super) fn add(&self, new: Counts, counters: &Counters) {
-        let mut counts = self.counts.lock();
-        counts.skipped += new.skipped;
-        counts.lost += new.lost;
-        counts.errors += new.errors;
-        counts.records_in += new.records_in;
-        counts.records_out += new.records_out;
-        counts.dead_letters += new.dead_letters;
-        counters.processor_skipped.add(new.skipped);
-        counters.processor_errors.add(new.errors);
-        counters.processor_records_in.add(new.records_in);
-        counters.processor_records_out.add(new.records_out);
-        counters.dead_letters.add(new.dead_letters);
-    }
-
-    fn counts(&self) -> Counts {
-        *self.counts.lock()
-    }
-
-    pub(super) fn set_waiting(&self, waiting: Option<ProcessorWaiting>) {
-        *self.waiting.lock() = waiting;
-    }
-
-    fn waiting(&self) -> Option<ProcessorWaiting> {
-        self.waiting.lock().clone()
+    /// Whether no command has changed it.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.image, &other.image)
+            && self.state.as_ref().map(Arc::as_ptr) == other.state.as_ref().map(Arc::as_ptr)
+            && self.aggregator == other.aggregator
     }
 }
 
@@ -179,11 +62,18 @@ pub(super) struct Runner {
     control: Arc<Control>,
     processors: Weak<Processors>,
     /// What the tasks have followed.
-    current: Option<Arc<ProcessorImage>>,
-    tasks: JoinSet<(PartitionKey, TaskEnd)>,
+    current: Option<Definition>,
+    /// Each returns the partitions that it read.
+    tasks: JoinSet<(Vec<PartitionKey>, TaskEnd)>,
+    /// The partitions that tasks read.
     running: BTreeSet<PartitionKey>,
     stop: watch::Sender<bool>,
     failure: Option<Failure>,
+    stores: Option<Arc<Stores>>,
+    /// Whether a window task has found a group of another task.
+    must_regroup: bool,
+    /// For changes of its topics.
+    waiters: Vec<WaitingReader>,
 }
 
 impl Runner {
@@ -197,6 +87,9 @@ impl Runner {
             running: BTreeSet::new(),
             stop: watch::Sender::new(false),
             failure: None,
+            stores: None,
+            must_regroup: false,
+            waiters: Vec::new(),
         }
     }
 
@@ -210,13 +103,14 @@ impl Runner {
             () = control.closing.notified() => {}
         }
         self.tasks.shutdown().await;
+        self.stores = None;
     }
 
     async fn follow_changes(&mut self) {
         loop {
             let change = self.control.changes.load(Ordering::Acquire);
             let Some(processors) = self.processors.upgrade() else { return };
-            let Some(image) = processors.context.metadata.image().processors.get(&self.name).cloned() else {
+            let Some(definition) = Definition::find(&processors.context.metadata.image(), &self.name) else {
                 drop(processors);
                 self.stop_tasks().await;
                 match self.processors.upgrade() {
@@ -224,17 +118,17 @@ impl Runner {
                     _ => return,
                 }
             };
-            self.follow(&processors, &image).await;
-            let mut waiters = Vec::new();
+            self.follow(&processors, &definition).await;
             let mut waiting = None;
-            if !image.paused && self.failure.is_none() {
-                match self.start_tasks(&processors, &image, &mut waiters).await {
-                    Ok(()) => {}
-                    Err(StartError::Temporary(reason)) => {
-                        tracing::warn!(processor = %self.name, %reason, "the tasks of a processor start later");
-                        waiting = Some(reason);
-                    }
-                    Err(StartError::Permanent(failure)) => self.failure = Some(failure),
+            match self.start(&processors, &definition).await {
+                Ok(()) => {}
+                // The metadata have changed.
+                Err(Halt::Regroup | Halt::Finished) => continue,
+                Err(Halt::Shutdown) => return,
+                Err(Halt::Failed(failure)) => self.fail(failure),
+                Err(Halt::Restart(reason) | Halt::Backoff(reason)) => {
+                    tracing::warn!(processor = %self.name, %reason, "the tasks of a processor start later");
+                    waiting = Some(reason);
                 }
             }
             drop(processors);
@@ -242,18 +136,32 @@ impl Runner {
                 self.stop_tasks().await;
             }
             let retry_at = waiting.as_ref().map(|_| Instant::now() + RETRY_WAIT);
-            self.publish(change, image.paused, waiting);
+            self.control.publish(change, self.state(definition.image.paused), waiting);
             self.wait(retry_at).await;
         }
     }
 
-    /// Stops the tasks if the processor was changed.
-    async fn follow(&mut self, processors: &Processors, image: &Arc<ProcessorImage>) {
+    /// Stops the tasks if the processor was changed or has failed.
+    async fn follow(&mut self, processors: &Processors, next: &Definition) {
         let retries = self.control.retries.swap(false, Ordering::AcqRel) && self.failure.is_some();
-        if retries || self.current.as_ref().is_none_or(|current| !Arc::ptr_eq(current, image)) {
+        let is_changed = retries || self.current.as_ref().is_none_or(|current| !current.is_same(next));
+        if is_changed || self.failure.is_some() {
             self.stop_tasks().await;
-            self.failure = self.find_running_cycle(processors, image);
-            self.current = Some(image.clone());
+        }
+        if !is_changed {
+            return;
+        }
+        self.failure = self.find_running_cycle(processors, &next.image);
+        if self.stores.as_ref().map(|stores| &stores.shared.layout) != next.state.as_ref().map(|state| &state.layout) {
+            (self.stores, self.must_regroup) = (None, false);
+            self.control.stores.send_replace(None);
+            self.control.progress.lock().clear();
+        }
+        if self.current.replace(next.clone()).is_some_and(|before| before.image.spec.steps != next.image.spec.steps) {
+            let of_stores = self.stores.iter().flat_map(|stores| &stores.all).map(|store| &store.progress);
+            for progress in self.control.progress.lock().values().chain(of_stores) {
+                progress.lock().counts.steps_out.clear();
+            }
         }
     }
 
@@ -268,49 +176,6 @@ impl Runner {
         Some(Failure { reason: format!("{cycle}; {remedy}"), at: None })
     }
 
-    /// Starts the missing tasks. Registers for changes of the topics first, so that none is lost.
-    async fn start_tasks(
-        &mut self,
-        processors: &Arc<Processors>,
-        image: &ProcessorImage,
-        waiters: &mut Vec<WaitingReader>,
-    ) -> Result<(), StartError> {
-        let plan = Plan::new(&self.name, image).map_err(|error| {
-            StartError::Permanent(Failure { reason: format!("its document is invalid: {error}"), at: None })
-        })?;
-        let plan = Arc::new(plan);
-        let sink = existing_topic(processors, "sink", &plan.spec.sink)?;
-        waiters.push(sink.watchers().register(Isolation::ReadUncommitted, Offset(0), &self.control.woken));
-        for source in &plan.spec.sources {
-            let topic = existing_topic(processors, "source", &source.topic)?;
-            waiters.push(topic.watchers().register(Isolation::ReadUncommitted, Offset(0), &self.control.woken));
-            let state = topic.state_full();
-            let available = state.partitions().filter(|partition| partition.is_available());
-            let missing = available.filter(|partition| !self.running.contains(&(topic.id(), partition.index())));
-            let missing: Vec<_> = missing.collect();
-            if missing.is_empty() {
-                continue;
-            }
-            begin_positions(&processors.context, &processors.groups, &plan.group, &topic, source.start).await?;
-            for partition in missing {
-                let key = (topic.id(), partition.index());
-                let task = Task {
-                    processors: self.processors.clone(),
-                    plan: plan.clone(),
-                    topic: topic.clone(),
-                    partition: partition.clone(),
-                    sink: sink.clone(),
-                    progress: self.control.progress(key),
-                    stop: self.stop.subscribe(),
-                    bisection: Bisection::default(),
-                };
-                self.running.insert(key);
-                self.tasks.spawn(async move { (key, task.run().await) });
-            }
-        }
-        Ok(())
-    }
-
     /// Stops all tasks after their current batch.
     async fn stop_tasks(&mut self) {
         self.stop.send_replace(true);
@@ -321,48 +186,55 @@ impl Runner {
         self.stop = watch::Sender::new(false);
     }
 
-    fn note_end(&mut self, ended: Result<(PartitionKey, TaskEnd), JoinError>) {
+    fn note_end(&mut self, ended: Result<(Vec<PartitionKey>, TaskEnd), JoinError>) {
         match ended {
-            Ok((partition, end)) => {
-                self.running.remove(&partition);
-                if let TaskEnd::Failed(failure) = end {
-                    tracing::warn!(processor = %self.name, reason = %failure.reason, "a processor stopped");
-                    self.failure.get_or_insert(failure);
+            Ok((partitions, end)) => {
+                partitions.iter().for_each(|partition| _ = self.running.remove(partition));
+                match end {
+                    TaskEnd::Stopped => (),
+                    TaskEnd::Regroup => self.must_regroup = true,
+                    TaskEnd::Failed(failure) => self.fail(failure),
                 }
             }
             Err(error) => {
-                let reason = format!("a task panicked: {error}");
-                tracing::error!(processor = %self.name, %reason, "a processor stopped");
-                self.failure.get_or_insert(Failure { reason, at: None });
+                // Its windows may be half changed.
+                self.stores = None;
+                self.control.stores.send_replace(None);
+                self.fail(Failure { reason: format!("a task panicked: {error}"), at: None });
             }
         }
     }
 
-    /// Publishes the state. The tasks have followed a change when all have started.
-    fn publish(&self, change: u64, paused: bool, waiting: Option<String>) {
-        let state = match &self.failure {
+    /// Keeps the first failure.
+    fn fail(&mut self, failure: Failure) {
+        if self.failure.is_none() {
+            tracing::warn!(processor = %self.name, reason = %failure.reason, "a processor stopped");
+            self.log(LogLevel::Error, &format!("the processor stopped: {}", failure.reason));
+            self.failure = Some(failure);
+        }
+    }
+
+    fn log(&self, level: LogLevel, message: &str) {
+        if let Some(processors) = self.processors.upgrade() {
+            self.control.log.write(processors.context.directory.now(), level, message);
+        }
+    }
+
+    fn state(&self, paused: bool) -> ProcessorState {
+        match &self.failure {
             _ if paused => ProcessorState::Paused,
             Some(Failure { reason, at }) => ProcessorState::Failed { reason: reason.clone(), at: at.clone() },
             None => ProcessorState::Running,
-        };
-        self.control.status.send_modify(|status| {
-            let followed = if waiting.is_none() { change } else { status.followed };
-            *status = Status { followed, state, waiting };
-        });
+        }
     }
 
     /// Waits for a change, the end of a task, or the time of a retry.
     async fn wait(&mut self, retry_at: Option<Instant>) {
         let woken = self.control.woken.clone();
-        let woken = async {
-            match retry_at {
-                Some(at) => drop(timeout_at(at, woken.notified()).await),
-                None => woken.notified().await,
-            }
-        };
         tokio::select! {
             biased;
-            () = woken => {}
+            () = woken.notified() => {}
+            () = reached(retry_at) => {}
             Some(ended) = self.tasks.join_next() => self.note_end(ended),
         }
     }
@@ -375,30 +247,4 @@ impl Drop for EndOnDrop {
     fn drop(&mut self) {
         self.0.end();
     }
-}
-
-/// Why tasks were not started.
-enum StartError {
-    /// They are started later.
-    Temporary(String),
-    Permanent(Failure),
-}
-
-impl From<PositionError> for StartError {
-    fn from(error: PositionError) -> Self {
-        match error {
-            PositionError::Fetch(FetchError::NotFound(_) | FetchError::Denied(_)) => {
-                Self::Permanent(Failure { reason: error.to_string(), at: None })
-            }
-            error => Self::Temporary(error.to_string()),
-        }
-    }
-}
-
-fn existing_topic(processors: &Processors, what: &str, name: &TopicName) -> Result<Arc<Topic>, StartError> {
-    let context = &processors.context;
-    context.catalog.get(name).ok_or_else(|| match context.metadata.image().topics.contains_key(name) {
-        true => StartError::Temporary(format!("the {what} topic {name} is being opened")),
-        false => StartError::Permanent(Failure { reason: format!("the {what} topic {name} was deleted"), at: None }),
-    })
 }

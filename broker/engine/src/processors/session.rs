@@ -1,150 +1,118 @@
-//! What a task has stored and not committed yet: its outputs, its position and, with `exactly-once`, the transaction of
-//! both.
+//! What a task has stored and not committed yet, and the transaction of it. A task does not wait for the disk after each append,
+//! but before its commit.
 //!
-//! Each task has a transactional id of its own, so that the open transaction of an earlier task is aborted first, and
-//! the earlier task can store nothing more. If the result of a commit was lost, the committed position shows whether it
-//! succeeded.
+//! Each task has a transactional id of its own, so that the open transaction of an earlier task is aborted first, and the earlier
+//! task can store nothing more. If the result of a commit was lost, the committed position shows whether it succeeded.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use levada_coordinator::{Committed, Producer, TransactionHandle, TransactionOutcome};
 use levada_extension::{ModuleCallError, TopicPartition};
-use levada_model::{GroupName, Offset, Record, Timestamp, TopicName, TransactionalId, limits};
-use levada_partition::{Isolation, Partition};
-use tokio::time::Instant;
+use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
+use levada_model::{GroupName, Principal, Record, Sequence, Timestamp, TransactionalId, limits};
+use levada_partition::{CpuWork, NewAppend, Partition, PendingAppend, run_cpu_work};
 
 use super::Processors;
-use super::pipeline::{Output, Rejection};
-use super::runner::{Counts, Progress};
-use super::task::{Halt, Plan};
+use super::halt::Halt;
+use super::judged::Rejection;
 use crate::catalog::Topic;
-use crate::context::Context;
-use crate::dead_letters::RecordLocation;
-use crate::error::{FetchError, GroupError, ProduceError};
-use crate::groups::Groups;
-use crate::metadata::{Guarantee, StartPosition};
-use crate::produce::{Idempotence, ProduceRecord, ProduceRequest};
-use crate::read::PartitionReader;
+use crate::error::{ProduceError, RecordFault};
+use crate::metadata::Guarantee;
+use crate::produce::{Accepted, Idempotence, ProduceRecord, ProduceRequest};
+
+/// Most records that are stored in one append.
+const PORTION_RECORDS_MAX: usize = 10_000;
+/// Most bytes that are stored in one append, except a single record.
+const PORTION_BYTES_MAX: usize = 1 << 20;
+/// With more bytes on their way to the disk, a task waits for them.
+const PENDING_BYTES_MAX: usize = 8 << 20;
+/// The same for the number of its appends.
+const PENDING_APPENDS_MAX: usize = 1_024;
+/// A task also waits if a partition has this many waiting appends, so that many tasks together do not fill its queue.
+const QUEUED_APPENDS_MAX: usize = 16;
 
 /// The result of storing outputs.
 pub(super) enum Stored {
-    /// They are stored.
+    /// They are on their way to the disk.
     All,
-    /// None is: the sink refuses these, each with the reason.
+    /// None is: the topic refuses these, each with the reason.
     Refused(Vec<(usize, String)>),
-    /// None is: the sink's validator failed, perhaps on one of them alone.
+    /// None is: the topic's validator failed, perhaps on one of them alone.
     Failed(Rejection),
 }
 
-/// The uncommitted work of a task.
+/// The uncommitted appends of a task. The default has no transactions.
+#[derive(Default)]
 pub(super) struct CommitSession {
-    plan: Arc<Plan>,
-    topic: Arc<Topic>,
-    partition: Arc<Partition>,
-    progress: Arc<Progress>,
-    position: Position,
-    committed: Position,
-    /// When the first change after the last commit was made.
-    changed_at: Option<Instant>,
-    /// The counts since the last commit.
-    counts: Counts,
-    /// Whether nothing after the position is stored.
-    is_whole: bool,
-    /// With `exactly-once`.
     producer: Option<Producer>,
     transaction: Option<TransactionHandle>,
+    /// Whether outputs and dead letters are in the transaction. Records of internal topics always are.
+    has_outputs: bool,
+    pending: Vec<Pending>,
+    pending_bytes: usize,
+}
+
+enum Pending {
+    Outputs(Accepted),
+    Internal(PendingAppend),
 }
 
 impl CommitSession {
-    /// Begins at the committed position.
+    /// Fences earlier tasks with this id. Returns when their last transaction has ended.
     pub(super) async fn open(
         processors: &Processors,
-        plan: &Arc<Plan>,
-        (topic, partition): (&Arc<Topic>, &Arc<Partition>),
-        progress: &Arc<Progress>,
+        id: &TransactionalId,
+        guarantee: Guarantee,
     ) -> Result<Self, Halt> {
-        let producer = match plan.spec.guarantee {
-            Guarantee::ExactlyOnce => {
-                let id = TransactionalId::of_processor(&plan.name, topic.id(), partition.index());
-                let timeout_ms = limits::PROCESSOR_TRANSACTION_TIMEOUT_MS;
-                Some(processors.transactions.start_producer(&id, timeout_ms).await?)
-            }
-            Guarantee::AtLeastOnce => None,
-        };
-        let at = TopicPartition { topic: topic.id(), partition: partition.index() };
-        let committed = processors.groups.positions(&plan.group).await?.get(&at).map(Position::from_commit);
-        let committed = committed.ok_or(Halt::Finished)?;
-        Ok(Self {
-            plan: plan.clone(),
-            topic: topic.clone(),
-            partition: partition.clone(),
-            progress: progress.clone(),
-            position: committed,
-            committed,
-            changed_at: None,
-            counts: Counts::default(),
-            is_whole: true,
-            producer,
-            transaction: None,
-        })
+        let producer = processors.transactions.start_producer(id, limits::PROCESSOR_TRANSACTION_TIMEOUT_MS).await?;
+        Ok(Self { producer: Some(producer), has_outputs: guarantee == Guarantee::ExactlyOnce, ..Self::default() })
     }
 
-    /// Next to process.
-    pub(super) fn position(&self) -> Offset {
-        self.position.next
+    /// Whether it has something to commit.
+    pub(super) fn has_work(&self) -> bool {
+        self.transaction.is_some() || !self.pending.is_empty()
     }
 
-    /// When the work must be committed; none without any.
-    pub(super) fn due(&self) -> Option<Instant> {
-        self.changed_at.map(|since| since + Duration::from_millis(self.plan.spec.commit_interval_ms))
+    /// Adds partitions to the transaction. One call for all of them waits for the disk once.
+    pub(super) async fn add_partitions(
+        &mut self,
+        processors: &Processors,
+        partitions: &[TopicPartition],
+    ) -> Result<(), Halt> {
+        let Some(transaction) = self.begin(processors).await? else { return Ok(()) };
+        Ok(processors.transactions.add_partitions(transaction, partitions).await?)
     }
 
-    pub(super) fn is_due(&self) -> bool {
-        self.due().is_some_and(|due| due <= Instant::now())
+    /// The transaction for outputs and dead letters; none without `exactly-once`.
+    pub(super) async fn output_transaction(
+        &mut self,
+        processors: &Processors,
+    ) -> Result<Option<TransactionHandle>, Halt> {
+        if self.has_outputs { self.begin(processors).await } else { Ok(None) }
     }
 
-    pub(super) fn counts(&mut self) -> &mut Counts {
-        &mut self.counts
-    }
-
-    /// Everything before `next` is done.
-    pub(super) fn move_to(&mut self, next: Offset) {
-        self.is_whole = true;
-        if self.position.next != next {
-            self.position.next = next;
-            self.note_change();
-        }
-    }
-
-    /// Whether it may be committed: nothing after the position is stored.
-    pub(super) fn is_whole(&self) -> bool {
-        self.is_whole
-    }
-
-    /// Records up to this timestamp were processed.
-    pub(super) fn note_time(&mut self, time: Option<Timestamp>) {
-        self.position.stream_time = self.position.stream_time.max(time);
-    }
-
-    /// Stores outputs in the sink, all or none.
+    /// Stores records in a user's topic, all or none.
     pub(super) async fn produce(
         &mut self,
         processors: &Processors,
-        sink: &Arc<Topic>,
-        outputs: &[Output],
+        who: &Principal,
+        topic: &Arc<Topic>,
+        records: Vec<ProduceRecord>,
     ) -> Result<Stored, Halt> {
-        let once = match self.begin(processors).await? {
+        let once = match self.output_transaction(processors).await? {
             Some(transaction) => Idempotence::Transaction { transaction, sequence: None },
             None => Idempotence::No,
         };
-        let records = outputs.iter().map(|output| ProduceRecord {
-            record: output.record.clone(),
-            timestamp: Some(output.timestamp),
-            partition: None,
-        });
-        let request = ProduceRequest { records: records.collect(), once, ..ProduceRequest::default() };
-        let produced = match processors.writer.produce_to(&self.plan.owner, sink, request).await {
+        let bytes = records.iter().map(|record| record.record.size_bytes()).sum();
+        let request = ProduceRequest { records, once, ..ProduceRequest::default() };
+        let accepted = match processors.writer.produce_to(who, topic, request).await {
+            Err(ProduceError::Records(wrong))
+                if wrong
+                    .iter()
+                    .any(|(_, fault)| matches!(fault, RecordFault::Retiring(_) | RecordFault::NoPartition(_))) =>
+            {
+                return Err(Halt::Restart(format!("the partitions of {} have changed", topic.name())));
+            }
             Err(ProduceError::Records(wrong)) => {
                 let wrong = wrong.into_iter().map(|(index, error)| (index, error.to_string()));
                 return Ok(Stored::Refused(wrong.collect()));
@@ -156,157 +124,118 @@ impl CommitSession {
                     ModuleCallError::Busy(_) | ModuleCallError::NotLoaded { .. } | ModuleCallError::Off
                 ) =>
             {
-                return Ok(Stored::Failed(Rejection { module: Some(module), reason: fault.to_string() }));
+                return Ok(Stored::Failed(Rejection { module: Some(module), ..Rejection::new(fault) }));
             }
-            produced => produced?,
+            accepted => accepted?,
         };
-        if let Some(error) = produced.records.iter().find_map(|placed| placed.as_ref().err()) {
-            return Err((&**error).into());
-        }
-        self.is_whole = false;
-        self.counts.records_out += outputs.len() as u64;
+        let queued = topic.state().partitions().map(|partition| partition.waiting_appends()).max();
+        self.add_pending(Pending::Outputs(accepted), bytes, queued.unwrap_or(0)).await?;
         Ok(Stored::All)
     }
 
-    pub(super) async fn store_dead_letter(
+    /// Stores records in a partition of an internal topic, which was added to the transaction. No limit of a topic applies: they
+    /// come from records that were accepted once.
+    pub(super) async fn append(
+        &mut self,
+        partition: &Arc<Partition>,
+        records: Vec<(Timestamp, Record)>,
+    ) -> Result<(), Halt> {
+        let transaction = self.transaction.expect("the partition was added to the transaction");
+        let producer = Some((transaction.producer_id, transaction.producer_epoch, Sequence(0)));
+        let new = NewBatch { producer, transactional: true, ..NewBatch::default() };
+        let mut rest = records.into_iter();
+        while rest.len() > 0 {
+            let count = portion_len(rest.as_slice().iter().map(|(_, record)| record));
+            let portion: Vec<_> = rest.by_ref().take(count).collect();
+            let bytes = portion.iter().map(|(_, record)| record.size_bytes()).sum();
+            let keyless = portion.iter().any(|(_, record)| record.key.is_none());
+            let batch = run_cpu_work(CpuWork::Check, bytes, move || {
+                let mut builder = BatchBuilder::new(new, bytes);
+                portion.iter().for_each(|(time, record)| builder.push(*time, record));
+                builder.finish().expect("it is not compressed")
+            });
+            let (batches, check) = (vec![batch.await], SequenceCheck::Assigned);
+            let append = partition.push(NewAppend { batches, check, expected_offset: None, keyless })?;
+            self.add_pending(Pending::Internal(append), bytes, partition.waiting_appends()).await?;
+        }
+        Ok(())
+    }
+
+    /// Does everything for a commit except its end. After an error, the transaction is certainly not committed.
+    pub(super) async fn prepare(
         &mut self,
         processors: &Processors,
-        to: &TopicName,
-        letter: &Record,
-        (topic, partition, offset): &RecordLocation,
+        group: &GroupName,
+        positions: Vec<(TopicPartition, Committed)>,
     ) -> Result<(), Halt> {
-        let transaction = self.begin(processors).await?;
-        self.is_whole = false;
-        let location = format!("{topic} {partition} {offset}");
-        processors.dead_letters.store(to, letter, &location, transaction).await?;
-        self.counts.dead_letters += 1;
-        Ok(())
+        if positions.is_empty() {
+            return self.flush().await;
+        }
+        let Some(transaction) = self.begin(processors).await? else {
+            self.flush().await?;
+            return Ok(processors.groups.commit_positions(group, positions).await?);
+        };
+        // The appends continue meanwhile.
+        let pending = processors.groups.pending_positions(group, positions).await?;
+        processors.transactions.add_offsets(transaction, pending).await?;
+        self.flush().await
     }
 
-    /// Commits the work, if there is any.
+    /// Commits a prepared transaction. Returns when it can be read. After an error, the outcome is not known.
     pub(super) async fn commit(&mut self, processors: &Processors) -> Result<(), Halt> {
-        assert!(self.is_whole, "stored outputs are never committed without the position after their inputs");
-        if self.position == self.committed && self.transaction.is_none() {
-            self.changed_at = None;
-            return Ok(());
+        if let Some(transaction) = self.transaction {
+            self.producer = Some(processors.transactions.end(transaction, TransactionOutcome::Commit).await?);
+            self.transaction = None;
         }
-        let context = &processors.context;
-        let commits = vec![self.position.to_commit(context, &self.topic, &self.partition)];
-        match self.begin(processors).await? {
-            Some(transaction) => {
-                let pending = processors.groups.pending_positions(&self.plan.group, commits).await?;
-                processors.transactions.add_offsets(transaction, pending).await?;
-                self.producer = Some(processors.transactions.end(transaction, TransactionOutcome::Commit).await?);
-                self.transaction = None;
-            }
-            None => processors.groups.commit_positions(&self.plan.group, commits).await?,
-        }
-        self.committed = self.position;
-        self.changed_at = None;
-        self.progress.add(std::mem::take(&mut self.counts), &context.counters);
         Ok(())
     }
 
-    /// Aborts uncommitted work at once, so that readers do not wait for its timeout. If this fails, the next task does
-    /// it.
-    pub(super) async fn abort(mut self, processors: &Processors) {
-        if let Some(transaction) = self.transaction.take()
+    /// Aborts uncommitted work at once, so that readers do not wait for its timeout. If this fails, the next task does it.
+    pub(super) async fn abort(self, processors: &Processors) {
+        if let Some(transaction) = self.transaction
             && let Err(error) = processors.transactions.end(transaction, TransactionOutcome::Abort).await
         {
-            tracing::debug!(processor = %self.plan.name, %transaction, %error, "a transaction is aborted later");
+            tracing::debug!(%transaction, %error, "a transaction of a processor is aborted later");
         }
     }
 
-    /// The transaction for the next write; none without `exactly-once`.
     async fn begin(&mut self, processors: &Processors) -> Result<Option<TransactionHandle>, Halt> {
-        self.note_change();
         if let (None, Some(producer)) = (self.transaction, self.producer) {
             self.transaction = Some(processors.transactions.begin(producer).await?);
         }
         Ok(self.transaction)
     }
 
-    fn note_change(&mut self) {
-        self.changed_at.get_or_insert_with(Instant::now);
-    }
-}
-
-/// The position of a task. It is a committed offset of the processor's group, with the stream time as metadata.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
-    /// Next to process.
-    pub(super) next: Offset,
-    /// The highest timestamp of a processed record.
-    pub(super) stream_time: Option<Timestamp>,
-}
-
-impl Position {
-    pub(super) fn from_commit(committed: &Committed) -> Self {
-        Self { next: committed.offset, stream_time: committed.metadata.parse().ok().map(Timestamp) }
+    async fn add_pending(&mut self, append: Pending, bytes: usize, queued: usize) -> Result<(), Halt> {
+        self.pending.push(append);
+        self.pending_bytes += bytes;
+        let is_much = self.pending_bytes > PENDING_BYTES_MAX || self.pending.len() > PENDING_APPENDS_MAX;
+        if is_much || queued >= QUEUED_APPENDS_MAX { self.flush().await } else { Ok(()) }
     }
 
-    pub(super) fn to_commit(
-        self,
-        context: &Context,
-        topic: &Topic,
-        partition: &Partition,
-    ) -> (TopicPartition, Committed) {
-        let committed = Committed {
-            offset: self.next,
-            leader_epoch: partition.leader_epoch(),
-            committed_at: context.directory.time_range().latest,
-            metadata: self.stream_time.map_or(String::new(), |time| time.0.to_string()),
-        };
-        (TopicPartition { topic: topic.id(), partition: partition.index() }, committed)
-    }
-}
-
-/// Commits the first position in each partition of a source that has none. In a new source, the partitions begin where
-/// the document says. Partitions that were added later begin at their start.
-pub(super) async fn begin_positions(
-    context: &Context,
-    groups: &Groups,
-    group: &GroupName,
-    topic: &Arc<Topic>,
-    start: StartPosition,
-) -> Result<(), PositionError> {
-    let committed = groups.positions(group).await?;
-    let state = topic.state_full();
-    let is_new = !committed.keys().any(|at| at.topic == topic.id());
-    let mut commits = Vec::new();
-    for partition in state.partitions().filter(|partition| partition.is_available()) {
-        if committed.contains_key(&TopicPartition { topic: topic.id(), partition: partition.index() }) {
-            continue;
+    /// Waits until all appends are stored. Its errors never allow a commit.
+    async fn flush(&mut self) -> Result<(), Halt> {
+        self.pending_bytes = 0;
+        for pending in std::mem::take(&mut self.pending) {
+            match pending {
+                Pending::Internal(append) => _ = append.result().await?,
+                Pending::Outputs(accepted) => {
+                    if let Some(error) = accepted.produced().await.records.into_iter().find_map(Result::err) {
+                        return Err((&*error).into());
+                    }
+                }
+            }
         }
-        let start = if is_new { start } else { StartPosition::Earliest };
-        let next = resolve_position(context, topic, partition, start).await?;
-        commits.push(Position { next, stream_time: None }.to_commit(context, topic, partition));
+        Ok(())
     }
-    if commits.is_empty() {
-        return Ok(());
-    }
-    Ok(groups.commit_positions(group, commits).await?)
 }
 
-/// The offset of a start position, between the log start and the high watermark.
-pub(crate) async fn resolve_position(
-    context: &Context,
-    topic: &Topic,
-    partition: &Arc<Partition>,
-    start: StartPosition,
-) -> Result<Offset, FetchError> {
-    let reader = PartitionReader { context, topic, partition, isolation: Isolation::ReadCommitted };
-    let offset = reader.resolve(start).await?;
-    Ok(offset.min(partition.high_watermark()).max(partition.log_start()))
-}
-
-/// Why positions were not read or committed.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum PositionError {
-    /// The group's coordinator failed.
-    #[error(transparent)]
-    Group(#[from] GroupError),
-    /// The offset of a start position was not found.
-    #[error(transparent)]
-    Fetch(#[from] FetchError),
+/// How many of the first records are stored in one append: at least one.
+pub(super) fn portion_len<'a>(records: impl Iterator<Item = &'a Record>) -> usize {
+    let mut bytes = 0;
+    let fitting = records.take(PORTION_RECORDS_MAX).take_while(|record| {
+        bytes += record.size_bytes();
+        bytes <= PORTION_BYTES_MAX
+    });
+    fitting.count().max(1)
 }

@@ -1,80 +1,37 @@
-//! The task for one source partition of a processor: processes batch after batch, and commits its position, until it is
-//! stopped or cannot continue. Not here: how a batch is processed (`turn`).
+//! What all tasks of processors do: take turns and commit, until they are stopped or cannot continue. Not here: what a turn does
+//! (`forward_task`, `regroup_task`, `window_task`).
 //!
-//! If no record is the cause (the host has no room, a module cannot be loaded, the disk is full), it waits and reports
-//! the reason. While it waits, it keeps neither an engine nor records in memory.
+//! If no record is the cause (the host has no room, a module cannot be loaded, the disk is full), a task waits and reports the
+//! reason. While it waits, it keeps no engine alive.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use levada_extension::JsonPointerError;
-use levada_model::{Backoff, GroupName, Offset, Principal, ProcessorName, limits};
-use levada_partition::{Isolation, Partition, PartitionError};
-use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
+use levada_extension::LogLevel;
+use levada_model::{Backoff, GroupName, Offset, Principal, ProcessorName, TopicId};
+use levada_partition::Isolation;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Processors;
+use super::control::Control;
+use super::halt::{Halt, TaskEnd};
 use super::pipeline::Pipeline;
-use super::runner::Progress;
 use super::session::CommitSession;
-use super::turn::{Bisection, Turn};
-use super::types::{FailedRecord, ProcessorWaiting};
+use super::source::Source;
+use super::types::ProcessorWaiting;
 use crate::catalog::Topic;
-use crate::dead_letters::DeadLetterError;
-use crate::error::{FetchError, GroupError, ProduceError, StoreError, TopicError, TransactionError};
-use crate::metadata::{ProcessorImage, ProcessorSpec};
+use crate::metadata::ProcessorSpec;
 
 /// The longest wait before a retry.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The waits before a retry.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), RETRY_WAIT_MAX);
-
-/// Why a processor stopped.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Failure {
-    pub(super) reason: String,
-    /// The record that failed, if it is one.
-    pub(super) at: Option<Box<FailedRecord>>,
-}
-
-/// How a task has ended.
-pub(super) enum TaskEnd {
-    /// It was stopped, or has nothing left to do. Its work is committed unless the engine closes.
-    Stopped,
-    /// The processor must stop.
-    Failed(Failure),
-}
-
-/// Why a task does not continue with the next batch.
-#[derive(Debug)]
-pub(super) enum Halt {
-    /// It starts again at its committed position.
-    Restart(String),
-    /// It continues after a wait. Nothing after its position is stored.
-    Backoff(String),
-    /// The processor must stop.
-    Failed(Failure),
-    /// It has nothing left to do: the partition was dropped, or has no committed position. The runner decides what
-    /// follows.
-    Finished,
-    /// The engine is closed or dropped.
-    Shutdown,
-}
-
-impl Halt {
-    /// An error that a retry does not solve.
-    pub(super) fn failed(reason: impl ToString) -> Self {
-        Self::Failed(Failure { reason: reason.to_string(), at: None })
-    }
-
-    /// Adds the record that caused it.
-    pub(super) fn with_record(self, record: FailedRecord) -> Self {
-        match self {
-            Self::Failed(Failure { reason, at: None }) => Self::Failed(Failure { reason, at: Some(Box::new(record)) }),
-            other => other,
-        }
-    }
-}
+/// The time between two commits is at least this many times the duration of the first one, so that commits use a small part of
+/// a busy machine.
+const COMMIT_PAUSE_FACTOR: u32 = 20;
+/// The limit of that time.
+const COMMIT_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// A processor's document, prepared for its tasks.
 pub(super) struct Plan {
@@ -84,120 +41,166 @@ pub(super) struct Plan {
     /// The principal for which records are read and written.
     pub(super) owner: Principal,
     pub(super) spec: Arc<ProcessorSpec>,
-    pub(super) pipeline: Arc<Pipeline>,
+    pub(super) sink: Arc<Topic>,
+    /// The topic for late records.
+    pub(super) late: Option<Arc<Topic>>,
     /// For the batches of this processor that are processed at the same time.
-    pub(super) permits: Semaphore,
+    pub(super) permits: Arc<Semaphore>,
+    pub(super) control: Arc<Control>,
+    pub(super) processors: Weak<Processors>,
+    /// True when the tasks must stop after their current batch. The same if the sender was dropped.
+    pub(super) stop: watch::Receiver<bool>,
 }
 
-impl Plan {
-    /// # Errors
-    /// When another version of the broker accepted the document.
-    pub(super) fn new(name: &ProcessorName, image: &ProcessorImage) -> Result<Self, JsonPointerError> {
-        Ok(Self {
-            name: name.clone(),
-            group: GroupName::of_processor(name),
-            owner: image.owner.clone(),
-            spec: image.spec.clone(),
-            pipeline: Arc::new(Pipeline::new(&image.spec)?),
-            permits: Semaphore::new(limits::PROCESSOR_BATCHES_EACH_MAX),
-        })
+/// What distinguishes the kinds of tasks.
+pub(super) trait Work {
+    /// Opens the task's session, and sets its sources to their committed positions.
+    async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt>;
+
+    /// Processes the next records, about one batch.
+    async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt>;
+
+    /// Commits the work, and reports it.
+    async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt>;
+
+    /// Follows each `open`, when the task ends or starts again. Forgets what is not committed.
+    async fn close(&mut self, task: &mut Task) {
+        task.sources.iter().for_each(|source| source.progress.lock().position = None);
     }
 }
 
-/// The task for one partition.
+/// The result of a turn. Nothing after the positions is stored.
+pub(super) enum Turn {
+    /// There may be more records.
+    Done,
+    /// The same, but the task must commit first.
+    Commit,
+    /// There were no records. With a duration, the next turn comes after it at the latest.
+    Nothing(Option<Duration>),
+    /// A record or a window of the source with this index failed, and is retried after a wait.
+    Retry(usize, ProcessorWaiting),
+}
+
+/// What all kinds of tasks have.
 pub(super) struct Task {
-    pub(super) processors: Weak<Processors>,
     pub(super) plan: Arc<Plan>,
-    pub(super) topic: Arc<Topic>,
-    pub(super) partition: Arc<Partition>,
-    pub(super) sink: Arc<Topic>,
-    pub(super) progress: Arc<Progress>,
-    /// True when it must stop after the current batch. The same if the sender was dropped.
-    pub(super) stop: watch::Receiver<bool>,
-    /// The search for records that fail.
-    pub(super) bisection: Bisection,
+    pub(super) pipeline: Arc<Pipeline>,
+    /// Only a regroup task has more than one.
+    pub(super) sources: Vec<Source>,
+    pub(super) session: CommitSession,
+    /// When the work must be committed; none without any.
+    due: Option<Instant>,
+    /// The end of the pause after the last commit.
+    rested_at: Instant,
 }
 
 impl Task {
-    /// Runs until it is stopped or cannot continue.
-    pub(super) async fn run(mut self) -> TaskEnd {
-        let end = self.run_attempts().await;
-        self.progress.set_waiting(None);
-        end
+    pub(super) fn new(plan: Arc<Plan>, pipeline: Arc<Pipeline>, sources: Vec<Source>) -> Self {
+        Self { plan, pipeline, sources, session: CommitSession::default(), due: None, rested_at: Instant::now() }
     }
 
-    async fn run_attempts(&mut self) -> TaskEnd {
+    /// Runs until it is stopped or cannot continue.
+    pub(super) async fn run(mut self, mut work: impl Work) -> TaskEnd {
         let mut backoff = BACKOFF;
-        loop {
+        let end = loop {
             let began = Instant::now();
-            match self.run_from_committed().await {
-                Ok(()) | Err(Halt::Shutdown | Halt::Finished) => return TaskEnd::Stopped,
-                Err(Halt::Failed(failure)) => return TaskEnd::Failed(failure),
+            let result = self.run_from_committed(&mut work).await;
+            if let Some(processors) = self.plan.processors.upgrade() {
+                std::mem::take(&mut self.session).abort(&processors).await;
+            }
+            work.close(&mut self).await;
+            match result {
+                Ok(()) | Err(Halt::Shutdown | Halt::Finished) => break TaskEnd::Stopped,
+                Err(Halt::Regroup) => break TaskEnd::Regroup,
+                Err(Halt::Failed(failure)) => break TaskEnd::Failed(failure),
                 Err(Halt::Restart(reason) | Halt::Backoff(reason)) => {
-                    let (processor, topic) = (&self.plan.name, self.topic.name());
-                    let partition = self.partition.index();
-                    tracing::warn!(%processor, %topic, %partition, %reason, "a task of a processor restarts");
-                    self.set_waiting(reason);
+                    let (topic, partition) = (self.sources[0].topic.name(), self.sources[0].partition.index());
+                    tracing::warn!(processor = %self.plan.name, %topic, %partition, %reason, "a task of a processor restarts");
+                    self.set_waiting(Some(reason));
                 }
             }
             if began.elapsed() > RETRY_WAIT_MAX {
                 backoff.reset();
             }
             if !self.sleep(backoff.next_wait()).await {
-                return TaskEnd::Stopped;
+                break TaskEnd::Stopped;
             }
+        };
+        self.set_waiting(None);
+        end
+    }
+
+    /// Notes that there is something to commit.
+    pub(super) fn note_change(&mut self) {
+        let interval = Duration::from_millis(self.plan.spec.commit_interval_ms);
+        self.due.get_or_insert_with(|| self.rested_at.max(Instant::now() + interval));
+    }
+
+    /// Prepares the commit of the session with the positions that have moved. For `mark`, see `positions`.
+    pub(super) async fn prepare_commit(&mut self, processors: &Processors, mark: Option<TopicId>) -> Result<(), Halt> {
+        let moved = self.sources.iter().filter(|source| source.has_moved());
+        let positions =
+            moved.map(|it| it.position.to_commit(&processors.context, &it.topic, &it.partition, mark)).collect();
+        self.session.prepare(processors, &self.plan.group, positions).await
+    }
+
+    /// The whole commit of a task without state.
+    pub(super) async fn commit_positions(
+        &mut self,
+        processors: &Processors,
+        mark: Option<TopicId>,
+    ) -> Result<(), Halt> {
+        self.prepare_commit(processors, mark).await?;
+        self.session.commit(processors).await?;
+        self.sources.iter_mut().for_each(|source| source.report_commit(&processors.context.counters, |_| ()));
+        Ok(())
+    }
+
+    /// Waits for the permits to process a batch: first one of this processor, then one of all processors. None if the task must
+    /// stop or commit before that.
+    pub(super) async fn permits(&self, processors: &Processors) -> Option<[OwnedSemaphorePermit; 2]> {
+        let permits = async {
+            let own = self.plan.permits.clone().acquire_owned().await.expect("it is never closed");
+            [own, processors.permits.clone().acquire_owned().await.expect("it is never closed")]
+        };
+        tokio::select! {
+            biased;
+            () = self.plan.stopped() => None,
+            permits = permits => Some(permits),
+            () = reached(self.due) => None,
         }
     }
 
-    /// Runs from the committed position. Returns when it is stopped.
-    async fn run_from_committed(&mut self) -> Result<(), Halt> {
+    /// Runs from the committed positions. Returns when it is stopped.
+    async fn run_from_committed(&mut self, work: &mut impl Work) -> Result<(), Halt> {
+        self.due = None;
         self.check_topics()?;
-        let processors = self.processors.upgrade().ok_or(Halt::Shutdown)?;
-        let partition = (&self.topic, &self.partition);
-        let mut session = CommitSession::open(&processors, &self.plan, partition, &self.progress).await?;
+        let processors = self.plan.processors.upgrade().ok_or(Halt::Shutdown)?;
+        work.open(self, &processors).await?;
         drop(processors);
-        let result = self.process_batches(&mut session).await;
-        if result.is_err()
-            && let Some(processors) = self.processors.upgrade()
-        {
-            session.abort(&processors).await;
-        }
-        result
-    }
-
-    async fn process_batches(&mut self, session: &mut CommitSession) -> Result<(), Halt> {
         let mut backoff = BACKOFF;
         loop {
-            let processors = self.processors.upgrade().ok_or(Halt::Shutdown)?;
-            if self.is_stopped() {
-                return session.commit(&processors).await;
+            let processors = self.plan.processors.upgrade().ok_or(Halt::Shutdown)?;
+            if self.plan.is_stopped() {
+                return self.commit(work, &processors).await;
             }
-            let turn = self.take_turn(&processors, session).await;
-            let commits = match &turn {
-                Ok(Turn::Done | Turn::Nothing) => session.is_due(),
-                // Before a long wait, so that readers get what is done.
-                Ok(Turn::Retry(..)) | Err(Halt::Backoff(_) | Halt::Failed(_) | Halt::Finished) => session.is_whole(),
-                Err(Halt::Restart(_) | Halt::Shutdown) => false,
-            };
-            if commits {
-                session.commit(&processors).await?;
-            }
+            let turn = self.take_turn(work, &processors).await;
             drop(processors);
             match turn {
-                Ok(Turn::Retry(waiting, attempts)) => {
-                    self.progress.set_waiting(Some(waiting));
-                    self.sleep(BACKOFF.wait_after(attempts)).await;
+                Ok(Turn::Retry(source, waiting)) => {
+                    let wait = BACKOFF.wait_after(waiting.attempts.unwrap_or(1));
+                    self.sources[source].progress.lock().waiting = Some(waiting);
+                    self.sleep(wait).await;
                 }
-                Err(Halt::Backoff(reason)) if session.is_whole() => {
+                Err(Halt::Backoff(reason)) if self.is_whole() => {
                     tracing::debug!(processor = %self.plan.name, %reason, "a task of a processor waits");
-                    self.set_waiting(reason);
+                    self.set_waiting(Some(reason));
                     self.sleep(backoff.next_wait()).await;
                 }
                 Ok(turn) => {
-                    self.progress.set_waiting(None);
                     backoff.reset();
-                    if let Turn::Nothing = turn {
-                        self.wait(session).await;
+                    if let Turn::Nothing(wait_max) = turn {
+                        self.wait(wait_max).await;
                     }
                 }
                 Err(halt) => return Err(halt),
@@ -205,159 +208,121 @@ impl Task {
         }
     }
 
-    /// Waits for the permits to process a batch: first one of this processor, then one of all processors. None if the
-    /// task must stop or commit before that.
-    pub(super) async fn permits<'a>(
-        &self,
-        plan: &'a Plan,
-        processors: &'a Processors,
-        session: &CommitSession,
-    ) -> Option<[SemaphorePermit<'a>; 2]> {
-        let (mut stop, due) = (self.stop.clone(), session.due());
-        let due = async {
-            match due {
-                Some(due) => sleep_until(due).await,
-                None => std::future::pending().await,
-            }
+    /// Takes a turn, and commits if it is time for that.
+    async fn take_turn(&mut self, work: &mut impl Work, processors: &Processors) -> Result<Turn, Halt> {
+        let turn = match self.check_topics() {
+            Ok(()) => work.take_turn(self, processors).await,
+            Err(halt) => Err(halt),
         };
-        let permits = async {
-            let own = plan.permits.acquire().await.expect("it is never closed");
-            [own, processors.permits.acquire().await.expect("it is never closed")]
-        };
-        tokio::select! {
-            biased;
-            _ = stop.wait_for(|stops| *stops) => None,
-            permits = permits => Some(permits),
-            () = due => None,
+        if self.session.has_work() || self.sources.iter().any(Source::has_moved) {
+            self.note_change();
         }
+        let commits = match &turn {
+            Ok(Turn::Done | Turn::Nothing(_) | Turn::Commit) => {
+                self.set_waiting(None);
+                matches!(turn, Ok(Turn::Commit)) || self.due.is_some_and(|due| due <= Instant::now())
+            }
+            // Before a long wait, so that readers get what is done.
+            Ok(Turn::Retry(..)) | Err(Halt::Backoff(_) | Halt::Failed(_) | Halt::Finished | Halt::Regroup) => {
+                self.is_whole()
+            }
+            Err(Halt::Restart(_) | Halt::Shutdown) => false,
+        };
+        if commits {
+            self.commit(work, processors).await?;
+        }
+        // A commit may leave work, such as the rest of a sweep.
+        if commits && matches!(turn, Ok(Turn::Nothing(_))) { Ok(Turn::Done) } else { turn }
+    }
+
+    /// Commits the work, if there is any.
+    async fn commit(&mut self, work: &mut impl Work, processors: &Processors) -> Result<(), Halt> {
+        assert!(self.is_whole(), "stored outputs are never committed without the position after their inputs");
+        if self.due.take().is_none() {
+            return Ok(());
+        }
+        let began = Instant::now();
+        let _permit = processors.commits.acquire().await.expect("it is never closed");
+        work.commit(self, processors).await.map_err(|halt| match halt {
+            Halt::Backoff(reason) => Halt::Restart(reason),
+            halt => halt,
+        })?;
+        let duration = began.elapsed();
+        processors.context.counters.processor_commits.observe(duration);
+        self.rested_at = began + (duration * COMMIT_PAUSE_FACTOR).min(COMMIT_PAUSE_MAX);
+        Ok(())
+    }
+
+    fn is_whole(&self) -> bool {
+        self.sources.iter().all(|source| source.is_whole)
     }
 
     /// Reports why it waits, if no record is the cause.
-    fn set_waiting(&self, reason: String) {
-        self.progress.set_waiting(Some(ProcessorWaiting { reason, offset: None, attempts: None }));
-    }
-
-    /// Checks that source, sink and partition exist.
-    pub(super) fn check_topics(&self) -> Result<(), Halt> {
-        for (what, topic) in [("source", &self.topic), ("sink", &self.sink)] {
-            if topic.is_deleted() {
-                return Err(Halt::failed(format!("the {what} topic {} was deleted", topic.name())));
-            }
+    fn set_waiting(&self, reason: Option<String>) {
+        let waiting = reason.map(ProcessorWaiting::because);
+        if let Some(new) = waiting.as_ref().filter(|_| self.sources[0].progress.lock().waiting != waiting) {
+            self.plan.log(LogLevel::Warn, &format!("a task waits: {}", new.reason));
         }
-        if self.is_dropped() { Err(Halt::Finished) } else { Ok(()) }
+        self.sources.iter().for_each(|source| source.progress.lock().waiting.clone_from(&waiting));
     }
 
-    /// Whether the partition was dropped, after all its records had expired.
-    fn is_dropped(&self) -> bool {
-        let state = self.topic.state();
-        state.partition(self.partition.index()).is_none_or(|partition| !Arc::ptr_eq(partition, &self.partition))
-    }
-
-    /// Whether the next turn has something to do.
-    pub(super) fn has_news(&self, position: Offset) -> bool {
-        let partition = &self.partition;
-        let is_gone = self.topic.is_deleted() || self.sink.is_deleted() || self.is_dropped();
-        let is_outside = partition.log_start() > position || position > partition.high_watermark();
-        is_gone || is_outside || partition.last_stable_offset() > position
+    /// Checks that sources and sink exist.
+    fn check_topics(&self) -> Result<(), Halt> {
+        if self.plan.sink.is_deleted() {
+            return Err(Halt::failed(format!("the sink topic {} was deleted", self.plan.sink.name())));
+        }
+        self.sources.iter().try_for_each(Source::check)
     }
 
     /// Waits for records, for the next commit, or until it is stopped.
-    async fn wait(&mut self, session: &CommitSession) {
-        let (woken, position) = (Arc::new(Notify::new()), session.position());
-        let _waiters = [
-            self.partition.waiters().register(Isolation::ReadCommitted, position, &woken),
-            self.topic.watchers().register(Isolation::ReadUncommitted, Offset(0), &woken),
-            self.sink.watchers().register(Isolation::ReadUncommitted, Offset(0), &woken),
-        ];
-        if self.has_news(position) || self.is_stopped() {
+    async fn wait(&self, wait_max: Option<Duration>) {
+        let woken = Arc::new(Notify::new());
+        let mut waiters = vec![self.plan.sink.watchers().register(Isolation::ReadUncommitted, Offset(0), &woken)];
+        for Source { topic, partition, position, .. } in &self.sources {
+            waiters.push(partition.waiters().register(Isolation::ReadCommitted, position.next, &woken));
+            waiters.push(topic.watchers().register(Isolation::ReadUncommitted, Offset(0), &woken));
+        }
+        if self.check_topics().is_err() || self.sources.iter().any(Source::has_news) {
             return;
         }
-        let woken = async {
-            match session.due() {
-                Some(due) => drop(timeout_at(due, woken.notified()).await),
-                None => woken.notified().await,
-            }
-        };
         tokio::select! {
             biased;
-            () = woken => {}
-            _ = self.stop.changed() => {}
+            () = woken.notified() => {}
+            () = self.plan.stopped() => {}
+            () = reached(self.due) => {}
+            () = reached(wait_max.map(|wait| Instant::now() + wait)) => {}
+        }
+    }
+
+    /// Waits for a time. Returns false if the task must stop.
+    async fn sleep(&self, time: Duration) -> bool {
+        timeout_at(Instant::now() + time, self.plan.stopped()).await.is_err()
+    }
+}
+
+impl Plan {
+    /// Returns when the tasks must stop.
+    pub(super) async fn stopped(&self) {
+        // A task whose sender was dropped must stop too.
+        let _ = self.stop.clone().wait_for(|stops| *stops).await;
+    }
+
+    /// Writes a line to the processor's log.
+    pub(super) fn log(&self, level: LogLevel, message: &str) {
+        if let Some(processors) = self.processors.upgrade() {
+            self.control.log.write(processors.context.directory.now(), level, message);
         }
     }
 
     fn is_stopped(&self) -> bool {
         *self.stop.borrow() || self.stop.has_changed().is_err()
     }
-
-    /// Waits for a time. Returns false if the task must stop.
-    async fn sleep(&self, time: Duration) -> bool {
-        let mut stop = self.stop.clone();
-        timeout_at(Instant::now() + time, stop.wait_for(|stops| *stops)).await.is_err()
-    }
 }
 
-impl From<TransactionError> for Halt {
-    fn from(error: TransactionError) -> Self {
-        match error {
-            TransactionError::Closing | TransactionError::Group(GroupError::Closing) => Self::Shutdown,
-            error => Self::Restart(error.to_string()),
-        }
-    }
-}
-
-impl From<GroupError> for Halt {
-    fn from(error: GroupError) -> Self {
-        match error {
-            GroupError::Closing => Self::Shutdown,
-            error => Self::Restart(error.to_string()),
-        }
-    }
-}
-
-impl From<ProduceError> for Halt {
-    fn from(error: ProduceError) -> Self {
-        match error {
-            ProduceError::Closing => Self::Shutdown,
-            ProduceError::Denied(_) | ProduceError::NotFound(_) | ProduceError::Internal(_) => Self::failed(error),
-            ProduceError::Transaction(error) => (*error).into(),
-            error @ (ProduceError::PartitionerBusy { .. } | ProduceError::Validator { .. }) => {
-                Self::Backoff(error.to_string())
-            }
-            error => Self::Restart(error.to_string()),
-        }
-    }
-}
-
-impl From<FetchError> for Halt {
-    fn from(error: FetchError) -> Self {
-        match error {
-            FetchError::Closing => Self::Shutdown,
-            FetchError::Denied(_) | FetchError::NotFound(_) => Self::failed(error),
-            error => Self::Restart(error.to_string()),
-        }
-    }
-}
-
-impl From<&StoreError> for Halt {
-    fn from(error: &StoreError) -> Self {
-        match error {
-            StoreError::Partition(PartitionError::Closing) => Self::Shutdown,
-            error => Self::Restart(error.to_string()),
-        }
-    }
-}
-
-impl From<DeadLetterError> for Halt {
-    fn from(error: DeadLetterError) -> Self {
-        match error {
-            DeadLetterError::Topic(TopicError::Closing) => Self::Shutdown,
-            DeadLetterError::Topic(
-                error @ (TopicError::OutOfFiles | TopicError::Storage(_) | TopicError::Fenced { .. }),
-            ) => Self::Restart(error.to_string()),
-            error @ (DeadLetterError::Topic(_) | DeadLetterError::Keyless(_)) => Self::failed(error),
-            DeadLetterError::Produce(error) => error.into(),
-            DeadLetterError::Transaction(error) => error.into(),
-            DeadLetterError::Store(error) => Self::from(&error),
-        }
+/// Returns at this time; never without one.
+pub(super) async fn reached(time: Option<Instant>) {
+    match time {
+        Some(time) => sleep_until(time).await,
+        None => std::future::pending().await,
     }
 }

@@ -1,409 +1,286 @@
-//! One turn of a task: reads a batch of the source's records, runs the steps, and stores the outputs.
+//! The parts of a turn that all kinds of tasks share: reading a batch, running the steps, and the rule for records that fail.
 //!
-//! If a batch fails, it is processed again in two parts, until the record is found that fails alone. That record is
-//! retried, and after the last attempt the document's rule applies. Each turn processes one part, so that other tasks
-//! do not wait long for a permit.
+//! If a batch fails, it is processed again in two parts, until the record is found that fails alone. That record is retried, and
+//! after the last attempt the document's rule applies. Each turn processes one part, so that other tasks do not wait long for a
+//! permit.
 
+use std::mem;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_model::{Offset, dead_letter, limits};
+use levada_extension::LogLevel;
+use levada_model::{Offset, Record, Timestamp, dead_letter, limits};
 use levada_partition::Isolation;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::Processors;
+use super::halt::Halt;
 use super::input::Input;
-use super::pipeline::{Judged, Output, Rejection, StepError, StepResult};
-use super::session::{CommitSession, Stored};
-use super::task::{Failure, Halt, Task};
+use super::judged::{InputRecord, Judged, Rejection, StepError};
+use super::pipeline::StepResult;
+use super::session::Stored;
+use super::source::Batch;
+use super::task::{Task, Turn};
 use super::types::{FailedRecord, ProcessorWaiting};
+use crate::catalog::Topic;
 use crate::context::Context;
-use crate::dead_letters::Origin;
+use crate::dead_letters::{Origin, RecordLocation};
 use crate::error::FetchError;
 use crate::metadata::Then;
-use crate::read::{Fetched, PartitionReader};
+use crate::produce::ProduceRecord;
+use crate::read::PartitionReader;
 
-/// Most records that are stored in one produce.
-const PRODUCE_RECORDS_MAX: usize = 10_000;
-/// Most bytes that are stored in one produce, except the outputs of a single record.
-const PRODUCE_BYTES_MAX: usize = 4 << 20;
-
-/// How long a task that must stop waits for its sink, whose validator may be slow.
+/// How long a task that must stop waits for the modules of its sink.
 const STORE_WAIT_MAX: Duration = Duration::from_secs(1);
-
-/// The result of a turn. Nothing after the position is stored.
-pub(super) enum Turn {
-    /// There may be more records.
-    Done,
-    /// There were no records.
-    Nothing,
-    /// A record failed alone, and is retried after a wait. With the number of attempts.
-    Retry(ProcessorWaiting, u32),
-}
+/// The batches of all sources of a task together have about this size.
+const BATCHES_BYTES: usize = 16 << 20;
 
 /// Records that failed together, or one that failed alone.
-struct FailedPart {
-    first: Offset,
+pub(super) struct FailedPart {
+    pub(super) first: Offset,
     /// The offset at which the second half begins, if there are several records.
-    middle: Option<Offset>,
-    rejection: Rejection,
+    pub(super) middle: Option<Offset>,
+    pub(super) rejection: Rejection,
 }
 
 impl Task {
-    /// Processes the next records, up to one batch.
-    pub(super) async fn take_turn(
+    /// Reads the next records of a source, and runs the steps. Without a batch, the turn is over.
+    pub(super) async fn next_batch(
         &mut self,
-        processors: &Arc<Processors>,
-        session: &mut CommitSession,
-    ) -> Result<Turn, Halt> {
-        self.check_topics()?;
-        let from = session.position();
-        if !self.has_news(from) {
-            return Ok(Turn::Nothing);
-        }
+        processors: &Processors,
+        source: usize,
+    ) -> Result<ControlFlow<Turn, Batch>, Halt> {
         let context = &processors.context;
-        let plan = self.plan.clone();
-        let Some(_permits) = self.permits(&plan, processors, session).await else { return Ok(Turn::Done) };
-        let Some(fetched) = self.read(context, session).await? else { return Ok(Turn::Done) };
-        let location = format!("{} {} {from}", self.topic.id().0, self.partition.index());
-        let moment = context.modules.moment(Some(location.as_bytes()));
-        let timestamp = self.plan.pipeline.timestamp.as_ref();
-        let mut input = Input::new(self.topic.name(), fetched, self.bisection.end(), moment, timestamp).await;
-        if input.next == from && input.broken.is_some() {
-            return self.pass_broken(session, &input);
-        }
+        let Some(mut input) = self.read(context, source).await? else { return Ok(Break(Turn::Done)) };
+        let versions = self.pipeline.versions(&context.modules).await.map_err(Halt::Backoff)?;
         let judged = if input.batch.sections.is_empty() {
             Ok(Judged::default())
         } else {
-            let versions = self.plan.pipeline.versions(&context.modules).await.map_err(Halt::Backoff)?;
-            let mut stop = self.stop.clone();
             let StepResult { records, judged } = tokio::select! {
                 biased;
                 // Nothing is lost: the steps have no effects, and the next task runs them again.
-                _ = stop.wait_for(|stops| *stops) => return Ok(Turn::Done),
-                result = self.plan.pipeline.run(&versions, input.batch.clone()) => result,
+                () = self.plan.stopped() => return Ok(Break(Turn::Done)),
+                result = self.pipeline.run(&versions, input.batch.clone()) => result,
             };
             input.keep_first(records);
             judged
         };
-        let failed = match judged {
-            Ok(judged) => {
-                let stopped = stopped_for(self.stop.clone(), STORE_WAIT_MAX);
-                tokio::select! {
-                    biased;
-                    failed = self.store(processors, session, &input, judged) => failed?,
-                    // Stored records of the batch are aborted, or stored again with `at-least-once`.
-                    () = stopped => return Err(Halt::Restart("the sink was too slow for the stop".to_owned())),
+        let mut batch = Batch { source, input, judged: Judged::default(), outputs: Arc::default(), versions };
+        match judged {
+            Ok(mut judged) => {
+                if let (Then::Pause, Some(stop)) = (&self.plan.spec.on_error.then, judged.rejected.keys().next()) {
+                    judged.outputs.retain(|output| output.offset < *stop);
                 }
+                Ok(Continue(Batch { outputs: Arc::new(mem::take(&mut judged.outputs)), judged, ..batch }))
             }
-            Err(StepError::Busy(reason)) => return Err(Halt::Backoff(reason)),
+            Err(StepError::Busy(reason)) => Err(Halt::Backoff(reason)),
             Err(StepError::Failed(rejection)) => {
-                let Some((first, middle)) = input.first_and_middle() else {
-                    return Err(self.failure(&input, from, rejection.reason));
+                let Some((first, middle)) = batch.input.first_and_middle() else {
+                    return Err(self.unreadable(source, rejection.reason));
                 };
-                Some(FailedPart { first, middle, rejection })
-            }
-        };
-        match failed {
-            Some(failed) => self.isolate(processors, session, &input, failed).await,
-            None => {
-                self.pass(session, &input, input.next);
-                Ok(Turn::Done)
+                let inputs = batch.input.records().map(|it| InputRecord {
+                    offset: it.offset,
+                    stored_at: it.timestamp,
+                    time: None,
+                });
+                batch.judged.inputs = inputs.collect();
+                self.isolate(processors, &mut batch, FailedPart { first, middle, rejection }).await.map(Break)
             }
         }
     }
 
-    /// Reads a batch; none if the records were removed. Then the position moves.
-    async fn read(&self, context: &Context, session: &mut CommitSession) -> Result<Option<Fetched>, Halt> {
-        let (from, isolation) = (session.position(), Isolation::ReadCommitted);
-        let reader = PartitionReader { context, topic: &self.topic, partition: &self.partition, isolation };
-        match reader.read(from, limits::MODULE_CALL_RECORDS_MAX, limits::READ_BYTES_DEFAULT).await {
+    /// Splits records that failed together. A record that failed alone is retried, or handled by the document's rule.
+    pub(super) async fn isolate(
+        &mut self,
+        processors: &Processors,
+        batch: &mut Batch,
+        FailedPart { first, middle, rejection }: FailedPart,
+    ) -> Result<Turn, Halt> {
+        let bisection = &mut self.sources[batch.source].bisection;
+        if let Some(middle) = middle {
+            bisection.split(middle, batch.input.next);
+            return Ok(Turn::Done);
+        }
+        let attempts = bisection.failed_alone(first);
+        if attempts < self.plan.spec.on_error.attempts {
+            let waiting = ProcessorWaiting { reason: rejection.reason, offset: Some(first), attempts: Some(attempts) };
+            return Ok(Turn::Retry(batch.source, waiting));
+        }
+        batch.judged.rejected.insert(first, Rejection { attempts, ..rejection });
+        self.settle(processors, batch, first.advance(1)).await?;
+        Ok(Turn::Done)
+    }
+
+    /// Applies the document's rule to the rejected records before `next`, and moves the position there. The outputs before it
+    /// must be stored.
+    pub(super) async fn settle(
+        &mut self,
+        processors: &Processors,
+        batch: &mut Batch,
+        next: Offset,
+    ) -> Result<(), Halt> {
+        let later = batch.judged.rejected.split_off(&next);
+        for (offset, rejection) in mem::replace(&mut batch.judged.rejected, later) {
+            let failed = self.record_at(&processors.context, batch, offset).await;
+            let what =
+                format!("the record at offset {} of {} partition {}", failed.offset, failed.topic, failed.partition);
+            self.count_error(batch.source, &what, &rejection);
+            if self.plan.spec.on_error.then == Then::Pause {
+                self.sources[batch.source].pass(batch, offset);
+            }
+            let applied = self.apply_rule(processors, batch.source, &failed, &rejection).await;
+            applied.map_err(|halt| halt.with_record(failed))?;
+        }
+        self.sources[batch.source].pass(batch, next);
+        Ok(())
+    }
+
+    /// Counts and logs a record or a window that failed.
+    pub(super) fn count_error(&mut self, source: usize, what: &str, rejection: &Rejection) {
+        let counts = &mut self.sources[source].counts;
+        counts.errors += 1;
+        counts.skipped += u64::from(self.plan.spec.on_error.then == Then::Skip);
+        self.plan.log(LogLevel::Error, &format!("{what} failed: {}", rejection.reason));
+    }
+
+    /// Skips a record that failed, stores its dead letter, or stops the processor.
+    pub(super) async fn apply_rule(
+        &mut self,
+        processors: &Processors,
+        source: usize,
+        FailedRecord { topic, partition, offset, record }: &FailedRecord,
+        Rejection { module, step, attempts, reason }: &Rejection,
+    ) -> Result<(), Halt> {
+        let spec = &self.plan.spec;
+        let (named, (timestamp, record)) = match (&spec.on_error.then, record) {
+            (Then::Skip, _) => return Ok(()),
+            (Then::Pause, _) | (_, None) => return Err(Halt::failed(reason)),
+            (Then::DeadLetter(named), Some(record)) => (named.clone(), record.clone()),
+        };
+        let of = if topic.is_internal() { &spec.sources[0].topic } else { topic };
+        let to = named.map_or_else(|| dead_letter::topic_of(of), Ok).map_err(Halt::failed)?;
+        let origin = Origin {
+            location: &(topic.clone(), *partition, *offset),
+            timestamp,
+            group: &self.plan.group,
+            error: &reason.chars().take(limits::REJECT_REASON_CHARS_MAX).collect::<String>(),
+            module: module.as_ref(),
+            attempts: Some(*attempts),
+            step: step.filter(|_| spec.steps.len() > 1),
+        };
+        self.sources[source].is_whole = false;
+        let transaction = self.session.output_transaction(processors).await?;
+        let location = format!("{topic} {partition} {offset}");
+        processors.dead_letters.store(&to, &origin.add_to(record), &location, transaction).await?;
+        self.sources[source].counts.dead_letters += 1;
+        Ok(())
+    }
+
+    /// Stores records in a user's topic, all or none.
+    pub(super) async fn produce(
+        &mut self,
+        processors: &Processors,
+        topic: &Arc<Topic>,
+        records: Vec<ProduceRecord>,
+    ) -> Result<Stored, Halt> {
+        let state = topic.state_full();
+        let too_slow = async {
+            self.plan.stopped().await;
+            sleep_until(Instant::now() + STORE_WAIT_MAX).await;
+        };
+        tokio::select! {
+            biased;
+            stored = self.session.produce(processors, &self.plan.owner, topic, records) => stored,
+            // Stored records are aborted, or stored again with `at-least-once`.
+            () = too_slow, if state.validator.is_some() || state.partitioner.is_some() => {
+                Err(Halt::Restart("the sink was too slow for the stop".to_owned()))
+            }
+        }
+    }
+
+    /// Reads a batch; none if the records were removed or cannot be read. Then the position moves.
+    async fn read(&mut self, context: &Context, index: usize) -> Result<Option<Input>, Halt> {
+        let bytes = limits::READ_BYTES_DEFAULT.min(BATCHES_BYTES / self.sources.len());
+        let source = &mut self.sources[index];
+        let (topic, partition, from) = (source.topic.name(), source.partition.index(), source.position.next);
+        let fetched = match source.reader(context).read(from, limits::MODULE_CALL_RECORDS_MAX, bytes).await {
             Err(
                 FetchError::BelowStart { log_start_offset: next, .. }
                 | FetchError::BeyondEnd { high_watermark: next, .. },
             ) => {
-                let (processor, topic, partition) = (&self.plan.name, self.topic.name(), self.partition.index());
-                tracing::warn!(
-                    %processor, %topic, %partition, %from, %next,
-                    "records were removed before they were processed"
+                let message = "records were removed before they were processed";
+                tracing::warn!(processor = %self.plan.name, %topic, %partition, %from, %next, message);
+                self.plan.log(
+                    LogLevel::Warn,
+                    &format!("{message}: {topic} partition {partition}, offsets {from} to {next}"),
                 );
-                session.counts().lost += next.0.saturating_sub(from.0);
-                session.move_to(next);
-                Ok(None)
+                source.counts.lost += next.0.saturating_sub(from.0);
+                source.move_to(next);
+                return Ok(None);
             }
-            read => Ok(Some(read?)),
+            read => read?,
+        };
+        let location = format!("{} {partition} {from}", source.topic.id().0);
+        let moment = context.modules.moment(Some(location.as_bytes()));
+        let input = Input::new(topic, fetched, source.bisection.end(), moment).await;
+        match input.broken.clone().filter(|_| input.next == from) {
+            Some(broken) => self.pass_broken(index, broken).map(|()| None),
+            None => Ok(Some(input)),
         }
     }
 
-    /// Moves the position to `next`, and counts the records before it.
-    fn pass(&mut self, session: &mut CommitSession, input: &Input, next: Offset) {
-        let done = session.position()..next;
-        let (mut count, mut latest) = (0, None);
-        for record in input.records().filter(|record| done.contains(&record.offset)) {
-            count += 1;
-            latest = latest.max(Some(record.timestamp));
-        }
-        let timeless = input.timeless.iter().filter(|offset| done.contains(offset)).count() as u64;
-        let lost = input.gaps.iter().map(|gap| overlap(gap, &done)).sum::<u64>();
-        let counts = session.counts();
-        counts.records_in += count + timeless;
-        counts.skipped += timeless;
-        counts.lost += lost;
-        session.note_time(latest);
-        session.move_to(next);
-        self.bisection.passed(next);
-    }
-
-    /// Skips a stored batch that cannot be read, if the document says that failed records are skipped. Otherwise the
-    /// processor stops: there is no record for a dead letter.
-    fn pass_broken(&mut self, session: &mut CommitSession, input: &Input) -> Result<Turn, Halt> {
-        let Some(range) = input.broken.clone() else { return Ok(Turn::Done) };
+    /// Skips a stored batch that cannot be read, if the document says that failed records are skipped. Otherwise the processor
+    /// stops: there is no record for a dead letter.
+    fn pass_broken(&mut self, source: usize, broken: Range<Offset>) -> Result<(), Halt> {
         if self.plan.spec.on_error.then != Then::Skip {
-            let reason = "the stored batch cannot be read".to_owned();
-            return Err(self.failure(input, range.start, reason));
+            return Err(self.unreadable(source, "the stored batch cannot be read".to_owned()));
         }
-        let counts = session.counts();
-        counts.errors += 1;
-        counts.lost += range.end.0 - range.start.0;
-        session.move_to(range.end);
-        self.bisection.passed(range.end);
-        Ok(Turn::Done)
+        let source = &mut self.sources[source];
+        source.counts.errors += 1;
+        source.counts.lost += broken.end.0 - broken.start.0;
+        source.move_to(broken.end);
+        Ok(())
     }
 
-    /// Splits records that failed together. A record that failed alone is retried, or handled by the document's rule.
-    async fn isolate(
-        &mut self,
-        processors: &Arc<Processors>,
-        session: &mut CommitSession,
-        input: &Input,
-        FailedPart { first, middle, rejection }: FailedPart,
-    ) -> Result<Turn, Halt> {
-        if let Some(middle) = middle {
-            self.bisection.split(middle, input.next);
-            return Ok(Turn::Done);
-        }
-        let attempts = self.bisection.failed_alone(first);
-        if attempts < self.plan.spec.on_error.attempts {
-            let waiting = ProcessorWaiting { reason: rejection.reason, offset: Some(first), attempts: Some(attempts) };
-            return Ok(Turn::Retry(waiting, attempts));
-        }
-        self.reject(processors, session, input, (first, rejection), attempts).await?;
-        self.pass(session, input, first.advance(1));
-        Ok(Turn::Done)
+    /// The failure at the position of a source, where no record can be read.
+    fn unreadable(&self, source: usize, reason: String) -> Halt {
+        Halt::failed(reason).with_record(self.at_position(source))
     }
 
-    /// Stores outputs in portions, and moves the position after each. Records that the sink refuses are treated like
-    /// records that a module rejects. Returns the records on which the sink's validator fails.
-    async fn store(
-        &mut self,
-        processors: &Arc<Processors>,
-        session: &mut CommitSession,
-        input: &Input,
-        judged: Judged,
-    ) -> Result<Option<FailedPart>, Halt> {
-        let Judged { outputs, mut rejected } = judged;
-        let pauses = self.plan.spec.on_error.then == Then::Pause;
-        for mut portion in portions(outputs) {
-            loop {
-                let stops_at = rejected.keys().next().copied().filter(|_| pauses);
-                portion.retain(|output| match stops_at {
-                    Some(at) => output.offset < at,
-                    None => !rejected.contains_key(&output.offset),
-                });
-                let Some(first) = portion.first().map(|output| output.offset) else { break };
-                while let Some(entry) = rejected.first_entry().filter(|entry| *entry.key() < first) {
-                    self.reject(processors, session, input, entry.remove_entry(), 1).await?;
-                }
-                self.pass(session, input, first);
-                match session.produce(processors, &self.sink, &portion).await? {
-                    Stored::All => break,
-                    Stored::Refused(refused) => {
-                        for (index, reason) in refused {
-                            rejected.entry(portion[index].offset).or_insert(Rejection { module: None, reason });
-                        }
-                    }
-                    Stored::Failed(rejection) => {
-                        let second_half = portion.iter().skip(portion.len() / 2).map(|output| output.offset);
-                        let middle = second_half.filter(|offset| *offset > first).min();
-                        return Ok(Some(FailedPart { first, middle, rejection }));
-                    }
-                }
-            }
-        }
-        for entry in rejected {
-            self.reject(processors, session, input, entry, 1).await?;
-        }
-        Ok(None)
+    /// The position of a source, as the place of a failure.
+    pub(super) fn at_position(&self, source: usize) -> FailedRecord {
+        let source = &self.sources[source];
+        let (topic, partition) = (source.topic.name().clone(), source.partition.index());
+        FailedRecord { topic, partition, offset: source.position.next, record: None }
     }
 
-    /// Applies the document's rule to a record that failed.
-    async fn reject(
-        &mut self,
-        processors: &Arc<Processors>,
-        session: &mut CommitSession,
-        input: &Input,
-        (offset, rejection): (Offset, Rejection),
-        attempts: u32,
-    ) -> Result<(), Halt> {
-        let Rejection { module, reason } = rejection;
-        session.counts().errors += 1;
-        let named = match &self.plan.spec.on_error.then {
-            Then::Skip => {
-                session.counts().skipped += 1;
-                return Ok(());
-            }
-            Then::Pause => {
-                self.pass(session, input, offset);
-                return Err(self.failure(input, offset, reason));
-            }
-            Then::DeadLetter(named) => named.clone(),
+    /// A record as its source has it. A regrouped record that is deleted there is returned as it was after the steps.
+    async fn record_at(&self, context: &Context, batch: &Batch, offset: Offset) -> FailedRecord {
+        let output = batch.outputs.get(batch.index_of(offset)).filter(|output| output.offset == offset);
+        let Some((output, (location, stored_at))) = output.and_then(|output| Some((output, output.origin()?))) else {
+            return FailedRecord {
+                offset,
+                record: find_record(&batch.input, offset),
+                ..self.at_position(batch.source)
+            };
         };
-        let to = named.map_or_else(|| dead_letter::topic_of(self.topic.name()), Ok).map_err(Halt::failed)?;
-        let failed = self.record_at(input, offset);
-        let Some((timestamp, record)) = failed.record.clone() else {
-            return Err(self.failure(input, offset, reason));
-        };
-        let location = (failed.topic.clone(), failed.partition, offset);
-        let error: String = reason.chars().take(limits::REJECT_REASON_CHARS_MAX).collect();
-        let (group, module) = (&self.plan.group, module.as_ref());
-        let origin = Origin { location: &location, timestamp, group, error: &error, module, attempts: Some(attempts) };
-        let stored = session.store_dead_letter(processors, &to, &origin.add_to(record), &location).await;
-        stored.map_err(|halt| halt.with_record(failed))
-    }
-
-    fn failure(&self, input: &Input, at: Offset, reason: String) -> Halt {
-        Halt::Failed(Failure { reason, at: Some(Box::new(self.record_at(input, at))) })
-    }
-
-    fn record_at(&self, input: &Input, offset: Offset) -> FailedRecord {
-        let found = input.records().find(|record| record.offset == offset);
-        let record = found.and_then(|record| Some((input.stored_time(&record), record.to_record().ok()?)));
-        FailedRecord { topic: self.topic.name().clone(), partition: self.partition.index(), offset, record }
+        let original = read_record(context, &location).await.filter(|(time, _)| *time == stored_at);
+        let (topic, partition, offset) = location;
+        FailedRecord { topic, partition, offset, record: original.or_else(|| Some((stored_at, output.record.clone()))) }
     }
 }
 
-/// The number of offsets in both ranges.
-fn overlap(a: &Range<Offset>, b: &Range<Offset>) -> u64 {
-    a.end.min(b.end).0.saturating_sub(a.start.max(b.start).0)
+fn find_record(input: &Input, offset: Offset) -> Option<(Timestamp, Record)> {
+    let record = input.records().find(|record| record.offset == offset)?;
+    Some((record.timestamp, record.to_record().ok()?))
 }
 
-/// Returns this time after the task was requested to stop.
-async fn stopped_for(mut stop: watch::Receiver<bool>, time: Duration) {
-    // A task whose sender was dropped must stop too.
-    let _ = stop.wait_for(|stops| *stops).await;
-    sleep_until(Instant::now() + time).await;
-}
-
-/// The outputs in portions of limited size. All outputs of one input are in the same portion.
-fn portions(outputs: Vec<Output>) -> Vec<Vec<Output>> {
-    let mut portions: Vec<Vec<Output>> = Vec::new();
-    let mut bytes = 0;
-    for output in outputs {
-        let size = output.record.size_bytes();
-        let portion = portions.last_mut().filter(|portion| {
-            let is_same_input = portion.last().is_some_and(|last| last.offset == output.offset);
-            is_same_input || (portion.len() < PRODUCE_RECORDS_MAX && bytes + size <= PRODUCE_BYTES_MAX)
-        });
-        match portion {
-            Some(portion) => {
-                bytes += size;
-                portion.push(output);
-            }
-            None => {
-                bytes = size;
-                portions.push(vec![output]);
-            }
-        }
-    }
-    portions
-}
-
-/// The search for records that fail, after records failed together: the parts that are processed next, and the attempts
-/// of the record that failed alone.
-///
-/// It has only offsets, and the records are read again, so that a waiting task keeps none in memory.
-#[derive(Debug, Default)]
-pub(super) struct Bisection {
-    /// The ends of the parts that are processed one by one, the next one last.
-    ends: Vec<Offset>,
-    /// The record that failed alone, and the number of attempts.
-    record: Option<(Offset, u32)>,
-}
-
-impl Bisection {
-    /// The end of the next part; none if nothing failed.
-    pub(super) fn end(&self) -> Option<Offset> {
-        self.ends.last().copied()
-    }
-
-    /// The part up to `end` failed. It is processed again in two parts. The second begins at `middle`.
-    fn split(&mut self, middle: Offset, end: Offset) {
-        assert!(middle < end, "each of the two has a record");
-        self.push(end);
-        self.push(middle);
-    }
-
-    /// A record failed alone. Returns the number of attempts. It stays alone until the position has passed it.
-    fn failed_alone(&mut self, at: Offset) -> u32 {
-        self.push(at.advance(1));
-        let before = self.record.filter(|(offset, _)| *offset == at).map_or(0, |(_, count)| count);
-        self.record = Some((at, before + 1));
-        before + 1
-    }
-
-    /// Everything before this position is done.
-    fn passed(&mut self, position: Offset) {
-        while self.ends.pop_if(|end| *end <= position).is_some() {}
-        self.record = self.record.filter(|(offset, _)| *offset >= position);
-    }
-
-    fn push(&mut self, end: Offset) {
-        if self.end().is_none_or(|next| end < next) {
-            self.ends.push(end);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Processes records up to `count` as a task does, if those of `poison` fail. Returns which failed alone, and the
-    /// number of parts.
-    fn search(count: u64, poison: &[u64], attempts: u32) -> (Vec<u64>, usize) {
-        let (mut bisection, mut position, mut found, mut parts) = (Bisection::default(), 0, Vec::new(), 0);
-        while position < count {
-            let end = bisection.end().map_or(count, |end| end.0.min(count));
-            parts += 1;
-            if !(position..end).any(|offset| poison.contains(&offset)) {
-                position = end;
-            } else if end - position > 1 {
-                bisection.split(Offset(u64::midpoint(position, end)), Offset(end));
-            } else if bisection.failed_alone(Offset(position)) == attempts {
-                found.push(position);
-                position += 1;
-            }
-            bisection.passed(Offset(position));
-        }
-        (found, parts)
-    }
-
-    #[test]
-    fn one_record_among_many_is_found_in_few_parts() {
-        for poison in 0..100 {
-            let (found, parts) = search(100, &[poison], 3);
-            assert_eq!(found, [poison]);
-            assert!(parts <= 2 * 7 + 3, "{parts} parts for record {poison}");
-        }
-    }
-
-    #[test]
-    fn if_all_fail_each_costs_its_attempts_and_one_part_more_at_most() {
-        let all: Vec<_> = (0..64).collect();
-        let (found, parts) = search(64, &all, 3);
-        assert_eq!(found, all);
-        assert_eq!(parts, 64 * 3 + 63);
-    }
+async fn read_record(context: &Context, (name, index, offset): &RecordLocation) -> Option<(Timestamp, Record)> {
+    let topic = context.catalog.get(name)?;
+    let partition = topic.state().partition(*index)?.clone();
+    let reader = PartitionReader { context, topic: &topic, partition: &partition, isolation: Isolation::ReadCommitted };
+    let fetched = reader.read(*offset, 1, 1).await.ok()?;
+    find_record(&Input::new(name, fetched, None, context.modules.moment(None)).await, *offset)
 }

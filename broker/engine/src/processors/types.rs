@@ -17,7 +17,10 @@ pub struct ProcessorInfo {
     pub document: String,
     /// Its state.
     pub state: ProcessorState,
-    /// One for each source partition; none while its positions are being loaded.
+    /// What needs attention although it runs.
+    pub warning: Option<String>,
+    /// One for each source partition, then one for each partition of its regrouped records; none while its positions are
+    /// being loaded. They report only what is committed and can be read.
     pub tasks: Vec<ProcessorTask>,
 }
 
@@ -61,7 +64,14 @@ pub struct ProcessorWaiting {
     pub attempts: Option<u32>,
 }
 
-/// The task for one partition of a source.
+impl ProcessorWaiting {
+    /// For a reason that is no record.
+    pub(super) fn because(reason: String) -> Self {
+        Self { reason, offset: None, attempts: None }
+    }
+}
+
+/// A partition that a processor reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessorTask {
     /// The topic.
@@ -74,7 +84,7 @@ pub struct ProcessorTask {
     pub lag: u64,
     /// The highest timestamp of a processed record.
     pub stream_time: Option<Timestamp>,
-    /// Records that were skipped: by `then: skip`, or because they have no timestamp.
+    /// Records that were skipped: by `then: skip`, or because they have no valid timestamp or no key.
     pub skipped: u64,
     /// Offsets that were removed before they were processed: expired, deleted, or damaged.
     pub lost: u64,
@@ -84,6 +94,16 @@ pub struct ProcessorTask {
     pub records_in: u64,
     /// Records that were stored in the sink.
     pub records_out: u64,
+    /// How often a record came too late for a window.
+    pub dropped_late: u64,
+    /// Records in which a built-in aggregate found no number.
+    pub not_numbers: u64,
+    /// For each step, the records that it passed on since the steps last changed; empty for regrouped records.
+    pub steps_out: Vec<u64>,
+    /// The accumulators in its state.
+    pub state_entries: u64,
+    /// The memory of its state.
+    pub state_bytes: u64,
     /// Why it waits, if it cannot continue now.
     pub waiting: Option<ProcessorWaiting>,
 }
@@ -95,4 +115,13 @@ pub struct ProcessorReset {
     pub start: StartPosition,
     /// Only return the positions.
     pub dry_run: bool,
+}
+
+/// The result of a reset, or of its preview.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResetOutcome {
+    /// The partitions of the sources, with their new positions.
+    pub tasks: Vec<ProcessorTask>,
+    /// The accumulators that the reset discards.
+    pub discarded_entries: u64,
 }

@@ -93,7 +93,7 @@ async fn produce_to_source(engine: &Engine) {
 /// Creates or changes the processor `p`, which reads the topic `a`.
 fn put_processor(engine: &Engine, sink: &str) {
     let (owner, spec) = (Principal::anonymous(), between("a", sink).spec.clone());
-    propose(engine, Command::PutProcessor { name: processor("p"), owner, spec });
+    propose(engine, Command::PutProcessor { name: processor("p"), owner, spec, layout: None });
 }
 
 /// The state of the processor `p`.
@@ -120,7 +120,7 @@ async fn processors_are_started_changed_paused_and_removed() {
     // So that the old document does not process the next record.
     propose(&engine, Command::PauseProcessor { name: processor("p"), paused: true });
     until("it is paused again", || state(&engine) == Some(ProcessorState::Paused)).await;
-    propose(&engine, Command::DeleteProcessor { name: processor("p") });
+    propose(&engine, Command::DeleteProcessor { name: processor("p"), keep_state: false });
     put_processor(&engine, "b");
     // Until the runner has followed, it copies records as before.
     let created_again = async {
@@ -129,7 +129,7 @@ async fn processors_are_started_changed_paused_and_removed() {
         }
     };
     timeout(Duration::from_secs(30), created_again).await.expect("it runs after it was created again");
-    propose(&engine, Command::DeleteProcessor { name: processor("p") });
+    propose(&engine, Command::DeleteProcessor { name: processor("p"), keep_state: false });
     until("it is removed", || state(&engine).is_none()).await;
 }
 

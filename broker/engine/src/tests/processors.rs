@@ -26,6 +26,7 @@ pub(super) fn between(source: &str, sink: &str) -> Arc<ProcessorImage> {
         sources: vec![SourceSpec { topic: source, start: StartPosition::Earliest }],
         timestamp: None,
         steps: Vec::new(),
+        aggregation: None,
         sink,
         on_error: OnError { attempts: 1, then: Then::Skip },
         guarantee: Guarantee::AtLeastOnce,

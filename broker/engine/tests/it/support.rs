@@ -57,6 +57,7 @@ impl Bench {
             producer_expiration: Duration::from_secs(24 * 60 * 60),
             maintenance_interval: Duration::from_secs(60 * 60),
             compaction_memory_bytes: 1 << 20,
+            streams_memory_bytes: 1 << 30,
             log_files_max: usize::MAX,
             file_bytes_max: None,
             linger: Duration::ZERO,

@@ -3,3 +3,4 @@
 mod naive;
 mod serialized;
 mod sharing;
+mod states;

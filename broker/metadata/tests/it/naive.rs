@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use levada_metadata::{Command, Image, Stage, decode_result, encode_result};
+use levada_metadata::{Command, Image, Stage, StateLayout, decode_result, encode_result};
 use levada_model::{ClusterId, ProducerId, limits};
 use proptest::collection::vec;
 use proptest::prelude::proptest;
@@ -31,6 +31,16 @@ struct NaiveProcessor {
     paused: bool,
     module: String,
     source: String,
+    counts: bool,
+}
+
+/// The state of a processor that counts.
+#[derive(Debug, PartialEq)]
+struct NaiveState {
+    generation: u64,
+    source: String,
+    has_run: bool,
+    layout: StateLayout,
 }
 
 #[derive(Default)]
@@ -42,6 +52,8 @@ struct Naive {
     modules: BTreeMap<String, (u32, Vec<u8>)>,
     /// By name.
     processors: BTreeMap<String, NaiveProcessor>,
+    /// By the name of the processor.
+    states: BTreeMap<String, NaiveState>,
 }
 
 impl Naive {
@@ -150,7 +162,7 @@ impl Naive {
                 let is_used = self.topics.values().any(uses) || self.processors.values().any(steps);
                 !is_used && self.modules.remove(name.as_str()).is_some()
             }
-            Command::PutProcessor { name, spec, .. } => {
+            Command::PutProcessor { name, spec, layout, .. } => {
                 let module = spec.modules().next().expect("one step").name.to_string();
                 let source = spec.sources[0].topic.to_string();
                 let others = self.processors.iter().filter(|(other, _)| **other != name.to_string());
@@ -159,21 +171,87 @@ impl Naive {
                 if !self.modules.contains_key(&module) || goes_round {
                     return false;
                 }
-                let processor = self.processors.entry(name.to_string()).or_default();
-                if (&processor.module, &processor.source) != (&module, &source) {
-                    *processor = NaiveProcessor { version: processor.version + 1, module, source, ..processor.clone() };
+                let counts = spec.aggregation.is_some();
+                if !self.put_state(name.as_str(), counts.then_some(&source), layout.as_ref()) {
+                    return false;
                 }
+                let processor = self.processors.entry(name.to_string()).or_default();
+                let next = NaiveProcessor { module, source, counts, ..processor.clone() };
+                *processor = NaiveProcessor { version: next.version + u64::from(next != *processor), ..next };
+                let paused = processor.paused;
+                self.pause(name.as_str(), paused)
+            }
+            Command::PauseProcessor { name, paused } => self.pause(name.as_str(), *paused),
+            Command::DeleteProcessor { name, keep_state } => {
+                let had_state = !keep_state && self.remove_state(name.as_str()).is_some();
+                self.processors.remove(name.as_str()).is_some() || had_state
+            }
+            Command::ResetProcessor { name, layout } => {
+                let Some(processor) = self.processors.get(name.as_str()).filter(|it| it.counts) else { return false };
+                self.begin_state(name.as_str(), processor.source.clone(), layout);
+                self.pause(name.as_str(), true)
+            }
+            Command::RegroupProcessor { name, layout } => {
+                let Some(state) = self.states.get_mut(name.as_str()) else { return false };
+                if state.layout.groups.is_some()
+                    || layout.groups.is_none()
+                    || state.layout.change_log != layout.change_log
+                {
+                    return false;
+                }
+                state.layout = layout.clone();
                 true
             }
-            Command::PauseProcessor { name, paused } => match self.processors.get_mut(name.as_str()) {
-                Some(processor) => {
-                    processor.paused = *paused;
-                    true
-                }
-                None => false,
-            },
-            Command::DeleteProcessor { name } => self.processors.remove(name.as_str()).is_some(),
         }
+    }
+
+    fn pause(&mut self, name: &str, paused: bool) -> bool {
+        let Some(processor) = self.processors.get_mut(name) else { return false };
+        processor.paused = paused;
+        if let Some(state) = self.states.get_mut(name) {
+            state.has_run |= !paused;
+        }
+        true
+    }
+
+    /// Whether a document is accepted that counts the records of `source`, or counts nothing.
+    fn put_state(&mut self, name: &str, source: Option<&String>, layout: Option<&StateLayout>) -> bool {
+        match (self.states.get(name), source, layout) {
+            (Some(state), Some(source), _) if state.source == *source => {}
+            (Some(NaiveState { has_run: true, .. }), ..) | (_, Some(_), None) => return false,
+            (_, Some(source), Some(layout)) => self.begin_state(name, source.clone(), layout),
+            (_, None, _) => drop(self.remove_state(name)),
+        }
+        true
+    }
+
+    fn begin_state(&mut self, name: &str, source: String, layout: &StateLayout) {
+        let generation = self.remove_state(name).map_or(0, |old| old.generation) + 1;
+        self.states.insert(name.to_owned(), NaiveState { generation, source, has_run: false, layout: layout.clone() });
+    }
+
+    fn remove_state(&mut self, name: &str) -> Option<NaiveState> {
+        let state = self.states.remove(name)?;
+        self.deleted.extend(state.layout.groups.iter().chain([&state.layout.change_log]).map(|id| id.0.as_u128()));
+        Some(state)
+    }
+
+    /// Checks the states, and that exactly their internal topics exist.
+    fn check_states(&self, image: &Image) {
+        let states = image.states.iter().map(|(name, state)| {
+            let (source, layout) = (state.spec.sources[0].topic.to_string(), state.layout.clone());
+            (name.to_string(), NaiveState { generation: state.generation, source, has_run: !state.is_empty, layout })
+        });
+        assert_eq!(states.collect::<BTreeMap<_, _>>(), self.states);
+        let mut expected = Vec::new();
+        for (name, NaiveState { layout, .. }) in &self.states {
+            expected.extend(layout.groups.map(|id| (format!("__processor.{name}.groups"), id, layout.task_count)));
+            expected.push((format!("__processor.{name}.state"), layout.change_log, layout.task_count));
+        }
+        let internal = image.topics.iter().filter(|(name, _)| name.is_internal());
+        let internal: Vec<_> =
+            internal.map(|(name, topic)| (name.to_string(), topic.id, topic.active_count())).collect();
+        assert_eq!(internal, expected);
     }
 
     fn has_modules_of(&self, config: &BTreeMap<String, Value>) -> bool {
@@ -191,13 +269,16 @@ impl Naive {
         let processors = image.processors.iter().map(|(name, processor)| {
             let module = processor.spec.modules().next().expect("one step").name.to_string();
             let source = processor.spec.sources[0].topic.to_string();
-            let naive = NaiveProcessor { version: processor.version, paused: processor.paused, module, source };
+            let counts = processor.spec.aggregation.is_some();
+            let naive = NaiveProcessor { version: processor.version, paused: processor.paused, module, source, counts };
             (name.to_string(), naive)
         });
         assert_eq!(processors.collect::<BTreeMap<_, _>>(), self.processors);
-        let names: Vec<_> = image.topics.keys().map(|name| name.to_string()).collect();
+        self.check_states(image);
+        let topics: BTreeMap<_, _> = image.topics.iter().filter(|(name, _)| !name.is_internal()).collect();
+        let names: Vec<_> = topics.keys().map(|name| name.to_string()).collect();
         assert_eq!(names, self.topics.keys().cloned().collect::<Vec<_>>());
-        for (topic, naive) in image.topics.values().zip(self.topics.values()) {
+        for (topic, naive) in topics.values().zip(self.topics.values()) {
             assert_eq!((topic.id.0.as_u128(), topic.version), (naive.id, naive.version));
             assert_eq!((&topic.config, topic.active_count()), (&naive.config, naive.active));
             for (slot, index) in topic.partitions.iter().zip(0..) {
@@ -230,13 +311,14 @@ pub(crate) fn nothing() -> Image {
         deletions: BTreeMap::new(),
         modules: BTreeMap::new(),
         processors: BTreeMap::new(),
+        states: BTreeMap::new(),
     }
 }
 
 proptest! {
     #[test]
     fn serialized_commands_do_what_a_naive_model_does(
-        commands in vec(levada_metadata::arbitrary::command(), 1..60),
+        commands in vec(levada_metadata::arbitrary::command(), 1..150),
     ) {
         let (mut image, mut naive) = (nothing(), Naive::default());
         for command in commands {

@@ -39,6 +39,7 @@ fn spec() -> ProcessorSpec {
         ],
         timestamp: Some("/at".to_owned()),
         steps: vec![filter, transform],
+        aggregation: None,
         sink: topic("large"),
         on_error: OnError { attempts: 3, then: Then::DeadLetter(None) },
         guarantee: Guarantee::ExactlyOnce,
@@ -86,23 +87,40 @@ fn commands() -> Vec<(Command, &'static str)> {
         (Command::ActivateModule { name: module(), version: 2 }, r#"{"activate_module":{"name":"keep","version":2}}"#),
         (Command::DeleteModule { name: module() }, r#"{"delete_module":{"name":"keep"}}"#),
         (
-            Command::PutProcessor { name: processor(), owner, spec: Arc::new(spec()) },
+            Command::PutProcessor { name: processor(), owner, spec: Arc::new(spec()), layout: None },
             r#"{"put_processor":{"name":"copy","owner":"ann","spec":{"sources":[{"topic":"orders","start":"earliest"},{"topic":"old","start":{"offset":7}}],"timestamp":"/at","steps":[{"filter":{"pointer":"/n","tests":[{"less":1.5}]}},{"transform":{"module":"keep@2","config":"{}"}}],"sink":"large","on_error":{"attempts":3,"then":{"dead_letter":null}},"guarantee":"exactly_once","commit_interval_ms":100,"document":"{\"any\": 1e2}"}}}"#,
         ),
         (
             Command::PauseProcessor { name: processor(), paused: true },
             r#"{"pause_processor":{"name":"copy","paused":true}}"#,
         ),
-        (Command::DeleteProcessor { name: processor() }, r#"{"delete_processor":{"name":"copy"}}"#),
+        (Command::DeleteProcessor { name: processor(), keep_state: false }, r#"{"delete_processor":{"name":"copy"}}"#),
     ]
 }
 
 #[test]
 fn the_bytes_of_each_command_stay_as_they_are() {
     for (command, bytes) in commands() {
-        let bytes = format!(r#"{{"format":1,"command":{bytes}}}"#);
+        let [earlier, bytes] = [1, 2].map(|format| format!(r#"{{"format":{format},"command":{bytes}}}"#));
+        assert_eq!(Command::from_bytes(earlier.as_bytes()).as_ref(), Ok(&command));
         assert_eq!(String::from_utf8(command.to_bytes()).expect("JSON"), bytes);
         assert_eq!(Command::from_bytes(bytes.as_bytes()), Ok(command));
+    }
+}
+
+#[test]
+fn the_bytes_of_commands_about_state_stay_as_they_are() {
+    let layout = r#"{"task_count":2,"change_log":"00000000-0000-0000-0000-000000000001","groups":"00000000-0000-0000-0000-000000000002","positions":[{"topic":"00000000-0000-0000-0000-000000000003","partition":1,"next":7}]}"#;
+    let spec = r#"{"sources":[{"topic":"a","start":"latest"}],"timestamp":null,"steps":[{"map":{"pick":["/a"],"set":[["/b",{"constant":"1"}],["/c",{"pointer":"/d"}]]}},{"rekey":{"one":"/a"}}],"aggregation":{"group_by":{"several":["/a","/b"]},"window":{"shape":{"hopping":{"size_ms":10,"advance_ms":5}},"grace_ms":1},"aggregate":{"avg":"/c"},"emit":"final","idle_ms":2,"late":"late","sink_key":"group"},"sink":"b","on_error":{"attempts":3,"then":"pause"},"guarantee":"exactly_once","commit_interval_ms":100,"document":"{}"}"#;
+    for (command, fields) in [
+        ("put_processor", format!(r#""owner":"ann","spec":{spec},"layout":{layout}"#)),
+        ("reset_processor", format!(r#""layout":{layout}"#)),
+        ("regroup_processor", format!(r#""layout":{layout}"#)),
+        ("delete_processor", r#""keep_state":true"#.to_owned()),
+    ] {
+        let bytes = format!(r#"{{"format":2,"command":{{"{command}":{{"name":"p",{fields}}}}}}}"#);
+        let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
+        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
     }
 }
 
@@ -125,7 +143,8 @@ fn the_bytes_of_results_stay_as_they_are() {
         (Err(Refusal::TooManyModules), r#"{"refused":"too_many_modules"}"#),
     ];
     for (result, bytes) in results {
-        let bytes = format!(r#"{{"format":1,"result":{bytes}}}"#);
+        let [earlier, bytes] = [1, 2].map(|format| format!(r#"{{"format":{format},"result":{bytes}}}"#));
+        assert_eq!(decode_result(earlier.as_bytes()).as_ref(), Ok(&result));
         assert_eq!(String::from_utf8(encode_result(&result)).expect("JSON"), bytes);
         assert_eq!(decode_result(bytes.as_bytes()), Ok(result));
     }
@@ -133,8 +152,8 @@ fn the_bytes_of_results_stay_as_they_are() {
 
 #[test]
 fn what_this_version_does_not_know_is_an_error() {
-    let newer = Command::from_bytes(br#"{"format":2,"anything":[]}"#);
-    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 2 }));
+    let newer = Command::from_bytes(br#"{"format":3,"anything":[]}"#);
+    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 3 }));
     for unknown in [
         r#"{"format":1,"command":{"rename_topic":{"name":"a"}}}"#,
         r#"{"format":1,"command":{"delete_topic":{"name":"a","force":true}}}"#,

@@ -25,7 +25,7 @@ async fn a_trial_says_what_would_come_out_and_stores_nothing() {
     produce(&engine, "in", values.map(|value| to(0, value)).into()).await;
     produce(&engine, "in", vec![to(1, "c")]).await;
     let trial = async |start, max| {
-        engine.dry_run_processor(&me(), spec(vec![transform("f")]), start, max).await.expect("tried")
+        engine.dry_run_processor(&me(), spec(vec![transform("f")]), start, max, None).await.expect("tried")
     };
     let tried = trial(StartPosition::Earliest, 100).await;
     let wanted = [(0, 0, "A"), (0, 2, "twice/1"), (0, 2, "twice/2"), (0, 5, "B"), (1, 0, "C")];
@@ -55,11 +55,13 @@ async fn a_trial_out_of_which_too_much_comes_ends_and_says_so() {
         produce(&engine, "in", vec![to(0, &large)]).await;
     }
     let twice = vec![transform("f"); 3];
-    let tried = engine.dry_run_processor(&me(), spec(twice), StartPosition::Earliest, 100).await.expect("tried");
+    let tried = engine.dry_run_processor(&me(), spec(twice), StartPosition::Earliest, 100, None).await.expect("tried");
     let bytes: usize = tried.rows.iter().map(|(.., record)| record.size_bytes()).sum();
     assert!(tried.truncated);
     assert!(bytes > 16 << 20 && bytes <= levada_model::limits::DRY_RUN_OUTPUT_BYTES_MAX, "{bytes}");
-    let few =
-        engine.dry_run_processor(&me(), spec(vec![transform("f")]), StartPosition::Earliest, 2).await.expect("tried");
+    let few = engine
+        .dry_run_processor(&me(), spec(vec![transform("f")]), StartPosition::Earliest, 2, None)
+        .await
+        .expect("tried");
     assert_eq!((few.rows.len(), few.truncated), (4, false));
 }

@@ -11,7 +11,7 @@ use crate::modules::{self, HostHandle, module};
 use crate::support::{START, create, fetch, produce, record, request};
 
 /// An engine whose topic `in` holds these values in one batch, with a module `f`.
-async fn holding(values: &[&str]) -> (Engine, HostHandle) {
+pub(super) async fn holding(values: &[&str]) -> (Engine, HostHandle) {
     let (engine, host) = modules::engine();
     modules::put(&engine, "f", module(&["transform"], json!({}))).await;
     create(&engine, "in", 1, &[]).await;
@@ -23,7 +23,7 @@ async fn holding(values: &[&str]) -> (Engine, HostHandle) {
 }
 
 /// Values of the dead letters, and the headers of the last one.
-async fn letters(engine: &Engine, topic: &str) -> (Vec<String>, Vec<(String, String)>) {
+pub(super) async fn letters(engine: &Engine, topic: &str) -> (Vec<String>, Vec<(String, String)>) {
     let fetched = fetch(engine, topic, 0, StartPosition::Earliest).await.expect("a read");
     let text =
         |bytes: &Option<bytes::Bytes>| String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned();

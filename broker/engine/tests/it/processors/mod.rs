@@ -8,6 +8,8 @@ mod life;
 mod moving;
 mod neighbours;
 mod once;
+mod steps;
+mod windows;
 
 use levada_engine::{
     Engine, Guarantee, OnError, ProcessorError, ProcessorInfo, ProcessorSpec, ProcessorState, ProcessorStep,
@@ -33,6 +35,7 @@ fn spec(steps: Vec<ProcessorStep>) -> ProcessorSpec {
         sources: vec![from("in", StartPosition::Earliest)],
         timestamp: None,
         steps,
+        aggregation: None,
         sink: name("out"),
         on_error: OnError { attempts: 2, then: Then::DeadLetter(None) },
         guarantee: Guarantee::ExactlyOnce,

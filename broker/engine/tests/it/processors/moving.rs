@@ -9,8 +9,8 @@ use crate::modules::{self, module};
 use crate::support::{Bench, create, produce, record, to};
 
 async fn reset(engine: &Engine, start: StartPosition, dry_run: bool) -> Result<Vec<u64>, ProcessorError> {
-    let tasks = engine.reset_processor(&me(), &called(P), ProcessorReset { start, dry_run }).await?;
-    Ok(tasks.into_iter().map(|task| task.position.0).collect())
+    let reset = engine.reset_processor(&me(), &called(P), ProcessorReset { start, dry_run }).await?;
+    Ok(reset.tasks.into_iter().map(|task| task.position.0).collect())
 }
 
 #[tokio::test]

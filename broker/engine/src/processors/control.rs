@@ -1,0 +1,124 @@
+//! What the runner of a processor shares with the requests of operators.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use super::log::ProcessorLog;
+use super::progress::{Progress, Report};
+use super::stores::Stores;
+use super::types::{ProcessorState, ProcessorWaiting};
+use crate::read::PartitionKey;
+
+/// The state of a processor, and requests to its runner.
+pub(crate) struct Control {
+    /// Counts the changes of which the runner was notified.
+    pub(super) changes: AtomicU64,
+    /// Whether a failed processor must start again.
+    pub(super) retries: AtomicBool,
+    pub(super) woken: Arc<Notify>,
+    status: watch::Sender<Status>,
+    pub(super) closing: Notify,
+    pub(super) progress: Mutex<BTreeMap<PartitionKey, Arc<Progress>>>,
+    /// The state of its window tasks, after it was restored.
+    pub(super) stores: watch::Sender<Option<Arc<Stores>>>,
+    pub(super) log: ProcessorLog,
+}
+
+#[derive(Clone, Debug)]
+struct Status {
+    /// The last change that the tasks have followed.
+    followed: u64,
+    state: ProcessorState,
+    /// Why tasks start later.
+    waiting: Option<String>,
+}
+
+impl Control {
+    pub(super) fn new(paused: bool) -> Self {
+        let state = if paused { ProcessorState::Paused } else { ProcessorState::Running };
+        Self {
+            changes: AtomicU64::new(0),
+            retries: AtomicBool::new(false),
+            woken: Arc::default(),
+            status: watch::Sender::new(Status { followed: 0, state, waiting: None }),
+            closing: Notify::new(),
+            progress: Mutex::default(),
+            stores: watch::Sender::new(None),
+            log: ProcessorLog::default(),
+        }
+    }
+
+    pub(crate) fn state(&self) -> ProcessorState {
+        self.status.borrow().state.clone()
+    }
+
+    /// Why tasks start later.
+    pub(super) fn waiting(&self) -> Option<String> {
+        self.status.borrow().waiting.clone()
+    }
+
+    /// What a partition's task has committed, and why it waits.
+    pub(super) fn report(&self, partition: PartitionKey) -> Report {
+        let report = self.progress.lock().get(&partition).map(|progress| progress.lock().clone()).unwrap_or_default();
+        Report { waiting: report.waiting.or_else(|| self.waiting().map(ProcessorWaiting::because)), ..report }
+    }
+
+    /// Publishes the state. The tasks have followed a change when all have started.
+    pub(super) fn publish(&self, change: u64, state: ProcessorState, waiting: Option<String>) {
+        self.status.send_modify(|status| {
+            let followed = if waiting.is_none() { change } else { status.followed };
+            *status = Status { followed, state, waiting };
+        });
+    }
+
+    /// Notifies the runner that the metadata have changed. With `retries`, a failed processor starts again. Returns the
+    /// number of this change.
+    pub(crate) fn notify(&self, retries: bool) -> u64 {
+        if retries {
+            self.retries.store(true, Ordering::Release);
+            self.status.send_if_modified(|status| {
+                let is_failed = matches!(status.state, ProcessorState::Failed { .. });
+                if is_failed {
+                    status.state = ProcessorState::Running;
+                }
+                is_failed
+            });
+        }
+        let number = self.changes.fetch_add(1, Ordering::AcqRel) + 1;
+        self.woken.notify_one();
+        number
+    }
+
+    /// Waits until the tasks have followed a change: old tasks have ended, and new ones run with committed positions.
+    pub(crate) async fn followed(&self, change: u64) {
+        // The sender is in `self`.
+        let _ = self.status.subscribe().wait_for(|status| status.followed >= change).await;
+    }
+
+    /// The runner has ended.
+    pub(super) fn end(&self) {
+        self.stores.send_replace(None);
+        self.status.send_modify(|status| {
+            status.followed = u64::MAX;
+            status.waiting = None;
+            if thread::panicking() {
+                status.state = ProcessorState::Failed { reason: "its runner panicked".to_owned(), at: None };
+            }
+        });
+    }
+
+    /// Ends the runner, and the tasks wherever they are.
+    pub(super) fn close(&self) {
+        self.closing.notify_one();
+        self.end();
+    }
+
+    pub(super) fn progress(&self, partition: PartitionKey) -> Arc<Progress> {
+        self.progress.lock().entry(partition).or_default().clone()
+    }
+}

@@ -1,0 +1,119 @@
+//! What the steps of a processor make of a batch. Everything names the offset of its input, so that a task can use the first
+//! part of a batch and count exactly that.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use levada_extension::MalformedRecord;
+use levada_model::{ModuleRef, Offset, Record, Timestamp};
+
+/// The result for a batch. All lists are in the order of the offsets.
+#[derive(Default)]
+pub(crate) struct Judged {
+    pub(crate) inputs: Vec<InputRecord>,
+    pub(crate) outputs: Vec<Output>,
+    /// Records that a step rejects. They have no outputs.
+    pub(crate) rejected: BTreeMap<Offset, Rejection>,
+    /// Records without a valid time, or without the key that the document names.
+    pub(crate) skipped: Vec<Offset>,
+    /// For each step, the records that it passed on.
+    pub(super) passed: Vec<Vec<Offset>>,
+    /// If the batch ends with a time record of the regroup task: when that task had read everything.
+    pub(super) quiet_at: Option<Timestamp>,
+}
+
+/// A stored record that the steps have read.
+#[derive(Clone, Copy)]
+pub(crate) struct InputRecord {
+    pub(super) offset: Offset,
+    /// Its timestamp in the log.
+    pub(super) stored_at: Timestamp,
+    /// Its event time, if it has one.
+    pub(super) time: Option<Timestamp>,
+}
+
+/// An output of the steps.
+#[derive(Clone)]
+pub(crate) struct Output {
+    /// The offset of its input.
+    pub(crate) offset: Offset,
+    /// Its event time.
+    pub(crate) timestamp: Timestamp,
+    /// The timestamp of its input in the log.
+    pub(crate) stored_at: Timestamp,
+    pub(crate) record: Record,
+    /// With an aggregate: its group key, which is UTF-8.
+    pub(crate) group: Bytes,
+    /// The part of its value that a built-in aggregate reads; empty if it has none.
+    pub(super) number: Range<usize>,
+    /// If its input is a regrouped record: the header with the origin.
+    pub(super) origin: Option<Bytes>,
+}
+
+/// Why a record, a batch or a window failed.
+#[derive(Clone, Debug)]
+pub(crate) struct Rejection {
+    /// The module that failed, if it was one.
+    pub(crate) module: Option<ModuleRef>,
+    /// The index of the step that failed, if it was one.
+    pub(crate) step: Option<usize>,
+    pub(crate) attempts: u32,
+    pub(crate) reason: String,
+}
+
+/// Why a batch has no result.
+pub(crate) enum StepError {
+    /// No record is the cause. A retry may succeed.
+    Busy(String),
+    /// It failed, perhaps because of one record.
+    Failed(Rejection),
+}
+
+impl Judged {
+    /// The result of so many steps for no records.
+    pub(super) fn new(steps: usize) -> Self {
+        Self { passed: vec![Vec::new(); steps], ..Self::default() }
+    }
+
+    /// Adds the result for the following records.
+    pub(super) fn extend(&mut self, next: Self) {
+        self.inputs.extend(next.inputs);
+        self.outputs.extend(next.outputs);
+        self.rejected.extend(next.rejected);
+        self.skipped.extend(next.skipped);
+        self.passed.iter_mut().zip(next.passed).for_each(|(passed, next)| passed.extend(next));
+    }
+
+    /// Completes it with the outputs of the last step.
+    pub(super) fn finish(mut self, mut outputs: Vec<Output>) -> Self {
+        // If a later step rejects one of a record's outputs, the record is rejected, with all of them.
+        outputs.retain(|output| !self.rejected.contains_key(&output.offset));
+        let mut inputs = self.inputs.iter().peekable();
+        for output in &mut outputs {
+            while inputs.next_if(|input| input.offset < output.offset).is_some() {}
+            output.stored_at = inputs.peek().expect("each output has an input").stored_at;
+        }
+        self.skipped.sort_unstable();
+        Self { outputs, ..self }
+    }
+}
+
+impl Output {
+    pub(super) fn new(offset: Offset, timestamp: Timestamp, record: Record) -> Self {
+        Self { offset, timestamp, stored_at: timestamp, record, group: Bytes::new(), number: 0..0, origin: None }
+    }
+}
+
+impl Rejection {
+    /// After one attempt, with no step or module as the cause.
+    pub(super) fn new(reason: impl ToString) -> Self {
+        Self { module: None, step: None, attempts: 1, reason: reason.to_string() }
+    }
+}
+
+impl From<MalformedRecord> for StepError {
+    fn from(error: MalformedRecord) -> Self {
+        Self::Failed(Rejection::new(error))
+    }
+}

@@ -1,0 +1,87 @@
+//! The records of the topic `__processor.NAME.groups`, as `broker/docs/formats/processor-groups.md` describes them.
+
+use bytes::{Buf, BufMut, Bytes};
+use levada_extension::murmur2;
+use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, TopicName};
+
+use super::judged::Output;
+use crate::dead_letters::RecordLocation;
+
+/// The name of the last header.
+const ORIGIN: &str = "origin";
+/// The flag for a record that had a key.
+const HAS_KEY: u8 = 1;
+/// The flag for an event time that is too far ahead of the stored timestamp.
+const IS_AHEAD: u8 = 2;
+/// The bytes of the header before the name of the topic.
+const FIXED_BYTES: usize = 22;
+
+/// The header with the origin.
+struct OriginHeader<'a> {
+    flags: u8,
+    stored_at: Timestamp,
+    partition: PartitionIndex,
+    offset: Offset,
+    topic: &'a [u8],
+    key: &'a [u8],
+}
+
+impl<'a> OriginHeader<'a> {
+    fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let (mut fixed, rest) = bytes.split_at_checked(FIXED_BYTES)?;
+        let (flags, stored_at) = (fixed.get_u8(), Timestamp(fixed.get_i64()));
+        let (partition, offset) = (PartitionIndex(fixed.get_u32()), Offset(fixed.get_u64()));
+        let (topic, key) = rest.split_at_checked(fixed.get_u8().into())?;
+        Some(Self { flags, stored_at, partition, offset, topic, key })
+    }
+}
+
+impl Output {
+    /// The place of a regrouped record in its source, and its timestamp there.
+    pub(crate) fn origin(&self) -> Option<(RecordLocation, Timestamp)> {
+        let origin = OriginHeader::decode(self.origin.as_ref()?)?;
+        let topic = TopicName::new(str::from_utf8(origin.topic).ok()?).ok()?;
+        Some(((topic, origin.partition, origin.offset), origin.stored_at))
+    }
+
+    /// The time to which it advances stream time. If its event time is more than `ahead_ms` after its stored timestamp, it is the
+    /// stored one, so that one wrong clock makes no other record late. For a regrouped record, this was decided before.
+    pub(crate) fn advances_to(&self, ahead_ms: i64) -> Timestamp {
+        let (is_ahead, stored_at) = match self.origin.as_deref().and_then(OriginHeader::decode) {
+            Some(origin) => (origin.flags & IS_AHEAD != 0, origin.stored_at),
+            None => (self.timestamp.0 > self.stored_at.0.saturating_add(ahead_ms), self.stored_at),
+        };
+        if is_ahead { stored_at } else { self.timestamp }
+    }
+}
+
+/// The partition of a group key: the one that the built-in partitioner selects for a record with this key.
+pub(crate) fn partition_of(group: &[u8], count: u32) -> PartitionIndex {
+    PartitionIndex(if count == 1 { 0 } else { (murmur2(group) & 0x7fff_ffff) % count })
+}
+
+/// The regrouped record for an output of this partition.
+pub(super) fn wrap(output: &Output, topic: &TopicName, partition: PartitionIndex, ahead_ms: i64) -> Record {
+    let (topic, key) = (topic.as_str(), output.record.key.as_deref());
+    let is_ahead = output.advances_to(ahead_ms) != output.timestamp;
+    let mut origin = Vec::with_capacity(FIXED_BYTES + topic.len() + key.map_or(0, <[u8]>::len));
+    origin.put_u8(if key.is_some() { HAS_KEY } else { 0 } | if is_ahead { IS_AHEAD } else { 0 });
+    origin.put_i64(output.stored_at.0);
+    origin.put_u32(partition.0);
+    origin.put_u64(output.offset.0);
+    origin.put_u8(u8::try_from(topic.len()).expect("a topic's name has at most 249 bytes"));
+    origin.put_slice(topic.as_bytes());
+    origin.put_slice(key.unwrap_or_default());
+    let origin = Header { name: ORIGIN.to_owned(), value: Some(origin.into()) };
+    let headers = output.record.headers.iter().cloned().chain([origin]).collect();
+    Record { key: Some(output.group.clone()), value: output.record.value.clone(), headers }
+}
+
+/// Makes a regrouped record what it was after the steps. Returns its group key; none if it is malformed.
+pub(super) fn unwrap(output: &mut Output) -> Option<Bytes> {
+    let bytes = output.record.headers.pop().filter(|header| header.name == ORIGIN)?.value?;
+    let origin = OriginHeader::decode(&bytes)?;
+    let key = (origin.flags & HAS_KEY != 0).then(|| bytes.slice_ref(origin.key));
+    output.origin = Some(bytes);
+    std::mem::replace(&mut output.record.key, key)
+}

@@ -1,0 +1,152 @@
+//! A partition that a task reads: its position, and the counts since the last commit.
+
+use std::mem;
+use std::ops::Range;
+use std::sync::Arc;
+
+use levada_model::Offset;
+use levada_partition::{Isolation, Partition};
+
+use super::bisection::Bisection;
+use super::halt::Halt;
+use super::input::Input;
+use super::judged::{Judged, Output};
+use super::pipeline::Versions;
+use super::positions::Position;
+use super::progress::{Counts, Progress, Report};
+use crate::catalog::Topic;
+use crate::context::Context;
+use crate::counters::Counters;
+use crate::read::PartitionReader;
+
+/// A partition that a task reads.
+pub(super) struct Source {
+    pub(super) topic: Arc<Topic>,
+    pub(super) partition: Arc<Partition>,
+    pub(super) progress: Arc<Progress>,
+    pub(super) position: Position,
+    committed: Position,
+    pub(super) counts: Counts,
+    /// Whether it may be committed: no record after the position has had an effect.
+    pub(super) is_whole: bool,
+    pub(super) bisection: Bisection,
+}
+
+/// Records of a source that have passed the steps.
+pub(super) struct Batch {
+    /// The index of the source in its task.
+    pub(super) source: usize,
+    pub(super) input: Input,
+    /// Without the outputs.
+    pub(super) judged: Judged,
+    pub(super) outputs: Arc<Vec<Output>>,
+    pub(super) versions: Arc<Versions>,
+}
+
+impl Source {
+    pub(super) fn new(topic: Arc<Topic>, partition: Arc<Partition>, progress: Arc<Progress>) -> Self {
+        let (position, counts, bisection) = (Position::at(Offset(0)), Counts::default(), Bisection::default());
+        Self { topic, partition, progress, position, committed: position, counts, is_whole: true, bisection }
+    }
+
+    /// Forgets the uncommitted work, and begins at the committed position.
+    pub(super) fn begin_at(&mut self, committed: Position) {
+        (self.position, self.committed, self.counts, self.is_whole) = (committed, committed, Counts::default(), true);
+        self.progress.lock().position = Some(committed);
+    }
+
+    pub(super) fn reader<'a>(&'a self, context: &'a Context) -> PartitionReader<'a> {
+        PartitionReader { context, topic: &self.topic, partition: &self.partition, isolation: Isolation::ReadCommitted }
+    }
+
+    /// How far an event time may be ahead of the stored timestamp, and still advance stream time.
+    pub(super) fn ahead_ms(&self) -> i64 {
+        self.topic.state().config.timestamp_after_max_ms
+    }
+
+    /// Checks that topic and partition exist. A partition is dropped after all its records have expired.
+    pub(super) fn check(&self) -> Result<(), Halt> {
+        if self.topic.is_deleted() {
+            return Err(Halt::failed(format!("the source topic {} was deleted", self.topic.name())));
+        }
+        let state = self.topic.state();
+        let exists = state.partition(self.partition.index()).is_some_and(|it| Arc::ptr_eq(it, &self.partition));
+        if exists { Ok(()) } else { Err(Halt::Finished) }
+    }
+
+    /// Whether a read would move the position.
+    pub(super) fn has_news(&self) -> bool {
+        let (partition, next) = (&self.partition, self.position.next);
+        partition.log_start() > next || next > partition.high_watermark() || partition.last_stable_offset() > next
+    }
+
+    /// Whether all records are read, and no open transaction hides any.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.position.next == self.partition.high_watermark()
+    }
+
+    /// Whether the position has moved since the last commit.
+    pub(super) fn has_moved(&self) -> bool {
+        self.position.next != self.committed.next
+    }
+
+    /// Everything before `next` is done.
+    pub(super) fn move_to(&mut self, next: Offset) {
+        (self.position.next, self.is_whole) = (next, true);
+        self.bisection.passed(next);
+    }
+
+    /// Moves the position to `next`, and counts the records before it.
+    pub(super) fn pass(&mut self, Batch { input, judged, .. }: &Batch, next: Offset) {
+        let done = self.position.next..next;
+        let inputs = within(&judged.inputs, &done, |input| input.offset);
+        self.counts.records_in += inputs.len() as u64;
+        self.counts.skipped += within(&judged.skipped, &done, |offset| *offset).len() as u64;
+        self.counts.lost += input.gaps.iter().map(|gap| overlap(gap, &done)).sum::<u64>();
+        self.counts.add_steps(judged.passed.iter().map(|passed| within(passed, &done, |offset| *offset).len() as u64));
+        self.position.stream_time = inputs.iter().map(|input| input.time).fold(self.position.stream_time, Option::max);
+        self.move_to(next);
+    }
+
+    /// Reports position and counts, which are committed now. `add_more` changes the same report.
+    pub(super) fn report_commit(&mut self, counters: &Counters, add_more: impl FnOnce(&mut Report)) {
+        let new = mem::take(&mut self.counts);
+        // The regroup task has counted regrouped records.
+        if !self.topic.name().is_internal() {
+            counters.processor_records_in.add(new.records_in);
+        }
+        counters.processor_records_out.add(new.records_out);
+        counters.processor_skipped.add(new.skipped);
+        counters.processor_errors.add(new.errors);
+        counters.processor_late.add(new.dropped_late);
+        counters.dead_letters.add(new.dead_letters);
+        self.committed = self.position;
+        let mut report = self.progress.lock();
+        report.position = Some(self.position);
+        report.counts.add(&new);
+        add_more(&mut report);
+    }
+}
+
+impl Batch {
+    /// The index of the first output from this offset on.
+    pub(super) fn index_of(&self, offset: Offset) -> usize {
+        self.outputs.partition_point(|output| output.offset < offset)
+    }
+
+    /// The position when the outputs before this index are done.
+    pub(super) fn offset_of(&self, index: usize) -> Offset {
+        self.outputs.get(index).map_or(self.input.next, |output| output.offset)
+    }
+}
+
+/// The items in a range, of a list in the order of the offsets.
+fn within<'a, T>(items: &'a [T], range: &Range<Offset>, offset: impl Fn(&T) -> Offset) -> &'a [T] {
+    let items = &items[..items.partition_point(|item| offset(item) < range.end)];
+    &items[items.partition_point(|item| offset(item) < range.start)..]
+}
+
+/// The number of offsets in both ranges.
+fn overlap(a: &Range<Offset>, b: &Range<Offset>) -> u64 {
+    a.end.min(b.end).0.saturating_sub(a.start.max(b.start).0)
+}

@@ -1,0 +1,268 @@
+//! The change log of a window task, which is the only durable copy of its state: commits, and the restore. Not here: what a block
+//! contains, and when a sweep begins (`levada_streams`).
+//!
+//! The change log always uses the transaction. Otherwise the blocks of a killed task would count with the next commit.
+
+use std::sync::Arc;
+
+use levada_extension::{ModuleDigest, ModuleWork, TopicPartition};
+use levada_model::{ModuleName, Offset, Record, limits};
+use levada_partition::{Isolation, Partition, run_blocking};
+use levada_streams::{CommitReader, Emit, ProcessError, WindowOperator, Windows, supports_merge};
+use serde::{Deserialize, Serialize};
+
+use super::Processors;
+use super::aggregation::Aggregation;
+use super::halt::Halt;
+use super::positions::window_task_id;
+use super::progress::Counts;
+use super::session::CommitSession;
+use super::stores::{Store, WindowState};
+use super::task::Task;
+use crate::context::Context;
+use crate::metadata::{Guarantee, SourcePosition};
+use crate::read::{Fetched, PartitionReader};
+
+/// Most versions of each step's module, and of the aggregator, that a note remembers.
+const VERSIONS_MAX: usize = 8;
+
+/// What a task stores with each commit, as JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Note {
+    generation: u64,
+    input_version: u32,
+    /// A list, since a join will have several.
+    positions: [SourcePosition; 1],
+    counts: Counts,
+    /// The oldest first. Of regrouped records it has only the aggregators.
+    pub(crate) modules: Vec<UsedModule>,
+}
+
+/// A version of a module that a task used, up to the next entry of the same step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UsedModule {
+    /// The index of its step; none for the aggregator.
+    pub(crate) step: Option<usize>,
+    pub(crate) module: ModuleName,
+    pub(crate) digest: ModuleDigest,
+    /// The first offset of the task's input.
+    pub(crate) from: Offset,
+}
+
+impl Note {
+    /// The next offset of the task's input.
+    pub(crate) fn position(&self) -> Offset {
+        self.positions[0].next
+    }
+
+    /// The version of the module that can read the accumulators.
+    pub(crate) fn aggregator(&self) -> Option<ModuleDigest> {
+        self.modules.iter().rfind(|used| used.step.is_none()).map(|used| used.digest)
+    }
+}
+
+impl UsedModule {
+    /// Adds it to a list, unless it is the last version of its step. Returns whether it is new.
+    pub(super) fn add_to(self, modules: &mut Vec<Self>) -> bool {
+        let earlier: Vec<_> = (0..modules.len()).filter(|index| modules[*index].step == self.step).collect();
+        if earlier.last().is_some_and(|last| modules[*last].digest == self.digest) {
+            return false;
+        }
+        if earlier.len() >= VERSIONS_MAX {
+            modules.remove(earlier[0]);
+        }
+        modules.push(self);
+        true
+    }
+}
+
+/// Commits.
+impl Store {
+    /// Its partition of the change log, for a transaction.
+    pub(super) fn log_partition(&self) -> TopicPartition {
+        TopicPartition { topic: self.shared.change_log.id(), partition: self.index }
+    }
+
+    /// Commits the changes of the windows, together with the task's rows and its position.
+    pub(super) async fn commit(
+        &self,
+        task: &mut Task,
+        processors: &Processors,
+        modules: &[UsedModule],
+    ) -> Result<(), Halt> {
+        let mut state = self.lock().await.expect("the task has restored it");
+        let source = &mut task.sources[0];
+        source.position.stream_time = state.operator.stream_time();
+        let counts = self.progress.lock().counts.clone();
+        let mut note = Note { counts, modules: modules.to_vec(), ..self.first_note() };
+        note.positions[0].next = source.position.next;
+        note.counts.add(&source.counts);
+        if processors.memory.is_low() {
+            state.operator.forget_closed();
+        }
+        let text = serde_json::to_vec(&note).expect("plain data has a JSON form");
+        let changes = run_blocking(move || state.operator.changes(&text)).await;
+
+        let (log, now) = (self.log(), processors.context.directory.now());
+        let log_end = log.high_watermark();
+        let blocks = changes
+            .blocks
+            .iter()
+            .map(|block| (now, Record { value: Some(block.clone()), ..Record::default() }))
+            .collect();
+        task.session.add_partitions(processors, &[self.log_partition()]).await?;
+        task.session.append(&log, blocks).await?;
+        task.prepare_commit(processors, None).await?;
+
+        // Queries wait from here on, so that none is older than a row that can be read. After an error, the transaction may be
+        // committed or not. Then neither the old nor the new values are right: the windows are dropped, and restored from the log.
+        let mut locked = self.state.lock().await;
+        let mut state = locked.take().expect("the task has restored it");
+        task.session.commit(processors).await?;
+        state.sweep_start = changes.begins_sweep.then_some(log_end).or(state.sweep_start);
+        let swept = state.sweep_start.take_if(|_| changes.ends_sweep);
+        let state = run_blocking(move || {
+            state.operator.commit(&changes);
+            WindowState { note, ..state }
+        });
+        let state = locked.insert(state.await);
+        task.sources[0].report_commit(&processors.context.counters, |report| self.report(state, report));
+        drop(locked);
+        if let Some(before) = swept {
+            delete_before(processors, log, before).await;
+        }
+        Ok(())
+    }
+
+    fn log(&self) -> Arc<Partition> {
+        self.shared.change_log.state().partition(self.index).expect("it has one for each task").clone()
+    }
+
+    /// The note before the first commit with this input. It begins where the metadata say, and not at the group's offset, which a
+    /// task of an earlier generation could have written.
+    fn first_note(&self) -> Note {
+        let (layout, topic) = (&self.shared.layout, self.shared.input_id);
+        let next = layout.position(topic, self.index).unwrap_or(Offset(0));
+        Note {
+            generation: self.shared.generation,
+            input_version: layout.input_version(),
+            positions: [SourcePosition { topic, partition: self.index, next }],
+            counts: Counts::default(),
+            modules: Vec::new(),
+        }
+    }
+}
+
+/// The restore.
+impl Store {
+    /// Reads the windows from the change log, unless they are in memory. No task of this node may use them meanwhile.
+    pub(super) async fn restore(
+        self: &Arc<Self>,
+        processors: &Processors,
+        aggregation: &Aggregation,
+    ) -> Result<(), Halt> {
+        if self.lock().await.is_some() {
+            return Ok(());
+        }
+        // After this, the log has no open transaction.
+        CommitSession::open(processors, &window_task_id(&self.shared.name, self.index), Guarantee::ExactlyOnce).await?;
+        let _permit = processors.restores.acquire().await.expect("it is never closed");
+        let operator = WindowOperator::new(aggregation.options, can_merge(&processors.context, aggregation).await?);
+        let empty = WindowState { operator, note: self.first_note(), sweep_start: None };
+        let mut state = self.read_log(&processors.context, empty).await?;
+        let input_version = self.shared.layout.input_version();
+        if state.note.input_version < input_version {
+            let Note { counts, modules, .. } = state.note;
+            let aggregator = modules.into_iter().rfind(|used| used.step.is_none());
+            let modules = aggregator.map(|used| UsedModule { from: Offset(0), ..used }).into_iter().collect();
+            state.note = Note { counts: Counts { steps_out: Vec::new(), ..counts }, modules, ..self.first_note() };
+        }
+        state.operator.set_input_version(input_version);
+        let mut locked = self.state.lock().await;
+        let mut report = self.progress.lock();
+        report.counts = state.note.counts.clone();
+        self.report(locked.insert(state), &mut report);
+        Ok(())
+    }
+
+    async fn read_log(self: &Arc<Self>, context: &Context, mut state: WindowState) -> Result<WindowState, Halt> {
+        let (log, topic) = (self.log(), &self.shared.change_log);
+        log.check_available().map_err(|error| self.damaged(error))?;
+        let (mut next, end) = (log.log_start(), log.high_watermark());
+        if log.last_stable_offset() < end {
+            return Err(Halt::Restart(format!("{} has an open transaction", topic.name())));
+        }
+        let reader = PartitionReader { context, topic, partition: &log, isolation: Isolation::ReadCommitted };
+        let mut commits = CommitReader::default();
+        while next < end {
+            let fetched = reader.read(next, limits::MODULE_CALL_RECORDS_MAX, limits::READ_BYTES_DEFAULT).await?;
+            next = fetched.next_offset;
+            let this = self.clone();
+            let applied =
+                run_blocking(move || this.apply(&fetched, &mut commits, &mut state).map(|()| (commits, state)));
+            (commits, state) = applied.await?;
+        }
+        state.operator.finish_restore(commits).map_err(|error| self.damaged(error))?;
+        Ok(state)
+    }
+
+    /// Applies the commits that the blocks of a read complete.
+    fn apply(&self, fetched: &Fetched, commits: &mut CommitReader, state: &mut WindowState) -> Result<(), Halt> {
+        // The numbers of the blocks do not show that the last commits are missing.
+        if let Some(gap) = fetched.gaps.first() {
+            return Err(self.damaged(format!("offsets {} to {} are damaged: reset the processor", gap.from, gap.to)));
+        }
+        let layout = &self.shared.layout;
+        for record in fetched.records() {
+            let block = record.map_err(|error| self.damaged(error))?.record.value.unwrap_or_default();
+            let Some(commit) = commits.push(block).map_err(|error| self.damaged(error))? else { continue };
+            let note: Note = serde_json::from_slice(&commit.note).map_err(|error| self.damaged(error))?;
+            if note.input_version > layout.input_version() {
+                return Err(Halt::Restart("the metadata of this node are older than the last commit".to_owned()));
+            }
+            // The regroup task reads these records again, so a task that still read the source must not count them.
+            let is_beyond = note.input_version < layout.input_version()
+                && layout.position(note.positions[0].topic, self.index).is_some_and(|end| note.position() > end);
+            if !is_beyond {
+                state.operator.restore(&commit).map_err(|error| self.damaged(error))?;
+                state.note = note;
+            }
+        }
+        Ok(())
+    }
+
+    fn damaged(&self, error: impl std::fmt::Display) -> Halt {
+        Halt::failed(format!("the state of task {} cannot be restored: {error}", self.index))
+    }
+}
+
+/// Deletes records of an internal topic that no task needs. After an error they stay until the next time.
+pub(super) async fn delete_before(processors: &Processors, partition: Arc<Partition>, before: Offset) {
+    let topics = processors.topics.clone();
+    run_blocking(move || {
+        let Ok(_changes) = topics.begin_change() else { return };
+        if let Err(error) = partition.truncate_front(before) {
+            tracing::warn!(path = %partition.path().display(), %error, "old records of a processor were not deleted");
+            if !error.is_out_of_files() {
+                topics.context().directory.fence(&error);
+            }
+        }
+    })
+    .await;
+}
+
+/// Whether the aggregator can merge. It is asked only if the answer matters: for final rows of windows that overlap.
+async fn can_merge(context: &Context, aggregation: &Aggregation) -> Result<bool, Halt> {
+    let overlap =
+        matches!(aggregation.options.windows, Windows::Hopping { size_ms, advance_ms } if advance_ms < size_ms);
+    if !overlap || aggregation.options.emit != Emit::Final {
+        return Ok(true);
+    }
+    let (aggregator, moment) =
+        (aggregation.load(context, None).await.map_err(Halt::Backoff)?, context.modules.moment(None));
+    let merges = aggregator.run(ModuleWork::Process, move |aggregator| supports_merge(aggregator, moment));
+    match merges.await.map_err(Halt::Backoff)?.map_err(ProcessError::from) {
+        Err(ProcessError::Unavailable(error)) => Err(Halt::Backoff(error.to_string())),
+        merges => Ok(merges.unwrap_or(false)),
+    }
+}

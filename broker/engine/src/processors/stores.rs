@@ -1,0 +1,168 @@
+//! The state of a processor's window tasks, in memory. It outlives the tasks: a pause, a failure or a new document stops only the
+//! reading, and queries continue. Not here: its durable copy (`state_log`).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use levada_extension::{ModuleWork, Moment};
+use levada_model::{Offset, PartitionIndex, ProcessorName, TopicId, TopicName};
+use levada_streams::{Calls, WindowOperator};
+use tokio::sync::{Mutex, OwnedMappedMutexGuard, OwnedMutexGuard};
+use tokio::time::timeout;
+
+use super::aggregation::{Aggregation, LoadedAggregator};
+use super::memory::{MemoryShare, StateMemory};
+use super::positions::Position;
+use super::progress::{Progress, Report};
+use super::regrouped::partition_of;
+use super::state_log::Note;
+use crate::catalog::Topic;
+use crate::context::Context;
+use crate::error::ProcessorError;
+use crate::metadata::{StateImage, StateLayout};
+
+/// How long a query waits for a task that is in a turn or a commit.
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(20);
+/// Why a query has no answer now.
+pub(super) const RESTORING: &str = "the state of the processor is being restored";
+
+/// The state of all window tasks of a processor, for one layout.
+pub(crate) struct Stores {
+    pub(crate) shared: Arc<SharedState>,
+    /// By task.
+    pub(crate) all: Vec<Arc<Store>>,
+}
+
+/// What the stores of a processor have in common.
+pub(crate) struct SharedState {
+    pub(super) name: ProcessorName,
+    pub(super) generation: u64,
+    pub(crate) layout: StateLayout,
+    /// The topic that the window tasks read.
+    pub(crate) input: TopicName,
+    pub(crate) input_id: TopicId,
+    pub(super) change_log: Arc<Topic>,
+    pub(super) memory: MemoryShare,
+}
+
+/// The state of one window task.
+pub(crate) struct Store {
+    pub(crate) shared: Arc<SharedState>,
+    /// Its partition of the input and of the change log.
+    pub(crate) index: PartitionIndex,
+    pub(super) progress: Arc<Progress>,
+    /// None before the restore, and after a commit whose outcome is not known.
+    pub(super) state: Arc<Mutex<Option<WindowState>>>,
+    memory_bytes: AtomicU64,
+}
+
+/// The windows of a task.
+pub(crate) struct WindowState {
+    pub(crate) operator: WindowOperator,
+    /// Of the last commit.
+    pub(crate) note: Note,
+    /// The end of the change log when the running sweep began.
+    pub(super) sweep_start: Option<Offset>,
+}
+
+/// The windows of a task, locked.
+pub(super) type StateGuard = OwnedMappedMutexGuard<Option<WindowState>, WindowState>;
+
+impl Stores {
+    /// Stores that are not restored yet.
+    pub(super) fn new(
+        name: &ProcessorName,
+        state: &StateImage,
+        change_log: Arc<Topic>,
+        memory: Arc<StateMemory>,
+    ) -> Self {
+        let layout = state.layout.clone();
+        let (input, input_id) = match layout.groups {
+            Some(id) => (StateLayout::groups_name(name), id),
+            None => (state.spec.sources[0].topic.clone(), layout.positions[0].topic),
+        };
+        let (name, generation, memory) = (name.clone(), state.generation, MemoryShare::new(memory));
+        let shared = Arc::new(SharedState { name, generation, layout, input, input_id, change_log, memory });
+        let all = (0..state.layout.task_count).map(|index| Store {
+            shared: shared.clone(),
+            index: PartitionIndex(index),
+            progress: Arc::default(),
+            state: Arc::default(),
+            memory_bytes: AtomicU64::new(0),
+        });
+        Self { all: all.map(Arc::new).collect(), shared }
+    }
+
+    /// Whether it is of this generation.
+    pub(super) fn is_of(&self, state: Option<&StateImage>) -> bool {
+        state.is_some_and(|state| state.layout.change_log == self.shared.layout.change_log)
+    }
+
+    /// The store that has a group.
+    pub(crate) fn of_key(&self, key: &str) -> &Arc<Store> {
+        &self.all[partition_of(key.as_bytes(), self.shared.layout.task_count).0 as usize]
+    }
+}
+
+impl Store {
+    /// Runs a job between two turns of the task, with the aggregator that made the committed values.
+    ///
+    /// # Errors
+    /// [`ProcessorError::Busy`].
+    pub(crate) async fn read<R: Send + 'static>(
+        &self,
+        context: &Context,
+        aggregation: &Aggregation,
+        job: impl FnOnce(&WindowState, Calls<'_>) -> R + Send + 'static,
+    ) -> Result<R, ProcessorError> {
+        let state = timeout(LOCK_WAIT_MAX, self.lock()).await;
+        let state = state.map_err(|_| ProcessorError::busy("a task of the processor is busy"))?;
+        let state = state.ok_or_else(|| ProcessorError::busy(RESTORING))?;
+        let aggregator = aggregation.load(context, state.note.aggregator()).await.map_err(ProcessorError::busy)?;
+        let result = self.run(state, &aggregator, context.modules.moment(None), |state, calls| job(state, calls));
+        result.await.map_err(ProcessorError::busy)
+    }
+
+    /// The windows; none if they must be restored.
+    pub(super) async fn lock(&self) -> Option<StateGuard> {
+        OwnedMutexGuard::try_map(self.state.clone().lock_owned().await, Option::as_mut).ok()
+    }
+
+    /// Runs a job on the windows. It is always work of the processor, since the task waits for the lock meanwhile.
+    pub(super) async fn run<R: Send + 'static>(
+        &self,
+        mut state: StateGuard,
+        aggregator: &LoadedAggregator,
+        moment: Moment,
+        job: impl FnOnce(&mut WindowState, Calls<'_>) -> R + Send + 'static,
+    ) -> Result<R, String> {
+        let (topic, partition) = (self.shared.input.clone(), self.index);
+        let result = aggregator.run(ModuleWork::Process, move |aggregator| {
+            job(&mut state, Calls { aggregator, moment, topic: &topic, partition })
+        });
+        result.await
+    }
+
+    /// Counts the memory of the windows against the limit, and returns it.
+    pub(super) fn count_memory(&self, state: &WindowState) -> u64 {
+        let bytes = state.operator.memory_bytes() as u64;
+        self.shared.memory.replace(self.memory_bytes.swap(bytes, Ordering::Relaxed), bytes);
+        bytes
+    }
+
+    /// Reports windows that have no uncommitted changes.
+    pub(super) fn report(&self, state: &WindowState, report: &mut Report) {
+        report.position = Some(state.position());
+        report.has_backlog = state.operator.has_backlog();
+        report.state_entries = state.operator.part_count() as u64;
+        report.state_bytes = self.count_memory(state);
+    }
+}
+
+impl WindowState {
+    /// The committed position, if there are no uncommitted changes.
+    pub(super) fn position(&self) -> Position {
+        Position { next: self.note.position(), stream_time: self.operator.stream_time() }
+    }
+}

@@ -1,0 +1,98 @@
+//! The test whether another version of an aggregator's module can take over the state of a processor. It comes before the version
+//! is activated, or named in a document. Not here: the migration itself (`window_task`).
+
+use std::sync::Arc;
+
+use levada_extension::{ModuleCallError, ModuleVersion};
+use levada_model::ProcessorName;
+use levada_streams::{Calls, ProcessError, WindowOperator, supports_merge};
+
+use super::Processors;
+use super::changes::{complete, followed};
+use crate::error::{ModuleError, ProcessorError};
+use crate::metadata::ProcessorSpec;
+use crate::module_changes::{Aggregations, BoxFuture};
+
+impl Processors {
+    /// Tests the version that a new document names.
+    pub(super) async fn check_new_version(
+        &self,
+        name: &ProcessorName,
+        spec: &ProcessorSpec,
+    ) -> Result<(), ProcessorError> {
+        let Some((module, _)) = spec.aggregator() else { return Ok(()) };
+        self.check_takeover(name, self.context.modules.version(module).await.map_err(ProcessorError::busy)?).await
+    }
+
+    /// Migrates all accumulators of all tasks and back again, and stores nothing.
+    async fn check_takeover(
+        &self,
+        name: &ProcessorName,
+        version: Arc<dyn ModuleVersion>,
+    ) -> Result<(), ProcessorError> {
+        let Ok(definition) = self.definition(name) else { return Ok(()) };
+        let aggregator = definition.image.spec.aggregator();
+        let Some((_, config)) = aggregator.filter(|_| definition.aggregator != Some(version.describe().digest)) else {
+            return Ok(());
+        };
+        let (stores, aggregation) = self.stores(name).await?;
+        let no_room = (!stores.shared.memory.fits_twice()).then(|| self.memory.describe());
+        for store in &stores.all {
+            let (version, config, no_room) = (version.clone(), config.to_owned(), no_room.clone());
+            let tested = store.read(&self.context, &aggregation, move |state, old| {
+                let new = version.aggregator(&config)?;
+                find_obstacle(&state.operator, old, Calls { aggregator: &*new, ..old }, no_room)
+            });
+            let reason = match tested.await?.map_err(ProcessError::from) {
+                Ok(None) => continue,
+                Ok(Some(reason)) => reason,
+                Err(ProcessError::Unavailable(error)) => return Err(ProcessorError::busy(error)),
+                Err(ProcessError::Record(error)) => {
+                    format!("the test of migrate failed: {error}; correct the module, or reset the processor")
+                }
+            };
+            return Err(ProcessorError::StateConflict { field: "/aggregate/module".to_owned(), reason });
+        }
+        Ok(())
+    }
+}
+
+impl Aggregations for Processors {
+    fn check_version<'a>(
+        &'a self,
+        name: &'a ProcessorName,
+        version: Arc<dyn ModuleVersion>,
+    ) -> BoxFuture<'a, Result<(), ModuleError>> {
+        Box::pin(async move {
+            self.check_takeover(name, version).await.map_err(|error| match error {
+                ProcessorError::StateConflict { reason, .. } => {
+                    ModuleError::StateConflict { processor: name.clone(), reason }
+                }
+                error => ModuleError::Busy(format!("processor {name}: {error}")),
+            })
+        })
+    }
+
+    fn follow_version(self: Arc<Self>, name: &ProcessorName) -> BoxFuture<'static, ()> {
+        let change = self.notify(name, false);
+        // The version is active, also if the tasks need more time.
+        Box::pin(async move { drop(complete(followed(self, change)).await) })
+    }
+}
+
+/// Why the new aggregator cannot continue with the windows of a task, if there is a reason.
+fn find_obstacle(
+    operator: &WindowOperator,
+    old: Calls<'_>,
+    new: Calls<'_>,
+    no_room: Option<String>,
+) -> Result<Option<String>, ModuleCallError> {
+    if operator.needs_merge() && !supports_merge(new.aggregator, new.moment)? {
+        return Ok(Some("its windows need a module that implements merge".to_owned()));
+    }
+    let migrates = operator.state_version().is_some_and(|version| version != new.aggregator.state_version());
+    if let Some(memory) = no_room.filter(|_| migrates) {
+        return Ok(Some(format!("a migration needs the memory of the state twice, and {memory}")));
+    }
+    operator.test_migration(new, old.aggregator).map(|()| None)
+}

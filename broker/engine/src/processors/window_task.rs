@@ -1,0 +1,289 @@
+//! The task that folds one partition into windows: that of the source, or of the regrouped records. Not here: what a window means
+//! (`levada_streams`), its commits (`state_log`), and its rows (`window_output`).
+
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_extension::{LogLevel, ModuleDigest, Moment};
+use levada_model::{Offset, Timestamp, limits};
+use levada_partition::run_blocking;
+use levada_streams::{Calls, ProcessError};
+
+use super::Processors;
+use super::aggregation::Aggregation;
+use super::halt::Halt;
+use super::judged::{Output, Rejection};
+use super::positions::window_task_id;
+use super::regrouped::partition_of;
+use super::session::CommitSession;
+use super::source::{Batch, Source};
+use super::state_log::{UsedModule, delete_before};
+use super::stores::{StateGuard, Store, WindowState};
+use super::task::{Task, Turn, Work};
+use super::turn::FailedPart;
+use super::types::ProcessorWaiting;
+use super::window_output::{FailedWindows, WindowOutput, describe_window};
+use crate::metadata::Then;
+
+/// The longest time between two looks at the clock while a task may be idle. The clock can be set at any time.
+const IDLE_CHECK_MS_MAX: i64 = 1_000;
+
+/// The work of a window task.
+pub(super) struct WindowTask {
+    store: Arc<Store>,
+    aggregation: Arc<Aggregation>,
+    /// The version of the aggregator's module. For another one, the runner starts another task.
+    digest: Option<ModuleDigest>,
+    /// For the next commit.
+    modules: Vec<UsedModule>,
+    /// The batch whose first records are done.
+    batch: Option<Batch>,
+    /// If the last regrouped record was a time record: its time.
+    quiet_at: Option<Timestamp>,
+    failed_windows: FailedWindows,
+    /// The failed attempts for the next rows.
+    attempts: u32,
+}
+
+/// The result of one call of the operator.
+enum Folded {
+    /// So many outputs are in the windows, and their rows are stored.
+    Outputs(usize),
+    /// The first record fails.
+    RecordFailed(Rejection),
+    /// The value of a window cannot be computed now.
+    Retry(ProcessorWaiting),
+}
+
+impl Work for WindowTask {
+    async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        self.store.restore(processors, &self.aggregation).await?;
+        let id = window_task_id(&task.plan.name, self.store.index);
+        task.session = CommitSession::open(processors, &id, task.plan.spec.guarantee).await?;
+        let mut state = self.state().await;
+        state.operator.reconfigure(self.aggregation.options.grace_ms, self.aggregation.options.emit);
+        task.sources[0].begin_at(state.position());
+        self.modules.clone_from(&state.note.modules);
+        drop(state);
+        self.delete_read_records(&task.sources[0], processors).await;
+        self.take_over(task, processors).await
+    }
+
+    async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
+        let has_backlog = self.state().await.operator.has_backlog();
+        let turn = if has_backlog || task.sources[0].has_news() {
+            self.process(task, processors, has_backlog).await?
+        } else {
+            self.follow_clock(&task.sources[0], processors).await
+        };
+        let state = self.state().await;
+        self.store.count_memory(&state);
+        // Also without records: a sweep continues, and idle time closes windows.
+        if state.operator.has_changes() {
+            task.note_change();
+        }
+        let is_much = state.operator.uncommitted_bytes() as u64 > limits::PROCESSOR_UNCOMMITTED_BYTES_MAX;
+        Ok(if is_much && matches!(turn, Turn::Done) { Turn::Commit } else { turn })
+    }
+
+    async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        self.store.commit(task, processors, &self.modules).await?;
+        self.delete_read_records(&task.sources[0], processors).await;
+        Ok(())
+    }
+
+    async fn close(&mut self, _: &mut Task) {
+        (self.batch, self.quiet_at, self.failed_windows) = (None, None, FailedWindows::default());
+        if let Some(mut state) = self.store.lock().await {
+            let store = self.store.clone();
+            run_blocking(move || {
+                state.operator.rollback();
+                store.count_memory(&state);
+            })
+            .await;
+        }
+    }
+}
+
+impl WindowTask {
+    pub(super) fn new(store: Arc<Store>, aggregation: Arc<Aggregation>, digest: Option<ModuleDigest>) -> Self {
+        let (modules, failed_windows) = (Vec::new(), FailedWindows::default());
+        Self { store, aggregation, digest, modules, batch: None, quiet_at: None, failed_windows, attempts: 0 }
+    }
+
+    /// If another version of the module made the accumulators, converts all of them in one commit.
+    async fn take_over(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        let (Some(module), Some(digest)) = (self.aggregation.module(), self.digest) else { return Ok(()) };
+        let is_first = self.modules.is_empty();
+        let used = UsedModule { step: None, module: module.name.clone(), digest, from: task.sources[0].position.next };
+        if !used.add_to(&mut self.modules) || is_first {
+            return Ok(());
+        }
+        let moment = processors.context.modules.moment(None);
+        let migrated = self.run(processors, moment, |state, calls| state.operator.migrate(calls)).await?;
+        migrated.map_err(|error| match ProcessError::from(error) {
+            ProcessError::Unavailable(error) => Halt::Backoff(error.to_string()),
+            ProcessError::Record(error) => Halt::failed(format!(
+                "module {module} cannot migrate the state: {error}; use its earlier version, or reset the processor"
+            )),
+        })?;
+        self.store.commit(task, processors, &self.modules).await?;
+        task.plan.log(LogLevel::Info, &format!("task {} continues with {digest} of module {module}", self.store.index));
+        Ok(())
+    }
+
+    /// Writes final rows that wait, or else processes the next records.
+    async fn process(&mut self, task: &mut Task, processors: &Processors, has_backlog: bool) -> Result<Turn, Halt> {
+        if !has_backlog && self.store.shared.memory.is_exceeded() {
+            self.batch = None;
+            return Err(Halt::Backoff(processors.memory.describe()));
+        }
+        let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
+        if has_backlog {
+            let moment = processors.context.modules.moment(Some(&task.sources[0].position.next.0.to_be_bytes()));
+            let folded = self.fold(task, processors, moment, Arc::default(), 0).await?;
+            task.sources[0].is_whole = true;
+            return match folded {
+                Folded::Outputs(_) => Ok(Turn::Done),
+                Folded::Retry(waiting) => Ok(Turn::Retry(0, waiting)),
+                Folded::RecordFailed(rejection) => Err(Halt::failed(rejection.reason)),
+            };
+        }
+        let mut batch = match self.next_batch(task, processors).await? {
+            Continue(batch) => batch,
+            Break(turn) => return Ok(turn),
+        };
+        let first = batch.index_of(task.sources[0].position.next);
+        let moment = Moment { time: processors.context.directory.now(), ..batch.input.batch.moment };
+        let turn = match self.fold(task, processors, moment, batch.outputs.clone(), first).await? {
+            Folded::Outputs(count) => {
+                let next = batch.offset_of(first + count);
+                task.settle(processors, &mut batch, next).await?;
+                Turn::Done
+            }
+            Folded::RecordFailed(rejection) => {
+                let failed = FailedPart { first: batch.offset_of(first), middle: None, rejection };
+                task.isolate(processors, &mut batch, failed).await?
+            }
+            Folded::Retry(waiting) => Turn::Retry(0, waiting),
+        };
+        self.batch = (task.sources[0].position.next < batch.input.next).then_some(batch);
+        Ok(turn)
+    }
+
+    async fn next_batch(&mut self, task: &mut Task, processors: &Processors) -> Result<ControlFlow<Turn, Batch>, Halt> {
+        if let Some(batch) = self.batch.take() {
+            return Ok(Continue(batch));
+        }
+        let next = task.next_batch(processors, 0).await?;
+        let Continue(batch) = &next else { return Ok(next) };
+        let layout = &self.store.shared.layout;
+        let mut owners = batch.outputs.iter().map(|output| partition_of(&output.group, layout.task_count));
+        if layout.groups.is_none() && owners.any(|owner| owner != self.store.index) {
+            return Err(Halt::Regroup);
+        }
+        if !batch.input.batch.sections.is_empty() {
+            self.quiet_at = batch.judged.quiet_at;
+        }
+        let from = task.sources[0].position.next;
+        for (step, module, digest) in task.pipeline.digests(&batch.versions) {
+            UsedModule { step: Some(step), module: module.name.clone(), digest, from }.add_to(&mut self.modules);
+        }
+        Ok(next)
+    }
+
+    /// Gives the outputs from index `first` on to the operator, and stores what it returns. Only [`Folded::Outputs`] has an effect.
+    async fn fold(
+        &mut self,
+        task: &mut Task,
+        processors: &Processors,
+        moment: Moment,
+        outputs: Arc<Vec<Output>>,
+        first: usize,
+    ) -> Result<Folded, Halt> {
+        let (aggregation, plan, ahead_ms) = (self.aggregation.clone(), task.plan.clone(), task.sources[0].ahead_ms());
+        let output = self.run(processors, moment, move |state, calls| {
+            let outcome = state.operator.process(calls, &aggregation.keyed(&outputs[first..], ahead_ms))?;
+            Ok(WindowOutput::new(&plan, &aggregation, calls, &outputs[first..], outcome))
+        });
+        let module = self.aggregation.module().cloned();
+        let output = match output.await? {
+            Ok(output) => output,
+            Err(ProcessError::Unavailable(error)) => return Err(Halt::Backoff(error.to_string())),
+            Err(ProcessError::Record(error)) => {
+                return Ok(Folded::RecordFailed(Rejection { module, ..Rejection::new(error) }));
+            }
+        };
+        if let Some((row, error)) = output.outcome.failed.iter().find(|(row, _)| !self.failed_windows.contains(row)) {
+            let on_error = &task.plan.spec.on_error;
+            self.attempts += 1;
+            let retries = self.attempts < on_error.attempts;
+            if retries || on_error.then == Then::Pause {
+                self.state().await.operator.undo();
+                let reason = format!("{} failed: {error}", describe_window(row));
+                let waiting = ProcessorWaiting { reason, offset: None, attempts: Some(self.attempts) };
+                return if retries { Ok(Folded::Retry(waiting)) } else { Err(Halt::failed(waiting.reason)) };
+            }
+        }
+        self.attempts = 0;
+        task.sources[0].is_whole = false;
+        let used = output.outcome.used;
+        output.store(task, processors, self.store.log_partition(), &mut self.failed_windows).await?;
+        Ok(Folded::Outputs(used))
+    }
+
+    /// A turn without records: with `idle_ms`, stream time follows the clock after a silence.
+    async fn follow_clock(&self, source: &Source, processors: &Processors) -> Turn {
+        let mut state = self.state().await;
+        let operator = &mut state.operator;
+        let (Some(idle_ms), Some(last)) = (self.aggregation.spec.idle_ms, operator.last_record_at()) else {
+            return Turn::Nothing(None);
+        };
+        let (now, idle_at) = (processors.context.directory.now(), last.0.saturating_add_unsigned(idle_ms));
+        let is_regrouped = self.store.shared.layout.groups.is_some();
+        let silent_until = if is_regrouped { self.quiet_at } else { source.is_at_end().then_some(now) };
+        if let Some(until) = silent_until.filter(|until| until.0 >= idle_at) {
+            operator.advance_idle(until);
+            if operator.has_backlog() {
+                return Turn::Done;
+            }
+            // This time follows from the last commit, so it needs no commit of its own.
+            if !operator.has_changes() && !source.has_moved() {
+                source.progress.lock().position = Some(state.position());
+            }
+        }
+        let closes_in = state.operator.next_idle_close().map(|close| close.0.max(idle_at).saturating_sub(now.0));
+        let wait_ms = closes_in.filter(|ms| (1..IDLE_CHECK_MS_MAX).contains(ms)).unwrap_or(IDLE_CHECK_MS_MAX);
+        Turn::Nothing((!is_regrouped).then_some(Duration::from_millis(wait_ms.cast_unsigned())))
+    }
+
+    /// Deletes regrouped records before the position, which is committed. About one segment of them stays, so that the newest
+    /// windows can be explained.
+    async fn delete_read_records(&self, Source { partition, position, .. }: &Source, processors: &Processors) {
+        let (start, segments) = (partition.log_start(), partition.size_bytes() / limits::PROCESSOR_SEGMENT_BYTES);
+        if self.store.shared.layout.groups.is_none() || segments < 3 {
+            return;
+        }
+        let segment_offsets = (partition.high_watermark().0 - start.0) / segments;
+        let before = Offset(position.next.0.saturating_sub(segment_offsets));
+        if before > start.advance(segment_offsets) {
+            delete_before(processors, partition.clone(), before).await;
+        }
+    }
+
+    async fn state(&self) -> StateGuard {
+        self.store.lock().await.expect("the task has restored it")
+    }
+
+    /// Runs a job on the windows, with the task's aggregator.
+    async fn run<R: Send + 'static>(
+        &self,
+        processors: &Processors,
+        moment: Moment,
+        job: impl FnOnce(&mut WindowState, Calls<'_>) -> R + Send + 'static,
+    ) -> Result<R, Halt> {
+        let aggregator = self.aggregation.load(&processors.context, self.digest).await.map_err(Halt::Backoff)?;
+        self.store.run(self.state().await, &aggregator, moment, job).await.map_err(Halt::Backoff)
+    }
+}

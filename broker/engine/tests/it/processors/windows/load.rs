@@ -1,0 +1,59 @@
+//! Many windows and many tasks. `LEVADA_SOAK=10` makes it a million windows and 1,000 tasks.
+
+use levada_model::limits;
+
+use super::*;
+
+#[tokio::test]
+async fn more_windows_than_one_plan_has_rows_are_restored_and_closed_by_one_record() {
+    let mut broker = Broker::new(1).await;
+    let batches = limits::WINDOW_PLAN_ROWS_MAX as u64 / 1_000 * u64::from(soak()) + 1;
+    for batch in 0..batches {
+        produce(&broker, "in", (0..1_000).map(|n| event(&format!("{batch}-{n}"), 1)).collect()).await;
+    }
+    put(&broker, aggregating(final_count())).await;
+    broker.catch_up().await;
+    broker.cut_power();
+    broker.process("z@100").await;
+    let rows = out(&broker, "out", 0).await;
+    assert_eq!(rows.len() as u64, batches * 1_000);
+    assert!(rows.is_sorted_by(|a, b| a < b) && rows.iter().all(|row| row.ends_with(r#""value":1}"#)));
+    assert_eq!(broker.total(|task| task.state_entries).await, 1);
+}
+
+#[tokio::test]
+async fn the_change_log_stays_small_while_keys_come_and_go_and_keeps_a_window_that_never_changes() {
+    let mut broker = Broker::running(ProcessorSpec { timestamp: Some("/t".to_owned()), ..aggregating(count()) }).await;
+    // Its time is too far ahead to close other windows.
+    produce(&broker, "in", vec![ProduceRecord { timestamp: Some(Timestamp(0)), ..event("kept", START.0) }]).await;
+    for round in 0..30 * i64::from(soak()) {
+        let value = format!(r#"{{"t":{}}}"#, round * 100);
+        let records = (0..10).map(|n| record(&format!("{round}-{n}{}", "x".repeat(100_000)), &value));
+        produce(&broker, "in", records.collect()).await;
+        broker.catch_up().await;
+        // A new task need not rest after the last commit.
+        pause(&broker, true).await;
+        pause(&broker, false).await;
+    }
+    let blocks = broker.read(STATE).await;
+    let bytes: usize = blocks.iter().map(|(_, block)| block.size_bytes()).sum();
+    assert!(bytes < 14 << 20, "{bytes} bytes for a state of 1 MB");
+    let before = broker.state().await;
+    broker.cut_power();
+    assert!(before.len() == 11 && broker.state().await == before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_tasks_count_and_are_restored() {
+    let tasks = 100 * soak().min(10);
+    let mut broker = Broker::new(tasks).await;
+    put(&broker, aggregating(count())).await;
+    let text = (0..tasks * 5).map(|n| format!("k{n}@1")).collect::<Vec<_>>().join(" ");
+    broker.process(&text).await;
+    broker.cut_power();
+    broker.process(&text).await;
+    let rows = broker.rows().await;
+    let counts = ["=1", "=2"].map(|end| rows.iter().filter(|row| row.ends_with(end)).count());
+    assert_eq!((counts, rows.len()), ([tasks as usize * 5; 2], tasks as usize * 10));
+    assert_eq!(info(&broker).await.tasks.len(), tasks as usize);
+}

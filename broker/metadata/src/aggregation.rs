@@ -1,0 +1,165 @@
+//! The part of a processor's document that needs state: groups, windows and the aggregate.
+
+use levada_model::{ModuleRef, TopicName};
+use serde::{Deserialize, Serialize};
+
+/// How a processor turns records into rows, after its steps.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AggregationSpec {
+    /// Where the group key is; none: it is the key of the record.
+    pub group_by: Option<KeyPointers>,
+    /// None: a running aggregate.
+    pub window: Option<WindowSpec>,
+    /// What it computes for each group and window.
+    pub aggregate: AggregateSpec,
+    /// When it writes rows. `Final` needs a window.
+    pub emit: EmitSpec,
+    /// After this time without records, stream time follows the clock. Needs a window.
+    pub idle_ms: Option<u64>,
+    /// The topic for late records. Needs a window.
+    pub late: Option<TopicName>,
+    /// The key of its rows.
+    pub sink_key: SinkKey,
+}
+
+/// JSON pointers to the parts of a value that make a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum KeyPointers {
+    /// The key is the text of a string, or the JSON text of another value.
+    One(String),
+    /// The key is a JSON array of the values.
+    Several(Vec<String>),
+}
+
+/// The windows of a processor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WindowSpec {
+    /// Kind and sizes. The state depends on them.
+    pub shape: WindowShape,
+    /// How long a window accepts records after its end, in stream time.
+    pub grace_ms: u64,
+}
+
+/// The kind of a window with its sizes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WindowShape {
+    /// Windows that follow each other.
+    Tumbling {
+        /// The length of a window.
+        size_ms: u64,
+    },
+    /// Windows that overlap.
+    Hopping {
+        /// The length of a window.
+        size_ms: u64,
+        /// The time between the starts of two windows.
+        advance_ms: u64,
+    },
+    /// One window for each set of records that are close enough.
+    Sliding {
+        /// The largest difference between two times in a window.
+        difference_ms: u64,
+    },
+    /// Windows that end with a pause.
+    Session {
+        /// The longest pause within a session.
+        gap_ms: u64,
+    },
+}
+
+/// What a processor computes. Each text is a JSON pointer to a number in the value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AggregateSpec {
+    /// The number of records.
+    Count,
+    /// The sum.
+    Sum(String),
+    /// The smallest number.
+    Min(String),
+    /// The largest number.
+    Max(String),
+    /// The mean.
+    Avg(String),
+    /// A module of the world `aggregator`.
+    Module {
+        /// Which.
+        module: ModuleRef,
+        /// Its config as JSON text.
+        config: String,
+    },
+}
+
+/// When a processor writes rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EmitSpec {
+    /// For each record and window.
+    #[default]
+    Changes,
+    /// Once, when the window closes.
+    Final,
+}
+
+/// The key of a row in the sink.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SinkKey {
+    /// JSON with the group key and the bounds of the window; without a window, the group key.
+    #[default]
+    Window,
+    /// The group key.
+    Group,
+}
+
+impl KeyPointers {
+    /// All pointers, in order.
+    #[must_use]
+    pub fn as_slice(&self) -> &[String] {
+        match self {
+            Self::One(pointer) => std::slice::from_ref(pointer),
+            Self::Several(pointers) => pointers,
+        }
+    }
+}
+
+impl WindowShape {
+    /// The name of its field in a document.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Tumbling { .. } => "tumbling",
+            Self::Hopping { .. } => "hopping",
+            Self::Sliding { .. } => "sliding",
+            Self::Session { .. } => "session",
+        }
+    }
+}
+
+impl AggregateSpec {
+    /// The name of its field in a document.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Count => "count",
+            Self::Sum(_) => "sum",
+            Self::Min(_) => "min",
+            Self::Max(_) => "max",
+            Self::Avg(_) => "avg",
+            Self::Module { .. } => "module",
+        }
+    }
+
+    /// The pointer to the number, if it is a built-in aggregate that reads one.
+    #[must_use]
+    pub fn pointer(&self) -> Option<&str> {
+        match self {
+            Self::Sum(pointer) | Self::Min(pointer) | Self::Max(pointer) | Self::Avg(pointer) => Some(pointer),
+            Self::Count | Self::Module { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! What the metadata know of a processor's state: its generation, its tasks, its internal topics, and where it begins. Not here:
+//! the windows, which are in the change log.
+//!
+//! The command that begins or ends a generation also creates or deletes its topics. So no crash leaves half of a reset.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, TopicId, TopicName, limits};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::apply::check_count;
+use crate::serialized::shared;
+use crate::{AggregationSpec, Applied, Image, ProcessorSpec, Refusal, TopicImage, WindowShape};
+
+/// The state of a processor with an aggregate.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StateImage {
+    /// Counts from 1. Each generation begins without windows.
+    pub generation: u64,
+    /// Its tasks and topics.
+    pub layout: StateLayout,
+    /// Whether the processor was paused since the generation began. Then every document may follow.
+    pub is_empty: bool,
+    /// The last document. It stays if the processor is deleted and its state is kept.
+    #[serde(with = "shared")]
+    pub spec: Arc<ProcessorSpec>,
+}
+
+/// The tasks and topics of one generation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StateLayout {
+    /// The number of window tasks, and of the partitions of both topics.
+    pub task_count: u32,
+    /// The identity of the change log, drawn by the proposer.
+    pub change_log: TopicId,
+    /// The identity of the topic with the regrouped records; none while the window tasks read the source.
+    pub groups: Option<TopicId>,
+    /// Where the sources are read until the first commit. Other partitions are read from their start.
+    pub positions: Vec<SourcePosition>,
+}
+
+/// The next offset to read in a partition of a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SourcePosition {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The offset.
+    pub next: Offset,
+}
+
+impl StateLayout {
+    /// The name of a processor's change log.
+    #[must_use]
+    pub fn change_log_name(processor: &ProcessorName) -> TopicName {
+        internal_name(processor, "state")
+    }
+
+    /// The name of the topic with a processor's regrouped records.
+    #[must_use]
+    pub fn groups_name(processor: &ProcessorName) -> TopicName {
+        internal_name(processor, "groups")
+    }
+
+    /// Says to which topic the offsets of the window tasks belong: 0 for the source, 1 for the regrouped records.
+    #[must_use]
+    pub fn input_version(&self) -> u32 {
+        u32::from(self.groups.is_some())
+    }
+
+    /// The stored position of a partition.
+    #[must_use]
+    pub fn position(&self, topic: TopicId, partition: PartitionIndex) -> Option<Offset> {
+        self.positions.iter().find(|at| (at.topic, at.partition) == (topic, partition)).map(|at| at.next)
+    }
+}
+
+impl StateImage {
+    /// A JSON pointer to the first field of a document that does not fit this state. The version of a module may differ.
+    #[must_use]
+    pub fn conflict(&self, next: &ProcessorSpec) -> Option<String> {
+        let (Some(old), Some(new)) = (&self.spec.aggregation, &next.aggregation) else {
+            return Some("/aggregate".to_owned());
+        };
+        let [old_sources, new_sources] =
+            [&*self.spec, next].map(|spec| spec.sources.iter().map(|source| &source.topic).collect::<BTreeSet<_>>());
+        let is_same_aggregate = match (self.spec.aggregator(), next.aggregator()) {
+            (Some((old, old_config)), Some((new, config))) => old.name == new.name && is_same_json(old_config, config),
+            _ => old.aggregate == new.aggregate,
+        };
+        let fields = [
+            ("/sources", old_sources == new_sources),
+            ("/timestamp", self.spec.timestamp == next.timestamp),
+            ("/group_by", old.group_by == new.group_by),
+            ("/aggregate", is_same_aggregate),
+        ];
+        let changed = fields.into_iter().find(|(_, is_same)| !is_same).map(|(field, _)| field);
+        changed.or_else(|| window_conflict(old, new)).map(str::to_owned)
+    }
+}
+
+impl Image {
+    /// Keeps, replaces or removes the state for a new document. Changes nothing if it fails.
+    pub(crate) fn put_state(
+        &mut self,
+        name: &ProcessorName,
+        spec: &Arc<ProcessorSpec>,
+        layout: Option<&StateLayout>,
+        is_paused: bool,
+    ) -> Result<(), Refusal> {
+        if let Some(state) = self.states.get_mut(name) {
+            match state.conflict(spec) {
+                Some(field) if !state.is_empty => return Err(Refusal::StateConflict { field }),
+                Some(_) => (),
+                None => {
+                    let state = Arc::make_mut(state);
+                    state.spec = spec.clone();
+                    state.is_empty &= is_paused;
+                    return Ok(());
+                }
+            }
+        }
+        if spec.aggregation.is_none() {
+            self.remove_state(name);
+            return Ok(());
+        }
+        self.begin_generation(name, spec, layout.ok_or_else(|| Refusal::StateChanged(name.clone()))?, is_paused)
+    }
+
+    /// Replaces the state with an empty one, and pauses the processor.
+    pub(crate) fn reset_state(&mut self, name: &ProcessorName, layout: &StateLayout) -> Result<Applied, Refusal> {
+        let spec = self.processor(name)?.spec.clone();
+        if spec.aggregation.is_none() {
+            return Err(Refusal::StateChanged(name.clone()));
+        }
+        self.begin_generation(name, &spec, layout, true)?;
+        self.pause_processor(name, true)
+    }
+
+    /// Puts the topic for regrouped records between the source and the window tasks.
+    pub(crate) fn regroup_state(&mut self, name: &ProcessorName, layout: &StateLayout) -> Result<Applied, Refusal> {
+        let state = self.states.get_mut(name).filter(|state| {
+            let old = &state.layout;
+            old.groups.is_none() && (old.change_log, old.task_count) == (layout.change_log, layout.task_count)
+        });
+        let (Some(state), Some(groups)) = (state, layout.groups) else {
+            return Err(Refusal::StateChanged(name.clone()));
+        };
+        Arc::make_mut(state).layout = layout.clone();
+        self.create_internal(StateLayout::groups_name(name), groups, layout.task_count);
+        Ok(Applied::Done)
+    }
+
+    /// Removes the state, if there is one, with its topics.
+    pub(crate) fn remove_state(&mut self, name: &ProcessorName) -> Option<Arc<StateImage>> {
+        for topic in [StateLayout::change_log_name(name), StateLayout::groups_name(name)] {
+            if let Some(removed) = self.topics.remove(&topic) {
+                self.deletions.insert(removed.id, topic);
+            }
+        }
+        self.states.remove(name)
+    }
+
+    fn begin_generation(
+        &mut self,
+        name: &ProcessorName,
+        spec: &Arc<ProcessorSpec>,
+        layout: &StateLayout,
+        is_empty: bool,
+    ) -> Result<(), Refusal> {
+        check_count(layout.task_count)?;
+        let generation = self.remove_state(name).map_or(1, |old| old.generation + 1);
+        self.create_internal(StateLayout::change_log_name(name), layout.change_log, layout.task_count);
+        if let Some(groups) = layout.groups {
+            self.create_internal(StateLayout::groups_name(name), groups, layout.task_count);
+        }
+        let state = StateImage { generation, layout: layout.clone(), is_empty, spec: spec.clone() };
+        self.states.insert(name.clone(), Arc::new(state));
+        Ok(())
+    }
+
+    /// Creates a topic without retention: the tasks remove what they no longer need.
+    fn create_internal(&mut self, name: TopicName, id: TopicId, partitions: u32) {
+        let config = BTreeMap::from([
+            ("retention.ms".to_owned(), json!(-1)),
+            ("segment.bytes".to_owned(), json!(limits::PROCESSOR_SEGMENT_BYTES)),
+        ]);
+        let mut topic = TopicImage { id, version: 1, config, partitions: Vec::new() };
+        topic.resize(partitions);
+        self.topics.insert(name, Arc::new(topic));
+    }
+}
+
+fn internal_name(processor: &ProcessorName, suffix: &str) -> TopicName {
+    let name = format!("{}.{suffix}", GroupName::of_processor(processor));
+    TopicName::new(&name).expect("a processor's name is short enough")
+}
+
+/// Whether two texts differ only in white space and in the order of fields.
+fn is_same_json(a: &str, b: &str) -> bool {
+    let [a, b] = [a, b].map(|text| serde_json::from_str::<serde_json::Value>(text).map_err(|_| text));
+    a == b
+}
+
+fn window_conflict(old: &AggregationSpec, new: &AggregationSpec) -> Option<&'static str> {
+    use WindowShape::{Hopping, Session, Sliding, Tumbling};
+    let [before, after] = [old, new].map(|aggregation| aggregation.window.map(|window| window.shape));
+    if before == after {
+        // Final rows of hopping windows come from panes, which cannot give a row for each change.
+        return (matches!(before, Some(Hopping { .. })) && old.emit != new.emit).then_some("/emit");
+    }
+    Some(match before.zip(after) {
+        Some((Tumbling { .. }, Tumbling { .. })) => "/window/tumbling/size_ms",
+        Some((Hopping { size_ms: a, .. }, Hopping { size_ms: b, .. })) if a != b => "/window/hopping/size_ms",
+        Some((Hopping { .. }, Hopping { .. })) => "/window/hopping/advance_ms",
+        Some((Sliding { .. }, Sliding { .. })) => "/window/sliding/difference_ms",
+        Some((Session { .. }, Session { .. })) => "/window/session/gap_ms",
+        _ => "/window",
+    })
+}
