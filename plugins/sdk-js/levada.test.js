@@ -137,7 +137,7 @@ test('the examples of the README accept every record', async () => {
   const sdk = new URL('levada.js', import.meta.url);
   const shown = [...readme.matchAll(/```js\n(.*?)```/gs)].map(([, text]) =>
     import(`data:text/javascript,${encodeURIComponent(text.replace('./levada.js', sdk))}`));
-  const [filtering, assigning] = await Promise.all(shown);
+  const [filtering, assigning, aggregating] = await Promise.all(shown);
   filtering.module.init('{"at_least":5}');
   const values = [{ magnitude: 5 }, { magnitude: 4.9 }, { magnitude: null }, {}, null, 1, [1], 'words'];
   const records = [...values.map((value) => ({ value })), {}];
@@ -147,4 +147,9 @@ test('the examples of the README accept every record', async () => {
   const topics = [3, 2].map((count) => ({ partitions: Array.from({ length: count }, (_, partition) => ({ partition })) }));
   const lists = assigning.assignor.assign({ members: [member([]), member([1])], topics });
   assert.deepEqual(lists, [[], [{ topic: 1, partition: 0 }, { topic: 1, partition: 1 }]]);
+  aggregating.module.init('{}');
+  const orders = batch(['{"amount":3}', 'words', '{}']);
+  const accumulators = answers(aggregating.aggregator.fold(groups([{ key: 'a', places: [0, 1, 2] }]), orders, false));
+  const window = { startMs: 0, endMs: 500 };
+  assert.deepEqual(answers(aggregating.aggregator.result(groups([{ key: 'a', window, accumulators }]))), [6]);
 });

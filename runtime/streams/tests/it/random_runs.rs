@@ -4,6 +4,7 @@ use levada_streams::{Emit, ProcessError, Recomputation, StateQuery, WindowOption
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
+use proptest::test_runner::RngSeed;
 
 use crate::model::Model;
 use crate::support::{Concat, Event, Task, all, calls, keyed, show};
@@ -29,6 +30,9 @@ struct Done {
 }
 
 proptest! {
+    // `PROPTEST_CASES` makes a longer run.
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
     #[test]
     fn batches_of_any_size_give_the_rows_of_the_model(
         options in options(), merges: bool, events in events(), size in 1..100_usize,
