@@ -95,6 +95,7 @@ codes! {
     TransactionNotFound = "transaction-not-found", 404, final, "The transaction does not exist.";
     ModuleNotFound = "module-not-found", 404, final, "The module or its version does not exist.";
     ProcessorNotFound = "processor-not-found", 404, final, "The processor does not exist.";
+    WindowNotFound = "window-not-found", 404, final, "The state of the processor has no such key and window.";
     NoRecord = "no-record", 404, final, "The offset has no record.";
     MethodNotAllowed = "method-not-allowed", 405, final, "The path does not support this method.";
     NotAcceptable = "not-acceptable", 406, final, "The response is not available in an accepted media type.";
@@ -119,6 +120,8 @@ codes! {
     ModulesFull = "modules-full", 409, final, "The maximum number of modules, or of versions of this module, is reached.";
     ModulesOff = "modules-off", 409, final, "Modules are disabled on this broker.";
     ProcessorRunning = "processor-running", 409, final, "The processor is running; pause it first.";
+    ProcessorStateConflict = "processor-state-conflict", 409, final, "The change does not fit the state of a processor; pause and reset it first.";
+    ProcessorStateless = "processor-stateless", 409, final, "The processor has no aggregate, and so no state.";
     ProcessorsFull = "processors-full", 409, final, "The maximum number of processors is reached.";
     OffsetOutOfRange = "offset-out-of-range", 410, final, "The offset is before the start of the log; its record was deleted.";
     CursorGone = "cursor-gone", 410, final, "The cursor belongs to another topic or group, or to a deleted topic.";

@@ -33,9 +33,12 @@ pub use modules::{
     ModuleUseKind, ModuleVersion, PutModule, VerdictWord, WitFile, WitPackage, WorldWord,
 };
 pub use processors::{
-    DryRunFailure, DryRunProcessor, FilterStep, GuaranteeWord, OnError, Processor, ProcessorDocument, ProcessorDryRun,
-    ProcessorFailure, ProcessorList, ProcessorReset, ProcessorSink, ProcessorSource, ProcessorState, ProcessorStep,
-    ProcessorTask, ProcessorTime, RecordWord, ResetProcessor, TaskWaiting, ThenWord, TransformStep,
+    CountAggregate, DryRunFailure, DryRunProcessor, EmitWord, ExplainedModule, ExplainedRecord, FilterStep, GroupBy,
+    GuaranteeWord, HoppingWindow, JsonField, JsonKey, KeyWord, LateRecords, MapStep, OnError, Pointers, Processor,
+    ProcessorAggregate, ProcessorDocument, ProcessorDryRun, ProcessorFailure, ProcessorList, ProcessorLog,
+    ProcessorLogLine, ProcessorReset, ProcessorSink, ProcessorSource, ProcessorState, ProcessorStep, ProcessorTask,
+    ProcessorTime, ProcessorWindow, RecordWord, ResetProcessor, RowDifference, SessionWindow, SinkKeyWord,
+    SlidingWindow, StateEntry, StatePage, TaskWaiting, ThenWord, TransformStep, TumblingWindow, WindowExplanation,
 };
 pub use record_answer::{
     LineAnswer, Offsets, PartitionOffset, Placed, Placement, ProduceAnswer, Producer, ProducerRequest, RawAnswer,

@@ -1,13 +1,24 @@
-//! Processors: their documents, their state, changes of their positions, and dry runs.
+//! Processors: their documents, their state, queries, changes of their positions, and dry runs.
 
+mod aggregation;
 mod document;
+mod dry_run;
+mod queries;
 mod state;
 
+pub use aggregation::{
+    CountAggregate, EmitWord, GroupBy, HoppingWindow, JsonField, JsonKey, KeyWord, LateRecords, Pointers,
+    ProcessorAggregate, ProcessorWindow, SessionWindow, SinkKeyWord, SlidingWindow, TumblingWindow,
+};
 pub use document::{
-    DryRunProcessor, FilterStep, GuaranteeWord, OnError, ProcessorDocument, ProcessorSink, ProcessorSource,
-    ProcessorStep, ProcessorTime, RecordWord, ThenWord, TransformStep,
+    FilterStep, GuaranteeWord, MapStep, OnError, ProcessorDocument, ProcessorSink, ProcessorSource, ProcessorStep,
+    ProcessorTime, RecordWord, ThenWord, TransformStep,
+};
+pub use dry_run::{DryRunFailure, DryRunProcessor, ProcessorDryRun, RowDifference};
+pub use queries::{
+    ExplainedModule, ExplainedRecord, ProcessorLog, ProcessorLogLine, StateEntry, StatePage, WindowExplanation,
 };
 pub use state::{
-    DryRunFailure, Processor, ProcessorDryRun, ProcessorFailure, ProcessorList, ProcessorReset, ProcessorState,
-    ProcessorTask, ResetProcessor, TaskWaiting,
+    Processor, ProcessorFailure, ProcessorList, ProcessorReset, ProcessorState, ProcessorTask, ResetProcessor,
+    TaskWaiting,
 };

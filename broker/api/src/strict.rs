@@ -125,6 +125,44 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
     }
 }
 
+/// Reads an object.
+pub(crate) fn object<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
+    Object::deserialize(deserializer).map(|Object(read)| read)
+}
+
+/// The same for a field that may be absent. Null is an error.
+pub(crate) fn object_if_there<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    object(deserializer).map(Some)
+}
+
+/// Reads `word` as none, or an object. `form` describes the object in errors.
+pub(crate) fn word_or_object<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    deserializer: D,
+    word: &'static str,
+    form: &'static str,
+) -> Result<Option<T>, D::Error> {
+    struct Either<T> {
+        word: &'static str,
+        form: &'static str,
+        object: PhantomData<T>,
+    }
+    impl<'de, T: Deserialize<'de>> Visitor<'de> for Either<T> {
+        type Value = Option<T>;
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            write!(f, "{:?} or {}", self.word, self.form)
+        }
+        fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
+            if text == self.word { Ok(None) } else { Err(E::invalid_value(serde::de::Unexpected::Str(text), &self)) }
+        }
+        fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
+            T::deserialize(MapAccessDeserializer::new(map)).map(Some)
+        }
+    }
+    deserializer.deserialize_any(Either { word, form, object: PhantomData })
+}
+
 /// A list of objects.
 pub(crate) fn objects<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
     let list = Vec::<Object<T>>::deserialize(deserializer)?;

@@ -137,6 +137,11 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_COMPACTION_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     compaction_memory_bytes: Option<usize>,
+    /// Most memory for the state of all processors, in bytes. Above it, the largest ones stop reading. [default: a quarter of the
+    /// machine's memory]
+    #[arg(long, env = "LEVADA_STREAMS_MEMORY_BYTES", value_name = "BYTES")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    streams_memory_bytes: Option<usize>,
     /// Milliseconds that a write waits for others, so that one fsync serves all. [default: 0]
     #[arg(long, env = "LEVADA_LINGER_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -204,6 +209,7 @@ pub(crate) struct ServeConfig {
     pub(crate) producer_id_expiration_ms: u64,
     pub(crate) maintenance_interval_ms: u64,
     pub(crate) compaction_memory_bytes: usize,
+    pub(crate) streams_memory_bytes: usize,
     pub(crate) linger_ms: u64,
     pub(crate) group_initial_rebalance_delay_ms: u64,
     pub(crate) offsets_retention_ms: u64,
@@ -242,6 +248,7 @@ impl Default for ServeConfig {
             producer_id_expiration_ms: ms(engine.producer_expiration),
             maintenance_interval_ms: ms(engine.maintenance_interval),
             compaction_memory_bytes: engine.compaction_memory_bytes,
+            streams_memory_bytes: engine.streams_memory_bytes,
             linger_ms: ms(engine.linger),
             group_initial_rebalance_delay_ms: ms(engine.group_initial_rebalance_delay),
             offsets_retention_ms: ms(engine.offsets_retention),

@@ -4,6 +4,8 @@
 //! so that event time continues and records are as late as they really were. After a restart it continues after the topic's last
 //! record.
 
+mod processors;
+
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -41,9 +43,12 @@ pub(crate) async fn begin(client: &Client) -> Option<FeedPosition> {
 /// Writes the feed from `position` on, with `pace` between two records. It never ends.
 pub(crate) async fn run(client: Client, pace: Duration, mut position: Option<FeedPosition>) {
     let lines: Vec<&str> = FEED.lines().collect();
+    if let Err(error) = processors::put_built_in(&client).await {
+        warn!("the demo cannot create its processor: {error:#}");
+    }
     // The feed does not need modules, and a broker may not run any.
     if let Err(error) = put_examples(&client).await {
-        warn!("the demo cannot upload its modules: {error:#}");
+        warn!("the demo cannot use its modules: {error:#}");
     }
     loop {
         // The broker may be shutting down, or its disk may have failed.
@@ -53,7 +58,7 @@ pub(crate) async fn run(client: Client, pace: Duration, mut position: Option<Fee
     }
 }
 
-/// Uploads the example modules. Modules that exist do not change.
+/// Uploads the example modules, and creates the processors that use them. Modules that exist do not change.
 #[cfg(feature = "examples")]
 async fn put_examples(client: &Client) -> anyhow::Result<()> {
     for example in levada_examples::examples() {
@@ -64,7 +69,7 @@ async fn put_examples(client: &Client) -> anyhow::Result<()> {
             info!(module = put.name, version = put.version, "uploaded an example module");
         }
     }
-    Ok(())
+    processors::put_with_modules(client).await
 }
 
 /// Without this feature the program has no example modules.

@@ -21,7 +21,7 @@ use crate::Connection;
 use crate::output::{Format, Printer, note, one_line, table, time_text};
 
 /// The pause between two requests of `logs --follow`.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ModuleCommand {

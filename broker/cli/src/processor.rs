@@ -1,5 +1,7 @@
 //! `levada processor`: creates, lists, describes, pauses, resets and deletes processors, and shows what one would do.
 
+mod queries;
+
 use std::fs;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -7,7 +9,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use levada_api::{Processor, ProcessorDryRun, ProcessorTask, ResetProcessor};
+use levada_api::{Processor, ProcessorDryRun, ProcessorTask, ResetProcessor, RowDifference};
 use levada_client::Client;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -17,19 +19,25 @@ use crate::output::{Printer, note, one_line, table, time_text};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProcessorCommand {
-    /// Create or replace a processor. A replaced one continues at the same position.
+    /// Create or replace a processor. A replaced one continues with the same positions and state.
     Put(Put),
     /// List all processors.
     List,
-    /// Show a processor's state and positions.
+    /// Show whether a processor runs, with its positions and counts.
     Describe(ProcessorName),
+    /// Show the values of a processor's windows.
+    State(queries::State),
+    /// Show the records and modules that made the value of a window, and compute it again.
+    Explain(queries::Explain),
+    /// Print a processor's log: errors, rejected and late records, and what its modules log.
+    Logs(queries::Logs),
     /// Pause a processor.
     Pause(ProcessorName),
     /// Resume a paused processor.
     Resume(ProcessorName),
-    /// Change the position of a paused processor.
+    /// Change the position of a paused processor, and discard its state.
     Reset(Reset),
-    /// Delete a processor and its positions.
+    /// Delete a processor with its positions and its state.
     Delete(Delete),
     /// Show what a processor would write for stored records. Nothing is written.
     DryRun(DryRun),
@@ -61,6 +69,12 @@ pub(crate) struct DryRun {
     /// Most records to read.
     #[arg(long, value_name = "RECORDS")]
     max: Option<u64>,
+    /// Show only the rows that differ from those of this processor: `-` is its row, `+` the new one.
+    #[arg(long, value_name = "PROCESSOR")]
+    compare_with: Option<String>,
+    /// Show only the rows that differ from those of the definition in this file.
+    #[arg(long, value_name = "FILE", conflicts_with = "compare_with")]
+    compare_with_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
@@ -71,7 +85,7 @@ pub(crate) struct Reset {
     /// or `offset:N`.
     #[arg(long)]
     to: String,
-    /// Only show the new positions.
+    /// Only show the new positions, and how much state would be discarded.
     #[arg(long)]
     dry_run: bool,
 }
@@ -80,7 +94,7 @@ pub(crate) struct Reset {
 pub(crate) struct Delete {
     /// Name of the processor.
     name: String,
-    /// Keep the positions. A new processor with the same name continues there.
+    /// Keep the positions and the state. A new processor with the same name continues there.
     #[arg(long)]
     keep_state: bool,
 }
@@ -94,6 +108,9 @@ pub(crate) async fn run(command: ProcessorCommand, client: &Client, mut printer:
         }
         ProcessorCommand::List => list(&client.processors().await?, &mut printer)?,
         ProcessorCommand::Describe(ProcessorName { name }) => describe(&client.processor(&name).await?, &mut printer)?,
+        ProcessorCommand::State(command) => queries::state(command, client, &mut printer).await?,
+        ProcessorCommand::Explain(command) => queries::explain(command, client, &mut printer).await?,
+        ProcessorCommand::Logs(command) => queries::logs(command, client, &mut printer).await?,
         ProcessorCommand::Pause(ProcessorName { name }) => {
             describe(&client.pause_processor(&name).await?, &mut printer)?
         }
@@ -103,6 +120,10 @@ pub(crate) async fn run(command: ProcessorCommand, client: &Client, mut printer:
         ProcessorCommand::Reset(Reset { name, to, dry_run }) => {
             let reset = client.reset_processor(&name, &ResetProcessor { start: to, dry_run }).await?;
             printer.result(&reset, tasks(&reset.tasks))?;
+            if reset.discarded_entries > 0 {
+                let verb = if dry_run { "would discard" } else { "discarded" };
+                note(format!("the reset {verb} {} entries of the state", reset.discarded_entries));
+            }
             if dry_run {
                 note("the positions are unchanged (--dry-run)");
             }
@@ -127,29 +148,49 @@ fn read(path: &Path) -> anyhow::Result<String> {
 
 async fn dry_run(command: &DryRun, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let text = read(&command.file)?;
-    let definition = with_options(&text, command);
+    let other = command.compare_with_file.as_deref().map(read).transpose()?;
+    let other = other.as_deref().or(command.compare_with.as_ref().map(|_| r#""active""#));
+    let definition = with_options(&text, other, command);
     let definition = definition.map_err(|error| Usage(format!("{}: {error}", command.file.display())))?;
-    let report: ProcessorDryRun = client.dry_run_processor("dry-run", definition).await?;
-    let rows: Vec<_> = report.rows.iter().map(|row| row.get().to_owned()).collect();
+    let name = command.compare_with.as_deref().unwrap_or("dry-run");
+    let report: ProcessorDryRun = client.dry_run_processor(name, definition).await?;
+    let (rows, counted): (Vec<_>, _) = match &report.differences {
+        Some(differences) => {
+            (differences.iter().flat_map(difference_lines).collect(), format!("{} rows differ", differences.len()))
+        }
+        None => (report.rows.iter().map(ToString::to_string).collect(), format!("{} out", report.rows.len())),
+    };
     printer.result(&report, rows.join("\n"))?;
     for failed in &report.failed {
         let reason = one_line(failed.reason.as_bytes());
         note(format!("partition {} offset {}: {reason}", failed.partition, failed.offset));
     }
-    note(format!("{} records in, {} out, {} failed", report.records_in, report.rows.len(), report.failed.len()));
+    note(format!("{} records in, {counted}, {} failed", report.records_in, report.failed.len()));
+    if report.dropped_late + report.skipped > 0 {
+        note(format!(
+            "{} late, {} skipped because they have no valid time or key",
+            report.dropped_late, report.skipped
+        ));
+    }
     if report.truncated {
         note("the output is not complete, because it is too large; try fewer records with --max");
     }
     Ok(())
 }
 
+fn difference_lines(difference: &RowDifference) -> impl Iterator<Item = String> {
+    let before = difference.compared.iter().map(|row| format!("- {row}"));
+    before.chain(difference.row.iter().map(|row| format!("+ {row}")))
+}
+
 /// Adds the options of a dry run to a definition. The rest of the JSON text is unchanged.
-fn with_options(definition: &str, command: &DryRun) -> Result<String, String> {
+fn with_options(definition: &str, compare_with: Option<&str>, command: &DryRun) -> Result<String, String> {
     let object: &RawValue = serde_json::from_str(definition).map_err(|error| error.to_string())?;
     let fields = object.get().strip_prefix('{').and_then(|fields| fields.strip_suffix('}'));
     let fields = fields.ok_or("expected a JSON object")?;
     let mut text = format!("{{\"from\":{}", json!(command.from));
     text.extend(command.max.map(|max| format!(",\"max_records\":{max}")));
+    text.extend(compare_with.map(|other| format!(",\"compare_with\":{other}")));
     text.extend((!fields.trim().is_empty()).then(|| format!(",{fields}")));
     text.push('}');
     Ok(text)
@@ -175,24 +216,30 @@ fn describe(processor: &Processor, printer: &mut Printer) -> anyhow::Result<()> 
             text.push_str(&format!(" (topic {topic}, partition {partition}, offset {offset})"));
         }
     }
+    text.extend(processor.warning.iter().map(|warning| format!("\nwarning: {}", one_line(warning.as_bytes()))));
+    let entries: u64 = processor.tasks.iter().map(|task| task.state_entries).sum();
+    let bytes: u64 = processor.tasks.iter().map(|task| task.state_bytes).sum();
+    text.extend((entries > 0).then(|| format!("\nits state has {entries} entries in {bytes} bytes")));
+    let not_numbers: u64 = processor.tasks.iter().map(|task| task.not_numbers).sum();
+    text.extend((not_numbers > 0).then(|| format!("\n{not_numbers} records had no number for the aggregate")));
     Ok(printer.result(processor, format!("{text}\n\n{}", tasks(&processor.tasks)))?)
 }
 
 fn tasks(tasks: &[ProcessorTask]) -> String {
-    let headings = ["TOPIC", "PARTITION", "POSITION", "LAG", "IN", "OUT", "SKIPPED", "ERRORS", "STREAM TIME"];
+    let headings = ["TOPIC", "PARTITION", "POSITION", "LAG", "IN", "OUT", "SKIPPED", "ERRORS", "LATE", "STREAM TIME"];
     let rows = tasks.iter().map(|task| {
         let numbers = [task.position, task.lag, task.records_in, task.records_out, task.skipped, task.errors];
         let [position, lag, records_in, records_out, skipped, errors] = numbers.map(|number| number.to_string());
         let stream_time = task.stream_time.map_or_else(|| "-".to_owned(), time_text);
-        let partition = task.partition.to_string();
-        [task.topic.clone(), partition, position, lag, records_in, records_out, skipped, errors, stream_time]
+        let (partition, late) = (task.partition.to_string(), task.dropped_late.to_string());
+        [task.topic.clone(), partition, position, lag, records_in, records_out, skipped, errors, late, stream_time]
     });
     let waiting = tasks.iter().filter_map(|task| {
         let waiting = task.waiting.as_ref()?;
         let at = waiting.offset.map_or_else(String::new, |offset| format!(" offset {offset}"));
         let attempts = waiting.attempts.map_or_else(String::new, |attempts| format!(" ({attempts} attempts)"));
         let reason = one_line(waiting.reason.as_bytes());
-        Some(format!("\n{} partition {}{at} waits for a retry: {reason}{attempts}", task.topic, task.partition))
+        Some(format!("\n{} partition {}{at} waits: {reason}{attempts}", task.topic, task.partition))
     });
     table(headings, rows) + &waiting.collect::<String>()
 }

@@ -29,6 +29,7 @@ pub use follow::{Follow, FollowEvent};
 pub use group_consumer::GroupConsumer;
 pub use groups::{GroupFetched, GroupQuery, GroupRecord};
 pub use levada_api::AcksWord;
+pub use processors::StateQuery;
 pub use produce::RawOptions;
 pub use producer::{Delivery, DeliveryResult, Producer, ProducerOptions, ProducerTotals};
 pub use record::{NewRecord, NewValue, Record};

@@ -1,14 +1,43 @@
-//! Requests about processors: create, list, describe, pause, resume, reset, delete, and dry runs. The definition of a processor is
-//! a JSON text, sent unchanged.
+//! Requests about processors: create, list, describe, pause, resume, reset, delete, queries and dry runs. The definition of a
+//! processor is a JSON text, sent unchanged.
 
 use levada_api::media::JSON;
-use levada_api::{Processor, ProcessorDryRun, ProcessorList, ProcessorReset, ResetProcessor};
+use levada_api::{
+    Processor, ProcessorDryRun, ProcessorList, ProcessorLog, ProcessorReset, ResetProcessor, StatePage,
+    WindowExplanation,
+};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, StatusCode};
+use serde::Serialize;
 
 use crate::{Client, ClientError};
 
 const PROCESSORS: &str = "processors";
+
+/// Which entries of a processor's state to read. The default is the first page of all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct StateQuery {
+    /// Only this group key.
+    pub key: Option<String>,
+    /// Only keys that begin with this text.
+    pub prefix: Option<String>,
+    /// Only this key and later ones.
+    pub key_from: Option<String>,
+    /// Only keys before this one.
+    pub key_to: Option<String>,
+    /// Only windows that start at this time or later.
+    pub from: Option<u64>,
+    /// Only windows that start at this time or earlier.
+    pub to: Option<u64>,
+    /// Only open windows, or only closed ones.
+    pub open: Option<bool>,
+    /// `key`, or `largest` for one page with the largest values.
+    pub order: Option<&'static str>,
+    /// Most entries of the page.
+    pub limit: Option<usize>,
+    /// `next_cursor` of the page before.
+    pub cursor: Option<String>,
+}
 
 impl Client {
     /// Creates a processor, or replaces its definition. Returns whether the processor is new.
@@ -36,6 +65,36 @@ impl Client {
     /// See [`ClientError`].
     pub async fn processor(&self, name: &str) -> Result<Processor, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", PROCESSORS, name])?).await
+    }
+
+    /// A page of the committed state of a processor.
+    ///
+    /// # Errors
+    /// See [`ClientError`]; `processor-stateless` if it has no aggregate.
+    pub async fn processor_state(&self, name: &str, query: &StateQuery) -> Result<StatePage, ClientError> {
+        self.send_for_json(self.request(Method::GET, &["v1", PROCESSORS, name, "state"])?.query(query)).await
+    }
+
+    /// The records and modules that made the value of a window.
+    ///
+    /// # Errors
+    /// See [`ClientError`]; `window-not-found` if the state does not have it.
+    pub async fn explain_window(
+        &self,
+        name: &str,
+        key: &str,
+        window_start: Option<u64>,
+    ) -> Result<WindowExplanation, ClientError> {
+        let request = self.compiling(Method::GET, &["v1", PROCESSORS, name, "explain"])?;
+        self.send_for_json(request.query(&[("key", key)]).query(&[("window_start", window_start)])).await
+    }
+
+    /// The lines of a processor's log from this number on.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn processor_logs(&self, name: &str, from: u64) -> Result<ProcessorLog, ClientError> {
+        self.send_for_json(self.request(Method::GET, &["v1", PROCESSORS, name, "logs"])?.query(&[("from", from)])).await
     }
 
     /// Pauses a processor, and waits until it has stopped.
@@ -72,8 +131,8 @@ impl Client {
         self.send(request.query(&[("keep_state", keep_state)])).await.map(drop)
     }
 
-    /// Runs a definition on stored records and returns its outputs. Nothing is stored. The definition may also have `from` and
-    /// `max_records`.
+    /// Runs a definition on stored records and returns its outputs. Nothing is stored. The definition may also have `from`,
+    /// `max_records` and `compare_with`.
     ///
     /// # Errors
     /// See [`ClientError`].

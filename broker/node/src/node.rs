@@ -155,6 +155,7 @@ fn engine_options(
         producer_expiration: settings.producer_expiration,
         maintenance_interval: settings.maintenance_interval,
         compaction_memory_bytes: settings.compaction_memory_bytes,
+        streams_memory_bytes: settings.streams_memory_bytes as u64,
         log_files_max,
         file_bytes_max: raise_file_size_limit(),
         linger: settings.linger,

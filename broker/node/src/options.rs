@@ -7,6 +7,8 @@ use levada_engine::GroupOptions;
 use levada_model::limits::{COMPACTION_MEMORY_BYTES, PRODUCER_EXPIRATION_MS};
 use levada_server::{OptionError, ServerOptions};
 
+use crate::process_limits::memory_bytes;
+
 /// Least memory for compaction: some ten thousand keys a pass.
 const COMPACTION_BYTES_FLOOR: usize = 1 << 20;
 /// Longest linger: each produce waits so long.
@@ -38,6 +40,8 @@ pub struct EngineSettings {
     pub maintenance_interval: Duration,
     /// Most memory that compaction uses for the keys of one log; more keys take further passes.
     pub compaction_memory_bytes: usize,
+    /// Most memory for the state of all processors.
+    pub streams_memory_bytes: usize,
     /// How long a partition waits for more appends before it writes and syncs them together.
     pub linger: Duration,
     /// How long the first assignment of an empty group waits for more members.
@@ -65,6 +69,7 @@ impl Default for EngineSettings {
             producer_expiration: Duration::from_millis(PRODUCER_EXPIRATION_MS.unsigned_abs()),
             maintenance_interval: Duration::from_secs(30),
             compaction_memory_bytes: COMPACTION_MEMORY_BYTES,
+            streams_memory_bytes: memory_bytes() / 4,
             linger: Duration::ZERO,
             group_initial_rebalance_delay: groups.initial_rebalance_delay,
             offsets_retention: groups.offsets_retention,
@@ -96,6 +101,7 @@ impl EngineSettings {
         OptionError::check_time("--producer-id-expiration-ms", self.producer_expiration)?;
         OptionError::check_time("--maintenance-interval-ms", self.maintenance_interval)?;
         OptionError::check_number("--compaction-memory-bytes", memory_bytes, COMPACTION_BYTES_FLOOR..=usize::MAX)?;
+        OptionError::check_number("--streams-memory-bytes", self.streams_memory_bytes, 1..=usize::MAX)?;
         OptionError::check_time_in("--linger-ms", self.linger, Duration::ZERO..=LINGER_CEILING)?;
         let delays = Duration::ZERO..=GROUP_DELAY_CEILING;
         OptionError::check_time_in("--group-initial-rebalance-delay-ms", delay, delays)?;

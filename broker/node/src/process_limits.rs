@@ -1,6 +1,6 @@
-//! The limits of the process: how many files may be open, and how large they may become.
+//! The limits of the process: how many files may be open, how large they may become, and how much memory it has.
 
-use std::io;
+use std::{fs, io};
 
 use rustix::process::{Resource, Signal, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
@@ -9,6 +9,10 @@ use tokio::signal::unix::{SignalKind, signal};
 const CONNECTIONS_PART: u64 = 2;
 /// This part (1/N) of the rest stays free for files that are open only for a moment, and for files that are not logs.
 const OTHERS_PART: u64 = 4;
+/// The memory of a machine whose system does not report it.
+const ASSUMED_MEMORY_BYTES: usize = 2 << 30;
+/// The files with the memory limit of a container, in versions 2 and 1 of Linux control groups.
+const MEMORY_LIMIT_FILES: [&str; 2] = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 
 /// How the open files of the process are divided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,9 +74,27 @@ pub(crate) fn handle_file_size_signal() -> io::Result<()> {
     signal(SignalKind::from_raw(Signal::XFSZ.as_raw())).map(drop)
 }
 
+/// The memory of the machine, or the limit of the container if that is lower.
+pub(crate) fn memory_bytes() -> usize {
+    let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| total_memory_bytes(&text));
+    let limits = MEMORY_LIMIT_FILES.iter().filter_map(|path| fs::read_to_string(path).ok()?.trim().parse().ok());
+    limits.fold(machine.unwrap_or(ASSUMED_MEMORY_BYTES), usize::min)
+}
+
+fn total_memory_bytes(meminfo: &str) -> Option<usize> {
+    let kib = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"))?;
+    kib.trim().parse::<usize>().ok()?.checked_mul(1024)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_total_memory_is_read_in_kib() {
+        assert_eq!(total_memory_bytes("MemTotal:    2048 kB\nMemFree:    1 kB\n"), Some(2 << 20));
+        assert_eq!(total_memory_bytes("MemFree:    1 kB\n"), None);
+    }
 
     #[test]
     fn connections_leave_half_of_the_files_to_the_logs() {

@@ -6,9 +6,12 @@ use std::time::Duration;
 
 use axum::extract::MatchedPath;
 use http::{Method, StatusCode};
-use levada_engine::{Engine, GroupStats, Health};
+use levada_engine::{Durations, Engine, GroupStats, Health};
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
-use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
+use prometheus_client::encoding::{
+    EncodeLabelSet, EncodeLabelValue, EncodeMetric, LabelValueEncoder, MetricEncoder, NoLabelSet,
+};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -181,6 +184,22 @@ impl Metrics {
     }
 }
 
+/// A histogram that the engine has filled.
+#[derive(Debug)]
+struct EngineHistogram(Durations);
+
+impl EncodeMetric for EngineHistogram {
+    fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
+        let buckets = self.0.buckets();
+        let count = buckets.iter().map(|(_, count)| count).sum();
+        encoder.encode_histogram::<NoLabelSet>(self.0.total.as_secs_f64(), count, &buckets, None)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        MetricType::Histogram
+    }
+}
+
 fn engine_registry(engine: &Engine) -> Registry {
     let stats = engine.stats();
     let modules = engine.module_usage().unwrap_or_default();
@@ -211,12 +230,19 @@ fn engine_registry(engine: &Engine) -> Registry {
         ("module_jobs_waiting", "Waiting calls of modules", modules.waiting),
         ("processors", "Processors", stats.processors),
         ("processors_failed", "Processors that stopped because of an error", stats.processors_failed),
+        ("processor_state_bytes", "Memory of the state of processors", stats.processor_state_bytes),
+        ("processor_state_bytes_max", "Limit of processor_state_bytes", stats.processor_state_bytes_max),
     ] {
         let gauge = Gauge::<i64>::default();
         gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
         registry.register(name, help, gauge);
     }
     registry.register("groups", "Consumer groups", groups(&stats.groups));
+    registry.register(
+        "processor_commit_seconds",
+        "Duration of commits of processors",
+        EngineHistogram(stats.processor_commits),
+    );
     for (name, help, value) in [
         ("appended_records", "Records appended", stats.appended_records),
         ("appended_bytes", "Bytes of batches appended", stats.appended_bytes),
@@ -242,6 +268,7 @@ fn engine_registry(engine: &Engine) -> Registry {
         ("processor_records_in", "Records read by processors", stats.processor_records_in),
         ("processor_records_out", "Records written by processors", stats.processor_records_out),
         ("processor_records_skipped", "Records skipped by processors", stats.processor_skipped),
+        ("processor_records_late", "Records that came too late, once for each window", stats.processor_late),
         ("processor_errors", "Records that failed in processors", stats.processor_errors),
         ("transactions_begun", "Transactions begun", stats.transactions_begun),
         ("transactions_committed", "Transactions committed", stats.transactions_committed),

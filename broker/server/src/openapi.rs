@@ -62,7 +62,7 @@ const TAGS: [(&str, &str); 9] = [
     ("Transactions", "Store records and commit offsets atomically"),
     ("WebSocket", "Many subscriptions through one connection"),
     ("Modules", "Upload, list, test and delete WebAssembly modules, which filter, change, check and partition records"),
-    ("Processors", "Copy records from topic to topic through filters and modules"),
+    ("Processors", "Filter, change and aggregate records from topic to topic, and query their windows"),
     ("Cluster", "Nodes, health and metrics"),
 ];
 

@@ -5,6 +5,7 @@
 
 mod cluster;
 mod groups;
+mod log_stream;
 mod modules;
 mod processors;
 mod produce;

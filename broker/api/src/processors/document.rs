@@ -1,6 +1,7 @@
-//! The document of a processor. Fields of windows are rejected, because there are no windows yet.
+//! The document of a processor. Not here: the types of its windows and aggregates.
 
-use serde::de::{Error, MapAccess, Visitor};
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -8,14 +9,18 @@ use utoipa::openapi::schema::{AdditionalProperties, Type};
 use utoipa::openapi::{ObjectBuilder, Ref, RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
-use crate::strict::{Object, objects, whole_if_there};
+use super::aggregation::{
+    EmitWord, GroupBy, JsonField, JsonKey, LateRecords, ProcessorAggregate, ProcessorWindow, SinkKeyWord,
+};
+use crate::strict::{object, object_if_there, objects, unique_names, whole_if_there, word_or_object};
 
-/// A processor: it reads records of topics, applies steps and writes the results to a topic.
+/// A processor: it reads records of topics, applies steps, may aggregate them in windows, and writes the results to a topic.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"sources": [{"topic": "orders", "start": "earliest"}],
     "steps": [{"filter": {"json": "/status", "equals": "APPROVED"}}, {"transform": {"module": "enrich", "config": {}}}],
-    "sink": {"topic": "orders-approved"}, "on_error": {"attempts": 3, "then": "dead_letter"}}))]
+    "group_by": {"json": "/customer_id"}, "window": {"tumbling": {"size_ms": 300_000}}, "aggregate": {"count": {}},
+    "sink": {"topic": "orders-count"}, "on_error": {"attempts": 3, "then": "dead_letter"}}))]
 pub struct ProcessorDocument {
     /// The topics to read, without repetitions.
     #[serde(deserialize_with = "objects")]
@@ -28,6 +33,30 @@ pub struct ProcessorDocument {
     /// The steps for each record, in order.
     #[serde(default)]
     pub steps: Vec<ProcessorStep>,
+    /// The group of a record: its key (the default), or fields of its value. Needs `aggregate`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub group_by: Option<GroupBy>,
+    /// The windows. If it is absent, each group has one running value. Needs `aggregate`.
+    #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub window: Option<ProcessorWindow>,
+    /// What to compute. If it is absent, the records go to the sink with their key, value and headers.
+    #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub aggregate: Option<ProcessorAggregate>,
+    /// When to write rows; `changes` if it is absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub emit: Option<EmitWord>,
+    /// After this time without records, stream time follows the clock, so that windows close. Needs `window`.
+    #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, minimum = 1)]
+    pub idle_ms: Option<u64>,
+    /// Where late records go. If it is absent, they are only counted. Needs `window`.
+    #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub late: Option<LateRecords>,
     /// The topic for the results.
     #[serde(deserialize_with = "object")]
     pub sink: ProcessorSink,
@@ -50,40 +79,10 @@ pub struct ProcessorDocument {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(ignore)]
     pub max_records: Option<u64>,
-    #[serde(default, skip_serializing)]
-    #[schema(ignore)]
-    #[expect(dead_code, reason = "it exists for its error text")]
-    group_by: Unsupported,
-    #[serde(default, skip_serializing)]
-    #[schema(ignore)]
-    #[expect(dead_code, reason = "it exists for its error text")]
-    window: Unsupported,
-    #[serde(default, skip_serializing)]
-    #[schema(ignore)]
-    #[expect(dead_code, reason = "it exists for its error text")]
-    aggregate: Unsupported,
-    #[serde(default, skip_serializing)]
-    #[schema(ignore)]
-    #[expect(dead_code, reason = "it exists for its error text")]
-    emit: Unsupported,
-    #[serde(default, skip_serializing)]
-    #[schema(ignore)]
-    #[expect(dead_code, reason = "it exists for its error text")]
-    idle_ms: Unsupported,
-}
-
-/// A document for a dry run.
-#[derive(Clone, Debug, ToSchema)]
-pub struct DryRunProcessor {
-    /// The document.
-    #[serde(flatten)]
-    pub document: ProcessorDocument,
-    /// Where to begin in each partition: `earliest` (the default), `latest`, `time:MS` or `tail:N`.
-    #[schema(nullable = false)]
-    pub from: Option<String>,
-    /// Maximum number of records; 1000 if it is absent, at most 10000.
-    #[schema(nullable = false, minimum = 1)]
-    pub max_records: Option<u64>,
+    /// Only in dry runs: another document, or `active`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(ignore, value_type = Option<Value>)]
+    pub compare_with: Option<Box<RawValue>>,
 }
 
 /// A topic to read.
@@ -128,6 +127,12 @@ pub enum ProcessorStep {
     /// Keeps the records that pass the tests.
     #[serde(deserialize_with = "object")]
     Filter(FilterStep),
+    /// Picks and sets fields.
+    #[serde(deserialize_with = "object")]
+    Map(MapStep),
+    /// Takes the key from the value.
+    #[serde(deserialize_with = "object")]
+    Rekey(JsonKey),
     /// A module of the world `transform`.
     #[serde(deserialize_with = "object")]
     Transform(TransformStep),
@@ -136,6 +141,8 @@ pub enum ProcessorStep {
 impl ToSchema for ProcessorStep {
     fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
         schemas.push((FilterStep::name().into_owned(), FilterStep::schema()));
+        schemas.push((MapStep::name().into_owned(), MapStep::schema()));
+        schemas.push((JsonKey::name().into_owned(), JsonKey::schema()));
         schemas.push((TransformStep::name().into_owned(), TransformStep::schema()));
     }
 }
@@ -145,9 +152,11 @@ impl PartialSchema for ProcessorStep {
         ObjectBuilder::new()
             .schema_type(Type::Object)
             .description(Some(
-                "A step: exactly one of filter and transform. Each record that it lets pass goes to the next step",
+                "A step: exactly one of filter, map, rekey and transform. The next step gets its records",
             ))
             .property("filter", Ref::from_schema_name(FilterStep::name()))
+            .property("map", Ref::from_schema_name(MapStep::name()))
+            .property("rekey", Ref::from_schema_name(JsonKey::name()))
             .property("transform", Ref::from_schema_name(TransformStep::name()))
             .additional_properties(Some(AdditionalProperties::<Schema>::FreeForm(false)))
             .into()
@@ -197,6 +206,23 @@ impl PartialSchema for FilterStep {
     }
 }
 
+/// Makes a new JSON object from the value: first `pick`, then `copy`, then `set`. At least one of them is needed.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"pick": ["/id", "/amount"], "copy": {"/city": "/address/city"}, "set": {"/unit": "EUR"}}))]
+pub struct MapStep {
+    /// JSON pointers to the fields that stay. If there are none, all fields stay.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pick: Vec<String>,
+    /// JSON pointers to new fields, each with the pointer to its value in the step's input.
+    #[serde(default, deserialize_with = "unique_names", skip_serializing_if = "BTreeMap::is_empty")]
+    pub copy: BTreeMap<String, String>,
+    /// JSON pointers to new fields, each with its value.
+    #[serde(default, deserialize_with = "unique_names", skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = BTreeMap<String, Value>)]
+    pub set: BTreeMap<String, Box<RawValue>>,
+}
+
 /// A module with its config.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -209,12 +235,16 @@ pub struct TransformStep {
     pub config: Option<Box<RawValue>>,
 }
 
-/// The topic for the results. The key of each record selects its partition.
+/// The topic for the results. The key of a record selects its partition; for rows of an aggregate, the group key does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessorSink {
     /// The topic.
     pub topic: String,
+    /// The key of rows. If it is absent: `window` with windows, else `group`. Needs `aggregate`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub key: Option<SinkKeyWord>,
 }
 
 /// What happens to records that fail.
@@ -259,54 +289,15 @@ pub enum GuaranteeWord {
     AtLeastOnce,
 }
 
-/// A field that only windows would need.
-#[derive(Clone, Copy, Debug, Default)]
-struct Unsupported;
-
-impl<'de> Deserialize<'de> for Unsupported {
-    fn deserialize<D: Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
-        Err(D::Error::custom("windows and aggregates are not supported yet"))
-    }
-}
-
 impl<'de> Deserialize<'de> for ProcessorTime {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct TimeVisitor;
-        impl<'de> Visitor<'de> for TimeVisitor {
-            type Value = ProcessorTime;
-            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("\"record\" or {\"json\": a pointer}")
-            }
-            fn visit_str<E: Error>(self, text: &str) -> Result<ProcessorTime, E> {
-                if text != "record" {
-                    return Err(E::invalid_value(serde::de::Unexpected::Str(text), &self));
-                }
-                Ok(ProcessorTime::Record(RecordWord::Record))
-            }
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<ProcessorTime, A::Error> {
-                #[derive(Deserialize)]
-                #[serde(deny_unknown_fields)]
-                struct Json {
-                    json: String,
-                }
-                let Json { json } = Json::deserialize(serde::de::value::MapAccessDeserializer::new(map))?;
-                Ok(ProcessorTime::Json { json })
-            }
-        }
-        deserializer.deserialize_any(TimeVisitor)
+        let read = word_or_object(deserializer, "record", "{\"json\": a pointer}")?;
+        Ok(read.map_or(Self::Record(RecordWord::Record), |JsonField { json }| Self::Json { json }))
     }
 }
 
 fn earliest() -> String {
     "earliest".to_owned()
-}
-
-fn object<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
-    Object::deserialize(deserializer).map(|Object(read)| read)
-}
-
-fn object_if_there<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
-    object(deserializer).map(Some)
 }
 
 /// Any JSON value, also null.
@@ -346,17 +337,19 @@ mod tests {
     #[test]
     fn each_invalid_field_is_named_by_its_pointer() {
         for (more, pointer) in [
-            (r#","group_by":"key""#, "/group_by"),
+            (r#","group_by":"value""#, "/group_by"),
+            (r#","group_by":{"json":["/a",1]}"#, "/group_by/json/1"),
             (r#","steps":[{}]"#, "/steps/0"),
             (r#","steps":[1]"#, "/steps/0"),
             (r#","steps":[null]"#, "/steps/0"),
             (r#","guarantee":null"#, "/guarantee"),
             (r#","guarantee":{}"#, "/guarantee"),
             (r#","steps":[{"filter":{"json":"","equals":1e999}}]"#, "/steps/0/filter/equals"),
-            (r#","window":{"tumbling":{"size_ms":1,"grace_ms":0}}"#, "/window"),
-            (r#","aggregate":{"count":{}}"#, "/aggregate"),
-            (r#","emit":"changes""#, "/emit"),
-            (r#","idle_ms":1"#, "/idle_ms"),
+            (r#","window":{"tumbling":{"size_ms":0}}"#, "/window/tumbling/size_ms"),
+            (r#","window":{"session":{"gap_ms":1,"grace_ms":-1}}"#, "/window/session/grace_ms"),
+            (r#","aggregate":{"count":{"json":""}}"#, "/aggregate/count/json"),
+            (r#","emit":"always""#, "/emit"),
+            (r#","idle_ms":-1"#, "/idle_ms"),
             (r#","colour":1"#, "/colour"),
             (r#","timestamp":"now""#, "/timestamp"),
             (r#","timestamp":{"yaml":""}"#, "/timestamp/yaml"),

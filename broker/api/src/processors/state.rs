@@ -1,4 +1,4 @@
-//! The state of processors, changes of their positions, and dry runs.
+//! The state of processors, and changes of their positions.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -35,7 +35,12 @@ pub struct Processor {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub failure: Option<ProcessorFailure>,
-    /// One for each partition of its sources; empty while its positions are loaded.
+    /// What needs attention although the processor runs, such as state near the memory limit; absent if nothing does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub warning: Option<String>,
+    /// One for each partition of its sources; empty while its positions are loaded. If it regroups its records, also one
+    /// for each partition of its internal topic `__processor.NAME.groups`: these have the windows.
     pub tasks: Vec<ProcessorTask>,
 }
 
@@ -74,7 +79,7 @@ pub struct ProcessorFailure {
     pub record: Option<Box<RawValue>>,
 }
 
-/// A partition of a source, with its position.
+/// A partition that a processor reads, with its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProcessorTask {
     /// The topic.
@@ -88,10 +93,12 @@ pub struct ProcessorTask {
     /// The highest timestamp of its records so far, in milliseconds since 1970.
     #[schema(required = true)]
     pub stream_time: Option<i64>,
-    /// Number of records that came too late for their window; 0 without windows.
+    /// How often a record came too late for a window; 0 without windows.
     pub dropped_late: u64,
     /// Number of skipped records.
     pub skipped: u64,
+    /// Number of records without a number at the pointer of `sum`, `min`, `max` or `avg`. They do not change the value.
+    pub not_numbers: u64,
     /// Number of offsets that were deleted or damaged before they were processed.
     pub lost: u64,
     /// Number of failed records.
@@ -100,9 +107,14 @@ pub struct ProcessorTask {
     pub records_in: u64,
     /// Number of records that were written.
     pub records_out: u64,
-    /// Why it cannot continue now; absent if it can. The processor is still running.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    /// For each step, the number of records that it passed on; empty for a partition of the internal topic.
+    pub steps_out: Vec<u64>,
+    /// Number of accumulators in its state: one for each window, or for each key without windows.
+    pub state_entries: u64,
+    /// The memory of its state.
+    pub state_bytes: u64,
+    /// Why it cannot continue now; null if it can. The processor is still running.
+    #[schema(required = true)]
     pub waiting: Option<TaskWaiting>,
 }
 
@@ -138,33 +150,10 @@ pub struct ResetProcessor {
 pub struct ProcessorReset {
     /// Whether the position was not changed.
     pub dry_run: bool,
-    /// The tasks with their positions.
+    /// Number of accumulators that the reset discards.
+    pub discarded_entries: u64,
+    /// The tasks with their new positions. `lag` says how much they will read.
     pub tasks: Vec<ProcessorTask>,
-}
-
-/// The result of a dry run of a processor.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct ProcessorDryRun {
-    /// Number of records that were read.
-    pub records_in: u64,
-    /// The records for the sink, each with the partition and offset of the one that it was made from.
-    #[schema(value_type = Vec<ReadRecord>)]
-    pub rows: Vec<Box<RawValue>>,
-    /// Records that failed.
-    pub failed: Vec<DryRunFailure>,
-    /// True if the results exceeded 32 MiB, so that the dry run ended early.
-    pub truncated: bool,
-}
-
-/// A record that failed in a dry run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct DryRunFailure {
-    /// Its partition.
-    pub partition: u32,
-    /// Its offset.
-    pub offset: u64,
-    /// The error.
-    pub reason: String,
 }
 
 impl ProcessorState {

@@ -18,20 +18,20 @@ pub(crate) struct Broker {
 
 impl Broker {
     /// Starts it over `dir` and waits until it is ready.
-    pub(crate) fn start(dir: &Path) -> Self {
+    pub(crate) fn start(dir: &Path, flags: &[&str]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_levada"));
         command.args(["serve", "--output", "json", "--log-level", "off", "--listen", "127.0.0.1:0"]);
         let port = |line: &str| {
             let ready: Value = serde_json::from_str(line).ok()?;
             ready["url"].as_str()?.rsplit(':').next()?.parse().ok()
         };
-        let server = Server::spawn(command.arg("--data-dir").arg(dir), port);
+        let server = Server::spawn(command.arg("--data-dir").arg(dir).args(flags), port);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         Self { server, runtime, client: reqwest::Client::new() }
     }
 
-    /// Asks, and takes an answer of 2xx alone.
-    pub(crate) fn ask(&self, method: Method, path: &str, kind: &str, body: Vec<u8>) -> Value {
+    /// Sends a request that must succeed. Returns the body of the response.
+    pub(crate) fn text(&self, method: Method, path: &str, kind: &str, body: Vec<u8>) -> String {
         let url = format!("http://127.0.0.1:{}{path}", self.server.port);
         let mut request = self.client.request(method, url);
         if !body.is_empty() {
@@ -42,7 +42,12 @@ impl Broker {
             (answer.status(), answer.text().await.expect("it answers whole"))
         });
         assert!(status.is_success(), "{path}: {status} {answer}");
-        serde_json::from_str(&answer).unwrap_or_default()
+        answer
+    }
+
+    /// The same for a response in JSON; null if it is empty.
+    pub(crate) fn ask(&self, method: Method, path: &str, kind: &str, body: Vec<u8>) -> Value {
+        serde_json::from_str(&self.text(method, path, kind, body)).unwrap_or_default()
     }
 
     pub(crate) fn get(&self, path: &str) -> Value {

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use levada_fixtures::{ENDLESS, EVERYTHING, JSON_FILTER, KEYS};
 use reqwest::Method;
-use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
 
 use crate::broker::Broker;
 use crate::load::{self, Measured};
+use crate::measuring::{median, thread_cpu_ns};
 use crate::{records, table};
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -42,11 +42,6 @@ impl Setting<'_> {
     }
 }
 
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
-}
-
 fn create(broker: &Broker, topic: &str, partitions: u32, config: Value) {
     let mut config = config;
     config["retention.bytes"] = json!(4_u64 << 30);
@@ -55,7 +50,7 @@ fn create(broker: &Broker, topic: &str, partitions: u32, config: Value) {
 
 /// Produces of 100 keyed records that a module places, against the same that murmur2 places.
 pub(crate) fn partitioner(setting: &Setting<'_>) {
-    let broker = Broker::start(&setting.fresh("partitioner"));
+    let broker = Broker::start(&setting.fresh("partitioner"), &[]);
     broker.module("keys", KEYS);
     let request = |topic: &str| {
         let body = records::request(&records::values(100));
@@ -92,15 +87,9 @@ pub(crate) fn partitioner(setting: &Setting<'_>) {
     }
 }
 
-/// Nanoseconds of this thread's processor time.
-fn thread_cpu_ns() -> f64 {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    time.tv_sec as f64 * 1e9 + time.tv_nsec as f64
-}
-
 /// A JSON filter from log to log, against the same filter as a native closure over values in memory.
 pub(crate) fn topic_to_topic(setting: &Setting<'_>) {
-    let broker = Broker::start(&setting.fresh("topic-to-topic"));
+    let broker = Broker::start(&setting.fresh("topic-to-topic"), &[]);
     let values = records::values(setting.records);
     broker.module("json-filter", JSON_FILTER);
     create(&broker, "in", 1, json!({ "durability": "page-cache" }));
@@ -164,7 +153,7 @@ fn carry(broker: &Broker, guarantee: &str, sink: &str, (all, passing): (usize, u
 
 /// From the first byte of an upload to the first record that has passed the module in a processor.
 pub(crate) fn upload(setting: &Setting<'_>) {
-    let broker = Broker::start(&setting.fresh("upload"));
+    let broker = Broker::start(&setting.fresh("upload"), &[]);
     create(&broker, "in", 1, json!({}));
     broker.json(Method::POST, "/v1/topics/in/records", &json!({ "records": [{ "value": { "n": 1 } }] }));
     let (mut seconds, mut of_upload) = (Vec::new(), Vec::new());
@@ -195,14 +184,14 @@ fn marked(wasm: &[u8], mark: u32) -> Vec<u8> {
 /// From the start of the program until it is ready, with and without modules that it knows.
 pub(crate) fn start(setting: &Setting<'_>) {
     let (with, without) = (setting.fresh("start-with"), setting.fresh("start-without"));
-    let broker = Broker::start(&with);
+    let broker = Broker::start(&with, &[]);
     for mark in 0..MODULES {
         broker.module(&format!("m{mark}"), &marked(EVERYTHING, mark));
     }
     broker.server.stop();
-    Broker::start(&without).server.stop();
+    Broker::start(&without, &[]).server.stop();
     let ready = |dir: &Path| {
-        let server = Broker::start(dir).server;
+        let server = Broker::start(dir, &[]).server;
         let seconds = server.ready_seconds;
         server.stop();
         seconds * 1e3
@@ -223,7 +212,7 @@ type Turn = ((Measured, u64), Measured);
 
 /// What a module that never ends costs the producers of another topic.
 pub(crate) fn neighbours(setting: &Setting<'_>) {
-    let broker = Broker::start(&setting.fresh("neighbours"));
+    let broker = Broker::start(&setting.fresh("neighbours"), &[]);
     broker.module("endless", ENDLESS);
     create(&broker, "hot", 1, json!({ "validator": "module:endless" }));
     let body = records::request(&records::values(1));

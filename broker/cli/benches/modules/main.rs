@@ -1,6 +1,6 @@
-//! What modules cost in the whole program: `cargo bench -p levada-cli`.
+//! What modules cost in the whole program: `cargo bench -p levada-cli --bench modules`.
 //!
-//! `cargo bench -p levada-cli -- NAME…` runs only the named ones of: partitioner, topic-to-topic, upload, start,
+//! `cargo bench -p levada-cli --bench modules -- NAME…` runs only the named ones of: partitioner, topic-to-topic, upload, start,
 //! neighbours. `LEVADA_BENCH_SECONDS` (default 3) is the length of each load, `LEVADA_BENCH_TURNS` (default 3) how often the
 //! two sides take turns, `LEVADA_BENCH_RECORDS` (default 1,000,000) how many records go from topic to topic,
 //! `LEVADA_BENCH_IN` a folder on the disk under test (default: the target folder). What a call costs by itself is in the
@@ -10,6 +10,7 @@ mod broker;
 mod cases;
 #[path = "../../../server/benches/ratios/load.rs"]
 mod load;
+mod measuring;
 #[path = "../../../server/benches/ratios/process.rs"]
 #[expect(dead_code, reason = "the server's bench uses the rest")]
 mod process;
@@ -17,19 +18,14 @@ mod records;
 #[path = "../../../server/benches/ratios/table.rs"]
 mod table;
 
-use std::path::PathBuf;
 use std::time::Duration;
+
+use measuring::{is_wanted, number, temporary_dir};
 
 type Case = fn(&cases::Setting<'_>);
 
-fn number(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{name} takes a number")))
-}
-
 fn main() {
-    let parent =
-        std::env::var_os("LEVADA_BENCH_IN").map_or_else(|| PathBuf::from(env!("CARGO_TARGET_TMPDIR")), PathBuf::from);
-    let dir = tempfile::tempdir_in(parent).expect("the disk takes it");
+    let dir = temporary_dir();
     let small = |number| usize::try_from(number).expect("a small number");
     let setting = cases::Setting {
         dir: dir.path(),
@@ -44,10 +40,9 @@ fn main() {
         ("start", cases::start),
         ("neighbours", cases::neighbours),
     ];
-    let wanted: Vec<String> = std::env::args().skip(1).filter(|argument| !argument.starts_with("--")).collect();
     table::head();
     for (name, run) in all {
-        if wanted.is_empty() || wanted.iter().any(|wish| wish == name) {
+        if is_wanted(name) {
             run(&setting);
         }
     }

@@ -33,6 +33,7 @@ const SETTINGS: &[(&str, &str, &str)] = &[
     ("producer-id-expiration-ms", "1", "2"),
     ("maintenance-interval-ms", "1", "2"),
     ("compaction-memory-bytes", "1048576", "2097152"),
+    ("streams-memory-bytes", "1048576", "2097152"),
     ("linger-ms", "1", "2"),
     ("group-initial-rebalance-delay-ms", "1", "2"),
     ("offsets-retention-ms", "1", "2"),
@@ -128,6 +129,7 @@ fn the_help_has_the_right_defaults() {
             Value::Boolean(_) if name == "demo" => continue,
             Value::Boolean(value) if name == "modules" => value.to_string(),
             Value::Boolean(_) => "true on loopback, else false".to_owned(),
+            Value::Integer(_) if name == "streams-memory-bytes" => "a quarter of the machine's memory".to_owned(),
             Value::String(text) => text,
             other => other.to_string(),
         };

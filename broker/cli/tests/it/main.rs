@@ -25,3 +25,4 @@ mod serve;
 mod shutdown;
 mod topics;
 mod transactions;
+mod windows;

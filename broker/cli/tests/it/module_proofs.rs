@@ -1,7 +1,7 @@
 //! Real WebAssembly modules in the real program: hostile modules, failing modules, kill -9 during uploads and in processors, many
 //! records, and new versions under load.
 
-mod broker;
+pub(crate) mod broker;
 mod cases;
 mod hostile;
 mod kill_processors;

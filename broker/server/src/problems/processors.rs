@@ -13,6 +13,11 @@ pub(crate) fn problem(error: ProcessorError) -> Problem {
         ProcessorError::NotFound(_) => Problem::new(ErrorCode::ProcessorNotFound, detail),
         ProcessorError::Document(errors) => document(errors),
         ProcessorError::Running => Problem::new(ErrorCode::ProcessorRunning, detail),
+        ProcessorError::StateConflict { field, reason } => {
+            Problem::new(ErrorCode::ProcessorStateConflict, detail).at(field, reason)
+        }
+        ProcessorError::Stateless(_) => Problem::new(ErrorCode::ProcessorStateless, detail),
+        ProcessorError::NoWindow { .. } => Problem::new(ErrorCode::WindowNotFound, detail),
         ProcessorError::TooMany { limit } => {
             Problem::new(ErrorCode::ProcessorsFull, detail).with(|m| m.limit_value = Some(limit as u64))
         }

@@ -27,6 +27,7 @@ fn is_invalid_setting(error: &ModuleError) -> bool {
         | ModuleError::ConfigTooLong { .. } => true,
         ModuleError::Denied(_)
         | ModuleError::InUse { .. }
+        | ModuleError::StateConflict { .. }
         | ModuleError::TooLarge { .. }
         | ModuleError::TooMany { .. }
         | ModuleError::DryRun(_)

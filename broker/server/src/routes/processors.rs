@@ -1,11 +1,15 @@
-//! Processors: create, replace, list, describe, pause, resume, reset and delete them, and dry runs.
+//! Processors: create, replace, list, describe, pause, resume, reset and delete them, their state and logs, and dry runs.
 //!
 //! Not here: how they run (the engine).
 
+mod aggregation;
 mod conversion;
 mod document;
 mod dry_run;
+mod fields;
 mod handlers;
+mod logs;
+mod queries;
 
 use axum::middleware;
 use utoipa_axum::router::OpenApiRouter;
@@ -23,5 +27,8 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(handlers::resume))
         .routes(routes!(handlers::reset))
         .routes(routes!(dry_run::dry_run))
+        .routes(routes!(queries::state))
+        .routes(routes!(queries::explain))
         .route_layer(middleware::from_fn(require_json))
+        .routes(routes!(logs::logs))
 }

@@ -23,6 +23,7 @@ const VERBS: &[&str] = &[
     "download",
     "dry",
     "execute",
+    "explain",
     "find",
     "heartbeat",
     "join",

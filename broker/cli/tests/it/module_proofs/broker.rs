@@ -14,54 +14,54 @@ use crate::program::{PATIENCE, Server, http_client};
 const REQUEST_RECORDS: usize = 5_000;
 
 /// A broker with a client.
-pub(super) struct Broker {
-    pub(super) server: Server,
-    pub(super) client: Client,
+pub(crate) struct Broker {
+    pub(crate) server: Server,
+    pub(crate) client: Client,
 }
 
 impl Broker {
-    pub(super) fn new(flags: &[&str]) -> Self {
+    pub(crate) fn new(flags: &[&str]) -> Self {
         Self::of(Server::new(flags))
     }
 
-    pub(super) fn of(server: Server) -> Self {
+    pub(crate) fn of(server: Server) -> Self {
         let client = Client::new(&server.url).expect("a valid address");
         Self { server, client }
     }
 
-    pub(super) async fn topic(&self, name: &str, partitions: u32, config: Value) {
+    pub(crate) async fn topic(&self, name: &str, partitions: u32, config: Value) {
         self.client.create_topic(name, partitions, settings(config)).await.expect("it is created");
     }
 
     /// Fails to create a topic, and returns the problem.
-    pub(super) async fn no_topic(&self, name: &str, config: Value) -> Problem {
+    pub(crate) async fn no_topic(&self, name: &str, config: Value) -> Problem {
         refused(self.client.create_topic(name, 1, settings(config)).await.expect_err("it is refused"))
     }
 
-    pub(super) async fn store(&self, topic: &str, records: &[NewRecord]) {
+    pub(crate) async fn store(&self, topic: &str, records: &[NewRecord]) {
         for records in records.chunks(REQUEST_RECORDS) {
             self.client.produce(topic, records, AcksWord::All).await.expect("they are stored");
         }
     }
 
     /// Stores one record, or returns the problem.
-    pub(super) async fn produce(&self, topic: &str, value: &str) -> Result<(), Problem> {
+    pub(crate) async fn produce(&self, topic: &str, value: &str) -> Result<(), Problem> {
         self.client.produce(topic, &[NewRecord::text(value)], AcksWord::All).await.map(drop).map_err(refused)
     }
 
     /// Uploads and activates a version of a module. Returns its number.
-    pub(super) async fn put(&self, name: &str, wasm: impl Into<Bytes>) -> u32 {
+    pub(crate) async fn put(&self, name: &str, wasm: impl Into<Bytes>) -> u32 {
         let (put, _) = self.client.put_module(name, wasm.into(), true).await.expect("it is a module");
         assert_eq!(put.active_version, put.version);
         put.version
     }
 
-    pub(super) async fn put_refused(&self, name: &str, wasm: impl Into<Bytes>) -> Problem {
+    pub(crate) async fn put_refused(&self, name: &str, wasm: impl Into<Bytes>) -> Problem {
         refused(self.client.put_module(name, wasm.into(), true).await.expect_err("it is refused"))
     }
 
     /// The values of partition 0 through a filter.
-    pub(super) async fn filtered(&self, topic: &str, filter: &str) -> Result<Vec<String>, Problem> {
+    pub(crate) async fn filtered(&self, topic: &str, filter: &str) -> Result<Vec<String>, Problem> {
         let url = format!("{}/v1/topics/{topic}/partitions/0/records", self.server.url);
         let query = [("filter", filter), ("max_records", "10000"), ("max_bytes", "16777216"), ("format", "text")];
         let response = http_client().get(url).query(&query).send().await.expect("a response");
@@ -82,7 +82,7 @@ impl Broker {
     }
 
     /// The committed records of a partition.
-    pub(super) async fn partition(&self, topic: &str, partition: u32) -> Vec<Record> {
+    pub(crate) async fn partition(&self, topic: &str, partition: u32) -> Vec<Record> {
         let (mut all, mut next) = (Vec::new(), 0);
         loop {
             let query =
@@ -97,7 +97,7 @@ impl Broker {
     }
 
     /// The committed records of a topic, partition by partition.
-    pub(super) async fn all(&self, topic: &str) -> Vec<Record> {
+    pub(crate) async fn all(&self, topic: &str) -> Vec<Record> {
         let partitions = self.client.topic(topic).await.expect("it is there").partition_count;
         let mut all = Vec::new();
         for partition in 0..partitions {
@@ -107,7 +107,7 @@ impl Broker {
     }
 
     /// The dead letters of a processor. Empty if their topic does not exist.
-    pub(super) async fn letters(&self, processor: &str) -> Vec<Record> {
+    pub(crate) async fn letters(&self, processor: &str) -> Vec<Record> {
         let topic = format!("{processor}.aside");
         match self.client.topic(&topic).await {
             Ok(_) => self.all(&topic).await,
@@ -116,27 +116,27 @@ impl Broker {
     }
 
     /// The sum of the end offsets of a topic.
-    pub(super) async fn sunk(&self, topic: &str) -> u64 {
+    pub(crate) async fn sunk(&self, topic: &str) -> u64 {
         let topic = self.client.topic(topic).await.expect("it is there");
         topic.partitions.iter().map(|partition| partition.high_watermark).sum()
     }
 
     /// The end offset of partition 0.
-    pub(super) async fn stored(&self, topic: &str) -> u64 {
+    pub(crate) async fn stored(&self, topic: &str) -> u64 {
         self.client.topic(topic).await.expect("it is there").partitions[0].high_watermark
     }
 
     /// Creates a processor.
-    pub(super) async fn processor(&self, name: &str, document: &Value) {
+    pub(crate) async fn processor(&self, name: &str, document: &Value) {
         self.client.put_processor(name, document.to_string()).await.expect("a right document");
     }
 
-    pub(super) async fn standing(&self, name: &str) -> Processor {
+    pub(crate) async fn standing(&self, name: &str) -> Processor {
         self.client.processor(name).await.expect("it is there")
     }
 
     /// Waits until a processor has no lag, and readers see all its records.
-    pub(super) async fn worked_off(&self, name: &str) -> Processor {
+    pub(crate) async fn worked_off(&self, name: &str) -> Processor {
         let is_done = |it: &Processor| !it.tasks.is_empty() && it.tasks.iter().all(|task| task.lag == 0);
         let standing = self.processor_that(name, is_done).await;
         // A new position can be visible shortly before the records of its transaction.
@@ -148,7 +148,7 @@ impl Broker {
     }
 
     /// Waits until a condition is true for a running processor.
-    pub(super) async fn processor_that(&self, name: &str, is: impl Fn(&Processor) -> bool) -> Processor {
+    pub(crate) async fn processor_that(&self, name: &str, is: impl Fn(&Processor) -> bool) -> Processor {
         let begun = Instant::now();
         loop {
             let processor = self.standing(name).await;
@@ -166,19 +166,19 @@ fn settings(config: Value) -> BTreeMap<String, Value> {
 }
 
 /// The problem of an error.
-pub(super) fn refused(error: levada_client::ClientError) -> Problem {
+pub(crate) fn refused(error: levada_client::ClientError) -> Problem {
     error.problem().cloned().unwrap_or_else(|| panic!("not by the server: {error}"))
 }
 
 /// Checks the code and a part of the detail of a problem.
 #[track_caller]
-pub(super) fn says(problem: &Problem, code: &str, words: &str) {
+pub(crate) fn says(problem: &Problem, code: &str, words: &str) {
     assert_eq!(problem.code.as_str(), code, "{problem:?}");
     assert!(problem.detail.contains(words), "{words:?} is not in: {}", problem.detail);
 }
 
 /// The definition of a processor with one step.
-pub(super) fn document(from: &str, module: &str, to: &str, more: Value) -> Value {
+pub(crate) fn document(from: &str, module: &str, to: &str, more: Value) -> Value {
     let mut document = json!({
         "sources": [{ "topic": from }],
         "steps": [{ "transform": { "module": module } }],
@@ -190,7 +190,7 @@ pub(super) fn document(from: &str, module: &str, to: &str, more: Value) -> Value
 }
 
 /// The values of records as text. None for a tombstone.
-pub(super) fn texts(records: &[Record]) -> Vec<Option<String>> {
+pub(crate) fn texts(records: &[Record]) -> Vec<Option<String>> {
     records
         .iter()
         .map(|record: &Record| record.value.as_ref().map(|value| String::from_utf8(value.to_vec()).expect("text")))
@@ -198,13 +198,13 @@ pub(super) fn texts(records: &[Record]) -> Vec<Option<String>> {
 }
 
 /// The last header with this name, as text.
-pub(super) fn header(record: &Record, name: &str) -> String {
+pub(crate) fn header(record: &Record, name: &str) -> String {
     let (_, value) = record.headers.iter().rfind(|(header, _)| header == name).unwrap_or_else(|| panic!("no {name}"));
     String::from_utf8_lossy(value.as_deref().unwrap_or_default()).into_owned()
 }
 
 /// How often each item occurs.
-pub(super) fn counted<T: Ord>(items: impl IntoIterator<Item = T>) -> BTreeMap<T, u64> {
+pub(crate) fn counted<T: Ord>(items: impl IntoIterator<Item = T>) -> BTreeMap<T, u64> {
     let mut counts = BTreeMap::new();
     items.into_iter().for_each(|item| *counts.entry(item).or_insert(0) += 1);
     counts

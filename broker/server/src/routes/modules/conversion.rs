@@ -1,11 +1,12 @@
 //! Converts the engine's types of modules for responses.
 
-use levada_api::{Module, ModuleLogLevel, ModuleLogLine, ModuleVersion, WorldWord};
+use levada_api::{Module, ModuleLogLine, ModuleVersion, WorldWord};
 use levada_engine::{ModuleInfo, ModuleVersionInfo};
-use levada_extension::{LogLevel, LogLine, ModuleWorld};
+use levada_extension::{LogLine, ModuleWorld};
 use serde_json::Value;
 
 use crate::problems::modules::module_use;
+use crate::routes::log_stream::log_level;
 
 pub(super) fn module(info: ModuleInfo) -> Module {
     Module {
@@ -59,12 +60,7 @@ pub(super) fn log_line(version: u32, line: LogLine) -> ModuleLogLine {
         version,
         number: line.number,
         timestamp: line.time.0,
-        level: match line.level {
-            LogLevel::Debug => ModuleLogLevel::Debug,
-            LogLevel::Info => ModuleLogLevel::Info,
-            LogLevel::Warn => ModuleLogLevel::Warn,
-            LogLevel::Error => ModuleLogLevel::Error,
-        },
+        level: log_level(line.level),
         message: line.message,
     }
 }

@@ -28,7 +28,8 @@ use crate::state::{AppState, Caller, OpenEngine};
     responses(
         (status = 200, description = "The module has a version with these bytes already", body = PutModule),
         (status = 201, description = "The new version, which is on the disk", body = PutModule),
-        (status = 409, description = "`modules-full`: the maximum number of modules or versions is reached; `modules-off`"),
+        (status = 409, description = "`modules-full`: the maximum number of modules or versions is reached; `modules-off`; \
+            `processor-state-conflict`: the version cannot take over the state of a processor"),
         (status = 422, description = "`invalid-module`, with the reason; `invalid-module-config`: the version cannot be \
             activated, because a topic, group or processor that uses the module has another world or config"),
     ))]
@@ -101,6 +102,7 @@ pub(super) async fn describe(
     responses(
         (status = 200, description = "The version is active, and this is on the disk", body = Module),
         (status = 404, description = "`module-not-found`: the module or version does not exist"),
+        (status = 409, description = "`processor-state-conflict`: the version cannot take over the state of a processor"),
         (status = 422, description = "`invalid-module-config`: a topic, group or processor that uses the module has another \
             world or config"),
     ))]

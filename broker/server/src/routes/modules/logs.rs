@@ -1,29 +1,22 @@
 //! The log of a module, also as an event stream without an end, and its statistics.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
-use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
-use futures_util::stream;
 use http::HeaderMap;
 use levada_api::media::{EVENT_STREAM, JSON};
-use levada_api::{ErrorCode, ModuleLog, ModuleStats, Problem, echo};
+use levada_api::{ModuleLog, ModuleStats, Problem};
 use levada_engine::{Engine, ModuleError};
 use levada_model::limits::MODULE_LOG_LINES_MAX;
 use levada_model::{ModuleName, ModuleRef, Principal};
-use tokio::time::{Instant, timeout};
 
 use super::conversion::log_line;
 use crate::problems::modules::problem;
 use crate::request::{ModulePath, Params, accepts, digits};
-use crate::response::{Json, LAST_EVENT_ID, ProblemResponse, streamed};
+use crate::response::{Json, ProblemResponse};
+use crate::routes::log_stream::{LogReader, last_event, page_params, respond, write_dropped, write_event};
 use crate::state::{AppState, Caller, OpenEngine};
-
-/// How often an event stream reads new lines.
-const READ_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Read a module's log
 ///
@@ -60,19 +53,13 @@ pub(super) async fn logs(
     let version = version(&mut params)?;
     if is_stream {
         params.finish()?;
-        let position = last_event(&headers)?;
+        let position = last_event(&headers, position_after)?;
         // An error is returned before the stream begins, if there is one now.
         page(&engine, &who, &name, version, 0, 0).await.map_err(problem)?;
-        let written_at = Instant::now();
-        let stage = Stage::New;
-        let stream = LogStream { state, engine, who, name, version, position, dropped: 0, written_at, stage };
-        return Ok(stream.into_response());
+        return Ok(respond(state, Reader { engine, who, name, version, position, dropped: 0 }));
     }
-    let from = params.integer("from")?.unwrap_or(0);
-    let most = MODULE_LOG_LINES_MAX as u64;
-    let limit = params.clamped("limit", 1, most, most)?;
+    let (from, limit) = page_params(&mut params)?;
     params.finish()?;
-    let limit = usize::try_from(limit).expect("it is clamped to a small number");
     Ok(Json(page(&engine, &who, &name, version, from, limit).await.map_err(problem)?).into_response())
 }
 
@@ -151,80 +138,32 @@ async fn page(
 /// The position of an event stream: a version, and the number of its next line.
 type Position = Option<(u32, u64)>;
 
-fn last_event(headers: &HeaderMap) -> Result<Position, Problem> {
-    let Some(id) = headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) else { return Ok(None) };
-    let text = id.to_str().unwrap_or_default();
-    let last = text.split_once('.').and_then(|(version, line)| Some((digits(version)?, digits::<u64>(line)?)));
-    let Some((version, number)) = last else {
-        let detail = format!("invalid Last-Event-ID {:?}: expected the id of an event of this log", echo(text));
-        return Err(Problem::new(ErrorCode::InvalidCursor, detail));
-    };
-    Ok(Some((version, number.saturating_add(1))))
+/// The position after the event with this id.
+fn position_after(id: &str) -> Position {
+    let (version, line) = id.split_once('.')?;
+    Some((digits(version)?, digits::<u64>(line)?.saturating_add(1)))
 }
 
-#[derive(PartialEq, Eq)]
-enum Stage {
-    /// Nothing was written yet.
-    New,
-    /// Lines are being sent.
-    Running,
-    /// The last event, an error, was written.
-    Ended,
-}
-
-struct LogStream {
-    state: AppState,
+struct Reader {
     engine: Engine,
     who: Principal,
     name: ModuleName,
     version: Option<u32>,
     position: Position,
     dropped: u64,
-    /// When the last event was written.
-    written_at: Instant,
-    stage: Stage,
 }
 
-impl LogStream {
-    fn into_response(self) -> Response {
-        let events = stream::unfold(self, |mut stream| async move {
-            let events = stream.step().await?;
-            Some((Ok::<_, Infallible>(events), stream))
-        });
-        streamed(Body::from_stream(events), EVENT_STREAM)
-    }
+impl LogReader for Reader {
+    const GREETING: &'static str = ": the log of a module\n\n";
 
-    /// The next events; none after an error, and when the server shuts down.
-    async fn step(&mut self) -> Option<Bytes> {
-        if self.stage == Stage::Ended {
-            return None;
-        }
-        // This sends the head of the response at once, also if nothing was logged.
-        if self.stage == Stage::New {
-            self.stage = Stage::Running;
-            return Some(Bytes::from_static(b": the log of a module\n\n"));
-        }
-        let mut out = String::new();
-        loop {
-            if let Err(error) = self.read(&mut out).await {
-                self.stage = Stage::Ended;
-                write_event(&mut out, Some("problem"), None, &problem(error));
-            } else if out.is_empty() && self.written_at.elapsed() >= self.state.heartbeat() {
-                out.push_str("event: heartbeat\ndata: {}\n\n");
-            }
-            if !out.is_empty() {
-                self.written_at = Instant::now();
-                return Some(out.into());
-            }
-            // The engine sends no notification of new lines, so that logging costs a module's callers no more.
-            if timeout(READ_INTERVAL.min(self.state.heartbeat()), self.state.closing()).await.is_ok() {
-                return None;
-            }
-        }
+    async fn read(&mut self, out: &mut String) -> Result<(), Problem> {
+        self.read_new(out).await.map_err(problem)
     }
+}
 
+impl Reader {
     /// Writes new lines.
-    async fn read(&mut self, out: &mut String) -> Result<(), ModuleError> {
+    async fn read_new(&mut self, out: &mut String) -> Result<(), ModuleError> {
         let version = resolve(&self.engine, &self.who, &self.name, self.version)?;
         let from = match self.position {
             Some((of, next)) if of == version => next,
@@ -244,7 +183,7 @@ impl LogStream {
             log = page(engine, who, name, Some(version), 0, MODULE_LOG_LINES_MAX).await?;
             self.dropped = 0;
         }
-        self.write_dropped(log.dropped, out);
+        write_dropped(out, &mut self.dropped, log.dropped);
         write_lines(out, &log);
         self.position = Some((version, log.next));
         Ok(())
@@ -257,38 +196,17 @@ impl LogStream {
             Ok(log) => {
                 // Not if the broker has restarted since, and its numbers began at 0 again.
                 if log.next >= next {
-                    self.write_dropped(log.dropped, out);
+                    write_dropped(out, &mut self.dropped, log.dropped);
                 }
                 write_lines(out, &log);
             }
             Err(error) => tracing::debug!(module = %name, version, %error, "the rest of a module's log cannot be read"),
         }
     }
-
-    /// Writes how many lines were dropped since the last event about it.
-    fn write_dropped(&mut self, dropped: u64, out: &mut String) {
-        if dropped > self.dropped {
-            write_event(out, Some("dropped"), None, &serde_json::json!({ "lines": dropped - self.dropped }));
-            self.dropped = dropped;
-        }
-    }
 }
 
 fn write_lines(out: &mut String, log: &ModuleLog) {
     for line in &log.lines {
-        write_event(out, None, Some((log.version, line.number)), line);
+        write_event(out, None, Some(format!("{}.{}", log.version, line.number)), line);
     }
-}
-
-/// Writes an event; lines have no name, so that they reach `EventSource.onmessage`.
-fn write_event(out: &mut String, event: Option<&str>, id: Option<(u32, u64)>, data: &impl serde::Serialize) {
-    let data = serde_json::to_string(data).expect("it is plain data");
-    if let Some(event) = event {
-        out.push_str(&format!("event: {event}\n"));
-    }
-    out.push_str(&format!("data: {data}\n"));
-    if let Some((version, number)) = id {
-        out.push_str(&format!("id: {version}.{number}\n"));
-    }
-    out.push('\n');
 }

@@ -32,6 +32,7 @@ pub(super) fn processor(info: ProcessorInfo) -> Processor {
         document: raw_json(info.document.into_bytes()),
         state,
         failure,
+        warning: info.warning,
         tasks: info.tasks.into_iter().map(task).collect(),
     }
 }
@@ -43,13 +44,16 @@ pub(super) fn task(task: levada_engine::ProcessorTask) -> ProcessorTask {
         position: task.position.0,
         lag: task.lag,
         stream_time: task.stream_time.map(|time| time.0),
-        // Without windows no record is too late.
-        dropped_late: 0,
+        dropped_late: task.dropped_late,
         skipped: task.skipped,
+        not_numbers: task.not_numbers,
         lost: task.lost,
         errors: task.errors,
         records_in: task.records_in,
         records_out: task.records_out,
+        steps_out: task.steps_out,
+        state_entries: task.state_entries,
+        state_bytes: task.state_bytes,
         waiting: task.waiting.map(|waiting| TaskWaiting {
             reason: waiting.reason,
             offset: waiting.offset.map(|offset| offset.0),

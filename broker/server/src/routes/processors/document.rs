@@ -1,21 +1,16 @@
 //! Converts the document of a processor for the engine, and returns all its errors at once. Not here: errors that only the engine
 //! finds, such as topics that do not exist.
 
-use std::str::FromStr;
-
 use axum::extract::{FromRequest, Request};
 use levada_api::media::JSON;
-use levada_api::{
-    ErrorCode, FilterStep, GuaranteeWord, OnError, Problem, ProcessorDocument, ProcessorStep, ProcessorTime, ThenWord,
-    strict,
-};
-use levada_engine::{Guarantee, ProcessorSpec, SourceSpec, Then, Work, compute};
-use levada_extension::{JsonPointer, JsonTest};
-use levada_model::limits::{PROCESSOR_ATTEMPTS_DEFAULT, PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT};
-use levada_model::{ModuleRef, TopicName};
-use serde_json::Value;
+use levada_api::{ErrorCode, GuaranteeWord, Problem, ProcessorDocument, ProcessorTime, strict};
+use levada_engine::{Guarantee, ProcessorSpec, SourceSpec, Work, compute};
+use levada_extension::JsonPointer;
+use levada_model::limits::PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT;
 use serde_json::value::RawValue;
 
+use super::aggregation::aggregation;
+use super::fields::Errors;
 use crate::problems;
 use crate::request::{BodyBytes, content_type, unsupported_media_type};
 use crate::response::ProblemResponse;
@@ -33,6 +28,24 @@ pub(super) struct Document {
     pub(super) spec: ProcessorSpec,
     pub(super) from: Option<String>,
     pub(super) max_records: Option<u64>,
+    pub(super) compare_with: Option<Box<RawValue>>,
+}
+
+impl Document {
+    /// The document, which must have no options of a dry run.
+    pub(super) fn without_options(self) -> Result<ProcessorSpec, Problem> {
+        let options = [
+            ("/from", self.from.is_some()),
+            ("/max_records", self.max_records.is_some()),
+            ("/compare_with", self.compare_with.is_some()),
+        ];
+        match options.into_iter().find(|(_, is_present)| *is_present) {
+            Some((pointer, _)) => {
+                Err(problems::invalid_field(pointer, "only a dry run has this field; a source has a start"))
+            }
+            None => Ok(self.spec),
+        }
+    }
 }
 
 impl FromRequest<AppState> for DocumentBody {
@@ -51,12 +64,13 @@ impl FromRequest<AppState> for DocumentBody {
 ///
 /// # Errors
 /// 400 if it is not JSON, 422 with all errors if it is invalid.
-fn read(body: &[u8]) -> Result<Document, Problem> {
+pub(super) fn read(body: &[u8]) -> Result<Document, Problem> {
     let read: ProcessorDocument = strict::from_json(body)?;
     let document = serde_json::from_slice::<&RawValue>(body);
     let document = document.map_err(|error| Problem::new(ErrorCode::InvalidJson, error.to_string()))?;
     let document = document.get().to_owned();
     let mut errors = Errors::default();
+    let aggregation = aggregation(&read, &mut errors);
     let timestamp = match read.timestamp {
         None | Some(ProcessorTime::Record(_)) => None,
         Some(ProcessorTime::Json { json }) => errors.parse::<JsonPointer>("/timestamp/json", &json).map(|_| json),
@@ -83,89 +97,28 @@ fn read(body: &[u8]) -> Result<Document, Problem> {
     };
     match (errors.0.is_empty(), sink) {
         (true, Some(sink)) => {
-            let spec =
-                ProcessorSpec { sources, timestamp, steps, sink, on_error, guarantee, commit_interval_ms, document };
-            Ok(Document { spec, from: read.from, max_records: read.max_records })
+            let spec = ProcessorSpec {
+                sources,
+                timestamp,
+                steps,
+                aggregation,
+                sink,
+                on_error,
+                guarantee,
+                commit_interval_ms,
+                document,
+            };
+            Ok(Document { spec, from: read.from, max_records: read.max_records, compare_with: read.compare_with })
         }
         _ => Err(problems::processors::document(errors.0)),
     }
 }
 
-/// The errors of a document: JSON pointers with details.
-#[derive(Default)]
-struct Errors(Vec<(String, String)>);
-
-impl Errors {
-    fn push(&mut self, pointer: impl Into<String>, detail: impl ToString) {
-        self.0.push((pointer.into(), detail.to_string()));
-    }
-
-    /// The value; or none, and the error is added.
-    fn value_of<T>(&mut self, pointer: &str, result: Result<T, impl ToString>) -> Option<T> {
-        result.map_err(|error| self.push(pointer, error)).ok()
-    }
-
-    fn parse<T: FromStr<Err: ToString>>(&mut self, pointer: &str, text: &str) -> Option<T> {
-        self.value_of(pointer, text.parse())
-    }
-
-    fn topic(&mut self, pointer: &str, name: &str) -> Option<TopicName> {
-        self.value_of(pointer, TopicName::new(name))
-    }
-
-    fn step(&mut self, pointer: &str, step: ProcessorStep) -> Option<levada_engine::ProcessorStep> {
-        match step {
-            ProcessorStep::Filter(filter) => self.filter(&format!("{pointer}/filter"), filter),
-            ProcessorStep::Transform(step) => {
-                let module = self.value_of(&format!("{pointer}/transform/module"), ModuleRef::new(&step.module));
-                let config = step.config.map_or_else(|| "{}".to_owned(), |raw| raw.get().to_owned());
-                module.map(|module| levada_engine::ProcessorStep::Transform { module, config })
-            }
-        }
-    }
-
-    fn filter(&mut self, pointer: &str, filter: FilterStep) -> Option<levada_engine::ProcessorStep> {
-        let json_pointer = self.parse::<JsonPointer>(&format!("{pointer}/json"), &filter.json);
-        let mut tests = Vec::new();
-        for (name, operand, test) in [
-            ("equals", filter.equals, JsonTest::Equals as fn(Value) -> JsonTest),
-            ("not_equals", filter.not_equals, JsonTest::NotEquals),
-            ("less", filter.less, JsonTest::Less),
-            ("greater", filter.greater, JsonTest::Greater),
-            ("contains", filter.contains, JsonTest::Contains),
-        ] {
-            let Some(operand) = operand else { continue };
-            if matches!(name, "less" | "greater") && !(operand.is_number() || operand.is_string()) {
-                self.push(format!("{pointer}/{name}"), "expected a number or a text");
-            }
-            tests.push(test(operand));
-        }
-        tests.extend(filter.exists.map(JsonTest::Exists));
-        if tests.is_empty() {
-            self.push(pointer, "expected at least one of equals, not_equals, less, greater, exists and contains");
-        }
-        json_pointer.map(|_| levada_engine::ProcessorStep::Filter { pointer: filter.json, tests })
-    }
-
-    fn on_error(&mut self, on_error: Option<OnError>) -> levada_engine::OnError {
-        let Some(OnError { attempts, then, topic }) = on_error else {
-            return levada_engine::OnError { attempts: PROCESSOR_ATTEMPTS_DEFAULT, then: Then::DeadLetter(None) };
-        };
-        let attempts = attempts.unwrap_or(PROCESSOR_ATTEMPTS_DEFAULT);
-        if topic.is_some() && then != ThenWord::DeadLetter {
-            self.push("/on_error/topic", "it needs `then` to be dead_letter");
-        }
-        let then = match then {
-            ThenWord::DeadLetter => Then::DeadLetter(topic.and_then(|topic| self.topic("/on_error/topic", &topic))),
-            ThenWord::Skip => Then::Skip,
-            ThenWord::Pause => Then::Pause,
-        };
-        levada_engine::OnError { attempts, then }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use levada_engine::Then;
+    use levada_model::TopicName;
+
     use super::*;
 
     #[test]

@@ -1,11 +1,13 @@
 //! `POST …/dry-run`: runs a document on stored records, and stores nothing.
 
-use levada_api::{DryRunFailure, DryRunProcessor, Problem, ProcessorDryRun};
-use levada_engine::{StartPosition, Work, compute};
+use levada_api::{DryRunFailure, DryRunProcessor, Problem, ProcessorDryRun, RowDifference};
+use levada_engine::{CompareWith, StartPosition, Work, compute};
 use levada_model::limits::DRY_RUN_RECORDS_MAX;
+use levada_model::{Offset, PartitionIndex, ProcessorName, Record, Timestamp};
+use serde_json::value::RawValue;
 
 use super::conversion::record_out;
-use super::document::{Document, DocumentBody, START_RULE};
+use super::document::{Document, DocumentBody, START_RULE, read};
 use crate::problems::invalid_field;
 use crate::problems::processors::problem;
 use crate::request::{NoParams, ProcessorPath};
@@ -19,7 +21,8 @@ const RECORDS_DEFAULT: u64 = 1_000;
 /// Try a document
 ///
 /// Returns the records that the processor would write for stored records of its sources. Nothing is stored. The document may be
-/// another than the processor's, and the processor need not exist.
+/// another than the processor's, and the processor need not exist. An aggregate begins with an empty state. With `compare_with`, it
+/// returns the rows that differ: try `NAME@2` of a module against `active` before you activate it.
 #[utoipa::path(post, path = "/v1/processors/{processor}/dry-run", operation_id = "dry_run_processor", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The name of a processor"),
@@ -27,37 +30,68 @@ const RECORDS_DEFAULT: u64 = 1_000;
     request_body = DryRunProcessor,
     responses(
         (status = 200, description = "The records that the processor would write", body = ProcessorDryRun),
+        (status = 404, description = "`processor-not-found`: only with `compare_with` = `active`"),
         (status = 422, description = "`invalid-field`, with all errors of the document"),
     ))]
 pub(super) async fn dry_run(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
-    ProcessorPath(_): ProcessorPath,
+    ProcessorPath(name): ProcessorPath,
     _: NoParams,
     DocumentBody(document): DocumentBody,
 ) -> Result<Json<ProcessorDryRun>, ProblemResponse> {
-    let Document { spec, from, max_records } = document;
+    let Document { spec, from, max_records, compare_with } = document;
+    let compare_with = match compare_with {
+        Some(json) => Some(compute(Work::Parse, json.get().len(), move || compared(&json, name)).await?),
+        None => None,
+    };
     let from = from.as_deref().map_or(Ok(StartPosition::Earliest), |text| {
         named_start(text).ok_or_else(|| invalid_field("/from", START_RULE))
     })?;
     let max_records = max_records.unwrap_or(RECORDS_DEFAULT).clamp(1, DRY_RUN_RECORDS_MAX as u64);
     let max_records = usize::try_from(max_records).expect("it is clamped to a small number");
-    let report = engine.dry_run_processor(&who, spec, from, max_records).await.map_err(problem)?;
-    let size = report.rows.iter().map(|(.., record)| record.size_bytes()).sum();
+    let report = engine.dry_run_processor(&who, spec, from, max_records, compare_with).await.map_err(problem)?;
+    let others = report.differences.iter().flatten().filter_map(|(_, other)| other.as_ref());
+    let size = report.rows.iter().chain(others).map(|(.., record)| record.size_bytes()).sum();
     Ok(Json(compute(Work::Parse, size, move || Ok::<_, Problem>(response(report))).await?))
 }
 
+/// Reads `compare_with` of a dry run of processor `name`.
+fn compared(json: &RawValue, name: ProcessorName) -> Result<CompareWith, Problem> {
+    if json.get() == r#""active""# {
+        return Ok(CompareWith::Active(name));
+    }
+    if !json.get().starts_with('{') {
+        return Err(invalid_field("/compare_with", r#"expected "active" or the document of a processor"#));
+    }
+    let spec = read(json.get().as_bytes()).and_then(Document::without_options).map_err(|mut problem| {
+        problem.detail.insert_str(0, "in compare_with: ");
+        problem.errors.iter_mut().for_each(|error| error.pointer.insert_str(0, "/compare_with"));
+        problem
+    })?;
+    Ok(CompareWith::Document(Box::new(spec)))
+}
+
 fn response(report: levada_engine::ProcessorDryRun) -> ProcessorDryRun {
-    let rows = report.rows.into_iter();
     let failed = report.failed.into_iter();
     ProcessorDryRun {
         records_in: report.records_in,
-        rows: rows
-            .map(|(partition, offset, timestamp, record)| record_out(partition, offset, timestamp, &record))
-            .collect(),
+        rows: report.rows.into_iter().map(row).collect(),
         failed: failed
             .map(|(partition, offset, reason)| DryRunFailure { partition: partition.0, offset: offset.0, reason })
             .collect(),
+        dropped_late: report.dropped_late,
+        skipped: report.skipped,
+        differences: report.differences.map(|pairs| {
+            pairs
+                .into_iter()
+                .map(|(own, other)| RowDifference { row: own.map(row), compared: other.map(row) })
+                .collect()
+        }),
         truncated: report.truncated,
     }
+}
+
+fn row((partition, offset, timestamp, record): (PartitionIndex, Offset, Timestamp, Record)) -> Box<RawValue> {
+    record_out(partition, offset, timestamp, &record)
 }

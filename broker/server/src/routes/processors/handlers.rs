@@ -3,11 +3,11 @@
 use axum::extract::{FromRequest, Request, State};
 use http::StatusCode;
 use levada_api::{Processor, ProcessorDocument, ProcessorList, ProcessorReset, ResetProcessor};
-use levada_engine::StartPosition;
+use levada_engine::{ResetOutcome, StartPosition};
 use levada_model::{Offset, ProcessorName};
 
 use super::conversion::{processor, task};
-use super::document::{Document, DocumentBody};
+use super::document::DocumentBody;
 use crate::problems::invalid_field;
 use crate::problems::processors::problem;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, ProcessorPath, json_integer, next_cursor};
@@ -17,17 +17,17 @@ use crate::state::{AppState, Caller, OpenEngine};
 
 /// Create or replace a processor
 ///
-/// A new processor runs at once, and its start is fixed when this request returns. A new document replaces the old one between two
-/// batches, and continues from the same positions.
+/// A new processor runs at once, and its start is fixed when this request returns. A new document replaces the old one at a commit,
+/// and continues with the same positions and state. If it has state, a change of `sources`, `timestamp`, `group_by`, `aggregate` or
+/// the kind or size of the windows needs a reset first.
 #[utoipa::path(put, path = "/v1/processors/{processor}", operation_id = "put_processor", tag = "Processors",
     params(("processor" = String, Path, description = "The processor's name; as for topics, but with at most 200 characters")),
     request_body = ProcessorDocument,
     responses(
         (status = 200, description = "The document is replaced, also on the disk", body = Processor),
         (status = 201, description = "The new processor, which is on the disk", body = Processor),
-        (status = 409, description = "`processors-full`"),
-        (status = 422, description = "`invalid-field`, with all errors of the document: also topics and modules that do not exist, \
-            and windows, which this broker does not support yet"),
+        (status = 409, description = "`processors-full`; `processor-state-conflict` with the field that cannot change"),
+        (status = 422, description = "`invalid-field`, with all errors of the document: also topics and modules that do not exist"),
     ))]
 pub(super) async fn put(
     State(state): State<AppState>,
@@ -37,11 +37,8 @@ pub(super) async fn put(
     _: NoParams,
     request: Request,
 ) -> Result<(StatusCode, Json<Processor>), ProblemResponse> {
-    let DocumentBody(Document { spec, from, max_records }) = DocumentBody::from_request(request, &state).await?;
-    let of_dry_runs = [("/from", from.is_some()), ("/max_records", max_records.is_some())];
-    if let Some((pointer, _)) = of_dry_runs.into_iter().find(|(_, is_present)| *is_present) {
-        return Err(invalid_field(pointer, "only a dry run has this field; a source has a start").into());
-    }
+    let DocumentBody(document) = DocumentBody::from_request(request, &state).await?;
+    let spec = document.without_options()?;
     let (info, is_new) = engine.put_processor(&who, &name, spec).await.map_err(problem)?;
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(processor(info))))
 }
@@ -79,11 +76,11 @@ pub(super) async fn describe(
     Ok(Json(processor(engine.processor(&who, &name).await.map_err(problem)?)))
 }
 
-/// Delete a processor and its positions
+/// Delete a processor with its positions and its state
 #[utoipa::path(delete, path = "/v1/processors/{processor}", operation_id = "delete_processor", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The processor's name"),
-        ("keep_state" = Option<bool>, Query, description = "Keep its positions: a new processor with this name continues there"),
+        ("keep_state" = Option<bool>, Query, description = "Keep its positions and its state: a new processor with this name continues there"),
     ),
     responses(
         (status = 204, description = "The processor is deleted, also from the disk"),
@@ -137,7 +134,7 @@ pub(super) async fn resume(
     Ok(Json(processor(engine.pause_processor(&who, &name, false).await.map_err(problem)?)))
 }
 
-/// Change the positions of a paused processor
+/// Change the positions of a paused processor, and discard its state
 #[utoipa::path(post, path = "/v1/processors/{processor}/reset", operation_id = "reset_processor", tag = "Processors",
     params(("processor" = String, Path, description = "The processor's name")),
     request_body = ResetProcessor,
@@ -158,6 +155,7 @@ pub(super) async fn reset(
         .or_else(|| Some(StartPosition::Offset(Offset(text.strip_prefix("offset:").and_then(json_integer)?))))
         .ok_or_else(|| invalid_field("/start", "expected earliest, latest, time:MS, tail:N or offset:N"))?;
     let reset = levada_engine::ProcessorReset { start, dry_run };
-    let tasks = engine.reset_processor(&who, &name, reset).await.map_err(problem)?;
-    Ok(Json(ProcessorReset { dry_run, tasks: tasks.into_iter().map(task).collect() }))
+    let ResetOutcome { tasks, discarded_entries } =
+        engine.reset_processor(&who, &name, reset).await.map_err(problem)?;
+    Ok(Json(ProcessorReset { dry_run, discarded_entries, tasks: tasks.into_iter().map(task).collect() }))
 }

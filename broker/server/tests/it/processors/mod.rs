@@ -1,5 +1,9 @@
 //! Processors over HTTP: documents, results, and operations.
 
+mod bad_input;
+mod replays;
+pub(crate) mod windows;
+
 use http::Method;
 use serde_json::{Value, json};
 
@@ -201,7 +205,7 @@ async fn errors_of_a_document_have_pointers() {
         (with("sources", json!([])), "/sources"),
         (with("group_by", json!("key")), "/group_by"),
         (with("window", json!({ "session": { "gap_ms": 1, "grace_ms": 0 } })), "/window"),
-        (with("aggregate", json!({ "count": {} })), "/aggregate"),
+        (with("aggregate", json!({})), "/aggregate"),
         (with("emit", json!("final")), "/emit"),
         (with("idle_ms", json!(1)), "/idle_ms"),
         (with("colour", json!(1)), "/colour"),

@@ -1,10 +1,13 @@
 //! All operations of processors, and all their errors.
 
 use http::Method;
+use levada_doubles::module;
 use levada_model::limits::PROCESSORS_MAX;
 use serde_json::json;
 
 use crate::harness::Harness;
+use crate::modules;
+use crate::processors::windows::{counting, produce, task_at};
 use crate::processors::{document, post, put};
 
 /// Runs the scenario.
@@ -33,8 +36,44 @@ pub(crate) async fn run(harness: &Harness) {
     harness.json(Method::POST, "/v1/processors/none/reset", &reset).await.expect(404);
     harness.delete("/v1/processors/none").await.expect(404);
     assert_eq!(harness.get("/v1/processors/a%20b").await.expect(400).code(), "invalid-processor-name");
+    with_state(harness).await;
     as_many_as_there_may_be(harness).await;
     harness.delete("/v1/processors/copy").await.expect(204);
+}
+
+async fn with_state(harness: &Harness) {
+    modules::put(harness, "counter", module(&["aggregator"], json!({}))).await.expect(201);
+    produce(harness, "raw", "a@1").await;
+    let more =
+        json!({ "sources": [{ "topic": "raw" }], "aggregate": { "module": "counter" }, "sink": { "topic": "done" } });
+    let mut document = counting(more);
+    put(harness, "count", &document).await.expect(201);
+    task_at(harness, "count", 1).await;
+    for query in ["state?from=", "explain?key=a&window_start=", "logs?from="] {
+        harness.get(&format!("/v1/processors/count/{query}0")).await.expect(200);
+        harness.get(&format!("/v1/processors/count/{query}9007199254740992")).await.expect(422);
+        harness.get(&format!("/v1/processors/none/{query}0")).await.expect(404);
+    }
+    for query in ["state", "explain?key=a"] {
+        assert_eq!(
+            harness.get(&format!("/v1/processors/copy/{query}")).await.expect(409).code(),
+            "processor-stateless"
+        );
+    }
+    let follow = harness.request(Method::GET, "/v1/processors/count/logs").header("accept", "text/event-stream");
+    harness.stream(follow).await;
+
+    let incompatible = module(&["aggregator"], json!({ "state_version": 9, "migrate_fails": true }));
+    modules::put(harness, "counter", incompatible).await.expect(201);
+    let activate = harness.request(Method::POST, "/v1/modules/counter/versions/2/activate");
+    assert_eq!(harness.send(activate).await.expect(409).code(), "processor-state-conflict");
+    document["window"]["tumbling"]["size_ms"] = json!(20);
+    assert_eq!(put(harness, "count", &document).await.expect(409).code(), "processor-state-conflict");
+    document["compare_with"] = json!("active");
+    harness.json(Method::POST, "/v1/processors/count/dry-run", &document).await.expect(200);
+    harness.json(Method::POST, "/v1/processors/none/dry-run", &document).await.expect(404);
+    harness.delete("/v1/processors/count").await.expect(204);
+    harness.delete("/v1/modules/counter").await.expect(204);
 }
 
 async fn as_many_as_there_may_be(harness: &Harness) {

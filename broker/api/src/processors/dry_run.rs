@@ -1,0 +1,72 @@
+//! Dry runs of processors.
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use super::ProcessorDocument;
+use crate::record_schema::ReadRecord;
+
+/// A document for a dry run.
+#[derive(Clone, Debug, ToSchema)]
+pub struct DryRunProcessor {
+    /// The document.
+    #[serde(flatten)]
+    pub document: ProcessorDocument,
+    /// Where to begin in each partition: `earliest` (the default), `latest`, `time:MS` or `tail:N`.
+    #[schema(nullable = false)]
+    pub from: Option<String>,
+    /// Maximum number of records; 1000 if it is absent, at most 10000.
+    #[schema(nullable = false, minimum = 1)]
+    pub max_records: Option<u64>,
+    /// Another document, or `active` for that of the processor. Both run on the same records.
+    #[schema(nullable = false, value_type = Option<Value>)]
+    pub compare_with: Option<Box<RawValue>>,
+}
+
+/// The result of a dry run of a processor.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ProcessorDryRun {
+    /// Number of records that were read.
+    pub records_in: u64,
+    /// The records for the sink, each with the partition and offset of the one that it was made from. With
+    /// `compare_with`: only those that differ.
+    #[schema(value_type = Vec<ReadRecord>)]
+    pub rows: Vec<Box<RawValue>>,
+    /// Records that failed.
+    pub failed: Vec<DryRunFailure>,
+    /// How often a record came too late for a window.
+    pub dropped_late: u64,
+    /// Number of records without a valid time or a group key.
+    pub skipped: u64,
+    /// Only with `compare_with`: the rows that differ. Of an aggregate, the last rows of each key and window are compared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub differences: Option<Vec<RowDifference>>,
+    /// True if the results exceeded 32 MiB, so that the dry run ended early.
+    pub truncated: bool,
+}
+
+/// A row that two documents write differently.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RowDifference {
+    /// The row of the document; absent if it writes none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, value_type = Option<ReadRecord>)]
+    pub row: Option<Box<RawValue>>,
+    /// The row of `compare_with`; absent if it writes none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, value_type = Option<ReadRecord>)]
+    pub compared: Option<Box<RawValue>>,
+}
+
+/// A record that failed in a dry run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DryRunFailure {
+    /// Its partition.
+    pub partition: u32,
+    /// Its offset.
+    pub offset: u64,
+    /// The error.
+    pub reason: String,
+}

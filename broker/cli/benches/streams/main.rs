@@ -1,0 +1,39 @@
+//! Processors in the whole program, from log to sink with exactly-once and `fsync`: `cargo bench -p levada-cli --bench streams`.
+//!
+//! `-- NAME…` runs only the named ones of: filter, tumbling, hopping, commit, restore, restore-large (it needs 4 GiB of memory),
+//! tasks. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales all of them, `LEVADA_BENCH_TURNS` (default 3) says how often a rate is
+//! measured, and `LEVADA_BENCH_IN` is a folder on the disk under test (default: the target folder).
+
+#[path = "../modules/broker.rs"]
+mod broker;
+mod cases;
+#[path = "../modules/measuring.rs"]
+mod measuring;
+mod orders;
+#[path = "../../../server/benches/ratios/process.rs"]
+#[expect(dead_code, reason = "the server's bench uses the rest")]
+mod process;
+#[path = "../../../server/benches/ratios/table.rs"]
+mod table;
+
+use cases::Setting;
+use measuring::{is_wanted, number, temporary_dir};
+
+type Case = fn(&Setting<'_>);
+
+fn main() {
+    let (turns, records) = (number("LEVADA_BENCH_TURNS", 3), number("LEVADA_BENCH_RECORDS", 1_000_000));
+    let all: [(&str, Case); 7] = [
+        ("filter", cases::filter),
+        ("tumbling", cases::tumbling),
+        ("hopping", cases::hopping),
+        ("commit", cases::commit),
+        ("restore", cases::restore),
+        ("restore-large", |setting| cases::restore(&Setting { records: 10 * setting.records, turns: 1, ..*setting })),
+        ("tasks", cases::tasks),
+    ];
+    table::head();
+    for (_, run) in all.into_iter().filter(|(name, _)| is_wanted(name)) {
+        run(&Setting { dir: temporary_dir().path(), turns, records });
+    }
+}

@@ -1,0 +1,99 @@
+//! The input, and the plain loops that processors are compared with. Orders are 100 bytes of JSON and come two a millisecond,
+//! from 10,000 customers in 100 shops.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::hint::black_box;
+use std::ops::Range;
+
+use bytes::Bytes;
+use levada_log::{BatchBuilder, NewBatch};
+use levada_model::{LeaderEpoch, Offset, Record, Timestamp};
+use serde::Deserialize;
+
+/// The time of the first order.
+const FIRST_TIME_MS: u64 = 1_700_000_000_000;
+const BATCH_RECORDS: usize = 1_000;
+
+#[derive(Deserialize)]
+struct Order<'a> {
+    customer: &'a str,
+    shop: &'a str,
+    time: u64,
+    amount: u64,
+}
+
+/// A count in hopping windows.
+#[derive(Clone, Copy)]
+pub(crate) struct Count {
+    /// `customer` or `shop`.
+    pub(crate) key_field: &'static str,
+    pub(crate) size_ms: u64,
+    pub(crate) advance_ms: u64,
+    pub(crate) is_final: bool,
+}
+
+/// The orders with these numbers.
+pub(crate) fn values(ids: Range<u64>) -> Vec<String> {
+    ids.map(|id| {
+        let random = BuildHasherDefault::<DefaultHasher>::new().hash_one(id);
+        let (customer, shop, amount) = (random % 10_000, (random >> 20) % 100, (random >> 40) % 800 + 100);
+        let time = FIRST_TIME_MS + id / 2;
+        let value = format!(
+            r#"{{"id":"order-{id:08}","customer":"client-{customer:05}","shop":"shop-{shop:02}","time":{time},"amount":{amount}}}"#
+        );
+        assert_eq!(value.len(), 100);
+        value
+    })
+    .collect()
+}
+
+/// A request body with stored batches.
+pub(crate) fn batches(values: &[String]) -> Vec<u8> {
+    let mut body = Vec::new();
+    for values in values.chunks(BATCH_RECORDS) {
+        let mut builder = BatchBuilder::new(NewBatch::default(), 0);
+        for value in values {
+            let Order { customer, time, .. } = parse(value);
+            let [key, value] = [customer, value].map(|text| Some(Bytes::from(text.to_owned())));
+            builder.push(Timestamp(time.cast_signed()), &Record { key, value, headers: Vec::new() });
+        }
+        body.extend_from_slice(
+            builder.finish().expect("nothing is compressed").stamp(Offset(0), LeaderEpoch(0)).bytes(),
+        );
+    }
+    body
+}
+
+/// A request body in JSON, so that the broker selects the partition of each customer.
+pub(crate) fn keyed(values: &[String]) -> Vec<u8> {
+    let records = values.iter().map(|value| format!(r#"{{"key":"{}","value":{value}}}"#, parse(value).customer));
+    format!(r#"{{"records":[{}]}}"#, records.collect::<Vec<_>>().join(",")).into_bytes()
+}
+
+/// The number of orders with an amount above 499: about half of them.
+pub(crate) fn filter(values: &[String]) -> u64 {
+    values.iter().filter(|value| parse(value).amount > 499).count() as u64
+}
+
+impl Count {
+    /// Counts in a hash map, and writes nothing. Returns the number of rows that a processor must write.
+    pub(crate) fn fold(self, values: &[String]) -> u64 {
+        let (mut counts, mut stream_time) = (HashMap::<_, u64>::new(), 0);
+        for order in values.iter().map(|value| parse(value)) {
+            let key = if self.key_field == "shop" { order.shop } else { order.customer };
+            stream_time = order.time;
+            for back in 0..self.size_ms / self.advance_ms {
+                *counts.entry((key, (order.time / self.advance_ms - back) * self.advance_ms)).or_default() += 1;
+            }
+        }
+        match self.is_final {
+            true => black_box(counts).keys().filter(|(_, start)| start + self.size_ms <= stream_time).count() as u64,
+            false => counts.values().sum(),
+        }
+    }
+}
+
+fn parse(value: &str) -> Order<'_> {
+    serde_json::from_str(value).expect("an order")
+}

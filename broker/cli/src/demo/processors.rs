@@ -1,0 +1,73 @@
+//! The processors of the demo. Each one writes to a topic with its own name.
+
+use std::collections::BTreeMap;
+
+use anyhow::Context as _;
+use levada_api::ErrorCode;
+use levada_client::{Client, ClientError};
+use serde_json::{Value, json};
+use tracing::info;
+
+use super::TOPIC;
+
+const HOUR_MS: u64 = 60 * 60 * 1000;
+const LATE_TOPIC: &str = "quakes-late";
+
+/// Creates the processor that needs no module: earthquakes per network and hour.
+pub(super) async fn put_built_in(client: &Client) -> anyhow::Result<()> {
+    create_topic(client, LATE_TOPIC).await?;
+    let per_network = json!({
+        "group_by": { "json": "/network" },
+        "window": { "tumbling": { "size_ms": HOUR_MS, "grace_ms": 6 * HOUR_MS } },
+        "aggregate": { "count": {} },
+        "late": { "topic": LATE_TOPIC },
+    });
+    put(client, "quakes-per-network", per_network).await
+}
+
+/// Creates the processors with example modules: the strongest earthquake per region and day, and the energy of each day.
+#[cfg(feature = "examples")]
+pub(super) async fn put_with_modules(client: &Client) -> anyhow::Result<()> {
+    const DAY_MS: u64 = 24 * HOUR_MS;
+    let strongest = json!({
+        "steps": [{ "transform": { "module": "quake-region" } }],
+        "group_by": "key",
+        "window": { "tumbling": { "size_ms": DAY_MS, "grace_ms": DAY_MS } },
+        "aggregate": { "module": "strongest-quake" },
+    });
+    put(client, "strongest-per-region", strongest).await?;
+    // The latest report of the feed comes after 160 hours, so a week of grace counts all of them.
+    let energy = json!({
+        "steps": [{ "filter": { "json": "/kind", "equals": "earthquake" } }],
+        "group_by": { "json": "/kind" },
+        "window": { "tumbling": { "size_ms": DAY_MS, "grace_ms": 7 * DAY_MS } },
+        "aggregate": { "module": "quake-energy" },
+    });
+    put(client, "energy-per-day", energy).await
+}
+
+/// Creates a processor of the feed. One that exists does not change, because a user may have edited it.
+async fn put(client: &Client, name: &str, mut document: Value) -> anyhow::Result<()> {
+    match client.processor(name).await {
+        Err(error) if has_code(&error, ErrorCode::ProcessorNotFound) => {}
+        other => return Ok(other.map(drop)?),
+    }
+    create_topic(client, name).await?;
+    document["sources"] = json!([{ "topic": TOPIC }]);
+    document["timestamp"] = json!({ "json": "/time" });
+    document["sink"] = json!({ "topic": name });
+    client.put_processor(name, document.to_string()).await.with_context(|| format!("creating processor {name}"))?;
+    info!(processor = name, "created a processor of the demo");
+    Ok(())
+}
+
+async fn create_topic(client: &Client, name: &str) -> anyhow::Result<()> {
+    match client.create_topic(name, 1, BTreeMap::new()).await {
+        Err(error) if has_code(&error, ErrorCode::TopicExists) => Ok(()),
+        other => other.map(drop).with_context(|| format!("creating topic {name}")),
+    }
+}
+
+fn has_code(error: &ClientError, code: ErrorCode) -> bool {
+    error.problem().is_some_and(|problem| problem.code == code)
+}

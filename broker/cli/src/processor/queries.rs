@@ -1,0 +1,165 @@
+//! `levada processor state`, `explain` and `logs`.
+
+use clap::Args;
+use levada_api::WindowExplanation;
+use levada_client::{Client, StateQuery};
+use tokio::time::interval;
+
+use crate::module::POLL_INTERVAL;
+use crate::output::{Format, Printer, note, one_line, table, time_text};
+
+#[derive(Debug, Args)]
+pub(crate) struct State {
+    /// Name of the processor.
+    name: String,
+    /// Only this group key.
+    #[arg(long)]
+    key: Option<String>,
+    /// Only keys that begin with this text.
+    #[arg(long, value_name = "TEXT")]
+    prefix: Option<String>,
+    /// Only this key and later ones.
+    #[arg(long, value_name = "KEY")]
+    key_from: Option<String>,
+    /// Only keys before this one.
+    #[arg(long, value_name = "KEY")]
+    key_to: Option<String>,
+    /// Only windows that start at this time or later, in milliseconds since 1970.
+    #[arg(long, value_name = "MS")]
+    from: Option<u64>,
+    /// Only windows that start at this time or earlier.
+    #[arg(long, value_name = "MS")]
+    to: Option<u64>,
+    /// Only open windows.
+    #[arg(long, conflicts_with = "closed")]
+    open: bool,
+    /// Only closed windows.
+    #[arg(long)]
+    closed: bool,
+    /// Show the largest values first, at most 1000.
+    #[arg(long)]
+    largest: bool,
+    /// Most entries to show.
+    #[arg(long, value_name = "ENTRIES", default_value_t = 1000)]
+    max: usize,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Explain {
+    /// Name of the processor.
+    name: String,
+    /// The group key.
+    #[arg(long)]
+    key: String,
+    /// The start of the window, as `levada processor state` shows it. Not for a processor without windows.
+    #[arg(long, value_name = "MS")]
+    window_start: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Logs {
+    /// Name of the processor.
+    name: String,
+    /// Wait for new lines, until Ctrl-C.
+    #[arg(long)]
+    follow: bool,
+}
+
+pub(super) async fn state(command: State, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
+    let State { name, key, prefix, key_from, key_to, from, to, open, closed, largest, max } = command;
+    let (open, order) = ((open || closed).then_some(open), largest.then_some("largest"));
+    let mut query = StateQuery { key, prefix, key_from, key_to, from, to, open, order, limit: None, cursor: None };
+    let mut entries = Vec::new();
+    while entries.len() < max {
+        query.limit = Some(max - entries.len());
+        let page = client.processor_state(&name, &query).await?;
+        entries.extend(page.entries);
+        query.cursor = page.next_cursor;
+        if query.cursor.is_none() {
+            break;
+        }
+    }
+    if entries.is_empty() {
+        return Ok(printer.list(&entries, "no entries")?);
+    }
+    let rows = entries.iter().map(|entry| {
+        let start = entry.window_start.map_or_else(|| "-".to_owned(), |start| start.to_string());
+        let [from, to] = [entry.window_start, entry.window_end].map(|ms| ms.map_or_else(|| "-".to_owned(), time_text));
+        let value = one_line(entry.error.as_deref().unwrap_or(entry.value.get()).as_bytes());
+        [one_line(entry.key.as_bytes()), start, from, to, open_text(entry.open).to_owned(), value]
+    });
+    printer.list(&entries, table(["KEY", "WINDOW START", "FROM", "TO", "STATE", "VALUE"], rows))?;
+    if query.cursor.is_some() {
+        note(format!("there are more than {max} entries; select fewer, or raise --max"));
+    }
+    Ok(())
+}
+
+pub(super) async fn explain(command: Explain, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
+    let explained = client.explain_window(&command.name, &command.key, command.window_start).await?;
+    printer.result(&explained, explanation_text(&explained))?;
+    if explained.truncated {
+        note("the list is not complete, because there are too many records to read or to show");
+    }
+    if explained.expired {
+        note("the list is not complete, because some records are deleted");
+    }
+    Ok(())
+}
+
+pub(super) async fn logs(command: Logs, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
+    let (mut next, mut dropped) = (0, 0);
+    let mut ticks = interval(POLL_INTERVAL);
+    let is_text = printer.format() == Format::Text;
+    loop {
+        ticks.tick().await;
+        let page = client.processor_logs(&command.name, next).await?;
+        // The broker has restarted.
+        if page.next < next {
+            (next, dropped) = (0, 0);
+            continue;
+        }
+        if page.dropped > dropped {
+            note(format!("{} lines are missing, because the broker keeps only the newest", page.dropped - dropped));
+        }
+        (next, dropped) = (page.next, page.dropped);
+        for line in &page.lines {
+            if is_text {
+                let (level, message) = (line.level.as_str().to_uppercase(), one_line(line.message.as_bytes()));
+                printer.line(format!("{} {level} {message}", time_text(line.timestamp)))?;
+            } else {
+                printer.item(&serde_json::to_string(line)?)?;
+            }
+        }
+        if !command.follow {
+            if is_text && page.lines.is_empty() {
+                note(format!("the log of {} is empty", command.name));
+            }
+            return Ok(if is_text { printer.flush() } else { printer.end_items() }?);
+        }
+        printer.flush()?;
+    }
+}
+
+fn explanation_text(explained: &WindowExplanation) -> String {
+    let [key, value, recomputed] =
+        [&explained.key, explained.value.get(), explained.recomputed.get()].map(|text| one_line(text.as_bytes()));
+    let window = explained.window_start.zip(explained.window_end).map_or_else(String::new, |(start, end)| {
+        format!(" from {} to {} ({})", time_text(start), time_text(end), open_text(explained.open))
+    });
+    let verdict = match explained.matches {
+        Some(true) => "the same",
+        Some(false) => "different",
+        None => "from a part of the records",
+    };
+    let mut text = format!("{key}{window}: {value}\ncomputed again: {recomputed} ({verdict})\n");
+    text.extend(explained.modules.iter().map(|it| format!("module {} {}\n", it.module, it.digest)));
+    let rows = explained.offsets.iter().map(|record| {
+        [record.topic.clone(), record.partition.to_string(), record.offset.to_string(), time_text(record.time)]
+    });
+    format!("{text}\n{}", table(["TOPIC", "PARTITION", "OFFSET", "EVENT TIME"], rows))
+}
+
+fn open_text(open: bool) -> &'static str {
+    if open { "open" } else { "closed" }
+}

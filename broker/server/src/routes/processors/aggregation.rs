@@ -1,0 +1,81 @@
+//! Converts the fields of a document about groups, windows and aggregates for the engine.
+
+use levada_api::{EmitWord, GroupBy, ProcessorAggregate, ProcessorDocument, ProcessorWindow, SinkKeyWord};
+use levada_engine::{AggregateSpec, AggregationSpec, EmitSpec, SinkKey, WindowShape, WindowSpec};
+
+use super::fields::{Errors, config_text, key_pointers};
+
+/// The aggregation of a document; none if it has none, or if an error was added.
+pub(super) fn aggregation(document: &ProcessorDocument, errors: &mut Errors) -> Option<AggregationSpec> {
+    let Some(read) = &document.aggregate else {
+        let dependent = [
+            ("/group_by", document.group_by.is_some()),
+            ("/window", document.window.is_some()),
+            ("/emit", document.emit.is_some()),
+            ("/idle_ms", document.idle_ms.is_some()),
+            ("/late", document.late.is_some()),
+            ("/sink/key", document.sink.key.is_some()),
+        ];
+        for (pointer, _) in dependent.into_iter().filter(|(_, is_present)| *is_present) {
+            errors.push(pointer, r#"it needs an aggregate, such as "aggregate":{"count":{}}"#);
+        }
+        return None;
+    };
+    if document.window.is_none() && document.sink.key == Some(SinkKeyWord::Window) {
+        errors.push("/sink/key", "it needs a window");
+    }
+    Some(AggregationSpec {
+        group_by: match &document.group_by {
+            None | Some(GroupBy::Key(_)) => None,
+            Some(GroupBy::Json(key)) => Some(key_pointers(key.clone())),
+        },
+        window: document.window.as_ref().and_then(|read| window(read, errors)),
+        emit: match document.emit {
+            None | Some(EmitWord::Changes) => EmitSpec::Changes,
+            Some(EmitWord::Final) => EmitSpec::Final,
+        },
+        idle_ms: document.idle_ms,
+        late: document.late.as_ref().and_then(|late| errors.topic("/late/topic", &late.topic)),
+        sink_key: match document.sink.key {
+            None | Some(SinkKeyWord::Window) => SinkKey::Window,
+            Some(SinkKeyWord::Group) => SinkKey::Group,
+        },
+        aggregate: aggregate(read.clone(), errors)?,
+    })
+}
+
+fn window(read: &ProcessorWindow, errors: &mut Errors) -> Option<WindowSpec> {
+    let window = only([
+        read.tumbling.map(|it| (WindowShape::Tumbling { size_ms: it.size_ms }, it.grace_ms)),
+        read.hopping.map(|it| (WindowShape::Hopping { size_ms: it.size_ms, advance_ms: it.advance_ms }, it.grace_ms)),
+        read.sliding.map(|it| (WindowShape::Sliding { difference_ms: it.difference_ms }, it.grace_ms)),
+        read.session.map(|it| (WindowShape::Session { gap_ms: it.gap_ms }, it.grace_ms)),
+    ]);
+    let window = window.ok_or("expected exactly one of tumbling, hopping, sliding and session");
+    errors.value_of("/window", window).map(|(shape, grace_ms)| WindowSpec { shape, grace_ms })
+}
+
+fn aggregate(read: ProcessorAggregate, errors: &mut Errors) -> Option<AggregateSpec> {
+    if read.config.is_some() && read.module.is_none() {
+        errors.push("/aggregate/config", "only a module has a config");
+    }
+    let module = match &read.module {
+        Some(module) => Some(errors.module("/aggregate/module", module)?),
+        None => None,
+    };
+    let aggregate = only([
+        read.count.map(|_| AggregateSpec::Count),
+        read.sum.map(|field| AggregateSpec::Sum(field.json)),
+        read.min.map(|field| AggregateSpec::Min(field.json)),
+        read.max.map(|field| AggregateSpec::Max(field.json)),
+        read.avg.map(|field| AggregateSpec::Avg(field.json)),
+        module.map(|module| AggregateSpec::Module { module, config: config_text(read.config.as_deref()) }),
+    ]);
+    errors.value_of("/aggregate", aggregate.ok_or("expected exactly one of count, sum, min, max, avg and module"))
+}
+
+/// The choice that is present, if exactly one is.
+fn only<T, const N: usize>(choices: [Option<T>; N]) -> Option<T> {
+    let mut present = choices.into_iter().flatten();
+    present.next().filter(|_| present.next().is_none())
+}

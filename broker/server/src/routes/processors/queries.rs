@@ -1,0 +1,161 @@
+//! Queries of the state of a processor, and the explanation of one window.
+
+use bytes::Bytes;
+use levada_api::{ErrorCode, ExplainedModule, ExplainedRecord, Problem, StateEntry, StatePage, WindowExplanation};
+use levada_engine::StateQuery;
+use levada_extension::GroupWindow;
+use levada_model::Timestamp;
+use serde_json::value::RawValue;
+
+use crate::problems::processors::problem;
+use crate::request::{Page, PageParams, Params, ProcessorPath, next_cursor};
+use crate::response::{Json, ProblemResponse, raw_json};
+use crate::state::{Caller, OpenEngine};
+
+/// Query the state of a processor
+///
+/// Returns committed values, sorted by key and then by window. A closed window stays in the state for one more window length; older
+/// ones are only in the sink. A paused or failed processor answers too. While the state is being restored, the response is 503.
+#[utoipa::path(get, path = "/v1/processors/{processor}/state", operation_id = "read_processor_state", tag = "Processors",
+    params(
+        ("processor" = String, Path, description = "The processor's name"),
+        ("key" = Option<String>, Query, description = "Only this group key"),
+        ("prefix" = Option<String>, Query, description = "Only keys that begin with this text"),
+        ("key_from" = Option<String>, Query, description = "Only this key and later ones, compared by their UTF-8 bytes"),
+        ("key_to" = Option<String>, Query, description = "Only keys before this one"),
+        ("from" = Option<u64>, Query, description = "Only windows that start at this time or later, in milliseconds since 1970"),
+        ("to" = Option<u64>, Query, description = "Only windows that start at this time or earlier"),
+        ("open" = Option<bool>, Query, description = "Only open windows, or only closed ones"),
+        ("order" = Option<String>, Query, description = "`key` (the default), or `largest`: one page with the largest numbers first"),
+        PageParams,
+    ),
+    responses(
+        (status = 200, description = "A page of entries", body = StatePage),
+        (status = 404, description = "`processor-not-found`"),
+        (status = 409, description = "`processor-stateless`"),
+        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
+    ))]
+pub(super) async fn state(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    ProcessorPath(name): ProcessorPath,
+    params: Params,
+) -> Result<Json<StatePage>, ProblemResponse> {
+    let query = read_query(params)?;
+    let has_pages = !query.largest_first;
+    let (entries, has_more) = engine.processor_state(&who, &name, query).await.map_err(problem)?;
+    let entries: Vec<_> = entries.into_iter().map(entry).collect();
+    let next_cursor = entries.last().filter(|_| has_pages && has_more).map(Cursor::after);
+    Ok(Json(StatePage { entries, next_cursor }))
+}
+
+/// Explain a window
+///
+/// Returns the records and the modules that made the value of a window in the state. The broker reads these records again (at most
+/// 10000), and computes the value again to compare it.
+#[utoipa::path(get, path = "/v1/processors/{processor}/explain", operation_id = "explain_window", tag = "Processors",
+    params(
+        ("processor" = String, Path, description = "The processor's name"),
+        ("key" = String, Query, description = "The group key"),
+        ("window_start" = Option<u64>, Query, description = "The start of the window; absent for a processor without windows"),
+    ),
+    responses(
+        (status = 200, description = "The explanation", body = WindowExplanation),
+        (status = 404, description = "`processor-not-found`, `window-not-found`"),
+        (status = 409, description = "`processor-stateless`"),
+        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
+    ))]
+pub(super) async fn explain(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    ProcessorPath(name): ProcessorPath,
+    mut params: Params,
+) -> Result<Json<WindowExplanation>, ProblemResponse> {
+    let (key, start) = (params.text("key"), time(&mut params, "window_start")?);
+    params.finish()?;
+    let key = key.ok_or_else(|| Problem::new(ErrorCode::InvalidParameter, "the query parameter key is missing"))?;
+    let explained = engine.explain_window(&who, &name, key, start).await.map_err(problem)?;
+    let StateEntry { key, window_start, window_end, value, open, error: _ } = entry(explained.entry);
+    let offsets = explained.records.into_iter().map(|record| ExplainedRecord {
+        topic: record.topic.into(),
+        partition: record.partition.0,
+        offset: record.offset.0,
+        time: record.time.0,
+    });
+    let modules = explained.modules.iter();
+    let modules =
+        modules.map(|(name, digest)| ExplainedModule { module: name.to_string(), digest: digest.to_string() });
+    Ok(Json(WindowExplanation {
+        key,
+        window_start,
+        window_end,
+        value,
+        open,
+        recomputed: json_or_null(explained.recomputed),
+        matches: explained.matches,
+        offsets: offsets.collect(),
+        modules: modules.collect(),
+        truncated: explained.truncated,
+        expired: explained.expired,
+    }))
+}
+
+/// The key and the window of the last entry of a page.
+struct Cursor(String, Option<GroupWindow>);
+
+impl Cursor {
+    fn after(last: &StateEntry) -> String {
+        next_cursor(&serde_json::json!([last.key, last.window_start.zip(last.window_end)]).to_string())
+    }
+}
+
+impl TryFrom<String> for Cursor {
+    type Error = serde_json::Error;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let (key, bounds): (String, Option<(i64, i64)>) = serde_json::from_str(&text)?;
+        Ok(Self(key, bounds.map(|(start, end)| GroupWindow { start: Timestamp(start), end: Timestamp(end) })))
+    }
+}
+
+fn read_query(mut params: Params) -> Result<StateQuery, Problem> {
+    let Page { limit, after } = Page::read(&mut params)?;
+    let largest_first = params.value("order", |text| match text {
+        "key" => Ok(false),
+        "largest" if after.is_none() => Ok(true),
+        _ => Err("key, or largest without a cursor"),
+    })?;
+    let query = StateQuery {
+        key: params.text("key"),
+        prefix: params.text("prefix"),
+        key_from: params.text("key_from"),
+        key_to: params.text("key_to"),
+        from: time(&mut params, "from")?,
+        to: time(&mut params, "to")?,
+        open: params.value("open", |text| text.parse().map_err(|_| "true or false"))?,
+        after: after.map(|Cursor(key, window)| (key, window)),
+        largest_first: largest_first.unwrap_or(false),
+        limit,
+    };
+    params.finish()?;
+    Ok(query)
+}
+
+fn time(params: &mut Params, name: &'static str) -> Result<Option<Timestamp>, Problem> {
+    Ok(params.integer(name)?.map(|ms| Timestamp(ms.cast_signed())))
+}
+
+fn entry(entry: levada_engine::StateEntry) -> StateEntry {
+    StateEntry {
+        key: entry.key.to_string(),
+        window_start: entry.window.map(|window| window.start.0),
+        window_end: entry.window.map(|window| window.end.0),
+        value: json_or_null(entry.value),
+        open: entry.open,
+        error: entry.error,
+    }
+}
+
+fn json_or_null(json: Option<Bytes>) -> Box<RawValue> {
+    json.map_or_else(|| RawValue::NULL.to_owned(), |json| raw_json(json.into()))
+}
