@@ -6,6 +6,7 @@
 mod activity;
 mod cluster;
 mod groups;
+mod log_stream;
 mod modules;
 mod pages;
 mod processors;

@@ -444,12 +444,13 @@ export interface paths {
         get: operations["describe_processor"];
         /**
          * Create or replace a processor
-         * @description A new processor runs at once, and its start is fixed when this request returns. A new document replaces the old one between two
-         *     batches, and continues from the same positions.
+         * @description A new processor runs at once, and its start is fixed when this request returns. A new document replaces the old one at a commit,
+         *     and continues with the same positions and state. If it has state, a change of `sources`, `timestamp`, `group_by`, `aggregate` or
+         *     the kind or size of the windows needs a reset first.
          */
         put: operations["put_processor"];
         post?: never;
-        /** Delete a processor and its positions */
+        /** Delete a processor with its positions and its state */
         delete: operations["delete_processor"];
         options?: never;
         head?: never;
@@ -468,9 +469,52 @@ export interface paths {
         /**
          * Try a document
          * @description Returns the records that the processor would write for stored records of its sources. Nothing is stored. The document may be
-         *     another than the processor's, and the processor need not exist.
+         *     another than the processor's, and the processor need not exist. An aggregate begins with an empty state. With `compare_with`, it
+         *     returns the rows that differ: try `NAME@2` of a module against `active` before you activate it.
          */
         post: operations["dry_run_processor"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/processors/{processor}/explain": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Explain a window
+         * @description Returns the records and the modules that made the value of a window in the state. The broker reads these records again (at most
+         *     10000), and computes the value again to compare it.
+         */
+        get: operations["explain_window"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/processors/{processor}/logs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Read a processor's log
+         * @description It has errors, rejected and late records, and what the processor's modules log. The broker keeps the newest 1000 lines in memory
+         *     until it restarts. With `Accept: text/event-stream` the response does not end; its events are those of a module's log.
+         */
+        get: operations["read_processor_logs"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -506,7 +550,7 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** Change the positions of a paused processor */
+        /** Change the positions of a paused processor, and discard its state */
         post: operations["reset_processor"];
         delete?: never;
         options?: never;
@@ -528,6 +572,27 @@ export interface paths {
          * @description A processor that failed tries the same record again.
          */
         post: operations["resume_processor"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/processors/{processor}/state": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Query the state of a processor
+         * @description Returns committed values, sorted by key and then by window. A closed window stays in the state for one more window length; older
+         *     ones are only in the sink. A paused or failed processor answers too. While the state is being restored, the response is 503.
+         */
+        get: operations["read_processor_state"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -1300,6 +1365,8 @@ export interface components {
              */
             since: number;
         };
+        /** @description An empty object: a count has no options. */
+        CountAggregate: Record<string, unknown>;
         /**
          * @description A topic to create.
          * @example {
@@ -1484,6 +1551,8 @@ export interface components {
         };
         /** @description A document for a dry run. */
         DryRunProcessor: components["schemas"]["ProcessorDocument"] & {
+            /** @description Another document, or `active` for that of the processor. Both run on the same records. */
+            compare_with?: unknown;
             /** @description Where to begin in each partition: `earliest` (the default), `latest`, `time:MS` or `tail:N`. */
             from?: string;
             /**
@@ -1565,10 +1634,15 @@ export interface components {
          */
         Effect: "none" | "possible" | "partial";
         /**
+         * @description When a processor writes rows.
+         * @enum {string}
+         */
+        EmitWord: "changes" | "final";
+        /**
          * @description The reason of an error. It determines the status, the title, `retryable` and the usual `effect`.
          * @enum {string}
          */
-        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-cursor" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "modules-off" | "processor-running" | "processors-full" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-offset" | "no-dead-letters" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "upgrade-required" | "headers-too-large" | "internal" | "starting" | "shutting-down" | "log-fenced" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "compaction-failed";
+        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-cursor" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "window-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-offset" | "no-dead-letters" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "upgrade-required" | "headers-too-large" | "internal" | "starting" | "shutting-down" | "log-fenced" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "compaction-failed";
         /**
          * @description Records to store and offsets to commit atomically; at least one of the two
          * @example {
@@ -1639,6 +1713,33 @@ export interface components {
             /** @description The positions of the records, in the order of the request. */
             records: components["schemas"]["ExecutedRecord"][];
         };
+        /** @description A version of a module that processed records of a window. */
+        ExplainedModule: {
+            /** @description The digest of the version, `sha256:…`. */
+            digest: string;
+            /** @description The module's name. */
+            module: string;
+        };
+        /** @description A record of a window. */
+        ExplainedRecord: {
+            /**
+             * Format: int64
+             * @description Its offset.
+             */
+            offset: number;
+            /**
+             * Format: int32
+             * @description Its partition.
+             */
+            partition: number;
+            /**
+             * Format: int64
+             * @description Its event time, in milliseconds since 1970.
+             */
+            time: number;
+            /** @description Its topic. */
+            topic: string;
+        };
         /** @description An error in the request's body. */
         FieldError: {
             /** @description The error. */
@@ -1675,6 +1776,8 @@ export interface components {
          * @enum {string}
          */
         GapCause: "damaged" | "removed";
+        /** @description The group key of a record. */
+        GroupBy: string | components["schemas"]["JsonKey"];
         /** @description A group. */
         GroupDescription: {
             /** @description The assignor; null if the group never had a member. */
@@ -1999,6 +2102,24 @@ export interface components {
          * @enum {string}
          */
         HealthStatus: "alive" | "ready";
+        /** @description Windows that start at multiples of `advance_ms`. A window does not contain its end. */
+        HoppingWindow: {
+            /**
+             * Format: int64
+             * @description The time between the starts of two windows, at most `size_ms`.
+             */
+            advance_ms: number;
+            /**
+             * Format: int64
+             * @description How much longer a window accepts records, in stream time; 0 if it is absent.
+             */
+            grace_ms?: number;
+            /**
+             * Format: int64
+             * @description The length of a window, at most 10000 times `advance_ms`.
+             */
+            size_ms: number;
+        };
         /**
          * @description A new member of a group.
          * @example {
@@ -2076,6 +2197,24 @@ export interface components {
             /** @description Its state. */
             state: components["schemas"]["MemberState"];
         };
+        /** @description A field of the value. */
+        JsonField: {
+            /** @description A JSON pointer; an empty one is the whole value. */
+            json: string;
+        };
+        /** @description A key from fields of the value. A record without one of them is skipped and counted. */
+        JsonKey: {
+            /**
+             * @description A JSON pointer: the key is the text of a string, or the JSON text of another value. Or a list of pointers: the key
+             *     is a JSON array.
+             */
+            json: unknown;
+        };
+        /** @description Where late records go. */
+        LateRecords: {
+            /** @description The topic. It gets each late record once, as it was after the steps. */
+            topic: string;
+        };
         /**
          * @description A line of the response to an NDJSON produce: one for each line of the request (see `results`), and a last one with
          *     the totals.
@@ -2132,6 +2271,33 @@ export interface components {
              * @description The offset after the last one.
              */
             to: number;
+        };
+        /**
+         * @description Makes a new JSON object from the value: first `pick`, then `copy`, then `set`. At least one of them is needed.
+         * @example {
+         *       "copy": {
+         *         "/city": "/address/city"
+         *       },
+         *       "pick": [
+         *         "/id",
+         *         "/amount"
+         *       ],
+         *       "set": {
+         *         "/unit": "EUR"
+         *       }
+         *     }
+         */
+        MapStep: {
+            /** @description JSON pointers to new fields, each with the pointer to its value in the step's input. */
+            copy?: {
+                [key: string]: string;
+            };
+            /** @description JSON pointers to the fields that stay. If there are none, all fields stay. */
+            pick?: string[];
+            /** @description JSON pointers to new fields, each with its value. */
+            set?: {
+                [key: string]: unknown;
+            };
         };
         /**
          * @description The state of a member.
@@ -2715,23 +2881,53 @@ export interface components {
             owner: string;
             /** @description Its state. */
             state: components["schemas"]["ProcessorState"];
-            /** @description One for each partition of its sources; empty while its positions are loaded. */
+            /**
+             * @description One for each partition of its sources; empty while its positions are loaded. If it regroups its records, also one
+             *     for each partition of its internal topic `__processor.NAME.groups`: these have the windows.
+             */
             tasks: components["schemas"]["ProcessorTask"][];
             /**
              * Format: int64
              * @description The version of its document, from 1.
              */
             version: number;
+            /** @description What needs attention although the processor runs, such as state near the memory limit; absent if nothing does. */
+            warning?: string;
+        };
+        /** @description What a processor computes for each group and window: exactly one of count, sum, min, max, avg and module. */
+        ProcessorAggregate: {
+            /** @description The mean. */
+            avg?: components["schemas"]["JsonField"];
+            /** @description The config of the module. */
+            config?: {
+                [key: string]: unknown;
+            };
+            /** @description The number of records. */
+            count?: components["schemas"]["CountAggregate"];
+            /** @description The largest number. */
+            max?: components["schemas"]["JsonField"];
+            /** @description The smallest number. */
+            min?: components["schemas"]["JsonField"];
+            /** @description A module of the world `aggregator`: `NAME` (always the active version) or `NAME@2`. */
+            module?: string;
+            /** @description The sum. A sum of integers is an integer. */
+            sum?: components["schemas"]["JsonField"];
         };
         /**
-         * @description A processor: it reads records of topics, applies steps and writes the results to a topic.
+         * @description A processor: it reads records of topics, applies steps, may aggregate them in windows, and writes the results to a topic.
          * @example {
+         *       "aggregate": {
+         *         "count": {}
+         *       },
+         *       "group_by": {
+         *         "json": "/customer_id"
+         *       },
          *       "on_error": {
          *         "attempts": 3,
          *         "then": "dead_letter"
          *       },
          *       "sink": {
-         *         "topic": "orders-approved"
+         *         "topic": "orders-count"
          *       },
          *       "sources": [
          *         {
@@ -2752,17 +2948,35 @@ export interface components {
          *             "module": "enrich"
          *           }
          *         }
-         *       ]
+         *       ],
+         *       "window": {
+         *         "tumbling": {
+         *           "size_ms": 300000
+         *         }
+         *       }
          *     }
          */
         ProcessorDocument: {
+            /** @description What to compute. If it is absent, the records go to the sink with their key, value and headers. */
+            aggregate?: components["schemas"]["ProcessorAggregate"];
             /**
              * Format: int64
              * @description Longest time between two commits of positions; 100 if it is absent.
              */
             commit_interval_ms?: number;
+            /** @description When to write rows; `changes` if it is absent. */
+            emit?: components["schemas"]["EmitWord"];
+            /** @description The group of a record: its key (the default), or fields of its value. Needs `aggregate`. */
+            group_by?: components["schemas"]["GroupBy"];
             /** @description The delivery guarantee; `exactly-once` if it is absent. */
             guarantee?: components["schemas"]["GuaranteeWord"];
+            /**
+             * Format: int64
+             * @description After this time without records, stream time follows the clock, so that windows close. Needs `window`.
+             */
+            idle_ms?: number;
+            /** @description Where late records go. If it is absent, they are only counted. Needs `window`. */
+            late?: components["schemas"]["LateRecords"];
             /** @description What happens to records that fail. If it is absent: three attempts, then a dead letter. */
             on_error?: components["schemas"]["OnError"];
             /** @description The topic for the results. */
@@ -2773,9 +2987,18 @@ export interface components {
             steps?: components["schemas"]["ProcessorStep"][];
             /** @description The time of a record: its timestamp (the default), or a field of its value. */
             timestamp?: components["schemas"]["ProcessorTime"];
+            /** @description The windows. If it is absent, each group has one running value. Needs `aggregate`. */
+            window?: components["schemas"]["ProcessorWindow"];
         };
         /** @description The result of a dry run of a processor. */
         ProcessorDryRun: {
+            /** @description Only with `compare_with`: the rows that differ. Of an aggregate, the last rows of each key and window are compared. */
+            differences?: components["schemas"]["RowDifference"][];
+            /**
+             * Format: int64
+             * @description How often a record came too late for a window.
+             */
+            dropped_late: number;
             /** @description Records that failed. */
             failed: components["schemas"]["DryRunFailure"][];
             /**
@@ -2783,8 +3006,16 @@ export interface components {
              * @description Number of records that were read.
              */
             records_in: number;
-            /** @description The records for the sink, each with the partition and offset of the one that it was made from. */
+            /**
+             * @description The records for the sink, each with the partition and offset of the one that it was made from. With
+             *     `compare_with`: only those that differ.
+             */
             rows: components["schemas"]["ReadRecord"][];
+            /**
+             * Format: int64
+             * @description Number of records without a valid time or a group key.
+             */
+            skipped: number;
             /** @description True if the results exceeded 32 MiB, so that the dry run ended early. */
             truncated: boolean;
         };
@@ -2814,11 +3045,48 @@ export interface components {
             /** @description The processors. */
             processors: components["schemas"]["Processor"][];
         };
+        /** @description A part of a processor's log. */
+        ProcessorLog: {
+            /**
+             * Format: int64
+             * @description Number of lines that were lost because there were too many.
+             */
+            dropped: number;
+            /** @description The lines, in order. */
+            lines: components["schemas"]["ProcessorLogLine"][];
+            /**
+             * Format: int64
+             * @description The `from` of the next lines.
+             */
+            next: number;
+        };
+        /** @description A line of a processor's log: an error, a rejected or late record, or a line of one of its modules. */
+        ProcessorLogLine: {
+            /** @description How much it matters. */
+            level: components["schemas"]["ModuleLogLevel"];
+            /** @description The text. */
+            message: string;
+            /**
+             * Format: int64
+             * @description The number of the line, from 0 when the broker starts.
+             */
+            number: number;
+            /**
+             * Format: int64
+             * @description When it was written, in milliseconds since 1970.
+             */
+            timestamp: number;
+        };
         /** @description The positions of a processor. */
         ProcessorReset: {
+            /**
+             * Format: int64
+             * @description Number of accumulators that the reset discards.
+             */
+            discarded_entries: number;
             /** @description Whether the position was not changed. */
             dry_run: boolean;
-            /** @description The tasks with their positions. */
+            /** @description The tasks with their new positions. `lag` says how much they will read. */
             tasks: components["schemas"]["ProcessorTask"][];
         };
         /** @description A processor in one interval. */
@@ -2848,8 +3116,10 @@ export interface components {
             /** @description Its state now. */
             state: components["schemas"]["ProcessorState"];
         };
-        /** @description The topic for the results. The key of each record selects its partition. */
+        /** @description The topic for the results. The key of a record selects its partition; for rows of an aggregate, the group key does. */
         ProcessorSink: {
+            /** @description The key of rows. If it is absent: `window` with windows, else `group`. Needs `aggregate`. */
+            key?: components["schemas"]["SinkKeyWord"];
             /** @description The topic. */
             topic: string;
         };
@@ -2868,16 +3138,18 @@ export interface components {
          * @enum {string}
          */
         ProcessorState: "running" | "paused" | "failed";
-        /** @description A step: exactly one of filter and transform. Each record that it lets pass goes to the next step */
+        /** @description A step: exactly one of filter, map, rekey and transform. The next step gets its records */
         ProcessorStep: {
             filter?: components["schemas"]["FilterStep"];
+            map?: components["schemas"]["MapStep"];
+            rekey?: components["schemas"]["JsonKey"];
             transform?: components["schemas"]["TransformStep"];
         };
-        /** @description A partition of a source, with its position. */
+        /** @description A partition that a processor reads, with its position. */
         ProcessorTask: {
             /**
              * Format: int64
-             * @description Number of records that came too late for their window; 0 without windows.
+             * @description How often a record came too late for a window; 0 without windows.
              */
             dropped_late: number;
             /**
@@ -2895,6 +3167,11 @@ export interface components {
              * @description Number of offsets that were deleted or damaged before they were processed.
              */
             lost: number;
+            /**
+             * Format: int64
+             * @description Number of records without a number at the pointer of `sum`, `min`, `max` or `avg`. They do not change the value.
+             */
+            not_numbers: number;
             /**
              * Format: int32
              * @description The partition.
@@ -2922,18 +3199,40 @@ export interface components {
             skipped: number;
             /**
              * Format: int64
+             * @description The memory of its state.
+             */
+            state_bytes: number;
+            /**
+             * Format: int64
+             * @description Number of accumulators in its state: one for each window, or for each key without windows.
+             */
+            state_entries: number;
+            /** @description For each step, the number of records that it passed on; empty for a partition of the internal topic. */
+            steps_out: number[];
+            /**
+             * Format: int64
              * @description The highest timestamp of its records so far, in milliseconds since 1970.
              */
             stream_time: number | null;
             /** @description The topic. */
             topic: string;
-            /** @description Why it cannot continue now; absent if it can. The processor is still running. */
-            waiting?: components["schemas"]["TaskWaiting"];
+            waiting: components["schemas"]["TaskWaiting"] | null;
         };
         /** @description The time of a record. */
         ProcessorTime: string | {
             /** @description The pointer. */
             json: string;
+        };
+        /** @description The windows of a processor: exactly one of the four kinds. */
+        ProcessorWindow: {
+            /** @description Windows that overlap. */
+            hopping?: components["schemas"]["HoppingWindow"];
+            /** @description Windows that end with a pause. */
+            session?: components["schemas"]["SessionWindow"];
+            /** @description One window for each set of records that are close enough in time. */
+            sliding?: components["schemas"]["SlidingWindow"];
+            /** @description Windows that follow each other. */
+            tumbling?: components["schemas"]["TumblingWindow"];
         };
         /** @description The response to a produce request with several records. */
         ProduceAnswer: {
@@ -3320,6 +3619,13 @@ export interface components {
             /** @description `earliest`, `latest`, `time:MS`, `tail:N` or `offset:N`, in each partition of its sources. */
             start: string;
         };
+        /** @description A row that two documents write differently. */
+        RowDifference: {
+            /** @description The row of `compare_with`; absent if it writes none. */
+            compared?: components["schemas"]["ReadRecord"];
+            /** @description The row of the document; absent if it writes none. */
+            row?: components["schemas"]["ReadRecord"];
+        };
         /** @description What the broker did in one interval. Divide a count by `interval_ms` to get a rate. */
         Sample: {
             /** @description The broker as a whole. */
@@ -3347,6 +3653,19 @@ export interface components {
         SampleList: {
             /** @description The samples, oldest first. */
             samples: components["schemas"]["Sample"][];
+        };
+        /** @description Windows from the first to the last record of a period of activity. */
+        SessionWindow: {
+            /**
+             * Format: int64
+             * @description The longest pause within a session.
+             */
+            gap_ms: number;
+            /**
+             * Format: int64
+             * @description How much longer a window accepts records, in stream time; 0 if it is absent.
+             */
+            grace_ms?: number;
         };
         /** @description The offset to commit for one partition. */
         SetGroupOffset: {
@@ -3385,6 +3704,52 @@ export interface components {
             dry_run: boolean;
             /** @description One entry for each partition, in the order of the request. */
             offsets: components["schemas"]["GroupOffset"][];
+        };
+        /**
+         * @description The key of a row in the sink.
+         * @enum {string}
+         */
+        SinkKeyWord: "window" | "group";
+        /** @description Windows whose bounds follow the records. A window contains its end. */
+        SlidingWindow: {
+            /**
+             * Format: int64
+             * @description The largest difference between two times in a window.
+             */
+            difference_ms: number;
+            /**
+             * Format: int64
+             * @description How much longer a window accepts records, in stream time; 0 if it is absent.
+             */
+            grace_ms?: number;
+        };
+        /** @description The value of one group in one window. */
+        StateEntry: {
+            /** @description Why the module could not compute the value; absent if it could. */
+            error?: string;
+            /** @description The group key. */
+            key: string;
+            /** @description Whether records can still change it. */
+            open: boolean;
+            /** @description The value of the aggregate. */
+            value: unknown;
+            /**
+             * Format: int64
+             * @description Its end; null without windows.
+             */
+            window_end: number | null;
+            /**
+             * Format: int64
+             * @description The start of the window, in milliseconds since 1970; null without windows.
+             */
+            window_start: number | null;
+        };
+        /** @description A page of the committed state of a processor. */
+        StatePage: {
+            /** @description The entries. */
+            entries: components["schemas"]["StateEntry"][];
+            /** @description The `cursor` of the next page; null on the last page. */
+            next_cursor: string | null;
         };
         /** @description Why a task cannot continue now. */
         TaskWaiting: {
@@ -3776,6 +4141,19 @@ export interface components {
             /** @description The partitions of the request. */
             partitions: components["schemas"]["TruncatedPartition"][];
         };
+        /** @description Windows that start at multiples of their size. A window does not contain its end. */
+        TumblingWindow: {
+            /**
+             * Format: int64
+             * @description How much longer a window accepts records, in stream time; 0 if it is absent.
+             */
+            grace_ms?: number;
+            /**
+             * Format: int64
+             * @description The length of a window.
+             */
+            size_ms: number;
+        };
         /** @description Offsets that are not compacted yet. */
         Uncompacted: {
             /**
@@ -3801,6 +4179,37 @@ export interface components {
          * @enum {string}
          */
         WaitingFor: "pass" | "dirty-ratio" | "min-lag" | "undecided" | "active-segment";
+        /** @description Which records and modules made the value of a window. */
+        WindowExplanation: {
+            /** @description True if some of the records are deleted. */
+            expired: boolean;
+            /** @description The group key. */
+            key: string;
+            /** @description Whether both values are equal; null if not all records could be read. */
+            matches: boolean | null;
+            /** @description The modules that processed these records; empty if everything is built in. */
+            modules: components["schemas"]["ExplainedModule"][];
+            /** @description The records of the window in their sources, in the order in which they were processed; at most 1000. */
+            offsets: components["schemas"]["ExplainedRecord"][];
+            /** @description Whether records can still change it. */
+            open: boolean;
+            /** @description The value that the records give when they are processed again now; null if they give none. */
+            recomputed: unknown;
+            /** @description True if a limit cut the list of records. */
+            truncated: boolean;
+            /** @description The committed value. */
+            value: unknown;
+            /**
+             * Format: int64
+             * @description Its end; null without windows.
+             */
+            window_end: number | null;
+            /**
+             * Format: int64
+             * @description The start of the window, in milliseconds since 1970; null without windows.
+             */
+            window_start: number | null;
+        };
         /** @description A file of the interface. */
         WitFile: {
             /** @description Its name. */
@@ -5641,7 +6050,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `modules-full`: the maximum number of modules or versions is reached; `modules-off` */
+            /** @description `modules-full`: the maximum number of modules or versions is reached; `modules-off`; `processor-state-conflict`: the version cannot take over the state of a processor */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -6178,6 +6587,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `processor-state-conflict`: the version cannot take over the state of a processor */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `misdirected-request` */
             421: {
                 headers: {
@@ -6503,7 +6921,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `processors-full` */
+            /** @description `processors-full`; `processor-state-conflict` with the field that cannot change */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -6539,7 +6957,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `invalid-field`, with all errors of the document: also topics and modules that do not exist, and windows, which this broker does not support yet */
+            /** @description `invalid-field`, with all errors of the document: also topics and modules that do not exist */
             422: {
                 headers: {
                     [name: string]: unknown;
@@ -6571,7 +6989,7 @@ export interface operations {
     delete_processor: {
         parameters: {
             query?: {
-                /** @description Keep its positions: a new processor with this name continues there */
+                /** @description Keep its positions and its state: a new processor with this name continues there */
                 keep_state?: boolean;
             };
             header?: never;
@@ -6689,6 +7107,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `processor-not-found`: only with `compare_with` = `active` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `not-acceptable` */
             406: {
                 headers: {
@@ -6735,6 +7162,200 @@ export interface operations {
                 };
             };
             /** @description `invalid-field`, with all errors of the document */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    explain_window: {
+        parameters: {
+            query: {
+                /** @description The group key */
+                key: string;
+                /** @description The start of the window; absent for a processor without windows */
+                window_start?: number;
+            };
+            header?: never;
+            path: {
+                /** @description The processor's name */
+                processor: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The explanation */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["WindowExplanation"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `processor-not-found`, `window-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `processor-stateless` */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `integer-too-large`: beyond 2^53 - 1 */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    read_processor_logs: {
+        parameters: {
+            query?: {
+                /** @description The number of the first line; default 0; not for an event stream */
+                from?: number;
+                /** @description Most lines; default 1000, maximum 1000; not for an event stream */
+                limit?: number;
+            };
+            header?: {
+                /** @description Event streams only: the `id` of the last received event */
+                "Last-Event-ID"?: string | null;
+            };
+            path: {
+                /** @description The processor's name */
+                processor: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The lines; an empty list if nothing was logged */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ProcessorLog"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `processor-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `integer-too-large`: beyond 2^53 - 1 */
             422: {
                 headers: {
                     [name: string]: unknown;
@@ -7043,6 +7664,122 @@ export interface operations {
             };
             /** @description `misdirected-request` */
             421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    read_processor_state: {
+        parameters: {
+            query?: {
+                /** @description Only this group key */
+                key?: string;
+                /** @description Only keys that begin with this text */
+                prefix?: string;
+                /** @description Only this key and later ones, compared by their UTF-8 bytes */
+                key_from?: string;
+                /** @description Only keys before this one */
+                key_to?: string;
+                /** @description Only windows that start at this time or later, in milliseconds since 1970 */
+                from?: number;
+                /** @description Only windows that start at this time or earlier */
+                to?: number;
+                /** @description Only open windows, or only closed ones */
+                open?: boolean;
+                /** @description `key` (the default), or `largest`: one page with the largest numbers first */
+                order?: string;
+                /** @description Most entries; default 100, maximum 1000 */
+                limit?: number;
+                /** @description `next_cursor` of the page before */
+                cursor?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The processor's name */
+                processor: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of entries */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StatePage"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `processor-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `processor-stateless` */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `integer-too-large`: beyond 2^53 - 1 */
+            422: {
                 headers: {
                     [name: string]: unknown;
                 };

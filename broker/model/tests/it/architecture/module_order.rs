@@ -50,6 +50,11 @@ const ORDERS: &[Order] = &[
         ],
     },
     Order {
+        folder: "runtime/streams/src",
+        parent: &[],
+        modules: &["types", "text", "calls", "plan", "store", "state", "planner", "change_log", "operator", "query"],
+    },
+    Order {
         folder: "broker/server/src",
         parent: &[],
         modules: &[
@@ -76,6 +81,7 @@ const ORDERS: &[Order] = &[
             "produce",
             "groups",
             "topics",
+            "log_stream",
             "modules",
             "processors",
             "transactions",
