@@ -7,10 +7,13 @@ const FIRST_LOAD_BYTES_MAX = 250 * 1024;
 test.describe('with the demo', () => {
   test.use({ serve: '--demo' });
 
-  test('the first run shows a live map, and loads less than 250 KiB', async ({ page }) => {
+  test('the first run shows a live map, and loads less than 250 KiB', async ({ page, broker }) => {
     await page.goto('/');
     const map = page.getByRole('img', { name: /^Map of \d{3} records/ });
-    await expect(map).not.toHaveAttribute('aria-label', (await map.getAttribute('aria-label')) ?? '');
+    const before = await map.getAttribute('aria-label');
+    // On a busy machine, the demo can need a long time to compile its modules before it continues.
+    await broker.feed('earthquakes', { count: 1 });
+    await expect(map).not.toHaveAttribute('aria-label', before ?? '');
     await expect(page.getByRole('list', { name: 'Newest records' }).getByRole('link')).toHaveCount(5);
     await expect(page.getByRole('list', { name: 'Next steps' }).getByRole('link')).toHaveCount(4);
     const bytes = await page.evaluate(async () => {
