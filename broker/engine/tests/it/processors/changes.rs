@@ -104,7 +104,10 @@ async fn latest_is_before_all_that_is_produced_after_the_answer_also_over_a_powe
         drop(engine);
         let engine = modules::open(&cut, &host);
         caught_up(&engine).await;
-        assert_eq!(out(&engine, "out", 0).await, ["behind"], "{guarantee:?}");
+        let found = out(&engine, "out", 0).await;
+        // The power can fail between the output and the commit of its position.
+        let is_repeated = guarantee == Guarantee::AtLeastOnce && found == ["behind", "behind"];
+        assert!(found == ["behind"] || is_repeated, "{guarantee:?}: {found:?}");
     }
 }
 
