@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_extension::LogLevel;
-use levada_model::{Backoff, GroupName, Offset, Principal, ProcessorName, TopicId};
+use levada_model::{Backoff, GroupName, Offset, Principal, ProcessorName, TopicId, limits};
 use levada_partition::Isolation;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -32,6 +32,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), RETRY_WAIT_MAX)
 const COMMIT_PAUSE_FACTOR: u32 = 20;
 /// The limit of that time.
 const COMMIT_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// While fewer commits run, a task that has nothing else to do does not wait for the end of that time.
+const FEW_COMMITS: usize = 4;
 
 /// A processor's document, prepared for its tasks.
 pub(super) struct Plan {
@@ -92,11 +94,21 @@ pub(super) struct Task {
     due: Option<Instant>,
     /// The end of the pause after the last commit.
     rested_at: Instant,
+    /// Whether a commit that is due waits for the end of the pause.
+    is_resting: bool,
 }
 
 impl Task {
     pub(super) fn new(plan: Arc<Plan>, pipeline: Arc<Pipeline>, sources: Vec<Source>) -> Self {
-        Self { plan, pipeline, sources, session: CommitSession::default(), due: None, rested_at: Instant::now() }
+        Self {
+            plan,
+            pipeline,
+            sources,
+            session: CommitSession::default(),
+            due: None,
+            rested_at: Instant::now(),
+            is_resting: false,
+        }
     }
 
     /// Runs until it is stopped or cannot continue.
@@ -133,7 +145,7 @@ impl Task {
     /// Notes that there is something to commit.
     pub(super) fn note_change(&mut self) {
         let interval = Duration::from_millis(self.plan.spec.commit_interval_ms);
-        self.due.get_or_insert_with(|| self.rested_at.max(Instant::now() + interval));
+        self.due.get_or_insert_with(|| Instant::now() + interval);
     }
 
     /// Prepares the commit of the session with the positions that have moved. For `mark`, see `positions`.
@@ -167,7 +179,7 @@ impl Task {
             biased;
             () = self.plan.stopped() => None,
             permits = permits => Some(permits),
-            () = reached(self.due) => None,
+            () = reached(self.next_commit()) => None,
         }
     }
 
@@ -218,9 +230,14 @@ impl Task {
             self.note_change();
         }
         let commits = match &turn {
-            Ok(Turn::Done | Turn::Nothing(_) | Turn::Commit) => {
+            Ok(turn @ (Turn::Done | Turn::Nothing(_) | Turn::Commit)) => {
                 self.set_waiting(None);
-                matches!(turn, Ok(Turn::Commit)) || self.due.is_some_and(|due| due <= Instant::now())
+                let (now, running) =
+                    (Instant::now(), limits::PROCESSOR_COMMITS_AT_ONCE_MAX - processors.commits.available_permits());
+                let is_due = self.due.is_some_and(|due| due <= now);
+                let is_quiet = matches!(turn, Turn::Nothing(_)) && running < FEW_COMMITS;
+                self.is_resting = is_due && now < self.rested_at && !is_quiet;
+                matches!(turn, Turn::Commit) || (is_due && !self.is_resting)
             }
             // Before a long wait, so that readers get what is done.
             Ok(Turn::Retry(..)) | Err(Halt::Backoff(_) | Halt::Failed(_) | Halt::Finished | Halt::Regroup) => {
@@ -251,6 +268,10 @@ impl Task {
         processors.context.counters.processor_commits.observe(duration);
         self.rested_at = began + (duration * COMMIT_PAUSE_FACTOR).min(COMMIT_PAUSE_MAX);
         Ok(())
+    }
+
+    fn next_commit(&self) -> Option<Instant> {
+        self.due.map(|due| if self.is_resting { self.rested_at } else { due })
     }
 
     fn is_whole(&self) -> bool {
@@ -289,7 +310,7 @@ impl Task {
             biased;
             () = woken.notified() => {}
             () = self.plan.stopped() => {}
-            () = reached(self.due) => {}
+            () = reached(self.next_commit()) => {}
             () = reached(wait_max.map(|wait| Instant::now() + wait)) => {}
         }
     }

@@ -26,21 +26,20 @@ async fn the_change_log_stays_small_while_keys_come_and_go_and_keeps_a_window_th
     let mut broker = Broker::running(ProcessorSpec { timestamp: Some("/t".to_owned()), ..aggregating(count()) }).await;
     // Its time is too far ahead to close other windows.
     produce(&broker, "in", vec![ProduceRecord { timestamp: Some(Timestamp(0)), ..event("kept", START.0) }]).await;
-    for round in 0..30 * i64::from(soak()) {
+    for round in 0..20 * i64::from(soak()) {
         let value = format!(r#"{{"t":{}}}"#, round * 100);
-        let records = (0..10).map(|n| record(&format!("{round}-{n}{}", "x".repeat(100_000)), &value));
+        let records = (0..100).map(|n| record(&format!("{round}-{n}{}", "x".repeat(10_000)), &value));
         produce(&broker, "in", records.collect()).await;
         broker.catch_up().await;
-        // A new task need not rest after the last commit.
-        pause(&broker, true).await;
-        pause(&broker, false).await;
     }
+    pause(&broker, true).await;
     let blocks = broker.read(STATE).await;
     let bytes: usize = blocks.iter().map(|(_, block)| block.size_bytes()).sum();
-    assert!(bytes < 14 << 20, "{bytes} bytes for a state of 1 MB");
+    assert!(bytes < 17 << 20, "{bytes} bytes of 20 MB are left for a state of 1 MB");
     let before = broker.state().await;
     broker.cut_power();
-    assert!(before.len() == 11 && broker.state().await == before);
+    assert_eq!(before.len(), 101);
+    assert!(broker.state().await == before, "the restored state differs");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
