@@ -1,7 +1,7 @@
 //! A running broker, with the requests that the tests of modules need.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use levada_api::{Problem, Processor, ProcessorState};
@@ -12,6 +12,8 @@ use crate::program::{PATIENCE, Server, http_client};
 
 /// Most records of one request.
 const REQUEST_RECORDS: usize = 5_000;
+/// The time between two requests for a status, which leaves the CPU to the broker.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A broker with a client.
 pub(crate) struct Broker {
@@ -149,8 +151,10 @@ impl Broker {
 
     /// Waits until a condition is true for a running processor.
     pub(crate) async fn processor_that(&self, name: &str, is: impl Fn(&Processor) -> bool) -> Processor {
-        let begun = Instant::now();
+        let (begun, mut ticks) = (Instant::now(), tokio::time::interval(POLL_INTERVAL));
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
+            ticks.tick().await;
             let processor = self.standing(name).await;
             if is(&processor) {
                 return processor;

@@ -96,11 +96,11 @@ async fn a_dead_letter_is_the_original_record_and_a_rejected_one_stops_the_proce
         assert!(header(letter, "error").contains(error), "{letter:?}");
     }
 
-    broker.server.levada(&["topic", "alter", "p.aside", "--config", "max.message.bytes=1024"]).ok();
-    broker.store("in", &[NewRecord::text("x".repeat(2000))]).await;
+    broker.server.levada(&["topic", "alter", "p.aside", "--config", "cleanup.policy=compact"]).ok();
+    broker.store("in", &[NewRecord::text("a compacted topic rejects it, because it has no key")]).await;
     let failed = broker.processor_that("p", |it| it.state == ProcessorState::Failed).await;
     assert_eq!(failed.failure.expect("it has a reason").offset, Some(4));
-    broker.server.levada(&["topic", "alter", "p.aside", "--config", "max.message.bytes=4096"]).ok();
+    broker.server.levada(&["topic", "alter", "p.aside", "--config", "cleanup.policy=delete"]).ok();
     broker.client.resume_processor("p").await.expect("it resumes");
     broker.worked_off("p").await;
     assert_eq!(broker.letters("p").await.len(), 3, "the record is not lost");

@@ -139,7 +139,7 @@ async fn a_processor_that_retries_a_record_shows_it_and_is_running() {
     assert_eq!((state, &waiting["offset"], &waiting["reason"]), (json!("running"), &json!(1), &json!("it trapped")));
     assert!(waiting["attempts"].as_u64().is_some_and(|attempts| attempts > 0), "{waiting}");
     let told = post(&harness, "p/pause").await.expect(200).json();
-    assert!(told["tasks"][0].get("waiting").is_none(), "{told}");
+    assert_eq!(told["tasks"][0].get("waiting"), Some(&Value::Null), "{told}");
 }
 
 #[tokio::test]
