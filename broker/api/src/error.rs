@@ -135,7 +135,7 @@ codes! {
     IntegerTooLarge = "integer-too-large", 422, final, "An integer is larger than 2^53 - 1.";
     UnknownConfig = "unknown-config", 422, final, "The topic setting does not exist.";
     InvalidConfig = "invalid-config", 422, final, "The value of a topic setting is invalid.";
-    ReservedTopicName = "reserved-topic-name", 422, final, "Names that begin with __ are reserved for the broker.";
+    ReservedTopicName = "reserved-topic-name", 422, final, "The name is reserved for the broker's own topics.";
     InvalidPartitionCount = "invalid-partition-count", 422, final, "The number of partitions is invalid.";
     InvalidOffset = "invalid-offset", 422, final, "An offset is outside of the allowed range.";
     NoDeadLetters = "no-dead-letters", 422, final, "The topic cannot have dead letters.";

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use levada_model::ConfigKey;
 use levada_model::limits::JSON_INTEGER_MAX;
+use levada_model::{ConfigKey, KafkaSetting};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::openapi::schema::{AdditionalProperties, KnownFormat, ObjectBuilder, SchemaFormat, Type};
@@ -160,6 +160,10 @@ pub struct Topic {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partitioner_fallbacks: Option<PartitionerFallbacks>,
+    /// What retiring partitions mean for Kafka clients; absent if the topic has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub warning: Option<String>,
 }
 
 /// How often murmur2 replaced a module.
@@ -266,7 +270,7 @@ pub struct CompactionError {
 pub enum PartitionState {
     /// It accepts new records.
     Active,
-    /// It accepts no new records, and is deleted when retention has removed all others.
+    /// Only Kafka producers can still write to it. It is deleted when it and all later partitions are empty.
     Retiring,
 }
 
@@ -282,6 +286,10 @@ impl PartialSchema for TopicSettings {
         let object = ObjectBuilder::new()
             .description(Some("Settings of a topic by name"))
             .additional_properties(Some(AdditionalProperties::<Schema>::FreeForm(false)));
+        let object = KafkaSetting::all().iter().fold(object, |object, key| {
+            let text = ObjectBuilder::new().schema_type(Type::String);
+            object.property(key.name, text.description(Some("only stored for Kafka's tools; it has no effect")))
+        });
         ConfigKey::all().iter().fold(object, |object, key| object.property(key.name, setting(key))).into()
     }
 }

@@ -50,6 +50,16 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_LISTEN", value_name = "ADDRESS:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     listen: Option<SocketAddr>,
+    /// Address and port for Kafka clients, e.g. 127.0.0.1:9092. They are served only with this option, or with --demo on
+    /// that address.
+    #[arg(long, env = "LEVADA_KAFKA_LISTEN", value_name = "ADDRESS:PORT")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kafka_listen: Option<SocketAddr>,
+    /// The address that Kafka clients get for this broker, e.g. behind a port mapping. Without it they get the address on
+    /// which their connection arrived.
+    #[arg(long, env = "LEVADA_KAFKA_ADVERTISE", value_name = "HOST:PORT")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kafka_advertise: Option<String>,
     /// Whether clients must log in. An address beyond loopback needs `off`. [default: auto]
     #[arg(long, env = "LEVADA_AUTH", value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,7 +102,7 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_MODULES_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     modules_memory_bytes: Option<usize>,
-    /// Most open connections. More connections wait. [default: 10000]
+    /// Most open connections, for HTTP and for Kafka each. More HTTP connections wait. [default: 10000]
     #[arg(long, env = "LEVADA_MAX_CONNECTIONS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_connections: Option<usize>,
@@ -182,6 +192,8 @@ pub(crate) struct ServeFlags {
 pub(crate) struct ServeConfig {
     pub(crate) data_dir: PathBuf,
     pub(crate) listen: SocketAddr,
+    pub(crate) kafka_listen: Option<SocketAddr>,
+    pub(crate) kafka_advertise: Option<String>,
     pub(crate) auth: Auth,
     pub(crate) demo: bool,
     pub(crate) demo_pace_ms: u64,
@@ -217,10 +229,12 @@ pub(crate) struct ServeConfig {
 
 impl Default for ServeConfig {
     fn default() -> Self {
-        let NodeOptions { data_dir, shutdown_timeout, engine, server } = NodeOptions::default();
+        let NodeOptions { data_dir, shutdown_timeout, engine, server, kafka } = NodeOptions::default();
         Self {
             data_dir,
             listen: server.listen,
+            kafka_listen: kafka.listen,
+            kafka_advertise: kafka.advertise,
             auth: Auth::default(),
             demo: false,
             demo_pace_ms: 400,

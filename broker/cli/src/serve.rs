@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 use levada_client::Client;
-use levada_node::{EngineSettings, NodeOptions, ServerOptions, ServerStartError, StartError};
+use levada_node::{EngineSettings, KafkaSettings, Node, NodeOptions, ServerOptions, ServerStartError, StartError};
 use serde_json::json;
 use tracing::info;
 use tracing_subscriber::EnvFilter;
@@ -22,10 +22,14 @@ use crate::host::{self, Limits};
 use crate::output::{Format, Printer, note};
 use crate::signals::Signals;
 
+/// Where the demo serves Kafka clients: their default address.
+const DEMO_KAFKA_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);
+
 /// Run a broker.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   levada serve --demo
+  levada serve --kafka-listen 127.0.0.1:9092
   levada serve --data-dir /var/lib/levada --listen 127.0.0.1:9000
 
 You can set each option in three places. The first that has it counts: the flag, the environment variable, the file of --config. \
@@ -56,9 +60,13 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     let limits =
         Limits { memory_bytes: config.modules_memory_bytes, instance_memory_bytes: config.module_memory_bytes };
     limits.check()?;
-    let started = match config.modules {
-        true => levada_node::start_with_modules(config.options(), move |data_dir| host::open(data_dir, &limits)).await,
-        false => levada_node::start(config.options()).await,
+    let modules = config.modules.then_some(limits);
+    let started = match start_node(config.options(), modules).await {
+        Err(error @ StartError::Kafka { .. }) if config.kafka_listen.is_none() => {
+            note(format!("warning: the demo runs without Kafka clients: {error}"));
+            start_node(NodeOptions { kafka: KafkaSettings::default(), ..config.options() }, modules).await
+        }
+        started => started,
     };
     let mut server = started.map_err(start_error)?;
     tokio::select! {
@@ -76,13 +84,17 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
         None
     };
     let url = format!("http://{}", server.address());
-    let ready = json!({ "url": url, "address": server.address().to_string(), "data_dir": config.data_dir });
+    let mut ready = json!({ "url": url, "address": server.address().to_string(), "data_dir": config.data_dir });
+    if let Some(address) = server.kafka_address() {
+        ready["kafka_address"] = json!(address);
+        info!(%address, "Kafka clients can connect");
+    }
     match printer.format() {
         Format::Text => printer.line(format!("levada serves {} at {url}", config.data_dir.display()))?,
         Format::Json | Format::Ndjson => printer.line(&ready)?,
     }
     printer.flush()?;
-    if !config.options().server.is_local() {
+    if !config.options().is_local() {
         note("warning: without a login (--auth=off), everyone who can connect may read, write and delete all data");
     }
     let pace = Duration::from_millis(config.demo_pace_ms);
@@ -104,6 +116,14 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     Ok(ExitCode::SUCCESS)
 }
 
+/// Starts the node; with the limits of modules, it runs modules.
+async fn start_node(options: NodeOptions, modules: Option<Limits>) -> Result<Node, StartError> {
+    match modules {
+        Some(limits) => levada_node::start_with_modules(options, move |data_dir| host::open(data_dir, &limits)).await,
+        None => levada_node::start(options).await,
+    }
+}
+
 impl ServeConfig {
     /// The options of the node.
     pub(crate) fn options(&self) -> NodeOptions {
@@ -118,6 +138,10 @@ impl ServeConfig {
                 linger: Duration::from_millis(self.linger_ms),
                 group_initial_rebalance_delay: Duration::from_millis(self.group_initial_rebalance_delay_ms),
                 offsets_retention: Duration::from_millis(self.offsets_retention_ms),
+            },
+            kafka: KafkaSettings {
+                listen: self.kafka_listen.or(self.demo.then_some(DEMO_KAFKA_ADDRESS)),
+                advertise: self.kafka_advertise.clone(),
             },
             server: ServerOptions {
                 listen: self.listen,

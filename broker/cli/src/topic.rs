@@ -162,6 +162,9 @@ fn describe(topic: &Topic) -> String {
         text.push_str(&compaction(&topic.partitions));
         text.push_str("\n\n");
     }
+    if let Some(warning) = &topic.warning {
+        text.push_str(&format!("{warning}\n\n"));
+    }
     if let Some(fallbacks) = &topic.partitioner_fallbacks {
         let PartitionerFallbacks { count, reason } = fallbacks;
         text.push_str(&format!(

@@ -1,8 +1,8 @@
 //! The coordinator of one partition of `__consumer_offsets`: passes each event to its group and collects the effects.
 //!
-//! Requests of members of the classic protocol are in `classic`.
+//! Requests of Kafka clients are in `kafka`.
 
-mod classic;
+mod kafka;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -280,6 +280,20 @@ impl Coordinator {
         if let Some(member) = member.filter(|_| !self.groups.contains_key(group)) {
             return Step::empty(Err(MemberError::UnknownMember(member.clone()).into()));
         }
+        self.add_checked_offsets(now, group, producer, commits, |group, ctx, commits| {
+            group.check_pending(ctx, member, commits)
+        })
+    }
+
+    /// Adds offsets to a transaction if `check` accepts their sender.
+    fn add_checked_offsets(
+        &mut self,
+        now: Now,
+        group: &GroupName,
+        producer: Producer,
+        commits: Vec<(TopicPartition, Committed)>,
+        check: impl FnOnce(&mut Group, &Context<'_>, &[(TopicPartition, Committed)]) -> Result<(), AddOffsetsError>,
+    ) -> Step<Result<(), AddOffsetsError>> {
         let is_full = self.pending + commits.len() > limits::GROUP_PENDING_OFFSETS_MAX;
         let room = if is_full {
             Err(AddOffsetsError::TooManyOffsets { limit: limits::GROUP_PENDING_OFFSETS_MAX })
@@ -289,7 +303,7 @@ impl Coordinator {
         let checked = self.producers.check_offsets(producer).and(room);
         self.groups.entry(group.clone()).or_insert_with(|| Group::new(group.clone()));
         let step = self.at(now, group, |group, ctx| {
-            group.check_pending(ctx, member, &commits)?;
+            check(group, ctx, &commits)?;
             checked?;
             Ok(group.add_pending(ctx, producer.id, commits))
         });

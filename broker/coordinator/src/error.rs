@@ -118,9 +118,9 @@ pub enum MarkerError {
     OtherOutcome,
 }
 
-/// Why a request of a classic member was rejected (Kafka's error of the same name).
+/// Why a request of a Kafka client was rejected (Kafka's error of the same name).
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum ClassicError {
+pub enum KafkaMemberError {
     /// The group does not have this member, or no longer: join again without an id.
     #[error("the group has no member {0}")]
     UnknownMember(MemberId),
@@ -133,11 +133,26 @@ pub enum ClassicError {
     /// The member uses another generation: join again.
     #[error("the present generation is {}", .0.0)]
     IllegalGeneration(Generation),
+    /// A heartbeat has an epoch that the member never had, or no longer: release all partitions and join again.
+    #[error("the member has another epoch: release all partitions and join again")]
+    FencedEpoch,
+    /// The member did not own the partitions in the epoch of its request: retry with the next epoch.
+    #[error("the member has another epoch")]
+    StaleEpoch,
+    /// A running member has the same instance id.
+    #[error("another member still uses the instance id {0}: stop it first")]
+    UnreleasedInstance(InstanceId),
+    /// The subscription of the member, or those of all members together, are too large.
+    #[error("the subscriptions are too large: {0}")]
+    SubscriptionsFull(String),
+    /// The client is not a member, and the group has members.
+    #[error(transparent)]
+    Standalone(#[from] StandaloneError),
     /// A rebalance is in progress: join again.
     #[error("a rebalance is in progress")]
     RebalanceInProgress,
     /// The group has members of the other protocol, or no protocol is shared by all members.
-    #[error("the protocols of the group are others")]
+    #[error("the group has members with another protocol: stop all of them first")]
     InconsistentProtocol,
     /// The group has too many members.
     #[error("the group has {limit} members already")]

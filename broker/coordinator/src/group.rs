@@ -5,6 +5,8 @@
 //! transactions are in `pending`; the log has them, too.
 
 mod classic;
+mod consumer;
+mod kafka;
 mod load;
 mod members;
 mod offsets;

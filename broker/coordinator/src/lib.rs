@@ -16,18 +16,22 @@ mod types;
 
 pub use coordinator::Coordinator;
 pub use error::{
-    AddOffsetsError, ClassicError, DeleteError, JoinError, MarkerError, MemberError, Refusal, StandaloneError,
+    AddOffsetsError, DeleteError, JoinError, KafkaMemberError, MarkerError, MemberError, Refusal, StandaloneError,
 };
 pub use levada_model::TransactionOutcome;
 pub use transactions::{
-    AddError, BeginError, BodyDigest, EndError, ExecuteError, Executing, HandleError, InitError, Participants,
-    Producer, Progress, TransactionCoordinator, TransactionCounts, TransactionError, TransactionHandle,
-    TransactionOptions, TransactionState, TransactionStep, TransactionView, WriteMarkers,
+    AddError, BeginError, BodyDigest, EndError, ExecuteError, Executing, HandleError, InitError, KafkaTransaction,
+    Participants, Producer, Progress, ResolveError, TransactionCoordinator, TransactionCounts, TransactionError,
+    TransactionHandle, TransactionOptions, TransactionState, TransactionStep, TransactionUse, TransactionView,
+    TransactionalIdView, WriteMarkers,
+};
+pub use types::kafka::{
+    ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol, ClassicResponse, ClassicResult, ConsumerAction,
+    ConsumerAssignment, ConsumerHeartbeat, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember, KafkaOffsets,
+    KafkaSubscription, MatchedTopics,
 };
 pub use types::{
-    AssignTask, AssignmentEpoch, AssignorFallback, ClassicCaller, ClassicCommit, ClassicJoin, ClassicJoined,
-    ClassicPeer, ClassicProtocol, ClassicResponse, ClassicResult, CommitResults, Committed, CoordinatorOptions,
-    CoordinatorRecord, Generation, GroupState, GroupSummary, GroupView, MemberCommit, MemberState, MemberSummary,
-    MemberView, NewMember, Now, OffsetsMarker, OwnedPartition, PartitionStart, Start, Step, TopicInfo, TopicsView,
-    TransactionalAppend,
+    AssignTask, AssignmentEpoch, AssignorFallback, CommitResults, Committed, CoordinatorOptions, CoordinatorRecord,
+    Generation, GroupState, GroupSummary, GroupView, MemberCommit, MemberState, MemberSummary, MemberView, NewMember,
+    Now, OffsetsMarker, OwnedPartition, PartitionStart, Start, Step, TopicInfo, TopicsView, TransactionalAppend,
 };

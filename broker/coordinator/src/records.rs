@@ -11,7 +11,7 @@ use levada_model::GroupName;
 
 pub(crate) use classic_member::{ClassicMemberKey, ClassicMemberRecord};
 pub(crate) use group::{ClassicState, GroupRecord};
-pub(crate) use member::{MemberKey, MemberPartition, MemberRecord, Ownership};
+pub(crate) use member::{ConsumerRecord, MemberKey, MemberPartition, MemberRecord, Ownership};
 pub(crate) use offset::{OffsetKey, OffsetRecord};
 pub(crate) use start::{StartKey, StartRecord};
 

@@ -11,9 +11,9 @@ mod record;
 mod types;
 
 pub use coordinator::TransactionCoordinator;
-pub use error::{AddError, BeginError, EndError, ExecuteError, InitError, TransactionError};
+pub use error::{AddError, BeginError, EndError, ExecuteError, InitError, ResolveError, TransactionError};
 pub use handle::{HandleError, TransactionHandle};
 pub use types::{
-    BodyDigest, Executing, Participants, Producer, Progress, TransactionCounts, TransactionOptions, TransactionState,
-    TransactionStep, TransactionView, WriteMarkers,
+    BodyDigest, Executing, KafkaTransaction, Participants, Producer, Progress, TransactionCounts, TransactionOptions,
+    TransactionState, TransactionStep, TransactionUse, TransactionView, TransactionalIdView, WriteMarkers,
 };

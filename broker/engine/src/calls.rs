@@ -2,6 +2,9 @@
 //! calls the part of the engine that does the work.
 
 mod groups;
+mod kafka_groups;
+mod kafka_records;
+mod kafka_transactions;
 mod modules;
 mod processors;
 mod records;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use levada_extension::ModuleHost;
 use levada_log::Storage;
-use levada_model::{Authorizer, Clock, ClusterId, NodeId};
+use levada_model::{Authorizer, Clock, ClusterId, NodeId, Operation, Principal, Resource};
 use levada_partition::{DirectoryOptions, LogDirectory, LogThreads, StopReason, run_blocking, run_in_parallel};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -205,6 +205,18 @@ impl Engine {
         };
         parts.start(options.maintenance_interval);
         Ok(Self { parts: Arc::new(parts) })
+    }
+
+    /// Whether the authorizer allows an operation.
+    #[must_use]
+    pub fn allows(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> bool {
+        self.parts.context.authorize(who, operation, resource).is_ok()
+    }
+
+    /// The directory with the logs of all partitions.
+    #[must_use]
+    pub fn logs_dir(&self) -> PathBuf {
+        self.parts.context.directory.logs_dir()
     }
 
     /// Whether writes are accepted.

@@ -17,7 +17,7 @@ use thiserror::Error;
 pub use groups::{GroupCommitted, GroupError};
 pub use modules::ModuleError;
 pub use processors::ProcessorError;
-pub use records::{FetchError, FilteredAt, ProduceError, RecordFault, StoreError};
+pub use records::{FetchError, FilteredAt, KafkaProduceError, KafkaReadError, ProduceError, RecordFault, StoreError};
 pub use topics::TopicError;
 pub use transactions::TransactionError;
 

@@ -5,10 +5,12 @@
 
 mod assignors;
 mod fetch;
+mod kafka;
 mod kind;
 mod member_reader;
 mod members;
 mod offsets;
+mod responses;
 mod transaction_offsets;
 mod types;
 
@@ -24,7 +26,9 @@ use crate::shards::{CoordinatorHandle, ShardSet};
 use crate::topics::TopicChanges;
 
 pub(crate) use assignors::AssignorVote;
+pub use kafka::KafkaGroupError;
 pub(crate) use kind::GroupKind;
+pub use members::new_member_id;
 pub(crate) use members::split;
 pub(crate) use transaction_offsets::{EndTransactionError, PendingOffsets, PendingOffsetsError};
 pub use types::{
@@ -85,15 +89,7 @@ impl Groups {
     /// # Errors
     /// See [`GroupError`].
     pub(crate) async fn list(&self) -> Result<Vec<GroupSummary>, GroupError> {
-        if self.context.is_closing() {
-            return Err(GroupError::Closing);
-        }
-        self.shards.load_all();
-        let mut groups = Vec::new();
-        for coordinator in self.shards.all() {
-            groups.extend(coordinator.read_durable(Coordinator::groups).await?);
-        }
-        Ok(groups)
+        Ok(self.shards.read_all(Coordinator::groups).await?)
     }
 
     /// A group as its coordinator knows it.
@@ -113,10 +109,7 @@ impl Groups {
     pub(crate) async fn delete(&self, group: &GroupName) -> Result<(), GroupError> {
         let coordinator = self.existing_coordinator(group)?;
         let deleted = coordinator.step(|machine, now, _| machine.delete(now, group)).await?;
-        deleted.map_err(|error| match error {
-            DeleteError::NotFound => GroupError::NotFound(group.clone()),
-            DeleteError::Active(members) => GroupError::Active(members),
-        })
+        deleted.map_err(|error| delete_error(group, &error))
     }
 
     /// The number of groups whose coordinator is loaded, by state.
@@ -138,6 +131,13 @@ impl Groups {
 /// Clients cannot change the broker's own groups, in which processors commit their positions.
 pub(crate) fn refuse_internal(group: &GroupName) -> Result<(), GroupError> {
     if group.is_internal() { Err(GroupError::Internal(group.clone())) } else { Ok(()) }
+}
+
+fn delete_error(group: &GroupName, error: &DeleteError) -> GroupError {
+    match error {
+        DeleteError::NotFound => GroupError::NotFound(group.clone()),
+        DeleteError::Active(members) => GroupError::Active(*members),
+    }
 }
 
 fn millis(duration: Duration) -> u64 {

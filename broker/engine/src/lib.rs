@@ -13,6 +13,7 @@ mod counters;
 mod error;
 mod metadata;
 mod modules;
+mod pattern;
 mod producer_ids;
 mod start;
 
@@ -51,27 +52,36 @@ pub use dry_runs::{
 };
 pub use engine::{Engine, EngineOptions, Health, Stats};
 pub use error::{
-    CloseError, FetchError, FilteredAt, GroupCommitted, GroupError, ModuleError, OpenError, ProcessorError,
-    ProduceError, RecordFault, StoreError, TopicError, TransactionError,
+    CloseError, FetchError, FilteredAt, GroupCommitted, GroupError, KafkaProduceError, KafkaReadError, ModuleError,
+    OpenError, ProcessorError, ProduceError, RecordFault, StoreError, TopicError, TransactionError,
 };
 pub use execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
 pub use groups::{
     AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember,
-    GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupStats, JoinGroup, Membership, OffsetCommit, OffsetReset,
-    RejectRecords, ResetCause, TransactionOffset, TransactionOffsets,
+    GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupStats, JoinGroup, KafkaGroupError, Membership,
+    OffsetCommit, OffsetReset, RejectRecords, ResetCause, TransactionOffset, TransactionOffsets, new_member_id,
 };
 pub use levada_coordinator::{
-    AssignmentEpoch, AssignorFallback, Generation, GroupState, GroupSummary, MemberState, Producer,
-    Start as GroupStart, TransactionHandle, TransactionOutcome, TransactionState, TransactionView,
+    AssignmentEpoch, AssignorFallback, ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol, Committed,
+    ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, GroupState, GroupSummary, KafkaCaller,
+    KafkaCommit, KafkaGroup, KafkaMember, KafkaMemberError, KafkaOffsets, KafkaSubscription, KafkaTransaction,
+    MemberState, Producer, Start as GroupStart, TransactionHandle, TransactionOutcome, TransactionState,
+    TransactionView, TransactionalIdView,
 };
+pub use levada_extension::TopicPartition;
 pub use levada_partition::{CpuWork as Work, Isolation, PartitionError, PartitionUnavailable, run_cpu_work as compute};
 pub use metadata::{Guarantee, ModuleUse, OnError, ProcessorSpec, ProcessorStep, SourceSpec, StartPosition, Then};
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
+pub use pattern::{PatternError, select_by_pattern};
 pub use processors::{FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting};
-pub use produce::{Accepted, Acks, BatchesRequest, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};
+pub use produce::{
+    Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KafkaBatch, Placed, ProduceRecord, ProduceRequest,
+    Produced, StoredBatch,
+};
 pub use read::{
-    FetchRequest, Fetched, FetchedRecords, Filtered, Positions, RecordFilter, TimeOffset, TopicPart, TopicReader,
-    TopicStart, TopicsReader, TopicsStart, UnpackedStart,
+    FetchRequest, Fetched, FetchedRecords, Filtered, FoundOffset, KafkaFetch, KafkaFetchPartition, KafkaFetched,
+    OffsetQuery, PartitionAddress, Positions, RecordFilter, TimeOffset, TopicPart, TopicReader, TopicStart,
+    TopicsReader, TopicsStart, UnpackedStart,
 };
 pub use topics::{
     AlterTopic, CreateTopic, PartitionDescription, PartitionState, TopicDescription, TopicPage, Truncated,

@@ -5,6 +5,7 @@
 mod append;
 mod batches;
 mod checks;
+mod kafka;
 mod modules;
 mod repeats;
 mod transaction;
@@ -28,6 +29,7 @@ use repeats::StoredParts;
 pub use append::Accepted;
 pub(crate) use append::keyed_producer;
 pub(crate) use checks::check_replicas;
+pub use kafka::{AcceptedBatch, KafkaBatch, StoredBatch};
 pub(crate) use modules::choose_partitions;
 #[cfg(test)]
 pub(crate) use transaction::{TransactionErrors, add_partitions};
@@ -39,7 +41,7 @@ pub(crate) struct RecordWriter {
     topics: Arc<TopicChanges>,
     transactions: Arc<Transactions>,
     /// Whether the first produce to a topic creates it.
-    auto_create_topics: bool,
+    pub(crate) auto_create_topics: bool,
 }
 
 impl RecordWriter {

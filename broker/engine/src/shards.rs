@@ -36,7 +36,7 @@ pub(crate) use context::ShardContext;
 pub(crate) use error::ShardError;
 pub(crate) use kind::{Entry, Kind, StepParts, Stored, outcome_of, transaction_end};
 pub(crate) use shard::{Shard, Stepped};
-pub(crate) use waiting::Watch;
+pub(crate) use waiting::{Receipt, Watch};
 
 /// Small, so that a load reads little: compaction never removes records of the newest segment.
 const SEGMENT_BYTES: u64 = 64 << 20;
@@ -113,6 +113,19 @@ impl<K: Kind> ShardSet<K> {
     /// Reads the state of those coordinators that are loaded, durable or not.
     pub(crate) fn read_loaded<T>(&self, read: impl Fn(&K::Machine) -> T) -> impl Iterator<Item = T> {
         self.shards.iter().filter_map(move |shard| shard.read_loaded(&read))
+    }
+
+    /// Reads a list from each coordinator, when it is loaded and its state is durable.
+    pub(crate) async fn read_all<T>(self: &Arc<Self>, read: fn(&K::Machine) -> Vec<T>) -> Result<Vec<T>, ShardError> {
+        if self.context.is_closing() {
+            return Err(ShardError::Closing);
+        }
+        self.load_all();
+        let mut all = Vec::new();
+        for coordinator in self.all() {
+            all.extend(coordinator.read_durable(read).await?);
+        }
+        Ok(all)
     }
 
     /// Rejects all further changes, and notifies all waiting requests.

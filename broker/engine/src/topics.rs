@@ -209,6 +209,24 @@ impl TopicChanges {
         }
     }
 
+    /// Checks whether a topic could be created now. Blocks.
+    pub(crate) fn check_new_topic(&self, new: CreateTopic) -> Result<(), TopicError> {
+        self.context.modules.check_topic_settings(&TopicConfig::new(&new.config)?)?;
+        if self.context.catalog.get(&new.name).is_some() {
+            return Err(TopicError::Exists(new.name));
+        }
+        check_partition_count(new.partitions)
+    }
+
+    /// Checks whether a topic could be changed now. Blocks.
+    pub(crate) fn check_change(&self, name: &TopicName, change: &AlterTopic) -> Result<(), TopicError> {
+        let topic = self.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
+        changed(&topic.state(), change)?;
+        self.check_altered_modules(name, change)?;
+        self.check_keys(name, change)?;
+        change.partitions.map_or(Ok(()), check_partition_count)
+    }
+
     /// Checks the modules of a change that names one or its config.
     fn check_altered_modules(
         &self,
@@ -335,6 +353,11 @@ impl TopicChanges {
     }
 }
 
+fn check_partition_count(got: u32) -> Result<(), TopicError> {
+    let max = limits::PARTITIONS_MAX;
+    if (1..=max).contains(&got) { Ok(()) } else { Err(TopicError::PartitionCount { got, max }) }
+}
+
 /// The settings that hold after a change.
 fn changed(state: &TopicState, change: &AlterTopic) -> Result<TopicConfig, TopicError> {
     let mut set = state.image.config.clone();
@@ -351,7 +374,7 @@ fn changed(state: &TopicState, change: &AlterTopic) -> Result<TopicConfig, Topic
 
 /// A setting that is put back to its default must be one, too.
 fn check_names<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), ConfigError> {
-    match names.find(|name| ConfigKey::all().iter().all(|key| key.name != name.as_str())) {
+    match names.find(|name| !ConfigKey::is_known(name)) {
         Some(unknown) => TopicConfig::new(&BTreeMap::from([(unknown.clone(), Value::Null)])).map(drop),
         None => Ok(()),
     }

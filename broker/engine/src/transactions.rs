@@ -3,6 +3,7 @@
 //! Not here: the rules of transactions (`levada_coordinator`), how a coordinator keeps its state (`shards`), the
 //! records of a transaction (`produce`), and transactions of one request (`execute`).
 
+mod kafka;
 mod kind;
 mod markers;
 mod participants;
@@ -155,11 +156,22 @@ impl Transactions {
     ) -> Result<(), TransactionError> {
         let group = offsets.group().clone();
         self.add_group(transaction, &group).await?;
-        match self.groups.add_pending(producer_of(transaction), offsets).await {
+        let added = self.groups.add_pending(producer_of(transaction), offsets).await;
+        self.explain_pending(transaction, &group, added).await
+    }
+
+    /// The result for the client, from the group's result for offsets of a transaction.
+    async fn explain_pending(
+        &self,
+        transaction: TransactionHandle,
+        group: &GroupName,
+        added: Result<(), PendingOffsetsError>,
+    ) -> Result<(), TransactionError> {
+        match added {
             Ok(()) => Ok(()),
             // The group only knows that the transaction has ended. Its coordinator knows how.
             Err(PendingOffsetsError::ProducerFenced) => {
-                self.add_group(transaction, &group).await?;
+                self.add_group(transaction, group).await?;
                 Err(TransactionError::ProducerFenced)
             }
             Err(PendingOffsetsError::TransactionOpen) => Err(TransactionError::ConcurrentTransactions),

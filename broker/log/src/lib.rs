@@ -17,8 +17,8 @@ pub use partition::PlantedFaults;
 pub use partition::{
     AbortedBatches, AbortedTransaction, Append, AppendError, AppendNumbers, Appended, Compacted, CompactionError,
     CompactionOptions, CompactionPass, CompactionPlan, CompactionState, Damage, LogIdentity, LogOptions, LogReader,
-    LogSnapshot, Marks, OpenError, OpenTransaction, PartitionLog, ReadChunk, ReadError, Recovery, Retained,
-    SegmentFile, SegmentScan, SequenceCheck, Stretch, Uncompacted, UncompactedReason, segment_files,
+    LogSnapshot, Marks, OpenError, OpenTransaction, PartitionLog, ProducerState, ReadChunk, ReadError, Recovery,
+    Retained, SegmentFile, SegmentScan, SequenceCheck, Stretch, Uncompacted, UncompactedReason, segment_files,
 };
 pub use producers::{derived_producer_id, is_derived};
 #[cfg(feature = "sim")]

@@ -39,7 +39,7 @@ pub use snapshot::LogSnapshot;
 #[cfg(feature = "sim")]
 pub use types::PlantedFaults;
 pub use types::{
-    AbortedTransaction, Append, AppendNumbers, Appended, Damage, LogOptions, Marks, OpenTransaction, ReadChunk,
-    Recovery, Retained, SequenceCheck,
+    AbortedTransaction, Append, AppendNumbers, Appended, Damage, LogOptions, Marks, OpenTransaction, ProducerState,
+    ReadChunk, Recovery, Retained, SequenceCheck,
 };
 pub use writer::PartitionLog;

@@ -13,7 +13,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, limits};
 
-use crate::{AppendError, AppendNumbers, BatchHeader, CoordinatorEpoch, Marker, OpenTransaction, TransactionEnd};
+use crate::{
+    AppendError, AppendNumbers, BatchHeader, CoordinatorEpoch, Marker, OpenTransaction, ProducerState, TransactionEnd,
+};
 
 /// The measured memory of a producer, at most.
 const PRODUCER_BYTES: usize = 448;
@@ -65,6 +67,15 @@ pub(crate) struct Producer {
     pub(crate) open_since: Option<Offset>,
     /// The last end of one of its transactions.
     pub(crate) marker: Option<RememberedMarker>,
+    /// Its last record, while its present epoch has none.
+    pub(crate) earlier: Option<LastRecord>,
+}
+
+/// The numbers of a producer's last record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LastRecord {
+    pub(crate) epoch: ProducerEpoch,
+    pub(crate) sequence: Sequence,
 }
 
 /// The last marker of a producer.
@@ -83,6 +94,8 @@ pub(crate) struct RememberedMarker {
 pub(crate) struct Judging {
     pub(crate) now: Timestamp,
     pub(crate) expiration_ms: i64,
+    /// See [`SequenceCheck::Continued`](crate::SequenceCheck::Continued).
+    pub(crate) continued_since: Option<ProducerEpoch>,
     /// A planted fault: an old epoch is accepted.
     pub(crate) ignore_epoch: bool,
 }
@@ -139,6 +152,7 @@ impl Producers {
         let verdict = match (known, marker) {
             (Some(producer), Some(marker)) => producer.check_marker(id, header, marker, judging),
             (Some(producer), None) => producer.check(id, header, judging),
+            (None, None) if judging.continued_since.is_some() => Ok(Verdict::New),
             // Nothing of its transaction is stored, so this is not its first batch.
             (None, None) if header.is_transactional() && header.base_sequence != Sequence(0) => {
                 Err(out_of_order(id, header.base_sequence, Sequence(0)))
@@ -186,6 +200,7 @@ impl Producers {
         let mut producer = self.take_producer(id).unwrap_or_else(|| Producer::new(header.producer_epoch));
         producer.last_append = times.counted;
         if producer.epoch != header.producer_epoch {
+            producer.earlier = producer.last_record();
             producer.epoch = header.producer_epoch;
             // Many producers have only one transaction, so free the queue's memory.
             producer.batches = VecDeque::new();
@@ -224,6 +239,19 @@ impl Producers {
                 first_offset: *first_offset,
             })
             .collect()
+    }
+
+    /// The state of all producers, in order of their ids.
+    pub(crate) fn states(&self) -> Vec<ProducerState> {
+        let states = self.producers().map(|(producer_id, producer)| ProducerState {
+            producer_id,
+            producer_epoch: producer.epoch,
+            last_sequence: producer.last_record().map(|last| last.sequence),
+            last_append: producer.last_append,
+            coordinator_epoch: producer.marker.map(|marker| marker.coordinator_epoch),
+            open_since: producer.open_since,
+        });
+        states.collect()
     }
 
     /// Forgets producers and keys whose last append is older than `expiration_ms`.
@@ -395,7 +423,27 @@ impl Producers {
 
 impl Producer {
     fn new(epoch: ProducerEpoch) -> Self {
-        Self { epoch, batches: VecDeque::new(), last_append: Timestamp(0), open_since: None, marker: None }
+        Self {
+            epoch,
+            batches: VecDeque::new(),
+            last_append: Timestamp(0),
+            open_since: None,
+            marker: None,
+            earlier: None,
+        }
+    }
+
+    fn last_record(&self) -> Option<LastRecord> {
+        self.batches
+            .back()
+            .map(|batch| LastRecord { epoch: self.epoch, sequence: batch.last_sequence })
+            .or(self.earlier)
+    }
+
+    /// The first sequence of an epoch; none if any is accepted.
+    fn first_sequence(&self, judging: Judging) -> Option<Sequence> {
+        let Some(since) = judging.continued_since else { return Some(Sequence(0)) };
+        self.last_record().map(|last| if last.epoch >= since { last.sequence.advance(1) } else { Sequence(0) })
     }
 
     /// The next sequence of its epoch. Where a marker alone is of this epoch, the epoch has just begun.
@@ -412,6 +460,7 @@ impl Producer {
         if self.batches.len() == limits::PRODUCER_BATCHES_REMEMBERED {
             self.batches.pop_front();
         }
+        self.earlier = None;
         self.batches.push_back(Remembered {
             base_sequence: header.base_sequence,
             last_sequence: last_sequence(header),
@@ -438,8 +487,8 @@ impl Producer {
             return Err(AppendError::TransactionOpen { producer_id: id, first_offset });
         }
         let got = header.base_sequence;
-        let expected = if header.producer_epoch > self.epoch {
-            Sequence(0)
+        let expected = if header.producer_epoch > self.epoch || self.batches.is_empty() {
+            self.first_sequence(judging).unwrap_or(got)
         } else {
             if let Some(batch) = self.find_batch(got, last_sequence(header)) {
                 return Ok(Verdict::Duplicate { base_offset: batch.base_offset, timestamp: batch.timestamp });

@@ -2,14 +2,14 @@
 //! where Kafka has the setting.
 //!
 //! The settings are stored as they were sent; the values in use are computed from them and the defaults. Every setting has an
-//! effect.
+//! effect. Not here: the settings that only Kafka has (`kafka_settings`).
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use thiserror::Error;
 
-use crate::{ModuleRef, limits};
+use crate::{KafkaSetting, ModuleRef, limits};
 
 /// Why a configuration was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -324,6 +324,12 @@ impl ConfigKey {
         &KEYS
     }
 
+    /// Whether a topic can have a setting of this name: one of the table, or a [`KafkaSetting`].
+    #[must_use]
+    pub fn is_known(name: &str) -> bool {
+        KEYS.iter().any(|key| key.name == name) || KafkaSetting::named(name).is_some()
+    }
+
     /// The value in use if the setting is not set.
     #[must_use]
     pub fn default_value(&self) -> Value {
@@ -344,6 +350,10 @@ impl TopicConfig {
     /// An unknown name, or an invalid value.
     pub fn new(set: &BTreeMap<String, Value>) -> Result<Self, ConfigError> {
         for (name, value) in set {
+            if let Some(setting) = KafkaSetting::named(name) {
+                setting.check(value)?;
+                continue;
+            }
             let Some(key) = KEYS.iter().find(|key| key.name == name) else {
                 let known = KEYS.iter().map(|key| key.name).collect::<Vec<_>>().join(", ");
                 return Err(ConfigError::Unknown { name: name.clone(), known });

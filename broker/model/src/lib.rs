@@ -9,6 +9,7 @@ mod config;
 pub mod dead_letter;
 mod ids;
 mod json_test;
+mod kafka_settings;
 pub mod limits;
 mod module;
 mod names;
@@ -27,6 +28,7 @@ pub use ids::{
     TopicId,
 };
 pub use json_test::JsonTest;
+pub use kafka_settings::KafkaSetting;
 pub use module::{ModuleDigest, ModuleDigestError, ModuleWorld};
 pub use names::{
     GroupName, InstanceId, MemberId, ModuleName, ModuleRef, NameError, ProcessorName, TopicName, TransactionalId,

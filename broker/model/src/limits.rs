@@ -5,8 +5,10 @@
 
 use std::ops::RangeInclusive;
 
-/// Longest topic or group name, in bytes (Kafka's rule for topics).
+/// Longest topic name, in bytes (Kafka's rule for topics).
 pub const NAME_BYTES_MAX: usize = 249;
+/// Longest group name, in characters.
+pub const GROUP_NAME_CHARS_MAX: usize = 249;
 /// Longest member id of a group, in characters.
 pub const MEMBER_ID_CHARS_MAX: usize = 64;
 /// Longest instance id of a group member, in characters.
@@ -168,6 +170,24 @@ pub const ASSIGNOR_CONFIG_BYTES_MAX: usize = 16 << 10;
 pub const REPLACED_MEMBERS_REMEMBERED: usize = 16;
 /// Largest metadata of a member of Kafka's classic group protocol, for all its protocols together, and largest assignment.
 pub const CLASSIC_METADATA_BYTES_MAX: usize = 1 << 20;
+/// Largest metadata of all classic members of one group together: a rebalance writes it in one batch.
+pub const CLASSIC_GROUP_BYTES_MAX: usize = 64 << 20;
+/// Most protocols that a classic member supports.
+pub const CLASSIC_PROTOCOLS_MAX: usize = 100;
+/// Most member ids that one connection has received and not yet used for a join (KIP-394).
+pub const CLASSIC_NEW_IDS_MAX: usize = 64;
+/// Session time-out of a member with the protocol of KIP-848 (`group.consumer.session.timeout.ms`).
+pub const CONSUMER_SESSION_TIMEOUT_MS: u64 = 45_000;
+/// Time between two heartbeats of such a member (`group.consumer.heartbeat.interval.ms`).
+pub const CONSUMER_HEARTBEAT_INTERVAL_MS: u64 = 3_000;
+/// The same while the member waits for an assignment or for partitions.
+pub const CONSUMER_REBALANCE_HEARTBEAT_INTERVAL_MS: u64 = 250;
+/// Most partitions that such a member reports as its own.
+pub const CONSUMER_PARTITIONS_MAX: usize = 100_000;
+/// Longest regular expression for topic names or transactional ids.
+pub const PATTERN_BYTES_MAX: usize = 16 << 10;
+/// Longest metadata of a committed offset (`offset.metadata.max.bytes`).
+pub const OFFSET_METADATA_BYTES_MAX: usize = 4_096;
 /// Time-out of an assignor; then the built-in one decides.
 pub const ASSIGN_MS_MAX: u64 = 30_000;
 /// Smallest `segment.bytes`. Kafka's is 14 bytes before 4.0 and 1 MiB since; ours is the size of one index interval.
@@ -314,6 +334,24 @@ pub const REJECT_RECORDS_MAX: usize = 1_000;
 pub const REJECT_BYTES_MAX: usize = 32 << 20;
 /// Most characters of a rejection's reason.
 pub const REJECT_REASON_CHARS_MAX: usize = 4_096;
+/// Largest frame of a Kafka Produce request (Kafka's `socket.request.max.bytes`).
+pub const KAFKA_PRODUCE_BYTES_MAX: usize = 100 << 20;
+/// Largest frame of any other Kafka request.
+pub const KAFKA_REQUEST_BYTES_MAX: usize = 16 << 20;
+/// Most elements in all arrays of one Kafka request: an element of one byte needs much more memory when it is decoded.
+pub const KAFKA_ELEMENTS_MAX: usize = 100_000;
+/// Most Produce requests of one Kafka connection without a response; then the broker stops reading.
+pub const KAFKA_INFLIGHT_PRODUCES_MAX: usize = 256;
+/// Most bytes of these requests; a single one is always accepted.
+pub const KAFKA_INFLIGHT_BYTES_MAX: usize = 16 << 20;
+/// How long a Kafka connection may be idle (`connections.max.idle.ms`). Clients close theirs a little earlier.
+pub const KAFKA_IDLE_MS_MAX: u64 = 10 * 60 * 1000;
+/// Longest wait of a Kafka request for records or for space in a queue; larger values are reduced to it.
+pub const KAFKA_WAIT_MS_MAX: u64 = 5 * 60 * 1000;
+/// Most topics of one CreateTopics request: the response has all settings of each.
+pub const KAFKA_NEW_TOPICS_MAX: usize = 10_000;
+/// Longest value of a topic setting that only Kafka has.
+pub const KAFKA_SETTING_BYTES_MAX: usize = 4 << 10;
 /// Most subscriptions of one WebSocket.
 pub const WS_SUBSCRIPTIONS_MAX: usize = 100;
 /// Most topics of one subscription of a WebSocket.

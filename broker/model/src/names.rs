@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::limits::{
-    INSTANCE_ID_CHARS_MAX, MEMBER_ID_CHARS_MAX, NAME_BYTES_MAX, PROCESSOR_NAME_CHARS_MAX, TRANSACTIONAL_ID_CHARS_MAX,
+    GROUP_NAME_CHARS_MAX, INSTANCE_ID_CHARS_MAX, MEMBER_ID_CHARS_MAX, NAME_BYTES_MAX, PROCESSOR_NAME_CHARS_MAX,
+    TRANSACTIONAL_ID_CHARS_MAX,
 };
 use crate::{PartitionIndex, TopicId};
 
@@ -40,6 +41,9 @@ enum Alphabet {
     Printable,
 }
 
+/// The names that are reserved for the broker's own topics, besides those of processors.
+const INTERNAL_TOPICS: [&str; 4] = ["__consumer_offsets", "__transaction_state", "__modules", "__audit"];
+
 const TOPIC: Rule = Rule {
     kind: "topic names",
     chars_max: NAME_BYTES_MAX,
@@ -47,7 +51,7 @@ const TOPIC: Rule = Rule {
     reserved: &[".", ".."],
     rest: " of a-z A-Z 0-9 . _ - and are not \".\" or \"..\"",
 };
-const GROUP: Rule = Rule { kind: "group names", ..TOPIC };
+const GROUP: Rule = Rule { kind: "group names", chars_max: GROUP_NAME_CHARS_MAX, ..INSTANCE };
 const MODULE: Rule = Rule { kind: "module names", ..TOPIC };
 const PROCESSOR: Rule = Rule { kind: "processor names", chars_max: PROCESSOR_NAME_CHARS_MAX, ..TOPIC };
 /// The start of the group names and transactional ids of processors.
@@ -145,7 +149,7 @@ name! {
     TopicName, TOPIC
 }
 name! {
-    /// A consumer group's name, with the rule of topics.
+    /// A consumer group's name: any text without control characters. It needs percent-encoding in a URL.
     GroupName, GROUP
 }
 name! {
@@ -227,9 +231,10 @@ impl From<ModuleRef> for String {
 
 impl TopicName {
     /// Whether the topic is one of the broker's own, such as `__consumer_offsets`. Users cannot produce to it.
+    /// Other names may begin with `__`: tools for Kafka need such topics.
     #[must_use]
     pub fn is_internal(&self) -> bool {
-        self.as_str().starts_with("__")
+        INTERNAL_TOPICS.contains(&self.as_str()) || self.as_str().starts_with(OF_PROCESSORS)
     }
 }
 
@@ -285,6 +290,17 @@ mod tests {
         for bad in ["", ".", "..", "a/b", "a%2Fb", "a b", "ümlaut", "日本", "a\0", &"a".repeat(250)] {
             let error = TopicName::new(bad).expect_err(bad).to_string();
             assert!(error.starts_with("topic names have 1 to 249 characters of a-z A-Z 0-9 . _ - and"), "{error}");
+        }
+    }
+
+    #[test]
+    fn group_names_are_any_printable_text_counted_in_characters() {
+        for good in ["billing/eu west", "100%?#", "..", &"日".repeat(249)] {
+            assert_eq!(GroupName::new(good).expect(good).as_str(), good);
+        }
+        for bad in ["", "a\nb", &"a".repeat(250)] {
+            let error = GroupName::new(bad).expect_err(bad).to_string();
+            assert!(error.starts_with("group names have 1 to 249 characters, none of them a control"), "{error}");
         }
     }
 

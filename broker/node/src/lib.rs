@@ -1,7 +1,7 @@
 //! A node: one running broker. It owns the data directory, opens the engine, and starts and stops the listeners in the right
 //! order.
 //!
-//! Not here: what a listener does (`levada_server`), what the engine does, and the command line.
+//! Not here: what a listener does (`levada_server`, `levada_kafka`), what the engine does, and the command line.
 
 mod directory_lock;
 mod node;
@@ -11,4 +11,4 @@ mod process_limits;
 pub use levada_extension::ModuleHost;
 pub use levada_server::{OptionError, ServerOptions, StartError as ServerStartError};
 pub use node::{Node, ShutdownError, StartError, start, start_with, start_with_modules};
-pub use options::{EngineSettings, NodeOptions};
+pub use options::{EngineSettings, KafkaSettings, NodeOptions};

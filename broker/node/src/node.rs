@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use levada_engine::{CloseError, Engine, EngineOptions, GroupOptions, OpenError};
 use levada_extension::ModuleHost;
+use levada_kafka::{KafkaListener, KafkaOptions};
 use levada_model::{AllowAll, SystemClock};
 use levada_server::{OptionError, Server, ServerOptions};
 use thiserror::Error;
@@ -49,6 +50,14 @@ pub enum StartError {
     /// The HTTP server did not start.
     #[error(transparent)]
     Server(#[from] levada_server::StartError),
+    /// The Kafka listener did not start.
+    #[error("cannot listen for Kafka clients on {address}: {error}; choose another address with --kafka-listen")]
+    Kafka {
+        /// The address.
+        address: SocketAddr,
+        /// The error of the system.
+        error: io::Error,
+    },
 }
 
 /// Why a shutdown was not clean; the next start recovers.
@@ -66,6 +75,7 @@ pub enum ShutdownError {
 /// [`shutdown`](Self::shutdown).
 pub struct Node {
     server: Server,
+    kafka: Option<KafkaListener>,
     /// The engine, once it is open. All listeners share it.
     engine: Arc<SetOnce<Engine>>,
     opening: Option<JoinHandle<Result<(), OpenError>>>,
@@ -112,7 +122,9 @@ pub async fn start_with(
         tracing::warn!(%error, "a write beyond the limit of file sizes (ulimit -f) will end the process");
     }
     let connections_requested = options.server.max_connections;
-    let OpenFiles { connections_max, logs_max } = OpenFiles::divide(connections_requested);
+    let listeners = 1 + usize::from(options.kafka.listen.is_some());
+    let OpenFiles { connections_max, logs_max } = OpenFiles::divide(connections_requested.saturating_mul(listeners));
+    let connections_max = (connections_max / listeners).max(1);
     if connections_max < connections_requested {
         tracing::warn!(
             connections_requested,
@@ -122,10 +134,24 @@ pub async fn start_with(
     }
     let engine_options = engine_options(&options, &lock, logs_max)?;
     let engine = Arc::new(SetOnce::new());
+    let kafka = options.kafka_options()?.map(|kafka| start_kafka(kafka, connections_max, &engine)).transpose()?;
     let server_options = ServerOptions { max_connections: connections_max, ..options.server };
     let server = Server::start(&server_options, Arc::clone(&engine)).await?;
+    if let Some(kafka) = &kafka {
+        server.add_metrics(kafka.metrics());
+    }
     let opening = Some(tokio::spawn(open_engine(Arc::clone(&engine), engine_options, open)));
-    Ok(Node { server, engine, opening, shutdown_timeout: options.shutdown_timeout, lock })
+    Ok(Node { server, kafka, engine, opening, shutdown_timeout: options.shutdown_timeout, lock })
+}
+
+fn start_kafka(
+    options: KafkaOptions,
+    max_connections: usize,
+    engine: &Arc<SetOnce<Engine>>,
+) -> Result<KafkaListener, StartError> {
+    let address = options.listen;
+    KafkaListener::start(KafkaOptions { max_connections, ..options }, Arc::clone(engine))
+        .map_err(|error| StartError::Kafka { address, error })
 }
 
 async fn open_engine(
@@ -174,6 +200,12 @@ impl Node {
         self.server.address()
     }
 
+    /// The address of the Kafka listener, if there is one.
+    #[must_use]
+    pub fn kafka_address(&self) -> Option<SocketAddr> {
+        self.kafka.as_ref().map(KafkaListener::address)
+    }
+
     /// Waits until the engine is open and has recovered.
     ///
     /// # Errors
@@ -193,6 +225,9 @@ impl Node {
     /// When the logs could not be closed cleanly; the next start recovers.
     pub async fn shutdown(mut self) -> Result<(), ShutdownError> {
         let deadline = Instant::now() + self.shutdown_timeout;
+        if let Some(kafka) = &self.kafka {
+            kafka.drain();
+        }
         self.server.drain(DRAIN_TIME_MAX.min(self.shutdown_timeout / 4)).await;
         // If the engine could not be opened, `opened` has returned the error, and there is nothing to close.
         let _ = self.opened().await;
@@ -206,6 +241,9 @@ impl Node {
             })
         });
         self.server.stop(deadline).await;
+        if let Some(kafka) = self.kafka {
+            kafka.stop(deadline).await;
+        }
         let Some(closing) = closing else { return Ok(()) };
         let closed = timeout_at(deadline.max(Instant::now() + CLOSE_TIME_MIN), closing).await;
         let closed = closed.map_err(|_| ShutdownError::TimedOut)?;

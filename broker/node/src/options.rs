@@ -1,9 +1,11 @@
 //! The options of a node, grouped by the part that they belong to.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use levada_engine::GroupOptions;
+use levada_kafka::{InvalidAddress, KafkaOptions};
 use levada_model::limits::{COMPACTION_MEMORY_BYTES, PRODUCER_EXPIRATION_MS};
 use levada_server::{OptionError, ServerOptions};
 
@@ -25,12 +27,23 @@ pub struct NodeOptions {
     pub engine: EngineSettings,
     /// The options of the HTTP server.
     pub server: ServerOptions,
+    /// The settings of the Kafka listener.
+    pub kafka: KafkaSettings,
+}
+
+/// The settings of the Kafka listener. Its limit of connections and its time-outs are those of the HTTP server.
+#[derive(Clone, Debug, Default)]
+pub struct KafkaSettings {
+    /// The address to listen on; none: there is no Kafka listener.
+    pub listen: Option<SocketAddr>,
+    /// The `host:port` that clients get for this node; none: the address to which they have connected.
+    pub advertise: Option<String>,
 }
 
 /// The settings of the engine that an operator can change.
 #[derive(Clone, Debug)]
 pub struct EngineSettings {
-    /// Whether the first produce to a topic creates it; none: only if the server listens on loopback.
+    /// Whether the first produce to a topic creates it; none: only if the node listens only on loopback.
     pub auto_create_topics: Option<bool>,
     /// How long a partition remembers a producer after its last append.
     pub producer_expiration: Duration,
@@ -53,6 +66,7 @@ impl Default for NodeOptions {
             shutdown_timeout: Duration::from_secs(30),
             engine: EngineSettings::default(),
             server: ServerOptions::default(),
+            kafka: KafkaSettings::default(),
         }
     }
 }
@@ -76,7 +90,26 @@ impl NodeOptions {
     /// Whether the first produce to a topic creates it.
     #[must_use]
     pub fn creates_topics(&self) -> bool {
-        self.engine.auto_create_topics.unwrap_or(self.server.is_local())
+        self.engine.auto_create_topics.unwrap_or(self.is_local())
+    }
+
+    /// Whether only programs on this machine can connect.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        self.server.is_local() && self.kafka.listen.is_none_or(|address| address.ip().to_canonical().is_loopback())
+    }
+
+    /// The checked options of the Kafka listener, if there is one.
+    pub(crate) fn kafka_options(&self) -> Result<Option<KafkaOptions>, OptionError> {
+        let advertise = self.kafka.advertise.as_ref().map(|text| {
+            let parsed = text.parse().map_err(|error: InvalidAddress| error.to_string());
+            let parsed = self.kafka.listen.ok_or_else(|| "it needs --kafka-listen".to_owned()).and(parsed);
+            parsed.map_err(|rule| OptionError::new("--kafka-advertise", text, rule))
+        });
+        let (Some(listen), advertise) = (self.kafka.listen, advertise.transpose()?) else { return Ok(None) };
+        self.server.check_address("--kafka-listen", listen)?;
+        let ServerOptions { max_connections, body_timeout: read_timeout, write_timeout, .. } = self.server;
+        Ok(Some(KafkaOptions { listen, advertise, max_connections, read_timeout, write_timeout }))
     }
 
     /// Checks the options of the node and of all its parts.
@@ -85,6 +118,7 @@ impl NodeOptions {
     /// The first option with an invalid value.
     pub fn check(&self) -> Result<(), OptionError> {
         self.server.check()?;
+        self.kafka_options()?;
         self.engine.check()?;
         OptionError::check_time("--shutdown-timeout-ms", self.shutdown_timeout)
     }

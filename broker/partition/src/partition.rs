@@ -16,8 +16,8 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use levada_log::{
-    AppendError, AppendNumbers, LogIdentity, LogOptions, LogReader, OpenError, PartitionLog, ReadChunk, ReadError,
-    Retained, StorageError,
+    AppendError, AppendNumbers, LogIdentity, LogOptions, LogReader, OpenError, PartitionLog, ProducerState, ReadChunk,
+    ReadError, Retained, StorageError,
 };
 use levada_model::{Durability, LeaderEpoch, Offset, PartitionIndex, TimeRange, TimestampType, TopicConfig, TopicId};
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -409,6 +409,11 @@ impl Partition {
             append_time,
             duplicate: true,
         }))
+    }
+
+    /// The producers that the log remembers, by id. Blocks.
+    pub fn producer_states(&self) -> Vec<ProducerState> {
+        self.log.lock().as_ref().map(|log| log.producer_states()).unwrap_or_default()
     }
 
     /// Sets whether records need a key. Returns the end of the log at that moment: records below it were stored before.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::extract::MatchedPath;
 use http::{Method, StatusCode};
 use levada_engine::{Engine, GroupStats, Health};
+use parking_lot::Mutex;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;
@@ -22,6 +23,8 @@ const BUCKETS: [f64; 14] =
 /// The metrics of HTTP, and their registry.
 pub(crate) struct Metrics {
     registry: Registry,
+    /// The metrics of the node's other listeners.
+    others: Mutex<Vec<Registry>>,
     requests: Family<RequestLabels, Counter>,
     durations: Family<RouteLabels, Histogram>,
     in_flight: Gauge,
@@ -135,7 +138,21 @@ impl Metrics {
         registry.register("http_connections", "Open connections", connections.clone());
         registry.register("websockets", "Open WebSockets, which are also counted as connections", websockets.clone());
         registry.register("websocket_subscriptions", "Subscriptions through WebSockets", subscriptions.clone());
-        Self { registry, requests, durations, in_flight, connections, websockets, subscriptions }
+        Self {
+            registry,
+            others: Mutex::default(),
+            requests,
+            durations,
+            in_flight,
+            connections,
+            websockets,
+            subscriptions,
+        }
+    }
+
+    /// Adds the metrics of another listener to the page.
+    pub(crate) fn add(&self, registry: Registry) {
+        self.others.lock().push(registry);
     }
 
     /// Counts a response.
@@ -173,6 +190,9 @@ impl Metrics {
     pub(crate) fn page(&self, engine: Option<&Engine>) -> String {
         let mut page = String::new();
         encode_registry(&mut page, &self.registry).expect("writing to a string never fails");
+        for registry in &*self.others.lock() {
+            encode_registry(&mut page, registry).expect("writing to a string never fails");
+        }
         if let Some(engine) = engine {
             encode_registry(&mut page, &engine_registry(engine)).expect("writing to a string never fails");
         }

@@ -25,6 +25,7 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; st
 
 /// The allowed names as a pattern. It does not exclude `.` and `..`, which cannot be segments of a URL anyway.
 const NAME_PATTERN: &str = "^[a-zA-Z0-9._-]{1,249}$";
+const GROUP_PATTERN: &str = r"^[^\x00-\x1f\x7f-\x9f]{1,249}$";
 
 /// The same for processors, whose names are shorter.
 const PROCESSOR_PATTERN: &str = "^[a-zA-Z0-9._-]{1,200}$";
@@ -163,7 +164,8 @@ fn complete_names(operation: &mut Value) {
     let parameters = operation.get_mut("parameters").and_then(Value::as_array_mut);
     for parameter in parameters.into_iter().flatten() {
         let pattern = match parameter["name"].as_str() {
-            Some("topic" | "group" | "module") => NAME_PATTERN,
+            Some("topic" | "module") => NAME_PATTERN,
+            Some("group") => GROUP_PATTERN,
             Some("processor") => PROCESSOR_PATTERN,
             _ => continue,
         };

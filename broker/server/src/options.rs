@@ -143,16 +143,25 @@ impl ServerOptions {
         self.listen.ip().to_canonical().is_loopback()
     }
 
+    /// Checks an address on which the node listens.
+    ///
+    /// # Errors
+    /// If it is beyond loopback, and clients on the network are not allowed.
+    pub fn check_address(&self, option: &'static str, address: SocketAddr) -> Result<(), OptionError> {
+        if !address.ip().to_canonical().is_loopback() && !self.without_login {
+            let rule = "this address can be reached from the network, and there is no login yet: everyone who can connect \
+                        may read, write and delete all data; listen on 127.0.0.1, or accept this with --auth=off";
+            return Err(OptionError::new(option, address, rule));
+        }
+        Ok(())
+    }
+
     /// Checks all options.
     ///
     /// # Errors
     /// The first option with an invalid value.
     pub fn check(&self) -> Result<(), OptionError> {
-        if !self.is_local() && !self.without_login {
-            let rule = "this address can be reached from the network, and there is no login yet: everyone who can connect \
-                        may read, write and delete all data; listen on 127.0.0.1, or accept this with --auth=off";
-            return Err(OptionError::new("--listen", self.listen, rule));
-        }
+        self.check_address("--listen", self.listen)?;
         self.allowed_hosts.iter().try_for_each(|host| parse_host(host).map(drop))?;
         self.allowed_origins.iter().try_for_each(|origin| parse_origin(origin).map(drop))?;
         let connections = 1..=Semaphore::MAX_PERMITS.min(u32::MAX as usize);

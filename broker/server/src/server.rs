@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::Engine;
+use prometheus_client::registry::Registry;
 use socket2::SockRef;
 use thiserror::Error;
 use tokio::net::TcpListener;
@@ -76,6 +77,11 @@ impl Server {
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Shows the metrics of another listener with its own.
+    pub fn add_metrics(&self, registry: Registry) {
+        self.state.metrics().add(registry);
     }
 
     /// Stops accepting connections, and waits for at most `time_max` until the running requests have finished. Then it notifies

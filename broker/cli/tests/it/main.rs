@@ -12,6 +12,7 @@ mod dlq;
 mod group_support;
 mod groups;
 mod https;
+mod kafka;
 mod kill;
 mod kill_group;
 mod kill_transactions;

@@ -17,12 +17,12 @@ use bytes::Bytes;
 use levada_model::{InstanceId, MemberId, Tick, limits};
 
 use super::{Context, Group, Timer};
-use crate::records::{ClassicMemberRecord, OffsetRecord};
+use crate::records::ClassicMemberRecord;
 use crate::timers::after;
 use crate::tracked::Tracked;
 use crate::{
-    ClassicCaller, ClassicCommit, ClassicError, ClassicJoined, ClassicResponse, ClassicResult, Committed, GroupState,
-    MemberState, MemberSummary, MemberView, TopicsView,
+    ClassicJoined, ClassicResponse, ClassicResult, GroupState, KafkaCaller, KafkaMemberError, MemberState,
+    MemberSummary, MemberView,
 };
 
 /// The classic members of a group. What they have in common is in the group's head.
@@ -30,7 +30,7 @@ use crate::{
 pub(super) struct Classic {
     pub(super) members: Tracked<MemberId, ClassicMemberRecord>,
     phase: Phase,
-    instances: BTreeMap<InstanceId, MemberId>,
+    pub(super) instances: BTreeMap<InstanceId, MemberId>,
     /// When each member sent its last request.
     last_requests: BTreeMap<MemberId, Tick>,
     /// Waiting joins, with their tokens.
@@ -59,7 +59,7 @@ impl Group {
         &mut self,
         ctx: &mut Context<'_>,
         token: u64,
-        caller: &ClassicCaller,
+        caller: &KafkaCaller,
         assignments: Vec<(MemberId, Bytes)>,
     ) {
         if let Err(error) = self.classic_check(caller) {
@@ -67,7 +67,7 @@ impl Group {
         }
         self.note_classic_request(ctx, &caller.member_id);
         match self.classic.phase {
-            Phase::Gathering | Phase::Preparing => respond_sync(ctx, token, Err(ClassicError::RebalanceInProgress)),
+            Phase::Gathering | Phase::Preparing => respond_sync(ctx, token, Err(KafkaMemberError::RebalanceInProgress)),
             Phase::Stable => {
                 let member = self.classic.members.get(&caller.member_id).expect("just checked");
                 respond_sync(ctx, token, Ok(member.assignment.clone()));
@@ -75,7 +75,7 @@ impl Group {
             Phase::Completing => {
                 if let Some(older) = self.classic.syncs.insert(caller.member_id.clone(), token) {
                     // The client has sent its request again on another connection.
-                    respond_sync(ctx, older, Err(ClassicError::RebalanceInProgress));
+                    respond_sync(ctx, older, Err(KafkaMemberError::RebalanceInProgress));
                 }
                 self.set_classic_timer(&caller.member_id);
                 if self.is_classic_leader(&caller.member_id) {
@@ -89,12 +89,12 @@ impl Group {
     pub(crate) fn classic_heartbeat(
         &mut self,
         ctx: &mut Context<'_>,
-        caller: &ClassicCaller,
-    ) -> Result<(), ClassicError> {
+        caller: &KafkaCaller,
+    ) -> Result<(), KafkaMemberError> {
         self.classic_check(caller)?;
         self.note_classic_request(ctx, &caller.member_id);
         match self.classic.phase {
-            Phase::Gathering | Phase::Preparing => Err(ClassicError::RebalanceInProgress),
+            Phase::Gathering | Phase::Preparing => Err(KafkaMemberError::RebalanceInProgress),
             Phase::Completing | Phase::Stable => Ok(()),
         }
     }
@@ -105,36 +105,31 @@ impl Group {
         ctx: &mut Context<'_>,
         member: &MemberId,
         instance: Option<&InstanceId>,
-    ) -> Result<(), ClassicError> {
+    ) -> Result<(), KafkaMemberError> {
         self.classic_known(member, instance)?;
         self.remove_classic_member(ctx, member);
         Ok(())
     }
 
-    /// A member commits offsets, all or none.
-    pub(crate) fn classic_commit(
+    /// Checks whether a member may commit offsets. This counts as a heartbeat.
+    pub(super) fn check_classic_commit(
         &mut self,
-        ctx: &mut Context<'_>,
-        topics: &dyn TopicsView,
-        caller: &ClassicCaller,
-        commits: Vec<ClassicCommit>,
-    ) -> Result<(), ClassicError> {
+        ctx: &Context<'_>,
+        caller: &KafkaCaller,
+        is_transactional: bool,
+    ) -> Result<(), KafkaMemberError> {
         self.classic_check(caller)?;
         self.note_classic_request(ctx, &caller.member_id);
-        if self.classic.phase == Phase::Completing {
-            return Err(ClassicError::RebalanceInProgress);
-        }
-        for commit in commits {
-            self.fix_start(ctx, topics, commit.partition.topic, None);
-            let committed = Committed {
-                offset: commit.offset,
-                leader_epoch: commit.leader_epoch,
-                committed_at: ctx.now.time.latest,
-                metadata: commit.metadata,
-            };
-            self.offsets.insert(commit.partition, OffsetRecord::Committed(committed));
+        // Producers do not know this error, and Kafka does not return it to them.
+        if self.classic.phase == Phase::Completing && !is_transactional {
+            return Err(KafkaMemberError::RebalanceInProgress);
         }
         Ok(())
+    }
+
+    /// Whether the join or sync with this token waits for its response.
+    pub(crate) fn is_waiting(&self, token: u64) -> bool {
+        self.classic.joins.values().chain(self.classic.syncs.values()).any(|waiting| *waiting == token)
     }
 
     /// A member's session has ended.
@@ -194,20 +189,24 @@ impl Group {
     }
 
     /// Whether the member exists and owns the instance id.
-    fn classic_known(&self, member: &MemberId, instance: Option<&InstanceId>) -> Result<(), ClassicError> {
+    fn classic_known(&self, member: &MemberId, instance: Option<&InstanceId>) -> Result<(), KafkaMemberError> {
         let current = instance.and_then(|instance| self.classic.instances.get(instance));
         if let (Some(instance), Some(current)) = (instance, current)
             && current != member
         {
-            return Err(ClassicError::FencedInstance { instance_id: instance.clone() });
+            return Err(KafkaMemberError::FencedInstance { instance_id: instance.clone() });
         }
-        if self.classic.members.contains(member) { Ok(()) } else { Err(ClassicError::UnknownMember(member.clone())) }
+        if self.classic.members.contains(member) {
+            Ok(())
+        } else {
+            Err(KafkaMemberError::UnknownMember(member.clone()))
+        }
     }
 
-    fn classic_check(&self, caller: &ClassicCaller) -> Result<(), ClassicError> {
+    fn classic_check(&self, caller: &KafkaCaller) -> Result<(), KafkaMemberError> {
         self.classic_known(&caller.member_id, caller.instance_id.as_ref())?;
         let generation = self.head.generation;
-        if caller.generation == generation { Ok(()) } else { Err(ClassicError::IllegalGeneration(generation)) }
+        if caller.generation == generation { Ok(()) } else { Err(KafkaMemberError::IllegalGeneration(generation)) }
     }
 
     fn is_classic_leader(&self, member: &MemberId) -> bool {
@@ -229,7 +228,7 @@ impl Group {
     }
 
     fn remove_classic_member(&mut self, ctx: &mut Context<'_>, member: &MemberId) {
-        self.remove_classic_record(ctx, member, &ClassicError::UnknownMember(member.clone()));
+        self.remove_classic_record(ctx, member, &KafkaMemberError::UnknownMember(member.clone()));
         if self.classic.members.is_empty() {
             self.last_classic_member_left(ctx);
             return;
@@ -245,7 +244,7 @@ impl Group {
         &mut self,
         ctx: &mut Context<'_>,
         member: &MemberId,
-        why: &ClassicError,
+        why: &KafkaMemberError,
     ) -> Option<ClassicMemberRecord> {
         if let Some(token) = self.classic.joins.remove(member) {
             respond_join(ctx, token, Err(why.clone()));
@@ -270,11 +269,11 @@ impl Group {
     }
 }
 
-fn respond_sync(ctx: &mut Context<'_>, token: u64, result: Result<Bytes, ClassicError>) {
+fn respond_sync(ctx: &mut Context<'_>, token: u64, result: Result<Bytes, KafkaMemberError>) {
     ctx.responses.push(ClassicResponse { token, result: ClassicResult::Sync(result) });
 }
 
-fn respond_join(ctx: &mut Context<'_>, token: u64, result: Result<ClassicJoined, ClassicError>) {
+fn respond_join(ctx: &mut Context<'_>, token: u64, result: Result<ClassicJoined, KafkaMemberError>) {
     ctx.responses.push(ClassicResponse { token, result: ClassicResult::Join(result) });
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use levada_extension::TopicPartition;
 use levada_model::{MemberId, Tick, TopicName, limits};
 
+use super::consumer::ConsumerActivity;
 use super::{Context, Group, Timer};
 use crate::records::{MemberPartition, MemberRecord};
 use crate::timers::after;
@@ -149,7 +150,7 @@ impl Group {
         self.set_member_timer(&id);
     }
 
-    fn remove_record(&mut self, id: &MemberId) -> Option<MemberRecord> {
+    pub(super) fn remove_record(&mut self, id: &MemberId) -> Option<MemberRecord> {
         let record = self.members.remove(id)?;
         self.timers.set(&Timer::Member(id.clone()), None);
         if let Some(instance) = &record.instance_id {
@@ -177,7 +178,7 @@ impl Group {
 
 /// Size of a member's subscription in its record: the assignor, the name of each topic, and name, id and count of each topic
 /// with partitions.
-fn subscription_bytes(topics: &[TopicName], assignor: &str) -> usize {
+pub(super) fn subscription_bytes(topics: &[TopicName], assignor: &str) -> usize {
     let topics: usize = topics.iter().map(|topic| 2 * (2 + topic.as_str().len()) + 16 + 4).sum();
     topics + assignor.len()
 }
@@ -201,6 +202,7 @@ fn record(
         max_poll_interval_ms: member.max_poll_interval_ms,
         start: member.start,
         partitions,
+        consumer: None,
     }
 }
 
@@ -228,6 +230,8 @@ pub(super) struct Activity {
     pub(super) last_fetch: Tick,
     /// The partitions that it must release.
     pub(super) revocations: BTreeMap<TopicPartition, Revocation>,
+    /// Only used for members with the protocol of KIP-848.
+    pub(super) consumer: ConsumerActivity,
 }
 
 /// A partition that a member must release.
@@ -241,7 +245,7 @@ pub(super) struct Revocation {
 
 impl Activity {
     pub(super) fn new(now: Tick) -> Self {
-        Self { last_request: now, last_fetch: now, revocations: BTreeMap::new() }
+        Self { last_request: now, last_fetch: now, revocations: BTreeMap::new(), consumer: ConsumerActivity::default() }
     }
 
     /// When the coordinator takes the first revoked partition.
@@ -279,7 +283,9 @@ impl Group {
     /// A member's session, fetch interval or revocation deadline has ended.
     pub(super) fn member_due(&mut self, ctx: &mut Context<'_>, member: &MemberId) {
         let now = ctx.now.tick;
-        if self.activities[member].end(self.members.get(member).expect("only members have timers")) <= now {
+        let record = self.members.get(member).expect("only members have timers");
+        // A Kafka client fetches without its coordinator. It stops reading late partitions only when it is fenced.
+        if self.activities[member].end(record) <= now || record.consumer.as_ref().is_some_and(|it| !it.is_paused) {
             self.remove_member(ctx, member);
             return;
         }

@@ -86,7 +86,7 @@ impl Group {
         owned_partitions
     }
 
-    fn member_state(&self, member: &MemberRecord) -> MemberState {
+    pub(super) fn member_state(&self, member: &MemberRecord) -> MemberState {
         if self.head.rebalance_due {
             MemberState::Assigning
         } else if member.partitions.is_empty() {
@@ -98,7 +98,7 @@ impl Group {
         }
     }
 
-    fn state(&self) -> GroupState {
+    pub(super) fn state(&self) -> GroupState {
         if self.active() == 0 {
             GroupState::Empty
         } else if self.members.is_empty() {

@@ -8,6 +8,8 @@ use crate::ClassicProtocol;
 
 pub(super) const KEY_VERSION: u8 = 4;
 const VERSION: u8 = 1;
+/// The version with the client's address.
+const WITH_HOST: u8 = 2;
 
 /// The key of a classic member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +23,7 @@ pub(crate) struct ClassicMemberKey {
 pub(crate) struct ClassicMemberRecord {
     pub(crate) instance_id: Option<InstanceId>,
     pub(crate) client: String,
+    pub(crate) host: String,
     pub(crate) session_timeout_ms: u64,
     pub(crate) rebalance_timeout_ms: u64,
     /// The preferred one first.
@@ -43,7 +46,7 @@ impl ClassicMemberKey {
 impl ClassicMemberRecord {
     /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = vec![VERSION];
+        let mut bytes = vec![WITH_HOST];
         put_text(&mut bytes, self.instance_id.as_ref().map_or("", InstanceId::as_str));
         put_text(&mut bytes, &self.client);
         bytes.put_u64(self.session_timeout_ms);
@@ -54,6 +57,7 @@ impl ClassicMemberRecord {
             put_blob(&mut bytes, &protocol.metadata);
         }
         put_blob(&mut bytes, &self.assignment);
+        put_text(&mut bytes, &self.host);
         bytes.into()
     }
 
@@ -62,7 +66,7 @@ impl ClassicMemberRecord {
     /// # Errors
     /// A description of what is wrong with the record.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let mut reader = Reader::open(bytes, VERSION)?;
+        let (mut reader, has_host) = Reader::open_either(bytes, VERSION, WITH_HOST)?;
         let instance_id = reader.optional_name(InstanceId::new)?;
         let client = reader.text()?.to_owned();
         let session_timeout_ms = reader.u64()?;
@@ -72,8 +76,9 @@ impl ClassicMemberRecord {
             protocols.push(ClassicProtocol { name: reader.text()?.to_owned(), metadata: blob(&mut reader)? });
         }
         let assignment = blob(&mut reader)?;
+        let host = if has_host { reader.text()?.to_owned() } else { String::new() };
         reader.end()?;
-        Ok(Self { instance_id, client, session_timeout_ms, rebalance_timeout_ms, protocols, assignment })
+        Ok(Self { instance_id, client, host, session_timeout_ms, rebalance_timeout_ms, protocols, assignment })
     }
 
     /// The metadata for a protocol; none if the member does not support it.
@@ -110,6 +115,7 @@ mod tests {
             let protocols = names.iter().map(|name| ClassicProtocol { name: name.clone(), metadata: blob.clone() });
             let record = ClassicMemberRecord {
                 instance_id: InstanceId::new(&instance).ok(),
+                host: instance,
                 client,
                 session_timeout_ms: times[0],
                 rebalance_timeout_ms: times[1],
@@ -137,6 +143,7 @@ mod tests {
         let record = ClassicMemberRecord {
             instance_id: Some(InstanceId::new("i").expect("within the rule")),
             client: "c".to_owned(),
+            host: "h".to_owned(),
             session_timeout_ms: 1,
             rebalance_timeout_ms: 2,
             protocols: vec![ClassicProtocol { name: "p".to_owned(), metadata: Bytes::from_static(&[7]) }],
@@ -145,6 +152,8 @@ mod tests {
         let texts = [1, 0, 1, b'i', 0, 1, b'c'];
         let times = [0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2];
         let rest = [0, 1, 0, 1, b'p', 0, 0, 0, 1, 7, 0, 0, 0, 2, 8, 9];
-        assert_eq!(record.encode(), [&texts[..], &times, &rest].concat());
+        assert_eq!(record.encode(), [&[2], &texts[1..], &times, &rest, &[0, 1, b'h']].concat());
+        let first_version = ClassicMemberRecord::decode(&[&texts[..], &times, &rest].concat());
+        assert_eq!(first_version, Ok(ClassicMemberRecord { host: String::new(), ..record }));
     }
 }

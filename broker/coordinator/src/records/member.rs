@@ -9,10 +9,12 @@ use levada_model::{GroupName, InstanceId, MemberId, PartitionIndex, Timestamp, T
 use uuid::Uuid;
 
 use super::wire::{Reader, member_key, put_text, read_member_key};
-use crate::{AssignmentEpoch, Start};
+use crate::{AssignmentEpoch, Generation, Start};
 
 pub(super) const KEY_VERSION: u8 = 3;
 const VERSION: u8 = 1;
+/// The version for members with the protocol of KIP-848.
+const OF_CONSUMER: u8 = 2;
 
 const EARLIEST: u8 = 0;
 const LATEST: u8 = 1;
@@ -43,6 +45,23 @@ pub(crate) struct MemberRecord {
     pub(crate) max_poll_interval_ms: u64,
     pub(crate) start: Start,
     pub(crate) partitions: BTreeMap<TopicPartition, MemberPartition>,
+    /// None for a member over HTTP.
+    pub(crate) consumer: Option<Box<ConsumerRecord>>,
+}
+
+/// What only a member with the protocol of KIP-848 has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ConsumerRecord {
+    pub(crate) epoch: Generation,
+    /// The epoch that the member still has if the response with `epoch` was lost.
+    pub(crate) previous_epoch: Generation,
+    /// Whether a static member has stopped, so that another process may use its instance id.
+    pub(crate) is_paused: bool,
+    pub(crate) host: String,
+    /// A regular expression for topics; empty for none.
+    pub(crate) pattern: String,
+    /// The member named this many of its topics, which come first. The others match `pattern`.
+    pub(crate) named_topics: u16,
 }
 
 /// A partition of a member.
@@ -87,9 +106,15 @@ impl MemberKey {
 }
 
 impl MemberRecord {
+    /// The topics that the member has named, and those that only match its regular expression.
+    pub(crate) fn split_topics(&self) -> (&[TopicName], &[TopicName]) {
+        let named = self.consumer.as_ref().map_or(usize::MAX, |consumer| consumer.named_topics.into());
+        self.topics.split_at(named.min(self.topics.len()))
+    }
+
     /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = vec![VERSION];
+        let mut bytes = vec![if self.consumer.is_some() { OF_CONSUMER } else { VERSION }];
         put_text(&mut bytes, self.instance_id.as_ref().map_or("", InstanceId::as_str));
         bytes.put_u8(u8::try_from(self.replaced.len()).expect("their number is limited"));
         self.replaced.iter().for_each(|id| put_text(&mut bytes, id.as_str()));
@@ -102,6 +127,14 @@ impl MemberRecord {
         bytes.put_u64(self.max_poll_interval_ms);
         put_start(&mut bytes, self.start);
         put_partitions(&mut bytes, &self.partitions);
+        if let Some(consumer) = &self.consumer {
+            bytes.put_u32(consumer.epoch.0);
+            bytes.put_u32(consumer.previous_epoch.0);
+            bytes.put_u8(consumer.is_paused.into());
+            put_text(&mut bytes, &consumer.host);
+            put_text(&mut bytes, &consumer.pattern);
+            bytes.put_u16(consumer.named_topics);
+        }
         bytes.into()
     }
 
@@ -110,7 +143,7 @@ impl MemberRecord {
     /// # Errors
     /// A description of what is wrong with the record.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let mut reader = Reader::open(bytes, VERSION)?;
+        let (mut reader, is_consumer) = Reader::open_either(bytes, VERSION, OF_CONSUMER)?;
         let record = Self {
             instance_id: reader.optional_name(InstanceId::new)?,
             replaced: (0..reader.u8()?).map(|_| reader.name(MemberId::new)).collect::<Result<_, _>>()?,
@@ -122,6 +155,7 @@ impl MemberRecord {
             max_poll_interval_ms: reader.u64()?,
             start: read_start(&mut reader)?,
             partitions: read_partitions(&mut reader)?,
+            consumer: is_consumer.then(|| read_consumer(&mut reader)).transpose()?,
         };
         reader.end()?;
         Ok(record)
@@ -149,6 +183,17 @@ pub(super) fn read_start(reader: &mut Reader<'_>) -> Result<Start, String> {
         TIME => Ok(Start::Time(time)),
         other => Err(format!("unknown start {other}")),
     }
+}
+
+fn read_consumer(reader: &mut Reader<'_>) -> Result<Box<ConsumerRecord>, String> {
+    Ok(Box::new(ConsumerRecord {
+        epoch: Generation(reader.u32()?),
+        previous_epoch: Generation(reader.u32()?),
+        is_paused: reader.u8()? != 0,
+        host: reader.text()?.to_owned(),
+        pattern: reader.text()?.to_owned(),
+        named_topics: reader.u16()?,
+    }))
 }
 
 fn put_partitions(bytes: &mut Vec<u8>, partitions: &BTreeMap<TopicPartition, MemberPartition>) {
@@ -250,6 +295,7 @@ mod tests {
                 max_poll_interval_ms: times[2],
                 start,
                 partitions,
+                consumer: None,
             };
             assert_eq!(MemberRecord::decode(&record.encode()), Ok(record));
             let key = MemberKey { group: GroupName::new(&group).expect("within the rule"), member };
@@ -288,6 +334,7 @@ mod tests {
             max_poll_interval_ms: 3,
             start: Start::Time(Timestamp(4)),
             partitions: partitions.collect(),
+            consumer: None,
         };
         let texts = [1, 0, 1, b'i', 1, 0, 1, b'm', 0, 1, b'c', 0, 1, 0, 1, b't', 0, 5, b'r', b'a', b'n', b'g', b'e'];
         let times = [0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3];
@@ -295,5 +342,19 @@ mod tests {
         let topic = [0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 2, 0, 1, b't', 0, 0, 0, 3];
         let partitions = [0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 1, 1, 0, 0, 0, 1, 0, 0, 0, 2, 2, 0, 0, 0, 0];
         assert_eq!(record.encode(), [&texts[..], &times, &start, &topic, &partitions].concat());
+
+        let consumer = ConsumerRecord {
+            epoch: Generation(5),
+            previous_epoch: Generation(4),
+            is_paused: true,
+            host: "h".to_owned(),
+            pattern: "p".to_owned(),
+            named_topics: 1,
+        };
+        let added = [0, 0, 0, 5, 0, 0, 0, 4, 1, 0, 1, b'h', 0, 1, b'p', 0, 1];
+        let expected = [&[2], &record.encode()[1..], &added].concat();
+        let record = MemberRecord { consumer: Some(Box::new(consumer)), ..record };
+        assert_eq!(record.encode(), expected);
+        assert_eq!(MemberRecord::decode(&expected), Ok(record));
     }
 }

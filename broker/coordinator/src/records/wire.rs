@@ -24,6 +24,12 @@ impl<'a> Reader<'a> {
         if found == version { Ok(reader) } else { Err(format!("unknown version {found}")) }
     }
 
+    /// Opens `bytes`, which begin with `version` or with `extended`. Returns whether they have the second one.
+    pub(crate) fn open_either(bytes: &'a [u8], version: u8, extended: u8) -> Result<(Self, bool), String> {
+        let is_extended = bytes.first() == Some(&extended);
+        Ok((Self::open(bytes, if is_extended { extended } else { version })?, is_extended))
+    }
+
     number!(u8, try_get_u8, u8);
     number!(u16, try_get_u16, u16);
     number!(u32, try_get_u32, u32);

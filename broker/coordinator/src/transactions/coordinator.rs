@@ -1,5 +1,7 @@
 //! The coordinator of one partition of `__transaction_state`: passes each event to its transactional id and collects the effects.
 
+mod kafka;
+
 use std::collections::BTreeMap;
 use std::ops::Bound;
 

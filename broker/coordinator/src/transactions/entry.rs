@@ -6,6 +6,7 @@
 
 mod ending;
 mod epochs;
+mod kafka;
 
 use std::collections::BTreeSet;
 
@@ -85,6 +86,7 @@ impl Entry {
             last: None,
             successor: None,
             response: None,
+            pairs: None,
         };
         Self { stored: false, may_have_begun: false, ..Self::replayed(id, record) }
     }

@@ -17,6 +17,9 @@ pub enum InitError {
     /// The id is reserved.
     #[error("transactional ids that begin with __ are reserved for the broker")]
     ReservedId,
+    /// The producer that wants a new epoch is not the newest one.
+    #[error("a newer producer with the same transactional id has started")]
+    ProducerFenced,
     /// There are too many ids.
     #[error("all {limit} transactional ids of this coordinator are in use")]
     TooManyIds {
@@ -108,6 +111,20 @@ pub enum ExecuteError {
         /// The limit.
         limit: usize,
     },
+    /// Call again with an unused producer id.
+    #[error("a new producer id is needed")]
+    NeedsProducerId,
+}
+
+/// Why the request of a Kafka client belongs to no transaction; nothing was changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum ResolveError {
+    /// The transactional id does not exist, or has another producer id.
+    #[error("the transactional id does not have this producer id")]
+    UnknownProducer,
+    /// The transaction rejects the request.
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
     /// Call again with an unused producer id.
     #[error("a new producer id is needed")]
     NeedsProducerId,

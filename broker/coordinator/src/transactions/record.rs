@@ -25,6 +25,8 @@ const NEXT: u8 = 2;
 const SUCCESSOR: u8 = 4;
 const RESPONSE: u8 = 8;
 const BODY: u8 = 16;
+const CLIENT: u8 = 32;
+const REPLACED: u8 = 64;
 
 const COMMITTED: u8 = 0;
 const ABORTED: u8 = 1;
@@ -44,6 +46,17 @@ pub(super) struct TransactionRecord {
     pub(super) successor: Option<ProducerId>,
     /// The response to a repeated request.
     pub(super) response: Option<Box<StoredResponse>>,
+    /// None unless a Kafka client started the producer.
+    pub(super) pairs: Option<Box<ClientPairs>>,
+}
+
+/// The pairs of producer id and epoch that a Kafka client knows. At least one is set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct ClientPairs {
+    /// The pair that its start returned; none while the start waits.
+    pub(super) client: Option<Producer>,
+    /// The pair that it had before this start (KIP-360).
+    pub(super) replaced: Option<Producer>,
 }
 
 /// The phase of a transactional id.
@@ -106,6 +119,10 @@ pub(super) fn decode_key(bytes: &[u8]) -> Result<TransactionalId, String> {
 }
 
 impl TransactionRecord {
+    pub(super) fn pairs(&self) -> ClientPairs {
+        self.pairs.as_deref().copied().unwrap_or_default()
+    }
+
     /// The stored form.
     pub(super) fn encode(&self) -> Bytes {
         let phase = match &self.phase {
@@ -115,7 +132,10 @@ impl TransactionRecord {
             Phase::Ending { outcome: TransactionOutcome::Abort, fences: false, .. } => ABORTING,
             Phase::Ending { outcome: TransactionOutcome::Abort, fences: true, .. } => FENCING,
         };
+        let ClientPairs { client, replaced } = self.pairs();
         let flags = (u8::from(self.last.is_some()) * LAST)
+            | (u8::from(client.is_some()) * CLIENT)
+            | (u8::from(replaced.is_some()) * REPLACED)
             | (u8::from(self.last.is_some_and(|last| last.next.is_some())) * NEXT)
             | (u8::from(self.successor.is_some()) * SUCCESSOR)
             | (u8::from(self.response.is_some()) * RESPONSE)
@@ -130,6 +150,7 @@ impl TransactionRecord {
             last.next.into_iter().for_each(|next| put_producer(&mut bytes, next));
         }
         self.successor.into_iter().for_each(|id| bytes.put_i64(id.0));
+        client.into_iter().chain(replaced).for_each(|pair| put_producer(&mut bytes, pair));
         if let Some(response) = &self.response {
             bytes.put_slice(&response.body.0);
             bytes.put_u32(u32::try_from(response.bytes.len()).expect("its size is limited"));
@@ -148,7 +169,7 @@ impl TransactionRecord {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let mut reader = Reader::open(bytes, VERSION)?;
         let (phase, flags) = (reader.u8()?, reader.u8()?);
-        let is_known = flags & !(LAST | NEXT | SUCCESSOR | RESPONSE | BODY) == 0;
+        let is_known = flags & !(LAST | NEXT | SUCCESSOR | RESPONSE | BODY | CLIENT | REPLACED) == 0;
         if !is_known || flags & (LAST | NEXT) == NEXT || (flags & BODY != 0 && phase != OPEN) {
             return Err(format!("unknown flags {flags}"));
         }
@@ -157,6 +178,7 @@ impl TransactionRecord {
         let written_at = Timestamp(reader.i64()?);
         let last = (flags & LAST != 0).then(|| ended(&mut reader, flags & NEXT != 0)).transpose()?;
         let successor = (flags & SUCCESSOR != 0).then(|| producer_id(&mut reader)).transpose()?;
+        let pairs = (flags & (CLIENT | REPLACED) != 0).then(|| pairs(&mut reader, flags)).transpose()?;
         let response = (flags & RESPONSE != 0).then(|| response(&mut reader)).transpose()?;
         let phase = match phase {
             IDLE => Phase::Idle,
@@ -173,7 +195,7 @@ impl TransactionRecord {
         if phase != Phase::Idle && producer.epoch.0 > epoch_max {
             return Err(format!("no transaction can follow one of epoch {}", producer.epoch));
         }
-        Ok(Self { producer, timeout_ms, written_at, phase, last, successor, response })
+        Ok(Self { producer, timeout_ms, written_at, phase, last, successor, response, pairs })
     }
 }
 
@@ -204,6 +226,12 @@ fn producer(reader: &mut Reader<'_>) -> Result<Producer, String> {
     let id = producer_id(reader)?;
     let epoch = i16::try_from(reader.u16()?).map_err(|_| "epochs are at most 32767".to_owned())?;
     Ok(Producer { id, epoch: ProducerEpoch(epoch) })
+}
+
+fn pairs(reader: &mut Reader<'_>, flags: u8) -> Result<Box<ClientPairs>, String> {
+    let client = (flags & CLIENT != 0).then(|| producer(reader)).transpose()?;
+    let replaced = (flags & REPLACED != 0).then(|| producer(reader)).transpose()?;
+    Ok(Box::new(ClientPairs { client, replaced }))
 }
 
 fn ended(reader: &mut Reader<'_>, has_next: bool) -> Result<Ended, String> {
@@ -309,6 +337,7 @@ mod tests {
                 phase,
                 last,
                 successor: successor.map(ProducerId),
+                pairs: last.map(|last| Box::new(ClientPairs { client: last.next, replaced: Some(last.transaction) })),
                 response,
             },
         )
@@ -364,6 +393,7 @@ mod tests {
                 last: None,
                 successor,
                 response: None,
+                pairs: None,
             };
             assert_eq!(TransactionRecord::decode(&record.encode()).is_ok(), is_valid, "{record:?}");
         }
@@ -396,6 +426,7 @@ mod tests {
                 next: Some(producer_of(9, 258)),
             }),
             successor: Some(ProducerId(13)),
+            pairs: None,
             response: Some(Box::new(StoredResponse { body: BodyDigest([7; 32]), bytes: Bytes::from_static(b"ok") })),
         };
         let head = [&[1, 4, 15, 0, 0, 0, 0, 0, 0, 0, 9, 1, 2][..], &10u64.to_be_bytes(), &11i64.to_be_bytes()].concat();
@@ -413,6 +444,11 @@ mod tests {
         let head = [&[1, 1, 23][..], &head[3..]].concat();
         let contents = [&contents[..8], &[8; 32], &contents[8..]].concat();
         assert_eq!(open.encode(), [&head[..], &last, &successor, &contents].concat());
-        assert_eq!(TransactionRecord::decode(&open.encode()), Ok(open));
+        assert_eq!(TransactionRecord::decode(&open.encode()), Ok(open.clone()));
+
+        let pairs = ClientPairs { client: Some(producer_of(9, 2)), replaced: Some(producer_of(9, 1)) };
+        let of_kafka = TransactionRecord { pairs: Some(Box::new(pairs)), ..open };
+        let pairs = [0, 0, 0, 0, 0, 0, 0, 9, 0, 2, 0, 0, 0, 0, 0, 0, 0, 9, 0, 1];
+        assert_eq!(of_kafka.encode(), [&[1, 1, 119], &head[3..], &last, &successor, &pairs, &contents].concat());
     }
 }

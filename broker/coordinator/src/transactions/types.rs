@@ -146,6 +146,43 @@ pub enum TransactionState {
     Prepared(TransactionOutcome),
 }
 
+/// The transactional id in a request of a Kafka client, and the protocol of the request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KafkaTransaction {
+    /// The transactional id.
+    pub id: TransactionalId,
+    /// Whether the client keeps its epoch and continues its sequences after a transaction, as before KIP-890.
+    pub is_older: bool,
+}
+
+/// What a Kafka client wants to do in its transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransactionUse<'a> {
+    /// Add partitions or a group.
+    Extend,
+    /// Store records in a partition.
+    Produce(TopicPartition),
+    /// Store offsets of a group.
+    CommitOffsets(&'a GroupName),
+    /// End it.
+    End(TransactionOutcome),
+}
+
+/// A transactional id, with or without a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransactionalIdView {
+    /// The id.
+    pub id: TransactionalId,
+    /// The producer of its open or next transaction, as partitions know it.
+    pub producer: Producer,
+    /// The time-out of its transactions.
+    pub timeout_ms: u64,
+    /// The open or ending transaction.
+    pub open: Option<TransactionView>,
+    /// The outcome of the last transaction since the producer started.
+    pub last_outcome: Option<TransactionOutcome>,
+}
+
 impl<T> TransactionStep<T> {
     /// The same effects with another result.
     pub fn map<U>(self, map: impl FnOnce(T) -> U) -> TransactionStep<U> {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use levada_coordinator::{
-    ClassicCaller, ClassicCommit, ClassicError, ClassicJoin, ClassicJoined, ClassicProtocol, ClassicResult, Generation,
-    GroupState, JoinError, NewMember, PartitionStart, StandaloneError, Start,
+    ClassicJoin, ClassicJoined, ClassicProtocol, ClassicResult, Generation, GroupState, JoinError, KafkaCaller,
+    KafkaCommit, KafkaMemberError, NewMember, PartitionStart, StandaloneError, Start,
 };
 use levada_model::{LeaderEpoch, MemberId, Offset};
 use proptest::prelude::{Just, ProptestConfig, Strategy, prop_oneof, proptest};
@@ -18,6 +18,7 @@ fn joining(token: u64, id: &str) -> ClassicJoin {
         new_id: member(id),
         instance_id: None,
         client: "test".to_owned(),
+        host: "127.0.0.1".to_owned(),
         protocol_type: "consumer".to_owned(),
         protocols: ["range", "sticky"].map(|name| protocol(name, &format!("{name} {id}"))).to_vec(),
         session_timeout_ms: 10_000,
@@ -34,12 +35,12 @@ fn joining_again(token: u64, id: &str) -> ClassicJoin {
     ClassicJoin { member_id: Some(member(id)), ..joining(token, id) }
 }
 
-fn caller(id: &str, generation: u32) -> ClassicCaller {
-    ClassicCaller { member_id: member(id), instance_id: None, generation: Generation(generation) }
+fn caller(id: &str, generation: u32) -> KafkaCaller {
+    KafkaCaller { member_id: member(id), instance_id: None, generation: Generation(generation) }
 }
 
-fn unknown(id: &str) -> ClassicError {
-    ClassicError::UnknownMember(member(id))
+fn unknown(id: &str) -> KafkaMemberError {
+    KafkaMemberError::UnknownMember(member(id))
 }
 
 impl World {
@@ -48,30 +49,30 @@ impl World {
         self.take(step);
     }
 
-    fn sync(&mut self, token: u64, caller: &ClassicCaller, assignments: &[(&str, &str)]) {
+    fn sync(&mut self, token: u64, caller: &KafkaCaller, assignments: &[(&str, &str)]) {
         let assignments = assignments.iter().map(|(id, text)| (member(id), Bytes::from((*text).to_owned()))).collect();
         let step = self.coordinator.classic_sync(self.now(), &group(), token, caller, assignments);
         self.take(step);
     }
 
-    fn beat(&mut self, caller: &ClassicCaller) -> Result<(), ClassicError> {
+    fn beat(&mut self, caller: &KafkaCaller) -> Result<(), KafkaMemberError> {
         let step = self.coordinator.classic_heartbeat(self.now(), &group(), caller);
         self.take(step)
     }
 
-    fn classic_leave(&mut self, id: &str) -> Result<(), ClassicError> {
-        let step = self.coordinator.classic_leave(self.now(), &group(), &member(id), None);
+    fn classic_leave(&mut self, id: &str) -> Result<(), KafkaMemberError> {
+        let step = self.coordinator.kafka_leave(self.now(), &group(), &member(id), None);
         self.take(step)
     }
 
-    fn classic_commit(&mut self, caller: &ClassicCaller, offset: u64) -> Result<(), ClassicError> {
-        let commit = ClassicCommit {
+    fn classic_commit(&mut self, caller: &KafkaCaller, offset: u64) -> Result<(), KafkaMemberError> {
+        let commit = KafkaCommit {
             partition: partition(0),
-            offset: Offset(offset),
+            offset: Some(Offset(offset)),
             leader_epoch: LeaderEpoch(0),
             metadata: "note".to_owned(),
         };
-        let step = self.coordinator.classic_commit(self.now(), &self.topics, &group(), caller, vec![commit]);
+        let step = self.coordinator.kafka_commit(self.now(), &self.topics, &group(), Some(caller), vec![commit]);
         self.take(step)
     }
 
@@ -80,14 +81,14 @@ impl World {
         self.replies.remove(&token)
     }
 
-    fn joined(&mut self, token: u64) -> Result<ClassicJoined, ClassicError> {
+    fn joined(&mut self, token: u64) -> Result<ClassicJoined, KafkaMemberError> {
         match self.reply(token) {
             Some(ClassicResult::Join(joined)) => joined,
             other => panic!("no response to a join: {other:?}"),
         }
     }
 
-    fn synced(&mut self, token: u64) -> Result<Bytes, ClassicError> {
+    fn synced(&mut self, token: u64) -> Result<Bytes, KafkaMemberError> {
         match self.reply(token) {
             Some(ClassicResult::Sync(synced)) => synced,
             other => panic!("no response to a sync: {other:?}"),
@@ -141,7 +142,7 @@ fn a_member_of_another_generation_changes_nothing() {
     let mut world = World::with_two();
     for generation in [0, 2] {
         let old = caller("A", generation);
-        let illegal = ClassicError::IllegalGeneration(Generation(1));
+        let illegal = KafkaMemberError::IllegalGeneration(Generation(1));
         assert_eq!(world.beat(&old), Err(illegal.clone()));
         assert_eq!(world.classic_commit(&old, 5), Err(illegal.clone()));
         world.sync(9, &old, &[("B", "stale")]);
@@ -158,14 +159,14 @@ fn when_a_member_joins_the_others_must_join_again() {
     world.classic_join(joining(5, "C"));
     assert_eq!(world.state(), GroupState::Assigning);
     for id in ["A", "B"] {
-        assert_eq!(world.beat(&caller(id, 1)), Err(ClassicError::RebalanceInProgress));
+        assert_eq!(world.beat(&caller(id, 1)), Err(KafkaMemberError::RebalanceInProgress));
         assert_eq!(world.classic_commit(&caller(id, 1), 7), Ok(()), "processed records can still be committed");
     }
     world.classic_join(joining_again(6, "A"));
     world.classic_join(joining_again(7, "B"));
     let joined = [5, 6, 7].map(|token| world.joined(token).expect("joined"));
     assert!(joined.iter().all(|joined| joined.generation == Generation(2) && joined.leader == member("A")));
-    assert_eq!(world.classic_commit(&caller("A", 2), 8), Err(ClassicError::RebalanceInProgress));
+    assert_eq!(world.classic_commit(&caller("A", 2), 8), Err(KafkaMemberError::RebalanceInProgress));
 }
 
 #[test]
@@ -175,7 +176,7 @@ fn a_rebalance_waits_for_a_member_until_its_time_out_and_then_continues_without_
     world.classic_join(joining_again(6, "A"));
     for _ in 0..3 {
         world.pass(6_000);
-        assert_eq!(world.beat(&caller("B", 1)), Err(ClassicError::RebalanceInProgress), "it is alive, but late");
+        assert_eq!(world.beat(&caller("B", 1)), Err(KafkaMemberError::RebalanceInProgress), "it is alive, but late");
     }
     world.pass(1_999);
     assert!(world.replies.is_empty(), "a member does not expire while its join waits");
@@ -190,7 +191,7 @@ fn a_silent_member_is_removed_when_its_session_ends() {
     world.pass(9_999);
     assert_eq!(world.beat(&caller("A", 1)), Ok(()));
     world.pass(1);
-    assert_eq!(world.beat(&caller("A", 1)), Err(ClassicError::RebalanceInProgress));
+    assert_eq!(world.beat(&caller("A", 1)), Err(KafkaMemberError::RebalanceInProgress));
     world.classic_join(joining_again(5, "A"));
     assert_eq!(world.joined(5).expect("joined").members.len(), 1);
 }
@@ -209,8 +210,8 @@ fn a_leader_that_never_sends_the_assignments_is_replaced() {
         world.pass(5_000);
     }
     assert_eq!(world.beat(&caller("A", 2)), Err(unknown("A")));
-    assert_eq!(world.synced(8), Err(ClassicError::RebalanceInProgress));
-    assert_eq!(world.synced(9), Err(ClassicError::RebalanceInProgress));
+    assert_eq!(world.synced(8), Err(KafkaMemberError::RebalanceInProgress));
+    assert_eq!(world.synced(9), Err(KafkaMemberError::RebalanceInProgress));
     world.classic_join(joining_again(10, "B"));
     world.classic_join(joining_again(11, "C"));
     let joined = world.joined(10).expect("joined");
@@ -241,10 +242,10 @@ fn a_returning_static_member_gets_its_assignment_and_fences_the_old_process() {
     assert!(joined.members.is_empty(), "it need not compute the assignment");
     world.sync(4, &caller("A2", 1), &[]);
     assert_eq!(world.synced(4), Ok(Bytes::from("for A")));
-    let old = ClassicCaller { instance_id: Some(instance_id("i")), ..caller("A", 1) };
-    assert_eq!(world.beat(&old), Err(ClassicError::FencedInstance { instance_id: instance_id("i") }));
+    let old = KafkaCaller { instance_id: Some(instance_id("i")), ..caller("A", 1) };
+    assert_eq!(world.beat(&old), Err(KafkaMemberError::FencedInstance { instance_id: instance_id("i") }));
     world.restart();
-    assert_eq!(world.beat(&old), Err(ClassicError::FencedInstance { instance_id: instance_id("i") }));
+    assert_eq!(world.beat(&old), Err(KafkaMemberError::FencedInstance { instance_id: instance_id("i") }));
 }
 
 #[test]
@@ -273,11 +274,11 @@ fn the_protocol_is_shared_by_all_members_and_preferred_by_most() {
     world.classic_join(joining_with(2, "B", &["sticky", "range"]));
     world.classic_join(joining_with(3, "C", &["sticky", "range"]));
     world.classic_join(joining_with(4, "D", &["x"]));
-    assert_eq!(world.joined(4), Err(ClassicError::InconsistentProtocol), "no protocol is shared");
+    assert_eq!(world.joined(4), Err(KafkaMemberError::InconsistentProtocol), "no protocol is shared");
     world.classic_join(ClassicJoin { protocol_type: "connect".to_owned(), ..joining_with(5, "E", &["sticky"]) });
-    assert_eq!(world.joined(5), Err(ClassicError::InconsistentProtocol));
+    assert_eq!(world.joined(5), Err(KafkaMemberError::InconsistentProtocol));
     world.classic_join(joining_with(6, "F", &[]));
-    assert_eq!(world.joined(6), Err(ClassicError::InconsistentProtocol));
+    assert_eq!(world.joined(6), Err(KafkaMemberError::InconsistentProtocol));
     world.pass(3_000);
     assert_eq!(world.joined(1).expect("joined").protocol, "sticky");
 }
@@ -296,7 +297,7 @@ fn a_group_has_members_of_one_protocol() {
     world.classic_leave("B").expect("a member");
     world.joins("M");
     world.classic_join(joining(9, "C"));
-    assert_eq!(world.joined(9), Err(ClassicError::InconsistentProtocol));
+    assert_eq!(world.joined(9), Err(KafkaMemberError::InconsistentProtocol));
 }
 
 #[test]
@@ -321,7 +322,7 @@ fn a_classic_group_continues_after_a_restart() {
     assert_eq!(world.synced(5), Ok(Bytes::from("for B")));
     world.classic_join(joining(6, "C"));
     world.restart();
-    assert_eq!(world.beat(&caller("A", 1)), Err(ClassicError::RebalanceInProgress));
+    assert_eq!(world.beat(&caller("A", 1)), Err(KafkaMemberError::RebalanceInProgress));
     for (token, id) in [(7, "A"), (8, "B"), (9, "C")] {
         world.classic_join(joining_again(token, id));
     }
@@ -408,8 +409,8 @@ impl Clients {
     }
 }
 
-fn known_caller((id, name): &(MemberId, Option<&'static str>), generation: u32) -> ClassicCaller {
-    ClassicCaller { instance_id: name.map(instance_id), ..caller(id.as_str(), generation) }
+fn known_caller((id, name): &(MemberId, Option<&'static str>), generation: u32) -> KafkaCaller {
+    KafkaCaller { instance_id: name.map(instance_id), ..caller(id.as_str(), generation) }
 }
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]

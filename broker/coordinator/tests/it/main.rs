@@ -3,6 +3,7 @@
 mod assignors;
 mod cases;
 mod classic;
+mod consumers;
 mod explore;
 mod groups;
 mod kit;

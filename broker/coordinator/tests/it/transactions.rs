@@ -3,6 +3,7 @@
 mod cases;
 mod execute;
 mod explore;
+mod kafka;
 mod kit;
 mod markers;
 mod model;

@@ -1,10 +1,12 @@
 //! Topics: create, list, describe, alter, delete, truncate, compact.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use levada_model::{Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
 use levada_partition::run_blocking;
 
+use crate::catalog::TO_BE_PARTITIONS;
 use crate::compaction::{CompactedTopic, PartitionCompaction};
 use crate::engine::Engine;
 use crate::error::TopicError;
@@ -16,13 +18,45 @@ impl Engine {
     /// # Errors
     /// See [`TopicError`].
     pub async fn create_topic(&self, who: &Principal, new: CreateTopic) -> Result<TopicDescription, TopicError> {
-        self.parts.context.authorize(who, Operation::Create, Resource::Topic(&new.name))?;
-        if new.name.is_internal() {
-            return Err(TopicError::Reserved(new.name));
-        }
+        self.authorize_creation(who, &new.name)?;
         let topics = self.parts.topics.clone();
         let topic = run_blocking(move || topics.create_topic(new)).await?;
         Ok(describe(&topic))
+    }
+
+    /// Checks whether [`create_topic`](Self::create_topic) would succeed, and changes nothing.
+    ///
+    /// # Errors
+    /// See [`TopicError`].
+    pub async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
+        self.authorize_creation(who, &new.name)?;
+        let topics = self.parts.topics.clone();
+        run_blocking(move || topics.check_new_topic(new)).await
+    }
+
+    /// Describes a topic. A missing one is created first, if the first produce would create it.
+    ///
+    /// # Errors
+    /// See [`TopicError`].
+    pub async fn describe_or_create_topic(
+        &self,
+        who: &Principal,
+        name: &TopicName,
+    ) -> Result<TopicDescription, TopicError> {
+        match self.describe_topic(who, name) {
+            Err(TopicError::NotFound(name)) if self.creates_topics() => {
+                self.authorize_creation(who, &name)?;
+                let new = CreateTopic { name, partitions: TO_BE_PARTITIONS, config: BTreeMap::new() };
+                Ok(describe(&*self.parts.topics.ensure_topic(new).await?))
+            }
+            described => described,
+        }
+    }
+
+    /// Whether the first produce to a topic creates it.
+    #[must_use]
+    pub fn creates_topics(&self) -> bool {
+        self.parts.writer.auto_create_topics
     }
 
     /// At most `limit` topics whose names come after `after`, including internal ones, without those that `who` may not
@@ -78,6 +112,22 @@ impl Engine {
         refuse_internal(name)?;
         let topic = self.parts.topics.alter_topic(name, change).await?;
         Ok(describe(&topic))
+    }
+
+    /// Checks whether [`alter_topic`](Self::alter_topic) would succeed, and changes nothing.
+    ///
+    /// # Errors
+    /// See [`TopicError`].
+    pub async fn check_topic_change(
+        &self,
+        who: &Principal,
+        name: &TopicName,
+        change: AlterTopic,
+    ) -> Result<(), TopicError> {
+        self.parts.context.authorize(who, Operation::Alter, Resource::Topic(name))?;
+        refuse_internal(name)?;
+        let (topics, name) = (self.parts.topics.clone(), name.clone());
+        run_blocking(move || topics.check_change(&name, &change)).await
     }
 
     /// Deletes a topic with all its records.
@@ -143,6 +193,11 @@ impl Engine {
     ) -> Result<Vec<(PartitionIndex, PartitionCompaction)>, TopicError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Topic(name))?;
         self.parts.compaction.states(name).await
+    }
+
+    fn authorize_creation(&self, who: &Principal, name: &TopicName) -> Result<(), TopicError> {
+        self.parts.context.authorize(who, Operation::Create, Resource::Topic(name))?;
+        if name.is_internal() { Err(TopicError::Reserved(name.clone())) } else { Ok(()) }
     }
 }
 

@@ -3,9 +3,9 @@
 use std::fmt;
 
 use levada_extension::{ModuleBusy, ModuleCallError};
-use levada_log::{AppendError, StorageError};
+use levada_log::{AppendError, BatchError, RecordsError, StorageError};
 use levada_model::{
-    Denied, ModuleRef, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicName, limits,
+    Denied, LeaderEpoch, ModuleRef, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicName, limits,
 };
 use levada_partition::{PartitionError, PartitionUnavailable};
 use thiserror::Error;
@@ -302,4 +302,51 @@ pub enum ProduceError {
     /// The disk failed or is full, so no producer id can be assigned.
     #[error("no producer id can be assigned now: {0}")]
     Fenced(String),
+}
+
+/// Why the batch of a Kafka producer was not stored.
+#[derive(Debug, Error)]
+pub enum KafkaProduceError {
+    /// The topic or the transaction refuses it.
+    #[error(transparent)]
+    Refused(#[from] ProduceError),
+    /// The topic has no such partition.
+    #[error("the topic has no partition {0}")]
+    NoPartition(PartitionIndex),
+    /// The bytes are not a v2 batch.
+    #[error("invalid batch: {0}")]
+    Format(#[from] BatchError),
+    /// Its records cannot be read.
+    #[error("invalid batch: {0}")]
+    Records(#[from] RecordsError),
+    /// The topic refuses one of its records.
+    #[error("record {index}: {fault}")]
+    Record {
+        /// Index of the record in the batch.
+        index: u32,
+        /// What is wrong.
+        fault: RecordFault,
+    },
+    /// The cluster did not assign the producer id, or assigned it for transactions.
+    #[error("this cluster did not assign producer id {0} for records outside of transactions; restart the producer")]
+    UnknownProducer(ProducerId),
+    /// The partition rejected it, or failed.
+    #[error(transparent)]
+    Partition(#[from] PartitionError),
+}
+
+/// Why a Kafka client cannot read a partition.
+#[derive(Debug, Error)]
+pub enum KafkaReadError {
+    /// As for every reader.
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    /// The client knows another leader epoch than this node.
+    #[error("the request has leader epoch {requested}, but the partition has {current}")]
+    LeaderEpoch {
+        /// The epoch in the request.
+        requested: LeaderEpoch,
+        /// The epoch of the partition.
+        current: LeaderEpoch,
+    },
 }

@@ -20,7 +20,7 @@ pub enum TopicError {
     #[error("topic {0} exists")]
     Exists(TopicName),
     /// The name is reserved for the broker's own topics.
-    #[error("names that begin with __ are reserved for the broker; {0} does")]
+    #[error("the name {0} is reserved for the broker's own topics; choose another name")]
     Reserved(TopicName),
     /// The broker's own topics cannot be changed by this call.
     #[error("{0} is the broker's own topic and cannot be changed")]

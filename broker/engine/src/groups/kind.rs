@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use levada_coordinator::{AssignTask, Coordinator, CoordinatorOptions, Now, OffsetsMarker, Step, TransactionalAppend};
+use levada_coordinator::{
+    AssignTask, ClassicResponse, Coordinator, CoordinatorOptions, Now, OffsetsMarker, Step, TransactionalAppend,
+};
 use levada_log::{CoordinatorEpoch, Marker};
 use levada_model::{MemberId, Tick, TopicName, limits};
 use levada_partition::Partition;
 
 use super::assignors;
+use super::responses::WaitingRequests;
 use crate::catalog::Catalog;
 use crate::modules::Modules;
 use crate::shards::{Entry, Kind, ShardContext, StepParts, Stored, outcome_of, transaction_end};
@@ -17,11 +20,12 @@ pub(crate) struct GroupKind {
     options: CoordinatorOptions,
     /// For assignors that are modules.
     modules: Arc<Modules>,
+    pub(super) waiting: WaitingRequests,
 }
 
 impl GroupKind {
     pub(super) fn new(options: CoordinatorOptions, modules: Arc<Modules>) -> Self {
-        Self { options, modules }
+        Self { options, modules, waiting: WaitingRequests::default() }
     }
 }
 
@@ -29,7 +33,7 @@ impl Kind for GroupKind {
     type Machine = Coordinator;
     type Step<T> = Step<T>;
     type Watched = MemberId;
-    type Effects = Vec<AssignTask>;
+    type Effects = (Vec<AssignTask>, Vec<ClassicResponse>);
 
     const NAME: &'static str = "groups";
     const PARTITIONS: u32 = limits::CONSUMER_OFFSETS_PARTITIONS;
@@ -70,8 +74,7 @@ impl Kind for GroupKind {
     }
 
     fn parts<T>(step: Step<T>) -> StepParts<T, Self> {
-        // Replies are for members of the classic protocol, which the broker does not speak yet.
-        let Step { result: answer, records, transactional, changed, assign, responses: _ } = step;
+        let Step { result: answer, records, transactional, changed, assign, responses } = step;
         let entry = if let Some(transactional) = transactional {
             // One batch is one or the other.
             assert!(records.is_empty(), "a step is plain, or part of a transaction");
@@ -80,10 +83,13 @@ impl Kind for GroupKind {
             (!records.is_empty()).then_some(Entry::Records(records))
         };
         let news = changed.into_iter().map(|(_, member)| member).collect();
-        StepParts { result: answer, entry, news, effects: assign }
+        StepParts { result: answer, entry, news, effects: (assign, responses) }
     }
 
-    fn start_effects(shard: &ShardContext<'_, Self>, tasks: Vec<AssignTask>) {
+    fn start_effects(shard: &ShardContext<'_, Self>, (tasks, responses): Self::Effects) {
+        for response in responses {
+            shard.set().kind().waiting.respond(response, shard.receipt());
+        }
         shard.set().context().counters.group_rebalances.add(tasks.len() as u64);
         for task in tasks {
             start_assignment(shard, task);

@@ -35,7 +35,7 @@ impl Groups {
         let coordinator = self.shards.ensure_by_key(group.as_str()).await?;
         let topics = join.topics.clone();
         let member = NewMember {
-            member_id: MemberId::new(&random_id().simple().to_string()).expect("32 digits are a valid id"),
+            member_id: new_member_id(),
             instance_id: join.instance_id,
             client: join.client,
             topics: join.topics,
@@ -177,6 +177,12 @@ impl Groups {
         });
         commits.collect()
     }
+}
+
+/// A random member id.
+#[must_use]
+pub fn new_member_id() -> MemberId {
+    MemberId::new(&random_id().simple().to_string()).expect("32 digits are a valid id")
 }
 
 /// Partitions with the names of their topics.

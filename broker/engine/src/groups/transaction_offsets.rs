@@ -141,20 +141,7 @@ impl Groups {
         let step = coordinator.step(|machine, now, _| {
             machine.add_transaction_offsets(now, &group, member_id.as_ref(), transaction, commits)
         });
-        let Err(error) = step.await.map_err(GroupError::from)? else { return Ok(()) };
-        Err(PendingOffsetsError::Group(match error {
-            AddOffsetsError::ProducerFenced => return Err(PendingOffsetsError::ProducerFenced),
-            AddOffsetsError::TransactionOpen(_) => return Err(PendingOffsetsError::TransactionOpen),
-            AddOffsetsError::Member(error) => member_error(error),
-            AddOffsetsError::Standalone(StandaloneError::Active(members)) => GroupError::Active(members),
-            AddOffsetsError::NotOwned(indexes) => not_held(&offsets, &indexes),
-            AddOffsetsError::TooManyTransactions { limit } => {
-                GroupError::TooManyPending { limit, of: "transactions with offsets" }
-            }
-            AddOffsetsError::TooManyOffsets { limit } => {
-                GroupError::TooManyPending { limit, of: "offsets of transactions" }
-            }
-        }))
+        step.await.map_err(GroupError::from)?.map_err(|error| pending_error(error, &offsets))
     }
 
     /// The commit for an offset, or what is wrong with it.
@@ -184,4 +171,21 @@ fn not_held(offsets: &[TransactionOffset], indexes: &[usize]) -> GroupError {
         (topic, partition, Refusal::NotOwned.to_string())
     });
     GroupError::IllegalGeneration(GroupCommitted { refused: refused.collect(), ..GroupCommitted::default() })
+}
+
+/// Why the coordinator rejected these offsets of a transaction.
+pub(super) fn pending_error(error: AddOffsetsError, offsets: &[TransactionOffset]) -> PendingOffsetsError {
+    PendingOffsetsError::Group(match error {
+        AddOffsetsError::ProducerFenced => return PendingOffsetsError::ProducerFenced,
+        AddOffsetsError::TransactionOpen(_) => return PendingOffsetsError::TransactionOpen,
+        AddOffsetsError::Member(error) => member_error(error),
+        AddOffsetsError::Standalone(StandaloneError::Active(members)) => GroupError::Active(members),
+        AddOffsetsError::NotOwned(indexes) => not_held(offsets, &indexes),
+        AddOffsetsError::TooManyTransactions { limit } => {
+            GroupError::TooManyPending { limit, of: "transactions with offsets" }
+        }
+        AddOffsetsError::TooManyOffsets { limit } => {
+            GroupError::TooManyPending { limit, of: "offsets of transactions" }
+        }
+    })
 }

@@ -64,7 +64,8 @@ impl RecordWriter {
         } else if let Some(error) = refusal {
             return Err(if stored.is_empty() { error } else { ProduceError::Incomplete(Box::new(error)) });
         } else {
-            let checked = self.validate_batches(topic, state, partition.index(), checked).await?;
+            let Checked { batches, keyless, .. } = checked;
+            let batches = self.validate_batches(topic, state, partition.index(), batches).await?;
             let parts = match transaction {
                 Some(transaction) => {
                     let partitions = BTreeSet::from([partition.index()]);
@@ -73,7 +74,6 @@ impl RecordWriter {
                 }
                 None => None,
             };
-            let Checked { batches, keyless, .. } = checked;
             let append = NewAppend { batches, check: SequenceCheck::Producer, expected_offset, keyless };
             let results = match partition.push(append) {
                 Err(error) => vec![Err(error); headers.len()],
@@ -120,27 +120,27 @@ impl RecordWriter {
     }
 
     /// Returns the batches if the topic's validator accepts all records.
-    async fn validate_batches(
+    pub(super) async fn validate_batches(
         &self,
         topic: &Topic,
         state: &TopicState,
         partition: PartitionIndex,
-        checked: Checked,
-    ) -> Result<Checked, ProduceError> {
+        batches: Vec<BatchBuf>,
+    ) -> Result<Vec<BatchBuf>, ProduceError> {
         if state.validator.is_none() {
-            return Ok(checked);
+            return Ok(batches);
         }
-        let bytes = checked.batches.iter().map(|batch| batch.header().size_bytes).sum();
+        let bytes = batches.iter().map(|batch| batch.header().size_bytes).sum();
         let name = topic.name().clone();
-        let (checked, sections) = run_cpu_work(CpuWork::Unpack, bytes, move || {
-            let sections = checked.batches.iter().map(|batch| modules::section(&name, partition, batch));
+        let (batches, sections) = run_cpu_work(CpuWork::Unpack, bytes, move || {
+            let sections = batches.iter().map(|batch| modules::section(&name, partition, batch));
             let sections: Result<Vec<_>, _> = sections.collect();
-            (checked, sections)
+            (batches, sections)
         })
         .await;
         let sections = sections.map_err(|error| ProduceError::Batch { index: 0, detail: error.to_string() })?;
         modules::validate_batches(&self.context, topic, state, partition, sections).await?;
-        Ok(checked)
+        Ok(batches)
     }
 
     /// Parses and checks batches.
@@ -239,12 +239,12 @@ impl Checked {
 }
 
 /// The numbers by which the partition recognizes a repeated batch.
-fn numbers(header: &BatchHeader) -> Option<AppendNumbers> {
+pub(super) fn numbers(header: &BatchHeader) -> Option<AppendNumbers> {
     let producer = header.producer_id.map(|id| (id, header.producer_epoch, header.base_sequence));
     repeats::numbers((producer, SequenceCheck::Producer), header.record_count as usize)
 }
 
-fn check_header(config: &TopicConfig, header: &BatchHeader) -> Result<(), String> {
+pub(super) fn check_header(config: &TopicConfig, header: &BatchHeader) -> Result<(), String> {
     if header.is_control() {
         return Err("only the broker writes control batches".to_owned());
     }
@@ -302,16 +302,20 @@ struct CheckedBatch {
     keyless: Option<u32>,
 }
 
-/// Checks every record.
-fn check_batch(config: &TopicConfig, batch: &BatchBuf, now: Timestamp) -> Result<CheckedBatch, RecordsError> {
+/// The largest size that the records of a batch may have when they are unpacked.
+pub(super) fn unpacked_bytes_max(config: &TopicConfig, header: &BatchHeader) -> usize {
     // Unpacking stops at the size of this many records of the largest size. The limit for a batch is independent of
     // their number, so that a reader of one record never has to unpack more.
     let record_bytes_max = config.max_message_bytes + RECORD_OVERHEAD_BYTES_MAX;
     let batch_bytes_max = limits::UNPACKED_BYTES_MAX.max(record_bytes_max);
-    let count = usize::try_from(batch.header().record_count).unwrap_or(usize::MAX);
-    let unpacked_bytes_max = record_bytes_max.saturating_mul(count).min(batch_bytes_max);
+    let count = usize::try_from(header.record_count).unwrap_or(usize::MAX);
+    record_bytes_max.saturating_mul(count).min(batch_bytes_max)
+}
+
+/// Checks every record.
+fn check_batch(config: &TopicConfig, batch: &BatchBuf, now: Timestamp) -> Result<CheckedBatch, RecordsError> {
     let (mut times, mut keyless) = (Vec::new(), None);
-    batch.check_records(unpacked_bytes_max, |record| {
+    batch.check_records(unpacked_bytes_max(config, batch.header()), |record| {
         times.push(record.timestamp);
         if !record.has_key {
             keyless.get_or_insert(record.index);

@@ -41,7 +41,7 @@ pub(super) fn numbers((producer, check): Producer, record_count: usize) -> Optio
     let is_numbered = match check {
         SequenceCheck::Key => true,
         // Only a request with the key gets the result for the key.
-        SequenceCheck::Producer => !is_derived(producer_id),
+        SequenceCheck::Producer | SequenceCheck::Continued { .. } => !is_derived(producer_id),
         SequenceCheck::Assigned | SequenceCheck::Marker => false,
     };
     let record_count = u32::try_from(record_count).ok()?;

@@ -231,8 +231,10 @@ impl Reconciler {
         }
         let topic = self.catalog.get(name)?;
         let state = topic.state_full();
-        let retiring = state.partitions().filter(|partition| partition.index().0 >= state.active_count);
-        let empty: Vec<_> = retiring.filter(|partition| partition.is_available() && shut_if_empty(partition)).collect();
+        let retiring = state.partitions[state.active_count as usize..].iter().flatten();
+        // Only from the end: Kafka's clients need partition numbers without gaps.
+        let empty: Vec<_> =
+            retiring.rev().take_while(|partition| partition.is_available() && shut_if_empty(partition)).collect();
         if empty.is_empty() {
             return None;
         }
@@ -296,11 +298,10 @@ impl Difference<'_> {
 
 /// Stops a retiring partition, if it holds nothing.
 fn shut_if_empty(partition: &Partition) -> bool {
-    partition.stop_appends(StopReason::Retiring);
     if partition.log_start() != partition.high_watermark() {
         return false;
     }
-    // The end of a transaction may still have come until it accepts nothing at all.
+    // Appends may still have come until it accepts nothing at all.
     partition.stop_appends(StopReason::Dropping);
     let is_empty = partition.log_start() == partition.high_watermark();
     if !is_empty {

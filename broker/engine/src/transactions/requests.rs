@@ -122,6 +122,7 @@ pub(super) fn init_reply<T>(result: Result<Progress<T>, InitError>) -> Result<Re
         Ok(Progress::Wait(id)) => Ok(Reply::Wait(id)),
         Err(InitError::NeedsProducerId) => Ok(Reply::NeedsProducerId),
         Err(InitError::InvalidTimeout { min, max }) => Err(TransactionError::InvalidTimeout { min, max }),
+        Err(InitError::ProducerFenced) => Err(TransactionError::ProducerFenced),
         Err(InitError::ReservedId) => Err(TransactionError::ReservedId),
         Err(InitError::TooManyIds { limit }) => Err(TransactionError::TooManyIds { limit }),
     }

@@ -113,7 +113,7 @@ async fn requests_that_cannot_be_stored_at_all_are_refused_as_a_whole() {
     let refused = async |topic: &str, request| engine.produce(&me(), &name(topic), request).await.expect_err("refused");
     assert!(matches!(refused("t", request(Vec::new())).await, ProduceError::Empty));
     assert!(matches!(refused("none", request(vec![record("", "1")])).await, ProduceError::NotFound(_)));
-    assert!(matches!(refused("__x", request(vec![record("", "1")])).await, ProduceError::Internal(_)));
+    assert!(matches!(refused("__audit", request(vec![record("", "1")])).await, ProduceError::Internal(_)));
     let parted = ProduceRequest { expected_offset: Some(Offset(0)), ..request(vec![to(0, "1"), to(1, "2")]) };
     assert!(matches!(refused("t", parted).await, ProduceError::OnePartition(_)));
     let unnamed = ProduceRequest { expected_offset: Some(Offset(0)), ..request(vec![record("k", "1")]) };

@@ -216,7 +216,7 @@ async fn topics_are_created_by_producing_only_where_that_is_wished() {
     let engine = Engine::open(EngineOptions { auto_create_topics: true, ..bench.options() }).expect("opens");
     assert_eq!(offsets(&produce(&engine, "new", vec![record("", "x")]).await), [0]);
     assert_eq!(engine.describe_topic(&me(), &name("new")).expect("there").partition_count, 1);
-    let internal = engine.produce(&me(), &name("__new"), request(vec![record("", "x")])).await;
+    let internal = engine.produce(&me(), &name("__modules"), request(vec![record("", "x")])).await;
     assert!(matches!(internal, Err(ProduceError::Internal(_))));
     engine.close().await.expect("closed");
     let refused = bench.open().produce(&me(), &name("newer"), request(vec![record("", "x")])).await;

@@ -49,7 +49,7 @@ async fn what_cannot_be_created_is_refused_by_its_reason() {
         engine.create_topic(&me(), new).await.expect_err("refused")
     };
     assert!(matches!(refused("t", 1, &[]).await, TopicError::Exists(_)));
-    assert!(matches!(refused("__t", 1, &[]).await, TopicError::Reserved(_)));
+    assert!(matches!(refused("__processor.t", 1, &[]).await, TopicError::Reserved(_)));
     assert!(matches!(refused("u", 0, &[]).await, TopicError::PartitionCount { got: 0, max: 10_000 }));
     assert!(matches!(refused("u", 10_001, &[]).await, TopicError::PartitionCount { .. }));
     let unknown = refused("u", 1, &[("retention", json!(1))]).await;
@@ -100,16 +100,20 @@ async fn a_change_counts_a_version_and_is_refused_at_another_one() {
 async fn surplus_partitions_retire_are_dropped_when_empty_and_come_back_at_their_old_end() {
     let (bench, _) = Bench::sim();
     let mut engine = bench.open();
-    create(&engine, "t", 4, &[("retention.ms", json!(1_000))]).await;
+    create(&engine, "t", 5, &[("retention.ms", json!(1_000))]).await;
     produce(&engine, "t", vec![to(0, "a"), to(1, "b"), to(1, "c"), to(3, "d")]).await;
     let altered = alter(&engine, 1).await;
     assert_eq!(altered.partition_count, 1);
     use PartitionState::{Active, Retiring};
-    assert_eq!(states(&altered), [(0, Active), (1, Retiring), (3, Retiring)], "the empty one is gone at once");
+    assert_eq!(
+        states(&altered),
+        [(0, Active), (1, Retiring), (2, Retiring), (3, Retiring)],
+        "the empty one at the end is gone at once"
+    );
     assert_eq!(all(&engine, "t", 1, 0).await.len(), 2, "still readable");
-    let refused = engine.produce(&me(), &name("t"), request(vec![to(1, "no"), to(2, "no")])).await;
+    let refused = engine.produce(&me(), &name("t"), request(vec![to(1, "no"), to(4, "no")])).await;
     let Err(ProduceError::Records(faults)) = refused else { panic!("retiring") };
-    assert_eq!(faults, [(0, RecordFault::Retiring(p(1))), (1, RecordFault::NoPartition(p(2)))]);
+    assert_eq!(faults, [(0, RecordFault::Retiring(p(1))), (1, RecordFault::NoPartition(p(4)))]);
     for key in 0..20 {
         let produced = produce(&engine, "t", vec![record(&key.to_string(), "e")]).await;
         assert_eq!(produced.records[0].as_ref().expect("stored").partition, p(0));
@@ -120,7 +124,7 @@ async fn surplus_partitions_retire_are_dropped_when_empty_and_come_back_at_their
 
     // One comes back before it is emptied, with what it holds and a higher term.
     let altered = alter(&engine, 2).await;
-    assert_eq!(states(&altered), [(0, Active), (1, Active), (3, Retiring)]);
+    assert_eq!(states(&altered), [(0, Active), (1, Active), (2, Retiring), (3, Retiring)]);
     assert_eq!(altered.partitions[1].leader_epoch, LeaderEpoch(1));
     assert_eq!(offsets(&produce(&engine, "t", vec![to(1, "f")]).await), [2]);
     let fetched = fetch(&engine, "t", 1, StartPosition::Offset(Offset(2))).await.expect("a read");

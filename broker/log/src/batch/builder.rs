@@ -42,6 +42,8 @@ pub struct BatchBuilder {
     /// Room for the header, then the records, not yet compressed.
     bytes: BytesMut,
     record_count: u32,
+    /// The offset delta of the first record.
+    pub(super) first_delta: u32,
     base_timestamp: Timestamp,
     max_timestamp: Timestamp,
 }
@@ -52,7 +54,14 @@ impl BatchBuilder {
     pub fn new(new: NewBatch, capacity_bytes: usize) -> Self {
         let mut bytes = BytesMut::with_capacity(HEADER_BYTES + capacity_bytes);
         bytes.put_bytes(0, HEADER_BYTES);
-        Self { new, bytes, record_count: 0, base_timestamp: Timestamp(0), max_timestamp: Timestamp(i64::MIN) }
+        Self {
+            new,
+            bytes,
+            record_count: 0,
+            first_delta: 0,
+            base_timestamp: Timestamp(0),
+            max_timestamp: Timestamp(i64::MIN),
+        }
     }
 
     /// Adds one record.
@@ -62,7 +71,7 @@ impl BatchBuilder {
         }
         // Wraps as the reader's sum does, so that no pair of timestamps is out of reach.
         let timestamp_delta = timestamp.0.wrapping_sub(self.base_timestamp.0);
-        let offset_delta = i64::from(self.record_count);
+        let offset_delta = i64::from(self.first_delta + self.record_count);
         let headers = as_i32(record.headers.len());
         let headers_size: usize =
             record.headers.iter().map(|h| part_size(Some(h.name.as_bytes())) + part_size(h.value.as_deref())).sum();
@@ -101,7 +110,7 @@ impl BatchBuilder {
     /// `limits::BATCH_BYTES_MAX`.
     pub fn finish(self) -> Result<BatchBuf, CompressionError> {
         assert!(self.record_count > 0, "a batch has at least one record");
-        let Self { new, bytes, record_count, base_timestamp, max_timestamp } = self;
+        let Self { new, bytes, record_count, first_delta, base_timestamp, max_timestamp } = self;
         let bytes = match Codec::of(new.compression) {
             None => bytes,
             Some(codec) => codec.pack(&bytes, HEADER_BYTES)?,
@@ -114,7 +123,7 @@ impl BatchBuilder {
             leader_epoch: LeaderEpoch(-1),
             crc: 0,
             attributes: header::attributes(new.compression, new.transactional, new.control),
-            last_offset_delta: record_count - 1,
+            last_offset_delta: first_delta + record_count - 1,
             base_timestamp,
             max_timestamp,
             producer_id: new.producer.map(|(id, ..)| id),

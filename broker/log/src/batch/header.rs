@@ -16,6 +16,8 @@ const MAGIC_AT: usize = 16;
 const CRC_AT: usize = 17;
 const ATTRIBUTES_AT: usize = 21;
 const MAX_TIMESTAMP_AT: usize = 35;
+const PRODUCER_ID_AT: usize = 43;
+const PRODUCER_EPOCH_AT: usize = 51;
 const BASE_SEQUENCE_AT: usize = 53;
 
 const MAGIC: i8 = 2;
@@ -282,9 +284,26 @@ impl BatchBuf {
     /// computes the CRC again.
     pub fn set_append_time(&mut self, now: Timestamp) {
         self.header.attributes |= APPEND_TIME_BIT;
-        self.header.max_timestamp = now;
         put(&mut self.bytes, ATTRIBUTES_AT, self.header.attributes.to_be_bytes());
-        put(&mut self.bytes, MAX_TIMESTAMP_AT, now.0.to_be_bytes());
+        self.set_max_timestamp(now);
+    }
+
+    /// Sets the largest timestamp, and computes the CRC again.
+    pub fn set_max_timestamp(&mut self, largest: Timestamp) {
+        self.header.max_timestamp = largest;
+        put(&mut self.bytes, MAX_TIMESTAMP_AT, largest.0.to_be_bytes());
+        self.header.crc = crc_of(&self.bytes);
+        put(&mut self.bytes, CRC_AT, self.header.crc.to_be_bytes());
+    }
+
+    /// Replaces the id and epoch of a batch that has a producer, and computes the CRC again if they differ.
+    pub fn set_producer(&mut self, id: ProducerId, epoch: ProducerEpoch) {
+        if (self.header.producer_id, self.header.producer_epoch) == (Some(id), epoch) {
+            return;
+        }
+        (self.header.producer_id, self.header.producer_epoch) = (Some(id), epoch);
+        put(&mut self.bytes, PRODUCER_ID_AT, id.0.to_be_bytes());
+        put(&mut self.bytes, PRODUCER_EPOCH_AT, epoch.0.to_be_bytes());
         self.header.crc = crc_of(&self.bytes);
         put(&mut self.bytes, CRC_AT, self.header.crc.to_be_bytes());
     }

@@ -59,6 +59,14 @@ impl Marker {
     /// ```
     #[must_use]
     pub fn batch(self, producer_id: ProducerId, producer_epoch: ProducerEpoch, timestamp: Timestamp) -> BatchBuf {
+        let producer = Some((producer_id, producer_epoch, Sequence(-1)));
+        let new = NewBatch { producer, transactional: true, control: true, ..NewBatch::default() };
+        let mut builder = BatchBuilder::new(new, KEY_BYTES + VALUE_BYTES);
+        builder.push(timestamp, &self.record());
+        builder.finish().expect("nothing is compressed")
+    }
+
+    fn record(self) -> Record {
         let kind = match self.end {
             TransactionEnd::Abort => ABORT,
             TransactionEnd::Commit => COMMIT,
@@ -68,11 +76,7 @@ impl Marker {
         key.put_i16(kind);
         value.put_i16(VERSION);
         value.put_i32(self.coordinator_epoch.0);
-        let producer = Some((producer_id, producer_epoch, Sequence(-1)));
-        let new = NewBatch { producer, transactional: true, control: true, ..NewBatch::default() };
-        let mut builder = BatchBuilder::new(new, KEY_BYTES + VALUE_BYTES);
-        builder.push(timestamp, &Record { key: Some(key.into()), value: Some(value.into()), headers: Vec::new() });
-        builder.finish().expect("nothing is compressed")
+        Record { key: Some(key.into()), value: Some(value.into()), headers: Vec::new() }
     }
 }
 
@@ -86,6 +90,16 @@ impl Batch {
 }
 
 impl BatchBuf {
+    /// A gap batch: a control batch without a producer, which moves a Kafka consumer past offsets without records. It is
+    /// never stored. Its one record looks like a commit marker, and has the last offset.
+    #[must_use]
+    pub fn gap(last_offset_delta: i32, now: Timestamp) -> Self {
+        let mut builder = BatchBuilder::new(NewBatch { control: true, ..NewBatch::default() }, KEY_BYTES + VALUE_BYTES);
+        builder.first_delta = last_offset_delta.try_into().expect("a gap has an offset");
+        builder.push(now, &Marker { end: TransactionEnd::Commit, coordinator_epoch: CoordinatorEpoch(0) }.record());
+        builder.finish().expect("nothing is compressed")
+    }
+
     /// As [`Batch::control`].
     #[must_use]
     pub fn control(&self) -> Option<Marker> {

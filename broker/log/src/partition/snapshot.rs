@@ -14,12 +14,12 @@ use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use super::identity::LogIdentity;
 use super::listing::{Kind, UNFINISHED};
 use super::state::State;
-use crate::producers::{KeyedAppend, Producer, Producers, Remembered, RememberedMarker};
+use crate::producers::{KeyedAppend, LastRecord, Producer, Producers, Remembered, RememberedMarker};
 use crate::{CoordinatorEpoch, Storage, StorageError, TransactionEnd, replace_file};
 
 const MAGIC: u32 = u32::from_be_bytes(*b"LVPS");
-/// Version 2 added transactions, version 3 the partition.
-const VERSIONS: std::ops::RangeInclusive<u16> = 1..=3;
+/// Version 2 added transactions, version 3 the partition, version 4 the last record of an earlier epoch.
+const VERSIONS: std::ops::RangeInclusive<u16> = 1..=4;
 const CRC_BYTES: usize = 4;
 /// What is written where no transaction is open.
 const NOT_OPEN: i64 = -1;
@@ -88,6 +88,11 @@ pub(super) fn encode(producers: &Producers, identity: Option<LogIdentity>, offse
             bytes.put_i64(batch.timestamp.0);
         }
         encode_transactions(&mut bytes, producer);
+        bytes.put_u8(producer.earlier.is_some().into());
+        if let Some(LastRecord { epoch, sequence }) = producer.earlier {
+            bytes.put_i16(epoch.0);
+            bytes.put_i32(sequence.0);
+        }
     }
     for (id, key) in producers.keys() {
         bytes.put_i64(id.0);
@@ -155,7 +160,13 @@ fn decode(bytes: &[u8], identity: Option<LogIdentity>) -> Option<(Offset, Produc
         let count = body.try_get_u8().ok()?;
         let batches = (0..count).map(|_| decode_batch(&mut body)).collect::<Option<VecDeque<_>>>()?;
         let (open_since, marker) = if version == 1 { (None, None) } else { decode_transactions(&mut body)? };
-        producers.insert_producer(id, Producer { epoch, batches, last_append, open_since, marker });
+        let earlier = if version >= 4 && body.try_get_u8().ok()? != 0 {
+            let epoch = ProducerEpoch(body.try_get_i16().ok()?);
+            Some(LastRecord { epoch, sequence: Sequence(body.try_get_i32().ok()?) })
+        } else {
+            None
+        };
+        producers.insert_producer(id, Producer { epoch, batches, last_append, open_since, marker, earlier });
     }
     while body.has_remaining() {
         let id = ProducerId(body.try_get_i64().ok()?);

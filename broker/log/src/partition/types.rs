@@ -120,10 +120,34 @@ pub enum SequenceCheck {
     /// A batch of a transaction that has no sequence of its own: the partition assigns it the next of its producer and
     /// epoch, which is written into its header. So it is never a repeat, and batches with their own sequences continue after it.
     Assigned,
+    /// A batch of a transaction whose client continues its sequences across transactions, as before KIP-890. The first batch of
+    /// a transaction follows the producer's last record. A sequence of an earlier transaction is not a duplicate. If the log knows
+    /// no record of the producer, it accepts any first sequence.
+    Continued {
+        /// The epoch in which the client started. If the last record is older, the first sequence is 0.
+        since: ProducerEpoch,
+    },
     /// A coordinator's marker, the one kind of control batch that is accepted, and by this check alone. Its epoch must
     /// be higher than the producer's, and is the producer's from then on (KIP-890, KIP-1228). The same end by the same
     /// epoch again is a duplicate. Where no transaction is open it is stored too: it fences.
     Marker,
+}
+
+/// What a log remembers of one producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProducerState {
+    /// Its id.
+    pub producer_id: ProducerId,
+    /// The epoch of its last batch or marker.
+    pub producer_epoch: ProducerEpoch,
+    /// The sequence of its last record, if that is known.
+    pub last_sequence: Option<Sequence>,
+    /// The time of its last append, by the broker's clock.
+    pub last_append: Timestamp,
+    /// The epoch of the coordinator that wrote its last marker.
+    pub coordinator_epoch: Option<crate::CoordinatorEpoch>,
+    /// The first offset of its open transaction.
+    pub open_since: Option<Offset>,
 }
 
 /// One batch on its way into the log.

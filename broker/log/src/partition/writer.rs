@@ -172,6 +172,12 @@ impl PartitionLog {
         self.producers.open()
     }
 
+    /// The producers that the log remembers, by id.
+    #[must_use]
+    pub fn producer_states(&self) -> Vec<crate::ProducerState> {
+        self.producers.states()
+    }
+
     /// First offset of the transaction that a producer has open here, as what was staged leaves it.
     #[must_use]
     pub fn open_since(&self, producer_id: ProducerId) -> Option<Offset> {

@@ -17,7 +17,7 @@ fn header(id: ProducerId, epoch: i16, sequence: i32, records: usize) -> BatchHea
 }
 
 fn judging(now: i64) -> Judging {
-    Judging { now: Timestamp(now), expiration_ms: EXPIRATION_MS, ignore_epoch: false }
+    Judging { now: Timestamp(now), expiration_ms: EXPIRATION_MS, continued_since: None, ignore_epoch: false }
 }
 
 fn at(now: i64) -> AppendTimes {

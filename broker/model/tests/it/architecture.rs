@@ -35,7 +35,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("levada-client", &["levada-api", "levada-model"]),
     ("levada-server", &["levada-api", "levada-engine", "levada-extension", "levada-log", "levada-model"]),
-    ("levada-node", &["levada-engine", "levada-extension", "levada-log", "levada-model", "levada-server"]),
+    ("levada-kafka", &["levada-engine", "levada-extension", "levada-log", "levada-model"]),
+    (
+        "levada-node",
+        &["levada-engine", "levada-extension", "levada-kafka", "levada-log", "levada-model", "levada-server"],
+    ),
     (
         "levada-cli",
         &[
@@ -71,7 +75,18 @@ const ARROWS: &[(&str, &[&str])] = &[
 /// Libraries that only some crates may name.
 const RESERVED: &[(&str, &[&str])] = &[
     ("axum", &["levada-server"]),
-    ("tokio", &["levada-partition", "levada-engine", "levada-server", "levada-node", "levada-client", "levada-cli"]),
+    (
+        "tokio",
+        &[
+            "levada-partition",
+            "levada-engine",
+            "levada-server",
+            "levada-kafka",
+            "levada-node",
+            "levada-client",
+            "levada-cli",
+        ],
+    ),
     ("wasmtime", &["levada-host"]),
     ("anyhow", &["levada-cli"]),
 ];
@@ -149,12 +164,13 @@ fn released() -> Vec<(String, Vec<String>)> {
 #[test]
 fn nothing_that_is_only_for_tests_is_released() {
     let released = released();
-    for name in ["levada-metadata", "levada-log", "levada-partition", "levada-engine", "levada-server"] {
+    for name in ["levada-metadata", "levada-log", "levada-partition", "levada-engine", "levada-server", "levada-kafka"]
+    {
         let crates: Vec<_> = released.iter().filter(|(found, _)| found == name).collect();
         assert!(!crates.is_empty(), "the program is built from {name}");
-        let planted = crates
-            .iter()
-            .any(|(_, features)| features.iter().any(|feature| feature == "sim" || feature == "arbitrary"));
+        let planted = crates.iter().any(|(_, features)| {
+            features.iter().any(|feature| ["sim", "arbitrary", "testing"].contains(&feature.as_str()))
+        });
         assert!(!planted, "a release has what is only for the tests of {name}");
     }
     for name in ["levada-history", "levada-doubles"] {

@@ -32,14 +32,25 @@ impl Partition {
     /// # Errors
     /// When it is not accepted. Then nothing of it is stored.
     pub fn push(self: &Arc<Self>, append: NewAppend) -> Result<PendingAppend, PartitionError> {
+        self.enqueue(append.is_without_records(), append)
+    }
+
+    /// As [`push`](Self::push), for a producer that cannot know that a partition retires.
+    ///
+    /// # Errors
+    /// As [`push`](Self::push).
+    pub fn push_also_if_retiring(self: &Arc<Self>, append: NewAppend) -> Result<PendingAppend, PartitionError> {
+        self.enqueue(true, append)
+    }
+
+    fn enqueue(self: &Arc<Self>, also_if_retiring: bool, append: NewAppend) -> Result<PendingAppend, PartitionError> {
         self.check_available()?;
         if let Some(reason) = self.directory.fenced() {
             return Err(PartitionError::Fenced { reason, possible: false });
         }
         let (pending, results) = Pending::new(append);
         let mut queue = self.queue.lock();
-        let is_without_records = pending.append.is_without_records();
-        if let Some(why) = queue.stopped.filter(|why| *why != StopReason::Retiring || !is_without_records) {
+        if let Some(why) = queue.stopped.filter(|why| *why != StopReason::Retiring || !also_if_retiring) {
             return Err(why.error(self.index));
         }
         if self.committing.is_full() || queue.push(pending).is_err() {

@@ -127,7 +127,7 @@ pub enum StopReason {
     Closing,
     /// Its topic was deleted.
     Deleted,
-    /// It is retiring: it accepts only the ends of transactions.
+    /// It is retiring: it accepts only the ends of transactions, and the batches of Kafka producers.
     Retiring,
     /// It is retired and empty, and will be deleted.
     Dropping,

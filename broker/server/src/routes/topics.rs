@@ -128,7 +128,7 @@ fn with_reset(
     reset: Vec<String>,
 ) -> Result<BTreeMap<String, Option<Value>>, Problem> {
     for (index, name) in reset.into_iter().enumerate() {
-        let (code, detail) = if ConfigKey::all().iter().all(|key| key.name != name) {
+        let (code, detail) = if !ConfigKey::is_known(&name) {
             (ErrorCode::UnknownConfig, format!("unknown topic setting {:?}", echo(&name)))
         } else if config.insert(name.clone(), None).is_some() {
             (ErrorCode::InvalidField, format!("{name} is changed twice in this request"))
@@ -253,7 +253,11 @@ impl IfMatch {
 }
 
 fn topic(description: TopicDescription) -> Topic {
+    let has_retiring = description.partitions.len() > description.partition_count as usize;
+    let warning = "Kafka clients still see the retiring partitions, and their producers still write to them. Such a \
+                   partition stays until these producers have stopped and retention has emptied it and all later ones.";
     Topic {
+        warning: has_retiring.then(|| warning.to_owned()),
         name: description.name.to_string(),
         id: description.id.to_string(),
         internal: description.internal,

@@ -10,7 +10,7 @@ use crate::group::members::cut_client;
 use crate::group::{Context, Group, Timer};
 use crate::records::{ClassicMemberRecord, ClassicState};
 use crate::timers::after;
-use crate::{ClassicError, ClassicJoin, ClassicJoined, ClassicPeer};
+use crate::{ClassicJoin, ClassicJoined, ClassicPeer, KafkaMemberError};
 
 impl Group {
     /// A member joins, or joins again. The response may come with a later step.
@@ -21,7 +21,7 @@ impl Group {
         }
     }
 
-    fn try_classic_join(&mut self, ctx: &mut Context<'_>, join: ClassicJoin) -> Result<(), ClassicError> {
+    fn try_classic_join(&mut self, ctx: &mut Context<'_>, join: ClassicJoin) -> Result<(), KafkaMemberError> {
         self.check_protocols(&join)?;
         if let Some(member) = &join.member_id {
             self.classic_known(member, join.instance_id.as_ref())?;
@@ -35,7 +35,7 @@ impl Group {
             return Ok(());
         }
         if self.classic.members.len() >= limits::GROUP_MEMBERS_MAX {
-            return Err(ClassicError::GroupFull { limit: limits::GROUP_MEMBERS_MAX });
+            return Err(KafkaMemberError::GroupFull { limit: limits::GROUP_MEMBERS_MAX });
         }
         let first = self.classic.members.is_empty();
         let id = join.new_id.clone();
@@ -55,7 +55,7 @@ impl Group {
     }
 
     /// Checks that the group has no members of the other protocol, and that all members share a protocol.
-    fn check_protocols(&self, join: &ClassicJoin) -> Result<(), ClassicError> {
+    fn check_protocols(&self, join: &ClassicJoin) -> Result<(), KafkaMemberError> {
         let of_this_kind = self.members.is_empty() && !join.protocols.is_empty() && !join.protocol_type.is_empty();
         let same_type = self
             .head
@@ -70,13 +70,18 @@ impl Group {
                 others.push(member);
             }
         }
+        let protocols = others.iter().flat_map(|member| &member.protocols).chain(&join.protocols);
+        let limit = limits::CLASSIC_GROUP_BYTES_MAX;
+        if protocols.map(|protocol| protocol.name.len() + protocol.metadata.len()).sum::<usize>() > limit {
+            return Err(KafkaMemberError::SubscriptionsFull(format!("a group has at most {limit} bytes of metadata")));
+        }
         let is_shared =
             join.protocols.iter().any(|protocol| others.iter().all(|member| member.metadata(&protocol.name).is_some()));
         let distinct = join.protocols.iter().map(|protocol| &protocol.name).collect::<BTreeSet<_>>().len();
         if of_this_kind && same_type && is_shared && distinct == join.protocols.len() {
             Ok(())
         } else {
-            Err(ClassicError::InconsistentProtocol)
+            Err(KafkaMemberError::InconsistentProtocol)
         }
     }
 
@@ -109,10 +114,11 @@ impl Group {
         join: ClassicJoin,
     ) {
         let led = self.is_classic_leader(before);
-        let old = self.remove_classic_record(ctx, before, &ClassicError::FencedInstance { instance_id });
+        let old = self.remove_classic_record(ctx, before, &KafkaMemberError::FencedInstance { instance_id });
         let old = old.expect("an instance id belongs to a member");
         let id = join.new_id.clone();
-        let same = old.protocols == join.protocols;
+        // As in Kafka, the metadata may differ: that of a consumer contains the partitions that its process owned.
+        let same = old.protocols.iter().map(|it| &it.name).eq(join.protocols.iter().map(|it| &it.name));
         self.insert_classic(ctx, &id, &join, old.assignment);
         if let Some(classic) = self.head.classic.as_mut().filter(|_| led) {
             classic.leader = Some(id.clone());
@@ -127,7 +133,7 @@ impl Group {
     fn wait_to_join(&mut self, ctx: &mut Context<'_>, id: MemberId, token: u64) {
         if let Some(earlier) = self.classic.joins.insert(id.clone(), token) {
             // The client has sent its request again on another connection.
-            respond_join(ctx, earlier, Err(ClassicError::RebalanceInProgress));
+            respond_join(ctx, earlier, Err(KafkaMemberError::RebalanceInProgress));
         }
         self.set_classic_timer(&id);
         self.prepare_if_not_yet(ctx);
@@ -137,6 +143,7 @@ impl Group {
         let record = ClassicMemberRecord {
             instance_id: join.instance_id.clone(),
             client: cut_client(join.client.clone()),
+            host: cut_client(join.host.clone()),
             session_timeout_ms: join.session_timeout_ms,
             rebalance_timeout_ms: join.rebalance_timeout_ms,
             protocols: join.protocols.clone(),
@@ -167,7 +174,7 @@ impl Group {
         self.classic.phase = Phase::Preparing;
         self.head.rebalance_due = true;
         for (member, token) in std::mem::take(&mut self.classic.syncs) {
-            respond_sync(ctx, token, Err(ClassicError::RebalanceInProgress));
+            respond_sync(ctx, token, Err(KafkaMemberError::RebalanceInProgress));
             self.note_classic_request(ctx, &member);
         }
         self.start_phase_timer(ctx);
@@ -196,7 +203,7 @@ impl Group {
             Phase::Stable => Vec::new(),
         };
         for member in late {
-            self.remove_classic_record(ctx, &member, &ClassicError::UnknownMember(member.clone()));
+            self.remove_classic_record(ctx, &member, &KafkaMemberError::UnknownMember(member.clone()));
         }
         if self.classic.members.is_empty() {
             self.last_classic_member_left(ctx);

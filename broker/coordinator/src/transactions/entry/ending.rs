@@ -72,6 +72,8 @@ impl Entry {
         };
         self.changed = true;
         self.open_transaction = None;
+        // An older Kafka client would not notice this end, and would commit the rest of its transaction alone.
+        self.record.pairs = None;
         match outcome {
             TransactionOutcome::Commit => ctx.counts.committed += 1,
             TransactionOutcome::Abort => ctx.counts.aborted += 1,

@@ -93,6 +93,7 @@ impl Entry {
             self.record.successor = None;
             Producer { id, epoch: ProducerEpoch(0) }
         };
+        self.record.pairs = None;
         self.changed = true;
         Some(())
     }

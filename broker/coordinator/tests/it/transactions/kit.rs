@@ -76,7 +76,7 @@ impl World {
         step.result
     }
 
-    fn spare(&mut self) -> Option<ProducerId> {
+    pub(super) fn spare(&mut self) -> Option<ProducerId> {
         self.next_producer_id += 1;
         Some(ProducerId(self.next_producer_id - 1))
     }
@@ -204,7 +204,7 @@ impl World {
         self.take(step);
     }
 
-    fn write_some(&mut self) {
+    pub(super) fn write_some(&mut self) {
         assert!(!self.sent.is_empty(), "only markers could end the wait");
         self.write_all();
     }

@@ -186,7 +186,7 @@ async fn what_is_not_compacted_cannot_be_asked_for() {
     create(&engine, "t", 1, &[]).await;
     assert!(matches!(try_compact(&engine, "t", LONG).await, Err(TopicError::NotCompacted(_))));
     assert!(matches!(try_compact(&engine, "u", LONG).await, Err(TopicError::NotFound(_))));
-    assert!(matches!(try_compact(&engine, "__t", LONG).await, Err(TopicError::Internal(_))));
+    assert!(matches!(try_compact(&engine, "__audit", LONG).await, Err(TopicError::Internal(_))));
     assert!(engine.topic_compaction(&me(), &name("t")).await.expect("there").is_empty());
     engine.close().await.expect("closed");
     compacted_topic(&bench.open(), "u", 3, &[]).await;

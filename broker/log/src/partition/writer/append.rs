@@ -67,8 +67,10 @@ impl PartitionLog {
         let marker = append.batch.control();
         let is_marker = append.check == SequenceCheck::Marker;
         assert!(is_marker == header.is_control() && is_marker == marker.is_some(), "control batches are markers");
+        let continued_since = if let SequenceCheck::Continued { since } = append.check { Some(since) } else { None };
         // A repeat of a conditional append is a repeat, though its offset is not the next one any more.
-        let verdict = self.producers.check(&header, marker, self.judging(now.earliest))?;
+        let verdict =
+            self.producers.check(&header, marker, Judging { continued_since, ..self.judging(now.earliest) })?;
         if let Verdict::Duplicate { base_offset, timestamp } = verdict {
             return Ok(Appended::Duplicate { base_offset, timestamp });
         }
@@ -232,6 +234,6 @@ impl PartitionLog {
 
     pub(super) fn judging(&self, now: Timestamp) -> Judging {
         let expiration_ms = self.options.producer_expiration_ms;
-        Judging { now, expiration_ms, ignore_epoch: self.state.plants.ignore_epoch }
+        Judging { now, expiration_ms, continued_since: None, ignore_epoch: self.state.plants.ignore_epoch }
     }
 }

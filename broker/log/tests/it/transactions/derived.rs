@@ -190,11 +190,11 @@ fn a_snapshot_of_the_version_before_transactions_is_read() {
     let disk = disk.restart();
     let path = files(&disk, ".snapshot").pop().expect("a snapshot");
     // The second version adds 9 bytes to a producer without transactions, which end before the CRC; the third adds 20 bytes
-    // after the offset.
+    // after the offset; the fourth adds one more byte to the producer.
     let mut old = disk.contents(&path);
     old.drain(14..34);
     old[5] = 1;
-    old.truncate(old.len() - 13);
+    old.truncate(old.len() - 14);
     let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &old);
     old.extend(u32::try_from(crc).expect("32 bits").to_be_bytes());
     disk.overwrite(&path, &old);

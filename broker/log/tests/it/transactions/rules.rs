@@ -251,3 +251,32 @@ fn control_batches_are_taken_as_markers_alone() {
     }));
     staged.expect_err("the owner's bug");
 }
+
+/// Two records of a client that started in epoch `since` and continues its sequences.
+fn continued(since: i16, epoch: i16, sequence: i32) -> Append {
+    Append { check: SequenceCheck::Continued { since: ProducerEpoch(since) }, ..data(1, epoch, sequence, &["a", "b"]) }
+}
+
+#[test]
+fn continued_sequences_follow_the_last_record_across_markers_and_restarts() {
+    for has_snapshot in [false, true] {
+        let disk = disk();
+        let mut log = open(&disk);
+        assert_eq!(word(&put(&mut log, continued(0, 0, 40), 0)), "stored at 0", "the producer is unknown");
+        put(&mut log, end(1, 1, COMMIT, 0), 0).expect("is accepted");
+        put(&mut log, end(1, 2, ABORT, 0), 0).expect("is accepted");
+        if has_snapshot {
+            roll(&mut log);
+        }
+        drop(log);
+        let mut log = open(&disk.restart());
+        for (epoch, sequence) in [(2, 0), (2, 40), (2, 43), (5, 0), (5, 40)] {
+            assert_eq!(word(&put(&mut log, continued(0, epoch, sequence), 0)), "OutOfOrderSequence");
+        }
+        assert_eq!(word(&put(&mut log, continued(0, 5, 42), 0)), "stored at 4");
+        assert_eq!(word(&put(&mut log, continued(0, 5, 42), 0)), "duplicate of 4");
+        put(&mut log, end(1, 6, COMMIT, 0), 0).expect("is accepted");
+        assert_eq!(word(&put(&mut log, continued(7, 7, 44), 0)), "OutOfOrderSequence", "the client started again");
+        assert_eq!(word(&put(&mut log, continued(7, 7, 0), 0)), "stored at 7");
+    }
+}

@@ -11,6 +11,7 @@ use levada_api::{
 use levada_engine::{AssignorName, CommitWhat, GroupCursor};
 use levada_model::limits::{GROUP_TOPICS_MAX, REJECT_REASON_CHARS_MAX, REJECT_RECORDS_MAX};
 use levada_model::{GroupName, InstanceId, ModuleRef, Timestamp, TopicName};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::conversion::{self, member_state, partitions, places};
 use super::partitions::{group_places, read_partitions, read_records};
@@ -20,6 +21,9 @@ use crate::problems::invalid_field;
 use crate::request::{GroupPath, JsonBody, MemberPath, NoParams};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{Caller, OpenEngine};
+
+/// All but the unreserved characters of URLs (RFC 3986).
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Join a group
 ///
@@ -42,6 +46,7 @@ pub(super) async fn join(
     JsonBody(join): JsonBody<JoinGroup>,
 ) -> Result<Response, ProblemResponse> {
     let membership = engine.join_group(&who, &group, join_request(join, &user_agent(&headers))?).await?;
+    let group = utf8_percent_encode(group.as_str(), ESCAPED);
     let location = [(header::LOCATION, format!("/v1/groups/{group}/members/{}", membership.member_id))];
     let joined = JoinedGroup {
         member_id: membership.member_id.into(),

@@ -16,7 +16,8 @@ pub(crate) async fn run(harness: &Harness) {
     what_is_set_is_told(harness).await;
     wrong_places_are_all_named(harness).await;
     members_come_and_go(harness).await;
-    assert_eq!(harness.get("/v1/groups/a%20b/offsets").await.expect(400).code(), "invalid-group-name");
+    a_name_is_any_text_and_is_escaped_in_addresses(harness).await;
+    assert_eq!(harness.get("/v1/groups/a%0Ab/offsets").await.expect(400).code(), "invalid-group-name");
 }
 
 async fn set(harness: &Harness, offsets: Value, dry_run: bool) -> Answer {
@@ -169,4 +170,15 @@ async fn every_call(harness: &Harness, member: &str, cursor: &str, status: u16, 
     ] {
         assert_eq!(answer.expect(status).code(), code);
     }
+}
+
+async fn a_name_is_any_text_and_is_escaped_in_addresses(harness: &Harness) {
+    let path = "/v1/groups/eu%2Fwest%20%C3%BC%3F%25";
+    let join = json!({ "topics": ["invoices"] });
+    let joined = harness.json(Method::POST, &format!("{path}/members"), &join).await.expect(201);
+    let member = format!("{path}/members/{}", joined.json()["member_id"].as_str().expect("an id"));
+    assert_eq!(joined.header("location"), member);
+    assert_eq!(harness.get(path).await.expect(200).json()["group"], "eu/west ü?%");
+    harness.delete(&member).await.expect(204);
+    harness.delete(path).await.expect(204);
 }

@@ -61,7 +61,7 @@ async fn refused_at_creation(harness: &Harness) {
         (json!({ "name": "a", "partitions": 0 }), 422, "invalid-partition-count", Some("/partitions")),
         (json!({ "name": "a", "partitions": 10_001 }), 422, "invalid-partition-count", Some("/partitions")),
         (json!({ "name": "a", "partitions": 9_007_199_254_740_992_u64 }), 422, "invalid-field", Some("/partitions")),
-        (json!({ "name": "__a" }), 422, "reserved-topic-name", None),
+        (json!({ "name": "__audit" }), 422, "reserved-topic-name", None),
         (json!({ "name": "a", "extra": 1 }), 422, "invalid-field", Some("/extra")),
         (json!({}), 422, "invalid-field", Some("")),
         (json!({ "name": "a/b" }), 400, "invalid-topic-name", Some("/name")),

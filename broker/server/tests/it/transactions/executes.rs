@@ -137,7 +137,7 @@ async fn an_error_rejects_the_whole_request_and_has_a_pointer() {
         (json!({ "records": [well], "group_offsets": [] }), 422, "invalid-field", "/group_offsets"),
         (json!({ "records": [well], "group_offsets": { "group": "g" } }), 422, "invalid-field", "/group_offsets"),
         (
-            json!({ "records": [well], "group_offsets": { "group": "a b", "offsets": [] } }),
+            json!({ "records": [well], "group_offsets": { "group": "a\nb", "offsets": [] } }),
             400,
             "invalid-group-name",
             "/group_offsets/group",

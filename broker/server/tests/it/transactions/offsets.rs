@@ -116,7 +116,7 @@ async fn an_invalid_request_is_rejected_with_a_pointer_and_changes_nothing() {
         (of(json!({})), 422, "invalid-field", "/offsets"),
         (json!({ "group": "g" }), 422, "invalid-field", ""),
         (json!({ "offsets": [well] }), 422, "invalid-field", ""),
-        (json!({ "group": "a b", "offsets": [well] }), 400, "invalid-group-name", "/group"),
+        (json!({ "group": "a\nb", "offsets": [well] }), 400, "invalid-group-name", "/group"),
         (json!({ "group": "", "offsets": [well] }), 400, "invalid-group-name", "/group"),
         (json!({ "group": 7, "offsets": [well] }), 422, "invalid-field", "/group"),
         (json!({ "group": "g", "member_id": 7, "offsets": [well] }), 422, "invalid-field", "/member_id"),

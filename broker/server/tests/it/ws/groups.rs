@@ -354,7 +354,7 @@ async fn errors_of_a_member_are_reported() {
     let mut client = Client::open(&harness).await;
     for (more, code) in [
         (json!({ "topics": ["nowhere"] }), "topic-not-found"),
-        (json!({ "group": "a b" }), "invalid-group-name"),
+        (json!({ "group": "a\nb" }), "invalid-group-name"),
         (json!({ "from": 5 }), "invalid-field"),
         (json!({ "assignor": "fair" }), "invalid-field"),
         (json!({ "session_timeout_ms": 1 }), "invalid-field"),

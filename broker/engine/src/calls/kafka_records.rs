@@ -1,0 +1,57 @@
+//! Records for Kafka's clients: one batch at a time in, batches of many partitions out, and lookups with leader epochs.
+
+use levada_model::{LeaderEpoch, Offset, Principal, TopicName};
+use levada_partition::Isolation;
+
+use crate::engine::Engine;
+use crate::error::{KafkaProduceError, KafkaReadError};
+use crate::produce::{AcceptedBatch, KafkaBatch};
+use crate::read::{FoundOffset, KafkaFetch, KafkaFetched, LeaderPartition, OffsetQuery, PartitionAddress, kafka_fetch};
+
+impl Engine {
+    /// Adds a batch to the queue of its partition, without waiting until it is stored. Batches are stored in the order of
+    /// these calls.
+    ///
+    /// # Errors
+    /// See [`KafkaProduceError`]; nothing was stored then.
+    pub async fn begin_kafka_batch(
+        &self,
+        who: &Principal,
+        topic: &TopicName,
+        batch: KafkaBatch<'_>,
+    ) -> Result<AcceptedBatch, KafkaProduceError> {
+        self.parts.writer.begin_kafka_batch(who, topic, batch).await
+    }
+
+    /// Reads many partitions. Returns a result for each, in the order of the request.
+    pub async fn kafka_fetch(&self, who: &Principal, request: KafkaFetch) -> Vec<Result<KafkaFetched, KafkaReadError>> {
+        kafka_fetch(&self.parts.context, who, request).await
+    }
+
+    /// Finds an offset of a partition; none if no record matches.
+    ///
+    /// # Errors
+    /// See [`KafkaReadError`].
+    pub async fn find_offset(
+        &self,
+        who: &Principal,
+        address: &PartitionAddress,
+        query: OffsetQuery,
+        isolation: Isolation,
+    ) -> Result<Option<FoundOffset>, KafkaReadError> {
+        Ok(LeaderPartition::find(&self.parts.context, who, address)?.find_offset(query, isolation).await?)
+    }
+
+    /// The newest leader epoch up to `epoch`, and the offset after its records; none if `epoch` has not begun.
+    ///
+    /// # Errors
+    /// See [`KafkaReadError`].
+    pub async fn end_of_epoch(
+        &self,
+        who: &Principal,
+        address: &PartitionAddress,
+        epoch: LeaderEpoch,
+    ) -> Result<Option<(LeaderEpoch, Offset)>, KafkaReadError> {
+        Ok(LeaderPartition::find(&self.parts.context, who, address)?.end_of_epoch(epoch).await?)
+    }
+}

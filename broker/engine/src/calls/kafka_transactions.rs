@@ -1,0 +1,148 @@
+//! Transactions: the calls of Kafka clients, which name a transactional id and a pair of producer id and epoch.
+
+use levada_coordinator::{
+    KafkaCaller, KafkaCommit, KafkaTransaction, Producer, TransactionCoordinator, TransactionOutcome, TransactionUse,
+    TransactionalIdView,
+};
+use levada_extension::TopicPartition;
+use levada_log::ProducerState;
+use levada_model::{GroupName, Operation, PartitionIndex, Principal, Resource, TopicName, TransactionalId};
+use levada_partition::run_blocking;
+
+use crate::engine::Engine;
+use crate::error::{FetchError, TransactionError};
+use crate::groups::KafkaGroupError;
+use crate::transactions::check_producer;
+
+impl Engine {
+    /// As [`init_transactional_producer`](Self::init_transactional_producer). With `old`, a running producer wants a new epoch
+    /// (KIP-360): it fences no newer producer, and a retry returns the same.
+    ///
+    /// # Errors
+    /// See [`TransactionError`].
+    pub async fn init_kafka_producer(
+        &self,
+        who: &Principal,
+        id: &TransactionalId,
+        timeout_ms: u64,
+        old: Option<Producer>,
+    ) -> Result<Producer, TransactionError> {
+        self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
+        check_producer(id, timeout_ms)?;
+        self.parts.transactions.start_kafka_producer(id, timeout_ms, old).await
+    }
+
+    /// Adds partitions from [`find_partition`](Self::find_partition) to a transaction, which may begin with this.
+    ///
+    /// # Errors
+    /// See [`TransactionError`].
+    pub async fn add_kafka_partitions(
+        &self,
+        who: &Principal,
+        transaction: &KafkaTransaction,
+        pair: Producer,
+        partitions: &[TopicPartition],
+    ) -> Result<(), TransactionError> {
+        self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
+        let handle = self.parts.transactions.resolve(transaction, pair, TransactionUse::Extend).await?;
+        self.parts.transactions.add_partitions(handle, partitions).await
+    }
+
+    /// Adds a group to a transaction, which may begin with this.
+    ///
+    /// # Errors
+    /// See [`TransactionError`].
+    pub async fn add_kafka_group(
+        &self,
+        who: &Principal,
+        transaction: &KafkaTransaction,
+        pair: Producer,
+        group: &GroupName,
+    ) -> Result<(), TransactionError> {
+        self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
+        self.authorize_member(who, group)?;
+        let handle = self.parts.transactions.resolve(transaction, pair, TransactionUse::Extend).await?;
+        self.parts.transactions.add_kafka_group(handle, group).await
+    }
+
+    /// Adds offsets to a transaction, all or none. An older client must have added the group before.
+    ///
+    /// # Errors
+    /// See [`KafkaGroupError`].
+    pub async fn add_kafka_offsets(
+        &self,
+        who: &Principal,
+        transaction: &KafkaTransaction,
+        pair: Producer,
+        group: &GroupName,
+        caller: Option<&KafkaCaller>,
+        commits: Vec<KafkaCommit>,
+    ) -> Result<(), KafkaGroupError> {
+        self.parts.context.authorize(who, Operation::Write, Resource::Cluster).map_err(TransactionError::from)?;
+        self.authorize_member(who, group)?;
+        let handle = self.parts.transactions.resolve(transaction, pair, TransactionUse::CommitOffsets(group)).await?;
+        self.parts.transactions.add_kafka_offsets(handle, group, caller, commits).await
+    }
+
+    /// As [`end_transaction`](Self::end_transaction). An older client ignores the result, and continues with its pair.
+    ///
+    /// # Errors
+    /// See [`TransactionError`].
+    pub async fn end_kafka_transaction(
+        &self,
+        who: &Principal,
+        transaction: &KafkaTransaction,
+        pair: Producer,
+        outcome: TransactionOutcome,
+    ) -> Result<Producer, TransactionError> {
+        self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
+        self.parts.transactions.end_kafka(transaction, pair, outcome).await
+    }
+
+    /// A transactional id with its transaction; none if the id does not exist.
+    ///
+    /// # Errors
+    /// See [`TransactionError`].
+    pub async fn describe_transactional_id(
+        &self,
+        who: &Principal,
+        id: &TransactionalId,
+    ) -> Result<Option<TransactionalIdView>, TransactionError> {
+        self.parts.context.authorize(who, Operation::Describe, Resource::Cluster)?;
+        let Some(coordinator) = self.parts.transactions.shards().by_key(id.as_str()) else { return Ok(None) };
+        Ok(coordinator.read_durable(|machine| machine.describe_id(id)).await?)
+    }
+
+    /// All transactional ids in order, without their partitions. With `open_ms`, only those whose transaction is older.
+    ///
+    /// # Errors
+    /// See [`TransactionError`].
+    pub async fn list_transactional_ids(
+        &self,
+        who: &Principal,
+        open_ms: Option<u64>,
+    ) -> Result<Vec<TransactionalIdView>, TransactionError> {
+        self.parts.context.authorize(who, Operation::Describe, Resource::Cluster)?;
+        let mut ids = self.parts.transactions.shards().read_all(TransactionCoordinator::list_ids).await?;
+        if let Some(open_ms) = open_ms {
+            let before = self.parts.context.directory.now().0.saturating_sub_unsigned(open_ms);
+            ids.retain(|id| id.open.as_ref().is_some_and(|open| open.started_at.0 < before));
+        }
+        ids.sort_by(|a, b| a.id.cmp(&b.id));
+        Ok(ids)
+    }
+
+    /// The producers that a partition remembers, by id; none if the topic has no such partition.
+    ///
+    /// # Errors
+    /// See [`FetchError`].
+    pub async fn describe_producers(
+        &self,
+        who: &Principal,
+        topic: &TopicName,
+        partition: PartitionIndex,
+    ) -> Result<Option<Vec<ProducerState>>, FetchError> {
+        let partition = self.parts.context.readable_topic(who, topic)?.state().partition(partition).cloned();
+        Ok(run_blocking(move || partition.map(|partition| partition.producer_states())).await)
+    }
+}

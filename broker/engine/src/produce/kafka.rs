@@ -1,0 +1,182 @@
+//! The batch of a Kafka producer: checked, added to its partition's queue in order, and answered later with one result.
+//!
+//! The rules differ from those for HTTP (`batches`) where Kafka's clients need it. The broker corrects the largest
+//! timestamp, a producer may increase its own epoch, and a retiring partition accepts records.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use levada_coordinator::KafkaTransaction;
+use levada_extension::TopicPartition;
+use levada_log::{BatchBuf, BatchHeader, SequenceCheck};
+use levada_model::{
+    Backoff, Compression, Offset, PartitionIndex, Principal, Timestamp, TopicConfig, TopicName, limits,
+};
+use levada_partition::{CpuWork, NewAppend, Partition, PendingAppend, run_cpu_work};
+use tokio::time::{Instant, sleep_until};
+
+use super::batches::{check_header, numbers, unpacked_bytes_max};
+use super::checks::{check_record, check_replicas};
+use super::types::Acks;
+use super::{RecordWriter, repeats, transaction};
+use crate::catalog::{Topic, TopicState};
+use crate::error::{KafkaProduceError, ProduceError, RecordFault};
+
+/// The waits of a producer while its partition's queue is full.
+const FULL_QUEUE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(20));
+/// The timestamp of a record that has none.
+const NO_TIMESTAMP: Timestamp = Timestamp(-1);
+
+/// One batch for one partition.
+#[derive(Debug)]
+pub struct KafkaBatch<'a> {
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// Exactly one v2 batch.
+    pub bytes: BytesMut,
+    /// Whether `min.insync.replicas` applies.
+    pub acks: Acks,
+    /// Needed for a transactional batch.
+    pub transaction: Option<&'a KafkaTransaction>,
+    /// Until when to wait if the partition's queue is full.
+    pub deadline: Instant,
+}
+
+/// A batch in the queue of its partition. It is stored even if this is dropped.
+pub struct AcceptedBatch {
+    partition: Arc<Partition>,
+    append: PendingAppend,
+}
+
+/// Where a batch is stored; for a repeated batch, where the first one is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoredBatch {
+    /// The offset of its first record.
+    pub base_offset: Offset,
+    /// The timestamp of its records, if the topic has `LogAppendTime`.
+    pub append_time: Option<Timestamp>,
+    /// The log start of the partition.
+    pub log_start_offset: Offset,
+}
+
+impl AcceptedBatch {
+    /// Waits until the batch is committed.
+    ///
+    /// # Errors
+    /// If the partition rejects it, or fails.
+    pub async fn stored(self) -> Result<StoredBatch, KafkaProduceError> {
+        let result = self.append.result().await?;
+        Ok(StoredBatch {
+            base_offset: result.base_offset,
+            append_time: result.append_time.then_some(result.appended_at),
+            log_start_offset: self.partition.log_start(),
+        })
+    }
+}
+
+impl RecordWriter {
+    /// Adds a batch to the queue of its partition. Never creates the topic.
+    pub(crate) async fn begin_kafka_batch(
+        &self,
+        who: &Principal,
+        name: &TopicName,
+        request: KafkaBatch<'_>,
+    ) -> Result<AcceptedBatch, KafkaProduceError> {
+        let KafkaBatch { partition: index, bytes, acks, transaction, deadline } = request;
+        let topic = self.writable_topic(who, name)?.ok_or_else(|| ProduceError::NotFound(name.clone()))?;
+        let state = topic.state_full();
+        let partition = state.partition(index).ok_or(KafkaProduceError::NoPartition(index))?.clone();
+        let header = BatchHeader::parse(&bytes)?;
+        self.check_kafka_producer(&header, transaction.is_some(), acks)?;
+        let mut append = match self.checked_append(&topic, &state, index, bytes, acks).await {
+            Ok(append) => append,
+            Err(error @ KafkaProduceError::Format(_)) => return Err(error),
+            // The topic may have changed since it stored the first attempt.
+            Err(error) => {
+                let mut first = repeats::first_results(&partition, Vec::from_iter(numbers(&header)), true).await;
+                return first.pop().map(|first| AcceptedBatch { partition, append: first.into() }).ok_or(error);
+            }
+        };
+        let mut backoff = FULL_QUEUE_BACKOFF;
+        while !partition.has_room() && Instant::now() < deadline {
+            sleep_until(deadline.min(Instant::now() + backoff.next_wait())).await;
+        }
+        if let Some(transaction) = transaction {
+            let target = TopicPartition { topic: topic.id(), partition: index };
+            let admitted = self.transactions.admit_batch(who, transaction, target, &mut append.batches[0]).await;
+            append.check = admitted.map_err(|error| ProduceError::Transaction(Box::new(error)))?;
+        }
+        Ok(AcceptedBatch { append: partition.push_also_if_retiring(append)?, partition })
+    }
+
+    fn check_kafka_producer(
+        &self,
+        header: &BatchHeader,
+        has_transaction: bool,
+        acks: Acks,
+    ) -> Result<(), KafkaProduceError> {
+        match header.producer_id {
+            _ if header.is_transactional() != has_transaction => {
+                Err(invalid("it must be transactional if, and only if, the request has a transactional id".to_owned()))
+            }
+            _ if has_transaction => Ok(transaction::check_acks(acks)?),
+            // After an error, a producer increases its epoch without asking the broker (KIP-360).
+            Some(id) if !self.context.producer_ids.was_given(id, crate::producer_ids::FIRST_EPOCH) => {
+                Err(KafkaProduceError::UnknownProducer(id))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The append of a batch that the topic accepts.
+    async fn checked_append(
+        &self,
+        topic: &Topic,
+        state: &Arc<TopicState>,
+        partition: PartitionIndex,
+        bytes: BytesMut,
+        acks: Acks,
+    ) -> Result<NewAppend, KafkaProduceError> {
+        check_replicas(state, acks)?;
+        let header = BatchHeader::parse(&bytes)?;
+        // A validator returns a verdict for each record.
+        if state.validator.is_some() && header.record_count as usize > limits::REQUEST_RECORDS_MAX {
+            return Err(ProduceError::TooManyRecords.into());
+        }
+        let work = if header.compression() == Compression::None { CpuWork::Check } else { CpuWork::Unpack };
+        let (shared, now) = (state.clone(), self.context.directory.now());
+        let append = run_cpu_work(work, bytes.len(), move || parse(&shared.config, bytes, now)).await?;
+        Ok(NewAppend { batches: self.validate_batches(topic, state, partition, append.batches).await?, ..append })
+    }
+}
+
+/// Checks the CRC and every record.
+fn parse(config: &TopicConfig, mut bytes: BytesMut, now: Timestamp) -> Result<NewAppend, KafkaProduceError> {
+    let mut batch = BatchBuf::parse(&mut bytes)?;
+    if !bytes.is_empty() {
+        return Err(invalid(format!("{} bytes follow it; send one batch for each partition", bytes.len())));
+    }
+    check_header(config, batch.header()).map_err(invalid)?;
+    let (mut largest, mut keyless) = (NO_TIMESTAMP, false);
+    batch.check_records(unpacked_bytes_max(config, batch.header()), |record| {
+        largest = largest.max(record.timestamp);
+        keyless |= !record.has_key;
+        let time = if record.timestamp == NO_TIMESTAMP { now } else { record.timestamp };
+        let checked = if keyless && config.cleanup.compact {
+            Err(RecordFault::NoKey)
+        } else {
+            check_record(config, record.size_bytes, record.header_count, time, now)
+        };
+        checked.map_err(|fault| KafkaProduceError::Record { index: record.index, fault })
+    })?;
+    // Retention and lookups by time need it, and sarama before 1.45.1 always sends -1.
+    if batch.header().max_timestamp != largest {
+        batch.set_max_timestamp(largest);
+    }
+    Ok(NewAppend { batches: vec![batch], check: SequenceCheck::Producer, expected_offset: None, keyless })
+}
+
+fn invalid(detail: String) -> KafkaProduceError {
+    ProduceError::Batch { index: 0, detail }.into()
+}

@@ -1,0 +1,200 @@
+//! The fetch of a Kafka consumer: whole batches of many partitions, with one wait for all of them.
+//!
+//! Such a consumer advances only past the batches that it receives. So a gap batch covers the offsets at the end of a read
+//! that have no batch to return: they were compacted, aborted or lost.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_log::Batch;
+use levada_model::{HeldBytes, LeaderEpoch, Offset, Principal};
+use levada_partition::{Isolation, WaitingReader};
+use tokio::sync::Notify;
+
+use super::lookup::{LeaderPartition, PartitionAddress};
+use super::{BUSY_BACKOFF, Deadline};
+use crate::context::Context;
+use crate::error::{FetchError, KafkaReadError};
+
+/// One read of many partitions.
+#[derive(Clone, Debug)]
+pub struct KafkaFetch {
+    /// In the order in which they get their part of `max_bytes`.
+    pub partitions: Vec<KafkaFetchPartition>,
+    /// The read waits until it has so many bytes, reaches a limit, or a partition has an error.
+    pub min_bytes: usize,
+    /// Most bytes of all batches. The first batch is returned whatever its size.
+    pub max_bytes: usize,
+    /// The longest wait.
+    pub wait: Duration,
+    /// Whether to return batches of open and aborted transactions.
+    pub isolation: Isolation,
+}
+
+/// What to read of one partition.
+#[derive(Clone, Debug)]
+pub struct KafkaFetchPartition {
+    /// The partition.
+    pub address: PartitionAddress,
+    /// The first offset.
+    pub from: Offset,
+    /// Most bytes of its batches; its first batch may be larger.
+    pub max_bytes: usize,
+}
+
+/// What was read of one partition.
+#[derive(Debug)]
+pub struct KafkaFetched {
+    /// The first may begin before the requested offset, and the last may be a gap batch.
+    pub batches: Vec<Batch>,
+    /// The last stable offset.
+    pub last_stable_offset: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// The log start.
+    pub log_start_offset: Offset,
+    /// Its part of the memory for reads: keep it until the batches are sent.
+    pub held: Vec<Arc<HeldBytes>>,
+}
+
+/// The read of one partition, which continues when records arrive.
+struct PartitionRead {
+    source: LeaderPartition,
+    /// The offset after the last batch; without batches, the requested offset.
+    batches_end: Offset,
+    next_offset: Offset,
+    bytes_left: usize,
+    batches: Vec<Batch>,
+    held: Vec<Arc<HeldBytes>>,
+}
+
+/// What the reads of all partitions share.
+struct Progress<'a> {
+    context: &'a Context,
+    isolation: Isolation,
+    bytes: usize,
+    bytes_left: usize,
+    /// Whether to respond without waiting for `min_bytes`.
+    is_complete: bool,
+    /// Whether the memory for reads was full.
+    is_overloaded: bool,
+}
+
+/// Returns a result for each partition of the request, in its order.
+pub(crate) async fn kafka_fetch(
+    context: &Context,
+    who: &Principal,
+    request: KafkaFetch,
+) -> Vec<Result<KafkaFetched, KafkaReadError>> {
+    let KafkaFetch { partitions, min_bytes, max_bytes: bytes_left, wait, isolation } = request;
+    let mut reads: Vec<_> = partitions.iter().map(|wanted| PartitionRead::new(context, who, wanted)).collect();
+    let mut progress = Progress { context, isolation, bytes: 0, bytes_left, is_complete: false, is_overloaded: false };
+    let (deadline, woken, mut backoff) = (Deadline::new(wait, false), Arc::new(Notify::new()), BUSY_BACKOFF);
+    loop {
+        for result in &mut reads {
+            if let Ok(read) = result
+                && let Err(error) = read.advance(&mut progress).await
+            {
+                *result = Err(error.into());
+            }
+            progress.is_complete |= result.is_err();
+        }
+        let continues = if progress.is_complete || progress.bytes >= min_bytes || deadline.is_over() {
+            false
+        } else if std::mem::take(&mut progress.is_overloaded) {
+            progress.bytes == 0 && deadline.wait_for_room(&mut backoff).await
+        } else {
+            let _waiters: Vec<_> = reads.iter().flatten().map(|read| read.register(isolation, &woken)).collect();
+            reads.iter().flatten().any(|read| read.has_changed(&progress)) || deadline.wait(&woken).await
+        };
+        if !continues {
+            break;
+        }
+    }
+    let mut results = Vec::with_capacity(reads.len());
+    for read in reads {
+        results.push(match read {
+            Ok(read) => Ok(read.finish(context).await),
+            Err(error) => Err(error),
+        });
+    }
+    results
+}
+
+impl PartitionRead {
+    fn new(context: &Context, who: &Principal, wanted: &KafkaFetchPartition) -> Result<Self, KafkaReadError> {
+        Ok(Self {
+            source: LeaderPartition::find(context, who, &wanted.address)?,
+            batches_end: wanted.from,
+            next_offset: wanted.from,
+            bytes_left: wanted.max_bytes,
+            batches: Vec::new(),
+            held: Vec::new(),
+        })
+    }
+
+    /// Adds the batches that are available now and fit.
+    async fn advance(&mut self, progress: &mut Progress<'_>) -> Result<(), FetchError> {
+        let is_first = progress.bytes == 0;
+        if !is_first && progress.bytes_left == 0 {
+            return Ok(());
+        }
+        let bound = self.source.partition.bound(progress.isolation);
+        let reader = self.source.reader(progress.context, progress.isolation);
+        let fetched = match reader.read(self.next_offset, usize::MAX, self.bytes_left.min(progress.bytes_left)).await {
+            Ok(fetched) if fetched.next_offset == self.next_offset => return Ok(()),
+            Err(FetchError::Overloaded) => {
+                progress.is_overloaded = true;
+                return Ok(());
+            }
+            fetched => fetched?,
+        };
+        let bytes: usize = fetched.batches.iter().map(|batch| batch.bytes().len()).sum();
+        if !is_first && bytes > progress.bytes_left {
+            (progress.bytes_left, progress.is_complete) = (0, true);
+            return Ok(());
+        }
+        if !self.batches.is_empty() && bytes > self.bytes_left {
+            progress.is_complete = true;
+            return Ok(());
+        }
+        self.batches_end = fetched.batches.last().map_or(self.batches_end, |last| last.header().next_offset());
+        self.next_offset = fetched.next_offset;
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        self.batches.extend(fetched.batches);
+        self.held.extend(fetched.held);
+        progress.bytes += bytes;
+        progress.bytes_left = progress.bytes_left.saturating_sub(bytes);
+        let is_at_limit = self.next_offset < bound || self.bytes_left == 0 || progress.bytes_left == 0;
+        progress.is_complete |= is_at_limit || self.batches_end < self.next_offset;
+        Ok(())
+    }
+
+    fn register(&self, isolation: Isolation, woken: &Arc<Notify>) -> WaitingReader {
+        self.source.partition.waiters().register(isolation, self.next_offset, woken)
+    }
+
+    fn has_changed(&self, progress: &Progress<'_>) -> bool {
+        self.source.partition.bound(progress.isolation) > self.next_offset
+            || self.source.reader(progress.context, progress.isolation).gone().is_some()
+    }
+
+    async fn finish(mut self, context: &Context) -> KafkaFetched {
+        if self.batches_end < self.next_offset {
+            let last_delta = i32::try_from(self.next_offset.0 - self.batches_end.0 - 1).unwrap_or(i32::MAX - 1);
+            // Java stores the epoch with its position. A later one than the log's would look like lost records.
+            let epoch = self.source.epoch_at(self.batches_end.advance(last_delta.unsigned_abs().into())).await;
+            let gap = levada_log::BatchBuf::gap(last_delta, context.directory.now());
+            self.batches.push(gap.stamp(self.batches_end, epoch.unwrap_or(LeaderEpoch(-1))));
+        }
+        let partition = &self.source.partition;
+        KafkaFetched {
+            batches: self.batches,
+            // First, so that it is not beyond the high watermark.
+            last_stable_offset: partition.last_stable_offset(),
+            high_watermark: partition.high_watermark(),
+            log_start_offset: partition.log_start(),
+            held: self.held,
+        }
+    }
+}

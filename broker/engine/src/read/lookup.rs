@@ -1,0 +1,134 @@
+//! Lookups in one partition for clients that know leader epochs (KIP-320): its ends, a time, and the end of an epoch.
+
+use std::sync::Arc;
+
+use levada_log::ReadError;
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, Timestamp, TopicName};
+use levada_partition::{Isolation, Partition, run_blocking};
+
+use super::partition_reader::{PartitionReader, offset_for_time};
+use crate::catalog::Topic;
+use crate::context::Context;
+use crate::error::{FetchError, KafkaReadError};
+
+/// A partition as a client knows it.
+#[derive(Clone, Debug)]
+pub struct PartitionAddress {
+    /// The topic.
+    pub topic: TopicName,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The request fails if the leader has another epoch.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+/// Which offset to find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetQuery {
+    /// The log start.
+    Earliest,
+    /// The high watermark, or the last stable offset.
+    Latest,
+    /// The first record of this time or later.
+    Time(Timestamp),
+    /// The first record with the largest timestamp.
+    LargestTimestamp,
+}
+
+/// The result of an [`OffsetQuery`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FoundOffset {
+    /// The offset.
+    pub offset: Offset,
+    /// The timestamp of the record; none for the ends of the log.
+    pub timestamp: Option<Timestamp>,
+    /// The leader epoch at the offset, if it is known.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+/// A partition that the client may read, and that this node leads in the epoch that the client knows.
+pub(crate) struct LeaderPartition {
+    topic: Arc<Topic>,
+    pub(super) partition: Arc<Partition>,
+}
+
+impl LeaderPartition {
+    pub(crate) fn find(context: &Context, who: &Principal, address: &PartitionAddress) -> Result<Self, KafkaReadError> {
+        let topic = context.readable_topic(who, &address.topic)?;
+        let Some(partition) = topic.state().partition(address.partition).cloned() else {
+            return Err(FetchError::NoPartition { topic: address.topic.clone(), partition: address.partition }.into());
+        };
+        partition.check_available().map_err(FetchError::from)?;
+        let current = partition.leader_epoch();
+        match address.leader_epoch {
+            Some(requested) if requested != current => Err(KafkaReadError::LeaderEpoch { requested, current }),
+            _ => Ok(Self { topic, partition }),
+        }
+    }
+
+    /// None if no record matches.
+    pub(crate) async fn find_offset(
+        &self,
+        query: OffsetQuery,
+        isolation: Isolation,
+    ) -> Result<Option<FoundOffset>, FetchError> {
+        let bound = self.partition.bound(isolation);
+        let record = match query {
+            OffsetQuery::Earliest => return Ok(Some(self.found(self.partition.log_start(), None).await)),
+            OffsetQuery::Latest => return Ok(Some(self.found(bound, None).await)),
+            OffsetQuery::Time(time) => offset_for_time(&self.partition, time, bound, isolation).await?,
+            OffsetQuery::LargestTimestamp => self.largest_timestamp(bound, isolation).await?,
+        };
+        let Some((offset, timestamp)) = record else { return Ok(None) };
+        Ok(Some(self.found(offset, Some(timestamp)).await))
+    }
+
+    /// The newest epoch up to `epoch`, and the offset after its records; none if `epoch` has not begun.
+    pub(crate) async fn end_of_epoch(&self, epoch: LeaderEpoch) -> Result<Option<(LeaderEpoch, Offset)>, FetchError> {
+        let (current, end) = (self.partition.leader_epoch(), self.partition.high_watermark());
+        if epoch >= current || epoch.0 < 0 {
+            return Ok((epoch == current).then_some((current, end)));
+        }
+        let partition = self.partition.clone();
+        match run_blocking(move || partition.reader().end_of_epoch(epoch)).await {
+            Ok(Some((found, offset))) => Ok(Some((found, offset.min(end)))),
+            Err(ReadError::Storage(error)) => Err(error.into()),
+            // All its records were removed.
+            Ok(None) | Err(_) => Ok(Some((epoch, self.partition.log_start()))),
+        }
+    }
+
+    pub(super) fn reader<'a>(&'a self, context: &'a Context, isolation: Isolation) -> PartitionReader<'a> {
+        PartitionReader { context, topic: &self.topic, partition: &self.partition, isolation }
+    }
+
+    pub(super) async fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        if offset >= self.partition.high_watermark() {
+            return Some(self.partition.leader_epoch());
+        }
+        let partition = self.partition.clone();
+        run_blocking(move || partition.reader().epoch_at(offset)).await
+    }
+
+    async fn found(&self, offset: Offset, timestamp: Option<Timestamp>) -> FoundOffset {
+        FoundOffset { offset, timestamp, leader_epoch: self.epoch_at(offset).await }
+    }
+
+    /// A binary search over the times. The largest timestamp of an index is not enough: it may be that of a marker, or
+    /// of a record that was aborted or removed.
+    async fn largest_timestamp(
+        &self,
+        bound: Offset,
+        isolation: Isolation,
+    ) -> Result<Option<(Offset, Timestamp)>, FetchError> {
+        let (mut low, mut high, mut best) = (0, i64::MAX, None);
+        while low < high {
+            let middle = i64::midpoint(low, high);
+            match offset_for_time(&self.partition, Timestamp(middle), bound, isolation).await? {
+                Some((offset, time)) => (low, best) = (time.0.saturating_add(1), Some((offset, time))),
+                None => high = middle,
+            }
+        }
+        Ok(best)
+    }
+}

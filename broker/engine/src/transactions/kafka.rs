@@ -1,0 +1,111 @@
+//! The transactions of Kafka clients. Each request is first resolved to a transaction, and then continues as any other.
+//!
+//! Between the two steps the transaction may end. Then the second step fails, because a handle never names a later transaction.
+
+use levada_coordinator::{
+    KafkaCaller, KafkaCommit, KafkaTransaction, Producer, Progress, ResolveError, TransactionHandle,
+    TransactionOutcome, TransactionUse,
+};
+use levada_extension::TopicPartition;
+use levada_log::{BatchBuf, SequenceCheck};
+use levada_model::{GroupName, Operation, Principal, ProducerEpoch, Resource, TransactionalId};
+
+use super::requests::{Durability, Reply, init_reply};
+use super::{Transactions, producer_of};
+use crate::error::TransactionError;
+use crate::groups::KafkaGroupError;
+
+impl Transactions {
+    /// As [`start_producer`](Self::start_producer). `old` is the pair of a running producer that wants a new epoch.
+    pub(crate) async fn start_kafka_producer(
+        &self,
+        id: &TransactionalId,
+        timeout_ms: u64,
+        old: Option<Producer>,
+    ) -> Result<Producer, TransactionError> {
+        let coordinator = self.shards.ensure_by_key(id.as_str()).await?;
+        self.request(&coordinator, Durability::Required, |machine, now, spare| {
+            machine.init_kafka(now, id, timeout_ms, old, spare).map(init_reply)
+        })
+        .await
+    }
+
+    /// Prepares a transactional batch for its partition: the transaction has the partition durably, and the batch has the
+    /// transaction's producer id and epoch. Returns how the log checks its sequence.
+    pub(crate) async fn admit_batch(
+        &self,
+        who: &Principal,
+        transaction: &KafkaTransaction,
+        partition: TopicPartition,
+        batch: &mut BatchBuf,
+    ) -> Result<SequenceCheck, TransactionError> {
+        self.context.authorize(who, Operation::Write, Resource::Cluster)?;
+        let id = batch.header().producer_id.ok_or(TransactionError::NotFound)?;
+        let pair = Producer { id, epoch: batch.header().producer_epoch };
+        let handle = self.resolve(transaction, pair, TransactionUse::Produce(partition)).await?;
+        self.add_partitions(handle, &[partition]).await?;
+        if !transaction.is_older {
+            return Ok(SequenceCheck::Producer);
+        }
+        batch.set_producer(handle.producer_id, handle.producer_epoch);
+        // A later producer id has only epochs of this client.
+        Ok(SequenceCheck::Continued { since: if handle.producer_id == id { pair.epoch } else { ProducerEpoch(0) } })
+    }
+
+    /// Adds a group to the transaction, durably.
+    pub(crate) async fn add_kafka_group(
+        &self,
+        handle: TransactionHandle,
+        group: &GroupName,
+    ) -> Result<(), TransactionError> {
+        // Without the topic of the groups, the marker would not be stored.
+        self.groups.shards().ensure_topic().await?;
+        self.add_group(handle, group).await
+    }
+
+    pub(crate) async fn add_kafka_offsets(
+        &self,
+        handle: TransactionHandle,
+        group: &GroupName,
+        caller: Option<&KafkaCaller>,
+        commits: Vec<KafkaCommit>,
+    ) -> Result<(), KafkaGroupError> {
+        self.add_kafka_group(handle, group).await?;
+        let added = self.groups.add_kafka_pending(group, caller, producer_of(handle), commits).await?;
+        Ok(self.explain_pending(handle, group, added).await?)
+    }
+
+    pub(crate) async fn end_kafka(
+        &self,
+        transaction: &KafkaTransaction,
+        pair: Producer,
+        outcome: TransactionOutcome,
+    ) -> Result<Producer, TransactionError> {
+        let handle = self.resolve(transaction, pair, TransactionUse::End(outcome)).await?;
+        self.end(handle, outcome).await
+    }
+
+    /// The transaction to which a request with this pair belongs.
+    pub(crate) async fn resolve(
+        &self,
+        transaction: &KafkaTransaction,
+        pair: Producer,
+        purpose: TransactionUse<'_>,
+    ) -> Result<TransactionHandle, TransactionError> {
+        if self.context.is_closing() {
+            return Err(TransactionError::Closing);
+        }
+        let coordinator = self.shards.by_key(transaction.id.as_str());
+        let coordinator = coordinator.ok_or(TransactionError::UnknownProducer(pair.id, pair.epoch))?;
+        self.request(&coordinator, Durability::NotNeeded, |machine, now, spare| {
+            machine.resolve(now, transaction, pair, purpose, spare).map(|resolved| match resolved {
+                Ok(Progress::Done(handle)) => Ok(Reply::Done(handle)),
+                Ok(Progress::Wait(id)) => Ok(Reply::Wait(id)),
+                Err(ResolveError::NeedsProducerId) => Ok(Reply::NeedsProducerId),
+                Err(ResolveError::UnknownProducer) => Err(TransactionError::UnknownProducer(pair.id, pair.epoch)),
+                Err(ResolveError::Transaction(error)) => Err(error.into()),
+            })
+        })
+        .await
+    }
+}

@@ -1,0 +1,108 @@
+//! The group protocol of KIP-848: ConsumerGroupHeartbeat.
+
+use std::collections::BTreeSet;
+
+use levada_engine::{
+    ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, MemberState, TopicPartition, new_member_id,
+};
+use levada_model::{TopicId, limits};
+
+use super::names::{group_name, host, instance_id, member_id};
+use crate::call::{Call, partition_index, topic_name};
+use crate::error_code::ErrorCode;
+use crate::failure::Failure;
+use crate::messages::consumer_group_heartbeat::{Assignment, Request, Response, TopicPartitions};
+
+pub(super) async fn consumer_group_heartbeat(call: &Call<'_>, mut request: Request) -> Response {
+    // From version 1 on, the client chooses its id (KIP-1082).
+    if call.version == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
+        request.member_id = new_member_id().into();
+    }
+    // From version 1 on the client knows its id. librdkafka reads a returned one up to the next zero byte, and so would
+    // append a large epoch to it.
+    let member_id = (call.version == 0).then(|| request.member_id.clone());
+    match send(call, &request).await {
+        Ok(None) => Response { member_id, member_epoch: request.member_epoch, ..Default::default() },
+        Ok(Some(ConsumerAssignment { epoch, state, partitions })) => {
+            let interval_ms = match state {
+                MemberState::Assigning | MemberState::Reconciling => limits::CONSUMER_REBALANCE_HEARTBEAT_INTERVAL_MS,
+                MemberState::Stable | MemberState::Idle => limits::CONSUMER_HEARTBEAT_INTERVAL_MS,
+            };
+            Response {
+                member_id,
+                member_epoch: epoch.0.cast_signed(),
+                heartbeat_interval_ms: interval_ms.try_into().expect("some seconds"),
+                assignment: partitions.map(assignment),
+                ..Default::default()
+            }
+        }
+        Err(Failure { code, message }) => {
+            // For Kafka, a group with classic members is not a group of this kind.
+            let error_code =
+                if code == ErrorCode::INCONSISTENT_GROUP_PROTOCOL { ErrorCode::GROUP_ID_NOT_FOUND } else { code };
+            Response { error_code, error_message: Some(message), ..Default::default() }
+        }
+    }
+}
+
+async fn send(call: &Call<'_>, request: &Request) -> Result<Option<ConsumerAssignment>, Failure> {
+    let group = group_name(&request.group_id)?;
+    Ok(call.engine.consumer_heartbeat(call.who, &group, heartbeat(call, request)?).await?)
+}
+
+fn heartbeat(call: &Call<'_>, request: &Request) -> Result<ConsumerHeartbeat, Failure> {
+    let action = action(request).map_err(|message| Failure::new(ErrorCode::INVALID_REQUEST, message))?;
+    // A topic with an invalid name is like any other that does not exist.
+    let topics = request
+        .subscribed_topic_names
+        .as_ref()
+        .map(|names| names.iter().filter_map(|name| topic_name(name).ok()).collect());
+    let is_join = action == ConsumerAction::Join;
+    Ok(ConsumerHeartbeat {
+        member_id: member_id(&request.member_id)
+            .map_err(|failure| Failure { code: ErrorCode::INVALID_REQUEST, ..failure })?,
+        action,
+        instance_id: instance_id(request.instance_id.as_deref())?,
+        client: call.client_id.clone(),
+        host: host(call),
+        rebalance_timeout_ms: request.rebalance_timeout_ms.try_into().ok(),
+        // A join has the whole subscription.
+        topics: topics.or_else(|| is_join.then(Vec::new)),
+        pattern: request.subscribed_topic_regex.clone().or_else(|| is_join.then(String::new)),
+        assignor: request.server_assignor.as_deref().map(Into::into),
+        owned: request.topic_partitions.as_deref().map(owned),
+    })
+}
+
+fn action(request: &Request) -> Result<ConsumerAction, &'static str> {
+    match request.member_epoch {
+        0 if request.rebalance_timeout_ms < 0 => Err("a member that joins must send its rebalance timeout"),
+        0 if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() => {
+            Err("a member that joins must send topics or a regular expression")
+        }
+        0 => Ok(ConsumerAction::Join),
+        -1 => Ok(ConsumerAction::Leave),
+        -2 => Ok(ConsumerAction::Pause),
+        epoch @ 1.. => Ok(ConsumerAction::Stay(Generation(epoch.cast_unsigned()))),
+        _ => Err("invalid member epoch: expected -2 or more"),
+    }
+}
+
+fn owned(topics: &[TopicPartitions]) -> BTreeSet<TopicPartition> {
+    let partitions = topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|index| TopicPartition { topic: TopicId(topic.topic_id), partition: partition_index(*index) })
+    });
+    partitions.collect()
+}
+
+fn assignment(partitions: BTreeSet<TopicPartition>) -> Assignment {
+    let partitions = Vec::from_iter(partitions);
+    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| TopicPartitions {
+        topic_id: of_topic[0].topic.0,
+        partitions: of_topic.iter().map(|at| at.partition.0.cast_signed()).collect(),
+    });
+    Assignment { topic_partitions: topics.collect() }
+}

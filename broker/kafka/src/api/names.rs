@@ -1,0 +1,84 @@
+//! The names and ids in requests to groups and transactions, as the engine's types.
+
+use std::collections::BTreeSet;
+
+use levada_engine::{Generation, KafkaCaller, KafkaTransaction, Producer, TopicPartition};
+use levada_model::{
+    GroupName, InstanceId, MemberId, Operation, ProducerEpoch, ProducerId, TopicName, TransactionalId, limits,
+};
+
+use crate::call::{Call, partition_index};
+use crate::error_code::ErrorCode;
+use crate::failure::Failure;
+
+pub(super) fn group_name(name: &str) -> Result<GroupName, Failure> {
+    GroupName::new(name).map_err(|error| Failure::new(ErrorCode::INVALID_GROUP_ID, error))
+}
+
+/// With KIP-848 clients choose their ids, and some use `+`, `/` or `=`. Each such byte becomes `_` and two hexadecimal digits.
+pub(super) fn member_id(id: &str) -> Result<MemberId, Failure> {
+    let mut escaped = String::new();
+    for byte in id.bytes().take(limits::MEMBER_ID_CHARS_MAX + 1) {
+        if byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-') {
+            escaped.push(byte.into());
+        } else {
+            escaped += &format!("_{byte:02x}");
+        }
+    }
+    MemberId::new(&escaped).map_err(|error| Failure::new(ErrorCode::UNKNOWN_MEMBER_ID, error))
+}
+
+/// Some clients send an empty text instead of null.
+pub(super) fn instance_id(id: Option<&str>) -> Result<Option<InstanceId>, Failure> {
+    let id = id.filter(|id| !id.is_empty()).map(InstanceId::new);
+    id.transpose().map_err(|error| Failure::new(ErrorCode::INVALID_REQUEST, error))
+}
+
+/// A negative generation becomes one that no group has.
+pub(super) fn caller(member: &str, instance: Option<&str>, generation: i32) -> Result<KafkaCaller, Failure> {
+    Ok(KafkaCaller {
+        member_id: member_id(member)?,
+        instance_id: instance_id(instance)?,
+        generation: Generation(generation.cast_unsigned()),
+    })
+}
+
+/// The client's address, as Kafka describes it.
+pub(super) fn host(call: &Call<'_>) -> String {
+    format!("/{}", call.session.peer.ip().to_canonical())
+}
+
+pub(super) fn transactional_id(id: &str) -> Result<TransactionalId, Failure> {
+    TransactionalId::new(id).map_err(|error| Failure::new(ErrorCode::INVALID_REQUEST, error))
+}
+
+pub(super) fn transaction(id: &str, is_older: bool) -> Result<KafkaTransaction, Failure> {
+    Ok(KafkaTransaction { id: transactional_id(id)?, is_older })
+}
+
+pub(super) fn pair(id: i64, epoch: i16) -> Producer {
+    Producer { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
+}
+
+/// The partition, if it exists and the client may do `operation` with its topic.
+pub(super) fn find_partition(
+    call: &Call<'_>,
+    operation: Operation,
+    topic: &Result<TopicName, Failure>,
+    index: i32,
+) -> Result<TopicPartition, ErrorCode> {
+    let topic = topic.as_ref().map_err(|failure| failure.code)?;
+    let found = call.engine.find_partition(call.who, operation, topic, partition_index(index));
+    found.map_err(|_| ErrorCode::TOPIC_AUTHORIZATION_FAILED)?.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+}
+
+/// Each name once, in order: a small request must not get the same large description many times.
+pub(super) fn distinct(mut names: Vec<String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    names.retain(|name| seen.insert(name.clone()));
+    names
+}
+
+pub(super) fn code_of<T>(result: &Result<T, Failure>) -> ErrorCode {
+    result.as_ref().map_or_else(|failure| failure.code, |_| ErrorCode::NONE)
+}

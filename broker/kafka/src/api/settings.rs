@@ -1,0 +1,138 @@
+//! Settings as Kafka's clients see them: texts, with a source and a type. The engine has them as JSON values.
+
+use std::collections::BTreeMap;
+
+use levada_model::{ConfigKey, KafkaSetting, limits};
+use serde_json::Value;
+
+use super::nodes::log_dir;
+use crate::call::Call;
+use crate::error_code::ErrorCode;
+use crate::failure::Failure;
+use crate::messages::describe_configs::{ResourceResult as Setting, Synonym};
+
+/// The only setting that is a list.
+pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
+
+// Where a value comes from.
+const FROM_TOPIC: i8 = 1;
+const FROM_BROKER: i8 = 4;
+const FROM_DEFAULT: i8 = 5;
+
+// The types of values.
+const BOOLEAN: i8 = 1;
+const STRING: i8 = 2;
+const LONG: i8 = 5;
+const DOUBLE: i8 = 6;
+const LIST: i8 = 7;
+
+/// Topic settings, and the names that their defaults have among the settings of a Kafka broker.
+const BROKER_NAMES: [(&str, &str); 14] = [
+    (CLEANUP_POLICY, "log.cleanup.policy"),
+    ("compression.type", "compression.type"),
+    ("delete.retention.ms", "log.cleaner.delete.retention.ms"),
+    ("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms"),
+    ("max.message.bytes", "message.max.bytes"),
+    ("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms"),
+    ("message.timestamp.type", "log.message.timestamp.type"),
+    ("min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio"),
+    ("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms"),
+    ("min.insync.replicas", "min.insync.replicas"),
+    ("retention.bytes", "log.retention.bytes"),
+    ("retention.ms", "log.retention.ms"),
+    ("segment.bytes", "log.segment.bytes"),
+    ("segment.ms", "log.roll.ms"),
+];
+
+/// The value of a topic setting. A text that does not have the setting's type stays a text, which the engine rejects with
+/// the rule. Larger integers than JSON has, such as Java's `Long.MAX_VALUE`, become the largest one.
+pub(super) fn parse(name: &str, text: Option<&str>) -> Result<Value, Failure> {
+    let text =
+        text.ok_or_else(|| Failure::new(ErrorCode::INVALID_CONFIG, format!("the value of {name} is null")))?.trim();
+    let typed = match ConfigKey::all().iter().find(|key| key.name == name).map(ConfigKey::default_value) {
+        Some(default) if default.is_f64() => text.parse::<f64>().ok().map(Value::from),
+        Some(Value::Number(_)) => {
+            text.parse::<i64>().ok().map(|number| number.min(limits::JSON_INTEGER_MAX.cast_signed()).into())
+        }
+        Some(Value::Object(_)) => serde_json::from_str(text).ok(),
+        _ if name == CLEANUP_POLICY => Some(text.replace(' ', "").into()),
+        _ => None,
+    };
+    Ok(typed.unwrap_or_else(|| text.into()))
+}
+
+/// All settings of a topic with these values, by name. A setting that only tunes Kafka has no default, so it is absent
+/// unless it is set.
+pub(super) fn of_topic(set: &BTreeMap<String, Value>) -> Vec<Setting> {
+    let ours = ConfigKey::all().iter().map(|key| (key.name, Some(key.default_value()), key.effect));
+    let others =
+        KafkaSetting::all().iter().map(|key| (key.name, key.only_value.map(Value::from), "has no effect in Levada"));
+    let mut settings = Vec::new();
+    for (name, default, effect) in ours.chain(others) {
+        let sources = [(set.get(name), FROM_TOPIC), (default.as_ref(), FROM_DEFAULT)];
+        let values: Vec<_> = sources.into_iter().filter_map(|(value, source)| Some((value?, source))).collect();
+        if !values.is_empty() {
+            settings.push(Setting { documentation: Some(effect.to_owned()), ..setting(name, &values) });
+        }
+    }
+    settings.sort_by(|a, b| a.name.cmp(&b.name));
+    settings
+}
+
+/// The settings of this node that tools ask for. Clients cannot change them.
+pub(super) fn of_broker(call: &Call<'_>) -> Vec<Setting> {
+    let mut all: BTreeMap<_, (Value, _)> = BTreeMap::from([
+        ("auto.create.topics.enable", (call.engine.creates_topics().into(), FROM_BROKER)),
+        ("broker.id", (call.session.node_id.into(), FROM_BROKER)),
+        ("connections.max.idle.ms", (limits::KAFKA_IDLE_MS_MAX.into(), FROM_DEFAULT)),
+        ("default.replication.factor", (1.into(), FROM_DEFAULT)),
+        ("delete.topic.enable", (true.into(), FROM_DEFAULT)),
+        ("group.max.session.timeout.ms", ((*limits::SESSION_TIMEOUT_MS.end()).into(), FROM_DEFAULT)),
+        ("group.max.size", (limits::GROUP_MEMBERS_MAX.into(), FROM_DEFAULT)),
+        ("group.min.session.timeout.ms", ((*limits::SESSION_TIMEOUT_MS.start()).into(), FROM_DEFAULT)),
+        ("log.dirs", (log_dir(call).into(), FROM_BROKER)),
+        ("node.id", (call.session.node_id.into(), FROM_BROKER)),
+        ("num.partitions", (1.into(), FROM_DEFAULT)),
+        ("socket.request.max.bytes", (limits::KAFKA_PRODUCE_BYTES_MAX.into(), FROM_DEFAULT)),
+        ("transaction.max.timeout.ms", ((*limits::TRANSACTION_TIMEOUT_MS.end()).into(), FROM_DEFAULT)),
+    ]);
+    let defaults = levada_model::TopicConfig::effective(&BTreeMap::new());
+    all.extend(BROKER_NAMES.map(|(of_topic, name)| (name, (defaults[of_topic].clone(), FROM_DEFAULT))));
+    all.iter()
+        .map(|(name, (value, source))| Setting { read_only: true, ..setting(name, &[(value, *source)]) })
+        .collect()
+}
+
+/// `values` has the value in use with its source, and then those that it overrides.
+fn setting(name: &str, values: &[(&Value, i8)]) -> Setting {
+    let (value, config_source) = values[0];
+    let config_type = match value {
+        Value::Bool(_) => BOOLEAN,
+        Value::Number(number) if number.is_f64() => DOUBLE,
+        Value::Number(_) => LONG,
+        _ if name.ends_with(CLEANUP_POLICY) => LIST,
+        _ => STRING,
+    };
+    let synonyms = values.iter().map(|(value, source)| Synonym {
+        name: name.to_owned(),
+        value: Some(text(value)),
+        source: *source,
+    });
+    let synonyms = synonyms.collect();
+    Setting {
+        name: name.to_owned(),
+        value: Some(text(value)),
+        config_source,
+        synonyms,
+        config_type,
+        ..Setting::default()
+    }
+}
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        _ if value.as_u64() == Some(limits::JSON_INTEGER_MAX) => i64::MAX.to_string(),
+        _ => value.to_string(),
+    }
+}

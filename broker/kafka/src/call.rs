@@ -1,0 +1,119 @@
+//! What a handler knows besides its request: the engine, the version, and the client.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
+
+use levada_engine::{Engine, TopicDescription, TopicError};
+use levada_model::{
+    GroupName, HeldBytes, MemberId, NodeId, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName, limits,
+};
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use crate::error_code::ErrorCode;
+use crate::failure::Failure;
+use crate::options::AdvertisedAddress;
+
+/// One request that is being served.
+pub(crate) struct Call<'a> {
+    pub(crate) engine: &'a Engine,
+    pub(crate) who: &'a Principal,
+    /// The version of request and response.
+    pub(crate) version: i16,
+    /// Empty if the client has none.
+    pub(crate) client_id: String,
+    pub(crate) session: &'a Session,
+    /// The memory of the records in the response; it is freed when the client has received them.
+    pub(crate) read_memory: Mutex<Vec<Arc<HeldBytes>>>,
+}
+
+/// What the requests of one connection share.
+pub(crate) struct Session {
+    /// The address of the client.
+    pub(crate) peer: SocketAddr,
+    /// The id of this node.
+    pub(crate) node_id: i32,
+    /// The address at which this client reaches this node.
+    pub(crate) advertised: AdvertisedAddress,
+    /// Member ids that JoinGroup has returned, and with which no member has joined yet (KIP-394).
+    pub(crate) new_members: Mutex<VecDeque<(GroupName, MemberId)>>,
+    /// Where the next Fetch begins to read in its list of partitions.
+    pub(crate) first_partition: AtomicUsize,
+}
+
+impl Session {
+    pub(crate) fn new(peer: SocketAddr, node: NodeId, advertised: AdvertisedAddress) -> Self {
+        Self {
+            peer,
+            node_id: node.0.cast_signed(),
+            advertised,
+            new_members: Mutex::default(),
+            first_partition: AtomicUsize::new(0),
+        }
+    }
+
+    /// The id, host and port of this node.
+    pub(crate) fn node(&self) -> (i32, String, i32) {
+        (self.node_id, self.advertised.host.clone(), self.advertised.port.into())
+    }
+}
+
+impl Call<'_> {
+    /// All topics that the client may see, by name.
+    pub(crate) fn all_topics(&self) -> Vec<TopicDescription> {
+        let page = self.engine.list_topics(self.who, None, usize::MAX);
+        page.into_iter().flat_map(|page| page.topics).filter(|topic| !topic.internal).collect()
+    }
+
+    /// A field `authorized_operations`: a bit for each of Kafka's operations that the client may do (KIP-430).
+    pub(crate) fn operations(&self, resource: Resource<'_>, is_requested: bool) -> i32 {
+        use Operation::{Alter, Create, Delete, Describe, Read, Write};
+        let bits: &[_] = match resource {
+            _ if !is_requested => return i32::MIN,
+            Resource::Topic(_) => &[
+                (3, Read),
+                (4, Write),
+                (5, Create),
+                (6, Delete),
+                (7, Alter),
+                (8, Describe),
+                (10, Describe),
+                (11, Alter),
+            ],
+            Resource::Group(_) => &[(3, Read), (6, Delete), (8, Describe)],
+            _ => &[(5, Create), (7, Alter), (8, Describe), (10, Describe), (12, Write)],
+        };
+        bits.iter()
+            .filter(|(_, operation)| self.engine.allows(self.who, *operation, resource))
+            .map(|(bit, _)| 1 << bit)
+            .sum()
+    }
+
+    /// The topic that a request names: by its id if it has no name. A topic with a valid name need not exist.
+    pub(crate) fn topic(&self, name: &str, id: Uuid) -> Result<TopicName, Failure> {
+        if !name.is_empty() || id.is_nil() {
+            return topic_name(name);
+        }
+        let name = self.engine.topic_name(self.who, TopicId(id)).filter(|name| !name.is_internal());
+        name.ok_or_else(|| Failure::new(ErrorCode::UNKNOWN_TOPIC_ID, format!("no topic has the id {id}")))
+    }
+}
+
+/// Checks the name of a topic. For Kafka clients the broker's own topics do not exist: their records have other formats.
+pub(crate) fn topic_name(name: &str) -> Result<TopicName, Failure> {
+    let name = TopicName::new(name).map_err(|error| Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error))?;
+    if name.is_internal() { Err(TopicError::NotFound(name).into()) } else { Ok(name) }
+}
+
+/// The partition with this number. A negative number becomes one that no topic has.
+pub(crate) fn partition_index(number: i32) -> PartitionIndex {
+    PartitionIndex(number.cast_unsigned())
+}
+
+/// How long a request may wait for records, or for space in a queue.
+pub(crate) fn wait_time(requested_ms: i32) -> Duration {
+    Duration::from_millis(u64::try_from(requested_ms).unwrap_or(0).min(limits::KAFKA_WAIT_MS_MAX))
+}

@@ -1,0 +1,141 @@
+//! Reads and writes frames: a length of 32 bits, and so many bytes. Both have limits of time and memory.
+
+use std::io::{self, IoSlice};
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use levada_model::{Backoff, HeldBytes, limits};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::Shared;
+use crate::api::APIS;
+use crate::codec::{API_VERSIONS_KEY, Api, ApiRequest};
+use crate::failure::ConnectionError;
+use crate::messages::produce;
+
+const LENGTH_BYTES: usize = 4;
+/// Key, version, correlation id and the length of the client id.
+const HEADER_BYTES_MIN: usize = 10;
+/// The least and the most memory that a frame gets before its bytes have arrived.
+const FIRST_BYTES_MIN: usize = 4 << 10;
+const FIRST_BYTES_MAX: usize = 2 << 20;
+/// The waits of a large frame while the memory for requests is full. They are limited, because unfinished frames may wait
+/// for each other.
+const MEMORY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(100));
+const MEMORY_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// A request in a version that the broker serves, or any version of ApiVersions.
+pub(super) struct Frame {
+    pub(super) api: &'static Api,
+    /// Without the length. It has its own allocation, because the tail cache keeps produced batches.
+    pub(super) bytes: BytesMut,
+    pub(super) memory: HeldBytes,
+}
+
+/// Reads the next frame. Its memory grows with the bytes that the client has really sent: in this frame, or in the largest
+/// earlier one. So the frames of a steady producer are never moved.
+pub(super) async fn read_frame(
+    shared: &Shared,
+    input: &mut (impl AsyncRead + Unpin),
+    largest_bytes: usize,
+) -> Result<Frame, ConnectionError> {
+    let transfer = Transfer { begun: Instant::now(), pause_max: shared.options.read_timeout, subject: "request" };
+    let mut start = [0; 8];
+    transfer.step(0, input.read_exact(&mut start)).await?;
+    let (api, length) = check_start(start)?;
+    let (mut bytes, mut memory) = (start[LENGTH_BYTES..].to_vec(), shared.incoming.join());
+    while bytes.len() < length {
+        let received = bytes.len();
+        if received >= memory.bytes() {
+            let first = (2 * largest_bytes).clamp(FIRST_BYTES_MIN, FIRST_BYTES_MAX);
+            reserve(&mut memory, length.min(first.max(2 * received))).await?;
+            bytes.reserve_exact(memory.bytes() - received);
+        }
+        transfer.step(received, input.read_buf(&mut (&mut bytes).limit(memory.bytes() - received))).await?;
+    }
+    shared.metrics.received_bytes.inc_by((LENGTH_BYTES + length) as u64);
+    // Neither conversion copies the bytes.
+    Ok(Frame { api, bytes: Bytes::from(bytes).into(), memory })
+}
+
+/// Writes a frame whose pieces have `bytes` together.
+pub(super) async fn write_frame(
+    shared: &Shared,
+    output: &mut (impl AsyncWrite + Unpin),
+    pieces: &[Bytes],
+    bytes: usize,
+) -> Result<(), ConnectionError> {
+    let transfer = Transfer { begun: Instant::now(), pause_max: shared.options.write_timeout, subject: "response" };
+    let length = i32::try_from(bytes).map_err(|_| ConnectionError::OutOfMemory { bytes })?.to_be_bytes();
+    let mut slices = Vec::with_capacity(1 + pieces.len());
+    slices.push(IoSlice::new(&length));
+    slices.extend(pieces.iter().map(|piece| IoSlice::new(piece)));
+    let (mut rest, mut sent) = (&mut slices[..], 0);
+    while !rest.is_empty() {
+        let count = transfer.step(sent, output.write_vectored(rest)).await?;
+        IoSlice::advance_slices(&mut rest, count);
+        sent += count;
+    }
+    shared.metrics.sent_bytes.inc_by(sent as u64);
+    Ok(())
+}
+
+/// The API and the length of the frame that begins with these bytes.
+fn check_start(start: [u8; 8]) -> Result<(&'static Api, usize), ConnectionError> {
+    let [a, b, c, d, e, f, g, h] = start;
+    // Both are far above the largest length. A web page can send them to a port on loopback.
+    match [a, b, c] {
+        [0x16, 0x03, _] => return Err(ConnectionError::Tls),
+        method if method.iter().all(u8::is_ascii_uppercase) => return Err(ConnectionError::Http),
+        _ => {}
+    }
+    let (length, key, version) =
+        (i32::from_be_bytes([a, b, c, d]), i16::from_be_bytes([e, f]), i16::from_be_bytes([g, h]));
+    let max = if key == produce::Request::API.key {
+        limits::KAFKA_PRODUCE_BYTES_MAX
+    } else {
+        limits::KAFKA_REQUEST_BYTES_MAX
+    };
+    let bytes = usize::try_from(length).ok().filter(|bytes| (HEADER_BYTES_MIN..=max).contains(bytes));
+    let bytes = bytes.ok_or(ConnectionError::Length { length, min: HEADER_BYTES_MIN, max })?;
+    let api = *APIS.iter().find(|api| api.key == key).ok_or(ConnectionError::UnknownApi(key))?;
+    if !api.versions.contains(&version) && key != API_VERSIONS_KEY {
+        return Err(ConnectionError::Version { api, version });
+    }
+    Ok((api, bytes))
+}
+
+async fn reserve(memory: &mut HeldBytes, bytes: usize) -> Result<(), ConnectionError> {
+    let (more, mut backoff, mut waited) = (bytes - memory.bytes(), MEMORY_BACKOFF, Duration::ZERO);
+    while !memory.set(bytes) {
+        memory.give_back(more);
+        let wait = backoff.next_wait();
+        waited += wait;
+        if waited > MEMORY_WAIT_MAX {
+            return Err(ConnectionError::OutOfMemory { bytes });
+        }
+        sleep_until(Instant::now() + wait).await;
+    }
+    Ok(())
+}
+
+/// The time limits of one frame: a longest pause, and a lowest average speed. So a slow client cannot keep memory for long.
+struct Transfer {
+    begun: Instant,
+    pause_max: Duration,
+    subject: &'static str,
+}
+
+impl Transfer {
+    /// Runs one read or write, after `bytes` of the frame. Returns how many it has moved, at least one.
+    async fn step(&self, bytes: usize, io: impl Future<Output = io::Result<usize>>) -> Result<usize, ConnectionError> {
+        let earned = Duration::from_secs(bytes as u64 / limits::INCOMING_BYTES_A_SECOND_MIN);
+        match timeout_at(Instant::now().min(self.begun + earned) + self.pause_max, io).await {
+            Err(_) => Err(ConnectionError::TooSlow { subject: self.subject, bytes }),
+            Ok(Ok(0)) => Err(ConnectionError::HalfFrame),
+            Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Err(ConnectionError::HalfFrame),
+            Ok(moved) => Ok(moved?),
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Which error of the engine has which Kafka code, and which errors end a connection. The code decides whether a client
+//! retries, so handlers choose none for errors of the engine.
+
+mod groups;
+mod records;
+pub(crate) mod transactions;
+
+use std::fmt::Display;
+use std::io;
+
+use levada_engine::TopicError;
+use levada_model::limits::DETAIL_CHARS_MAX;
+use thiserror::Error;
+
+use crate::codec::{Api, DecodeError};
+use crate::error_code::ErrorCode;
+
+pub(crate) use records::{batch_code, read_code};
+
+/// An error in a response.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub(crate) code: ErrorCode,
+    pub(crate) message: String,
+}
+
+/// Why the broker closes a connection. The protocol has no response for these errors.
+#[derive(Debug, Error)]
+pub(crate) enum ConnectionError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("the client sent HTTP to the Kafka port; use the address of --listen")]
+    Http,
+    #[error("the client began TLS, but this port has none; set security.protocol=PLAINTEXT")]
+    Tls,
+    #[error("invalid length {length} of a request: expected {min} to {max} bytes")]
+    Length { length: i32, min: usize, max: usize },
+    #[error("the client sent API key {0}, which the broker does not offer")]
+    UnknownApi(i16),
+    #[error("unsupported version {version} of {}: expected {} to {}", api.name, api.versions.start(), api.versions.end())]
+    Version { api: &'static Api, version: i16 },
+    #[error(transparent)]
+    Header(DecodeError),
+    #[error("{} version {version}: {error}", api.name)]
+    Request { api: &'static Api, version: i16, error: DecodeError },
+    #[error("the client closed the connection within a frame")]
+    HalfFrame,
+    #[error("the client stalled after {bytes} bytes of a {subject}")]
+    TooSlow { subject: &'static str, bytes: usize },
+    #[error("the memory for the frames of all clients is full, and this frame needs {bytes} bytes")]
+    OutOfMemory { bytes: usize },
+    #[error("a Produce with acks=0 failed: {0}")]
+    Unacknowledged(String),
+}
+
+impl Failure {
+    pub(crate) fn new(code: ErrorCode, message: impl Display) -> Self {
+        Self { code, message: message.to_string().chars().take(DETAIL_CHARS_MAX).collect() }
+    }
+}
+
+/// The fields `error_code` and `error_message` for a result.
+pub(crate) fn code_and_message<T>(result: &Result<T, Failure>) -> (ErrorCode, Option<String>) {
+    result.as_ref().err().map_or((ErrorCode::NONE, None), |failure| (failure.code, Some(failure.message.clone())))
+}
+
+impl From<TopicError> for Failure {
+    fn from(error: TopicError) -> Self {
+        let code = match error {
+            TopicError::Denied(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+            TopicError::NotFound(_) | TopicError::NoPartition { .. } => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            TopicError::Exists(_) => ErrorCode::TOPIC_ALREADY_EXISTS,
+            TopicError::Reserved(_) | TopicError::Internal(_) => ErrorCode::INVALID_TOPIC_EXCEPTION,
+            TopicError::Config(_) | TopicError::Module { .. } | TopicError::Keyless { .. } => ErrorCode::INVALID_CONFIG,
+            TopicError::PartitionCount { .. } => ErrorCode::INVALID_PARTITIONS,
+            TopicError::Repeated(_) | TopicError::NotCompacted(_) => ErrorCode::INVALID_REQUEST,
+            TopicError::BeyondEnd { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
+            // Clients retry.
+            TopicError::Closing | TopicError::VersionMismatch { .. } => ErrorCode::NOT_CONTROLLER,
+            TopicError::CompactionFailed { .. }
+            | TopicError::Damaged { .. }
+            | TopicError::Storage(_)
+            | TopicError::Unavailable(_)
+            | TopicError::OutOfFiles
+            | TopicError::Fenced { .. } => ErrorCode::KAFKA_STORAGE_ERROR,
+        };
+        Self::new(code, error)
+    }
+}

@@ -1,0 +1,94 @@
+//! The codes for errors of Produce, Fetch and the lookups of offsets.
+
+use levada_engine::{FetchError, KafkaProduceError, KafkaReadError, PartitionError, ProduceError, RecordFault};
+use levada_extension::ModuleCallError;
+use levada_log::{AppendError, BatchError, CompressionError, RecordsError};
+
+use super::transactions::produce_code;
+use crate::error_code::ErrorCode;
+
+/// The code for a batch in a Produce of this version.
+pub(crate) fn batch_code(error: &KafkaProduceError, version: i16) -> ErrorCode {
+    match error {
+        KafkaProduceError::Refused(error) => refusal_code(error, version),
+        KafkaProduceError::NoPartition(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        KafkaProduceError::Format(BatchError::Crc { .. }) => ErrorCode::CORRUPT_MESSAGE,
+        KafkaProduceError::Records(RecordsError::Compression(CompressionError::TooLarge { .. }))
+        | KafkaProduceError::Record { fault: RecordFault::TooLarge { .. }, .. } => ErrorCode::MESSAGE_TOO_LARGE,
+        KafkaProduceError::Record { fault: RecordFault::Timestamp { .. }, .. } => ErrorCode::INVALID_TIMESTAMP,
+        KafkaProduceError::Format(_) | KafkaProduceError::Records(_) | KafkaProduceError::Record { .. } => {
+            ErrorCode::INVALID_RECORD
+        }
+        KafkaProduceError::UnknownProducer(_) => ErrorCode::UNKNOWN_PRODUCER_ID,
+        KafkaProduceError::Partition(error) => match partition_code(error) {
+            // Clients know this code only from version 4 on.
+            ErrorCode::KAFKA_STORAGE_ERROR if version < 4 => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            code => code,
+        },
+    }
+}
+
+/// The code for a partition that cannot be read.
+pub(crate) fn read_code(error: &KafkaReadError) -> ErrorCode {
+    match error {
+        KafkaReadError::LeaderEpoch { requested, current } if requested < current => ErrorCode::FENCED_LEADER_EPOCH,
+        KafkaReadError::LeaderEpoch { .. } => ErrorCode::UNKNOWN_LEADER_EPOCH,
+        KafkaReadError::Fetch(error) => match error {
+            FetchError::Denied(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+            FetchError::NotFound(_) | FetchError::NoPartition { .. } | FetchError::OtherTopic { .. } => {
+                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            }
+            // The client resets its position, so no temporary state may have this code.
+            FetchError::BelowStart { .. } | FetchError::BeyondEnd { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
+            FetchError::Unavailable(_) | FetchError::Storage(_) => {
+                // The response has no place for the reason.
+                tracing::warn!(%error, "a partition could not be read for a Kafka client");
+                ErrorCode::KAFKA_STORAGE_ERROR
+            }
+            FetchError::Closing | FetchError::Overloaded | FetchError::Filter { .. } => {
+                ErrorCode::NOT_LEADER_OR_FOLLOWER
+            }
+        },
+    }
+}
+
+fn refusal_code(error: &ProduceError, version: i16) -> ErrorCode {
+    match error {
+        ProduceError::Denied(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+        ProduceError::NotFound(_) | ProduceError::AutoCreate(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        ProduceError::Internal(_) => ErrorCode::INVALID_TOPIC_EXCEPTION,
+        ProduceError::TooManyRecords => ErrorCode::MESSAGE_TOO_LARGE,
+        ProduceError::NotEnoughReplicas { .. } => ErrorCode::NOT_ENOUGH_REPLICAS,
+        ProduceError::Validator { fault: ModuleCallError::Busy(_), .. } => ErrorCode::REQUEST_TIMED_OUT,
+        ProduceError::Closing | ProduceError::Fenced(_) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        ProduceError::Transaction(error) => produce_code(error, version),
+        ProduceError::TransactionAcks => ErrorCode::INVALID_REQUIRED_ACKS,
+        _ => ErrorCode::INVALID_RECORD,
+    }
+}
+
+fn partition_code(error: &PartitionError) -> ErrorCode {
+    match error {
+        PartitionError::Rejected(error) => match error {
+            AppendError::OutOfOrderSequence { .. } => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+            AppendError::ProducerFenced { .. } => ErrorCode::INVALID_PRODUCER_EPOCH,
+            AppendError::StaleEpoch { .. } => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            // The one code that all producers retry while an earlier transaction ends.
+            AppendError::TransactionOpen { .. } | AppendError::TooManyTransactions { .. } => {
+                ErrorCode::NOT_ENOUGH_REPLICAS
+            }
+            AppendError::TransactionEnded { .. } | AppendError::CoordinatorFenced { .. } => {
+                ErrorCode::INVALID_TXN_STATE
+            }
+            AppendError::TooLarge { .. } => ErrorCode::MESSAGE_TOO_LARGE,
+            AppendError::Poisoned(_) => ErrorCode::KAFKA_STORAGE_ERROR,
+            AppendError::KeyReused | AppendError::OffsetMismatch { .. } => ErrorCode::INVALID_RECORD,
+        },
+        PartitionError::Overloaded(_) | PartitionError::Keyless(_) => ErrorCode::REQUEST_TIMED_OUT,
+        PartitionError::OutOfFiles(_) | PartitionError::Fenced { .. } | PartitionError::Unavailable(_) => {
+            ErrorCode::KAFKA_STORAGE_ERROR
+        }
+        PartitionError::Uncommitted(_) | PartitionError::Closing => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        PartitionError::TopicDeleted | PartitionError::Retiring(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+    }
+}

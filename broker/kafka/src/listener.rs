@@ -1,0 +1,136 @@
+//! The life of the Kafka listener: accept connections up to a limit, and stop.
+//!
+//! Not here: when the engine opens and closes, which the node decides.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_engine::Engine;
+use parking_lot::Mutex;
+use prometheus_client::registry::Registry;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::SetOnce;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::connection::{self, Shared};
+use crate::options::KafkaOptions;
+
+/// Connections that the system accepts before the listener does.
+const LISTEN_QUEUE: u32 = 4_096;
+/// How long to wait after the system could not accept a connection, mostly because no file descriptor is free.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// A running listener. Dropping it closes every connection at once.
+pub struct KafkaListener {
+    address: SocketAddr,
+    shared: Arc<Shared>,
+    /// The one task that owns the socket and all connections.
+    accepting: JoinSet<()>,
+}
+
+/// The open connections.
+struct Connections {
+    shared: Arc<Shared>,
+    tasks: JoinSet<()>,
+    /// Those that have sent nothing yet, by their number.
+    silent: Arc<Mutex<BTreeMap<u64, AbortHandle>>>,
+    accepted: u64,
+    was_full: bool,
+}
+
+impl KafkaListener {
+    /// Starts a listener on the current runtime. Requests wait until `engine` is set.
+    ///
+    /// # Errors
+    /// When the address cannot be listened on.
+    pub fn start(options: KafkaOptions, engine: Arc<SetOnce<Engine>>) -> io::Result<Self> {
+        let socket = if options.listen.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        socket.set_reuseaddr(true)?;
+        socket.bind(options.listen)?;
+        let listener = socket.listen(LISTEN_QUEUE)?;
+        let (address, shared) = (listener.local_addr()?, Arc::new(Shared::new(options, engine)));
+        let (tasks, silent) = Default::default();
+        let connections = Connections { shared: shared.clone(), tasks, silent, accepted: 0, was_full: false };
+        Ok(Self { address, shared, accepting: JoinSet::from_iter([connections.run(listener)]) })
+    }
+
+    /// The address on which it listens, with the port that the system selected.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Its metrics, which continue to change.
+    #[must_use]
+    pub fn metrics(&self) -> Registry {
+        self.shared.metrics.registry()
+    }
+
+    /// Stops accepting connections and requests. Each connection closes when its running requests have their responses.
+    /// A waiting Fetch gets its response when the engine closes.
+    pub fn drain(&self) {
+        // It fails only if this was called before.
+        let _ = self.shared.draining.set(());
+    }
+
+    /// Drains, waits until `deadline` for the connections, and closes those that still run then.
+    pub async fn stop(mut self, deadline: Instant) {
+        self.drain();
+        let _ = timeout_at(deadline, self.accepting.join_next()).await;
+        self.accepting.shutdown().await;
+    }
+}
+
+impl Connections {
+    async fn run(mut self, listener: TcpListener) {
+        loop {
+            tokio::select! {
+                biased;
+                _ = self.shared.draining.wait() => break,
+                Some(_) = self.tasks.join_next() => {}
+                accepted = listener.accept() => match accepted {
+                    Ok((stream, peer)) => self.add(stream, peer).await,
+                    Err(error) => {
+                        tracing::warn!(%error, "a Kafka connection could not be accepted");
+                        sleep_until(Instant::now() + ACCEPT_PAUSE).await;
+                    }
+                },
+            }
+            self.shared.metrics.connections.set(self.tasks.len() as i64);
+        }
+        drop(listener);
+        while self.tasks.join_next().await.is_some() {}
+    }
+
+    /// At the limit, a new connection replaces the oldest silent one. If there is none, the new one is closed.
+    async fn add(&mut self, stream: TcpStream, peer: SocketAddr) {
+        let connections_max = self.shared.options.max_connections;
+        let is_full = self.tasks.len() >= connections_max;
+        if !std::mem::replace(&mut self.was_full, is_full) && is_full {
+            tracing::warn!(connections_max, "too many Kafka connections: silent ones are closed first, then new ones");
+        }
+        if is_full {
+            self.shared.metrics.rejected.inc();
+            let Some((_, oldest)) = self.silent.lock().pop_first() else { return };
+            oldest.abort();
+            self.tasks.join_next().await;
+        }
+        self.accepted += 1;
+        let (shared, silent, number) = (self.shared.clone(), self.silent.clone(), self.accepted);
+        // Locked first, so that the task cannot remove its entry before it exists.
+        let mut entries = self.silent.lock();
+        let task = self.tasks.spawn(async move {
+            let has_input = shared.wait_for_input(stream.peek(&mut [0])).await.is_some();
+            silent.lock().remove(&number);
+            if has_input {
+                // Boxed, so that a silent connection needs neither this state nor a buffer.
+                Box::pin(connection::serve(&shared, stream, peer)).await;
+            }
+        });
+        entries.insert(number, task);
+    }
+}

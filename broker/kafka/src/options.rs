@@ -1,0 +1,71 @@
+//! The options of the Kafka listener.
+
+use std::net::{Ipv6Addr, SocketAddr};
+use std::str::FromStr;
+use std::time::Duration;
+
+use thiserror::Error;
+
+/// The options of the Kafka listener.
+#[derive(Clone, Debug)]
+pub struct KafkaOptions {
+    /// The address to listen on; port 0 selects a free port.
+    pub listen: SocketAddr,
+    /// The address that clients get for this node; none: the local address of their connection.
+    pub advertise: Option<AdvertisedAddress>,
+    /// Most open connections.
+    pub max_connections: usize,
+    /// Longest wait for the next piece of a request.
+    pub read_timeout: Duration,
+    /// How long a client may read nothing of its response.
+    pub write_timeout: Duration,
+}
+
+/// The address at which clients reach a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AdvertisedAddress {
+    /// A name or an IP address, without brackets.
+    pub host: String,
+    /// The port.
+    pub port: u16,
+}
+
+/// A text is not an [`AdvertisedAddress`].
+#[derive(Debug, PartialEq, Eq, Error)]
+#[error("expected the host and the port that clients can connect to, such as broker.example.org:9092")]
+pub struct InvalidAddress;
+
+impl From<SocketAddr> for AdvertisedAddress {
+    fn from(address: SocketAddr) -> Self {
+        Self { host: address.ip().to_canonical().to_string(), port: address.port() }
+    }
+}
+
+impl FromStr for AdvertisedAddress {
+    type Err = InvalidAddress;
+
+    fn from_str(text: &str) -> Result<Self, InvalidAddress> {
+        let (host, port) = text.rsplit_once(':').ok_or(InvalidAddress)?;
+        let port = port.parse().ok().filter(|port| *port != 0).ok_or(InvalidAddress)?;
+        let (host, is_valid) = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+            Some(ip) => (ip, ip.parse().is_ok_and(|ip: Ipv6Addr| !ip.is_unspecified())),
+            None => (host, host != "0.0.0.0" && host.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))),
+        };
+        if is_valid && !host.is_empty() { Ok(Self { host: host.to_owned(), port }) } else { Err(InvalidAddress) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_advertised_address_is_one_that_a_client_can_connect_to() {
+        for (text, host) in [("kafka_1.example:7", "kafka_1.example"), ("10.0.0.1:7", "10.0.0.1"), ("[::1]:7", "::1")] {
+            assert_eq!(text.parse(), Ok(AdvertisedAddress { host: host.to_owned(), port: 7 }));
+        }
+        for text in ["a", ":7", "a:0", "a:65536", "0.0.0.0:7", "[::]:7", "::1:7", "PLAINTEXT://a:7"] {
+            assert_eq!(text.parse::<AdvertisedAddress>(), Err(InvalidAddress), "{text}");
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! The Kafka listener over real sockets, with a client that sends any request in any version.
+
+mod admin;
+mod classic;
+mod codec;
+mod connections;
+mod consumers;
+mod fetch;
+mod harness;
+mod metadata;
+mod offsets;
+mod produce;
+mod records;
+mod transactions;

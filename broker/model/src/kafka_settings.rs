@@ -1,0 +1,76 @@
+//! Topic settings of Kafka that change nothing here. MirrorMaker and deployment tools copy them from topic to topic, so the
+//! broker stores and returns them, as texts. Not here: the settings with an effect (`config`).
+
+use serde_json::Value;
+
+use crate::ConfigError;
+use crate::limits::KAFKA_SETTING_BYTES_MAX;
+
+/// Java's `Long.MAX_VALUE`, which means "no limit".
+const NO_LIMIT: &str = "9223372036854775807";
+
+/// A topic setting that only Kafka has.
+pub struct KafkaSetting {
+    /// The name.
+    pub name: &'static str,
+    /// For a setting that promises a behaviour: the value that describes this broker. None for a setting that only tunes
+    /// Kafka, which may have any value.
+    pub only_value: Option<&'static str>,
+}
+
+static SETTINGS: [KafkaSetting; 22] = [
+    tuning("compression.gzip.level"),
+    tuning("compression.lz4.level"),
+    tuning("compression.zstd.level"),
+    tuning("file.delete.delay.ms"),
+    tuning("flush.messages"),
+    tuning("flush.ms"),
+    tuning("follower.replication.throttled.replicas"),
+    tuning("index.interval.bytes"),
+    tuning("leader.replication.throttled.replicas"),
+    tuning("local.retention.bytes"),
+    tuning("local.retention.ms"),
+    tuning("message.downconversion.enable"),
+    tuning("message.format.version"),
+    promise("message.timestamp.before.max.ms", NO_LIMIT),
+    promise("message.timestamp.difference.max.ms", NO_LIMIT),
+    tuning("preallocate"),
+    tuning("remote.log.copy.disable"),
+    tuning("remote.log.delete.on.disable"),
+    promise("remote.storage.enable", "false"),
+    tuning("segment.index.bytes"),
+    tuning("segment.jitter.ms"),
+    promise("unclean.leader.election.enable", "false"),
+];
+
+impl KafkaSetting {
+    /// All of them, in order of name.
+    #[must_use]
+    pub fn all() -> &'static [Self] {
+        &SETTINGS
+    }
+
+    /// The setting of this name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<&'static Self> {
+        SETTINGS.iter().find(|setting| setting.name == name)
+    }
+
+    pub(crate) fn check(&self, value: &Value) -> Result<(), ConfigError> {
+        let rule = match (self.only_value, value.as_str()) {
+            (Some(only), Some(text)) if text.eq_ignore_ascii_case(only) => return Ok(()),
+            (None, Some(text)) if text.len() <= KAFKA_SETTING_BYTES_MAX => return Ok(()),
+            (Some(only), _) => format!("{only:?}, because this broker has no other behaviour"),
+            (None, _) => format!("a text of at most {KAFKA_SETTING_BYTES_MAX} bytes (this setting has no effect here)"),
+        };
+        Err(ConfigError::Invalid { name: self.name, rule, value: value.to_string() })
+    }
+}
+
+const fn tuning(name: &'static str) -> KafkaSetting {
+    KafkaSetting { name, only_value: None }
+}
+
+const fn promise(name: &'static str, value: &'static str) -> KafkaSetting {
+    KafkaSetting { name, only_value: Some(value) }
+}
