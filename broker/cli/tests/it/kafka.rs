@@ -31,8 +31,12 @@ impl Broker {
         Self { ready: serde_json::from_str(&running.line()).expect("the ready line is JSON"), running, dir }
     }
 
+    fn address(&self) -> SocketAddr {
+        serde_json::from_value(self.ready["kafka_address"].clone()).expect("an address")
+    }
+
     async fn client(&self) -> TestClient {
-        TestClient::connect(serde_json::from_value(self.ready["kafka_address"].clone()).expect("an address")).await
+        TestClient::connect(self.address()).await
     }
 
     fn url(&self, path: &str) -> String {
@@ -104,7 +108,7 @@ async fn the_listener_is_off_by_default_and_its_options_are_checked() {
     assert_eq!(Broker::start(&[]).ready.get("kafka_address"), None);
     let broker = Broker::start(&[LISTEN, "--kafka-advertise=kafka.example:7"]);
     assert_eq!(broker.client().await.call(&metadata::Request::default()).await.brokers[0].host, "kafka.example");
-    let taken = format!("--kafka-listen={}", broker.ready["kafka_address"].as_str().expect("an address"));
+    let taken = format!("--kafka-listen={}", broker.address());
     let dir = format!("--data-dir={}", broker.dir.path().join("other").display());
     for (flags, code, words) in [
         (&["--kafka-listen=0.0.0.0:0"][..], 2, "--auth=off"),
@@ -161,9 +165,12 @@ async fn ten_thousand_silent_connections_need_little_memory_and_keep_no_client_o
     // The other tests of this process need files too.
     let count = files.maximum.map_or(10_000, |max| (max / 2).min(10_000));
     let broker = Broker::start(&[LISTEN]);
-    let (before, mut open) = (broker.memory_kib(), Vec::new());
+    let (before, mut silent, mut open) = (broker.memory_kib(), Vec::new(), Vec::new());
     for number in 1..=count {
-        open.push(broker.client().await);
+        // From other addresses, so that none takes the port of a broker that another test restarts.
+        let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+        socket.bind(SocketAddr::from(([127, 0, 1, 1 + (number % 200) as u8], 0))).expect("a free port");
+        silent.push(socket.connect(broker.address()).await.expect("the broker listens"));
         if number % 100 == 0 {
             let mut client = broker.client().await;
             client.call(&api_versions::Request::default()).await;

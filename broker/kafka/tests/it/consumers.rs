@@ -33,7 +33,7 @@ async fn until_assigned(client: &mut TestClient, mut request: Request, count: us
     let assigned = async {
         loop {
             let response = client.call(&request).await;
-            assert_eq!((response.error_code, response.member_id.as_deref()), (ErrorCode::NONE, Some(MEMBER)));
+            assert_eq!((response.error_code, response.member_id.as_deref()), (ErrorCode::NONE, None));
             let topic_partitions = response.assignment.map(|assignment| assignment.topic_partitions);
             request = Request { topic_partitions, ..stay(response.member_epoch) };
             if request.topic_partitions.iter().flatten().flat_map(|topic| &topic.partitions).count() == count {
