@@ -71,11 +71,15 @@ pub(crate) struct Producer {
     pub(crate) earlier: Option<LastRecord>,
 }
 
-/// The numbers of a producer's last record.
+/// A producer's last record. Compaction keeps the header of its batch, so that the state can be derived from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastRecord {
     pub(crate) epoch: ProducerEpoch,
     pub(crate) sequence: Sequence,
+    /// The first offset of its batch.
+    pub(crate) base_offset: Offset,
+    /// The marker that ended its epoch.
+    pub(crate) marker_offset: Offset,
 }
 
 /// The last marker of a producer.
@@ -200,7 +204,14 @@ impl Producers {
         let mut producer = self.take_producer(id).unwrap_or_else(|| Producer::new(header.producer_epoch));
         producer.last_append = times.counted;
         if producer.epoch != header.producer_epoch {
-            producer.earlier = producer.last_record();
+            if let Some(last) = producer.batches.back() {
+                producer.earlier = Some(LastRecord {
+                    epoch: producer.epoch,
+                    sequence: last.last_sequence,
+                    base_offset: last.base_offset,
+                    marker_offset: base_offset,
+                });
+            }
             producer.epoch = header.producer_epoch;
             // Many producers have only one transaction, so free the queue's memory.
             producer.batches = VecDeque::new();
@@ -246,7 +257,7 @@ impl Producers {
         let states = self.producers().map(|(producer_id, producer)| ProducerState {
             producer_id,
             producer_epoch: producer.epoch,
-            last_sequence: producer.last_record().map(|last| last.sequence),
+            last_sequence: producer.last_record().map(|(_, sequence)| sequence),
             last_append: producer.last_append,
             coordinator_epoch: producer.marker.map(|marker| marker.coordinator_epoch),
             open_since: producer.open_since,
@@ -302,10 +313,12 @@ impl Producers {
             producer.batches.retain(|batch| batch.base_offset < end);
             producer.open_since = producer.open_since.filter(|first| *first < end);
             producer.marker = producer.marker.filter(|marker| marker.offset < end);
+            producer.earlier = producer.earlier.filter(|last| last.base_offset < end);
             if producer.batches.is_empty() && producer.open_since.is_none() {
                 // Its present epoch began later.
-                let Some(marker) = producer.marker else { continue };
-                producer.epoch = marker.epoch;
+                let epoch = producer.marker.map(|marker| marker.epoch).or(producer.earlier.map(|last| last.epoch));
+                let Some(epoch) = epoch else { continue };
+                producer.epoch = epoch;
             }
             below.insert_producer(*id, producer);
         }
@@ -313,12 +326,14 @@ impl Producers {
         below
     }
 
-    /// The first offsets of all batches that a repeat would be recognised by, in rising order.
+    /// The first offsets of all batches that this state is derived from, in rising order.
     pub(crate) fn remembered(&self) -> Vec<Offset> {
         let batches = self.producers.values().flat_map(|producer| &producer.batches).map(|batch| batch.base_offset);
         let markers = self.producers.values().filter_map(|producer| producer.marker).map(|marker| marker.offset);
         let keys = self.keys.values().map(|key| key.base_offset);
-        let mut offsets: Vec<Offset> = batches.chain(markers).chain(keys).collect();
+        let earlier = self.producers.values().filter_map(|producer| producer.earlier);
+        let earlier = earlier.flat_map(|last| [last.base_offset, last.marker_offset]);
+        let mut offsets: Vec<Offset> = batches.chain(markers).chain(earlier).chain(keys).collect();
         offsets.sort_unstable();
         offsets
     }
@@ -433,17 +448,16 @@ impl Producer {
         }
     }
 
-    fn last_record(&self) -> Option<LastRecord> {
-        self.batches
-            .back()
-            .map(|batch| LastRecord { epoch: self.epoch, sequence: batch.last_sequence })
-            .or(self.earlier)
+    /// The epoch and sequence of its last record.
+    fn last_record(&self) -> Option<(ProducerEpoch, Sequence)> {
+        let earlier = self.earlier.map(|last| (last.epoch, last.sequence));
+        self.batches.back().map(|batch| (self.epoch, batch.last_sequence)).or(earlier)
     }
 
     /// The first sequence of an epoch; none if any is accepted.
     fn first_sequence(&self, judging: Judging) -> Option<Sequence> {
         let Some(since) = judging.continued_since else { return Some(Sequence(0)) };
-        self.last_record().map(|last| if last.epoch >= since { last.sequence.advance(1) } else { Sequence(0) })
+        self.last_record().map(|(epoch, sequence)| if epoch >= since { sequence.advance(1) } else { Sequence(0) })
     }
 
     /// The next sequence of its epoch. Where a marker alone is of this epoch, the epoch has just begun.

@@ -97,7 +97,7 @@ fn a_member_that_keeps_a_revoked_partition_may_commit_it_until_it_is_removed_at_
     world.joins("B");
     world.pass(3_000);
     for _ in 0..2 {
-        let mut stuck = clients[0].clone();
+        let mut stuck = Client { reported: None, ..clients[0].clone() };
         stuck.beat(&mut world);
         assert_eq!((stuck.reads.len(), stuck.epoch, world.held("B").len()), (1, clients[0].epoch, 0));
     }

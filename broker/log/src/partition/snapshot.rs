@@ -89,9 +89,11 @@ pub(super) fn encode(producers: &Producers, identity: Option<LogIdentity>, offse
         }
         encode_transactions(&mut bytes, producer);
         bytes.put_u8(producer.earlier.is_some().into());
-        if let Some(LastRecord { epoch, sequence }) = producer.earlier {
+        if let Some(LastRecord { epoch, sequence, base_offset, marker_offset }) = producer.earlier {
             bytes.put_i16(epoch.0);
             bytes.put_i32(sequence.0);
+            bytes.put_u64(base_offset.0);
+            bytes.put_u64(marker_offset.0);
         }
     }
     for (id, key) in producers.keys() {
@@ -160,12 +162,8 @@ fn decode(bytes: &[u8], identity: Option<LogIdentity>) -> Option<(Offset, Produc
         let count = body.try_get_u8().ok()?;
         let batches = (0..count).map(|_| decode_batch(&mut body)).collect::<Option<VecDeque<_>>>()?;
         let (open_since, marker) = if version == 1 { (None, None) } else { decode_transactions(&mut body)? };
-        let earlier = if version >= 4 && body.try_get_u8().ok()? != 0 {
-            let epoch = ProducerEpoch(body.try_get_i16().ok()?);
-            Some(LastRecord { epoch, sequence: Sequence(body.try_get_i32().ok()?) })
-        } else {
-            None
-        };
+        let earlier =
+            if version >= 4 && body.try_get_u8().ok()? != 0 { Some(decode_earlier(&mut body)?) } else { None };
         producers.insert_producer(id, Producer { epoch, batches, last_append, open_since, marker, earlier });
     }
     while body.has_remaining() {
@@ -177,6 +175,15 @@ fn decode(bytes: &[u8], identity: Option<LogIdentity>) -> Option<(Offset, Produc
         producers.insert_key(id, KeyedAppend { digest, base_offset, timestamp, last_append });
     }
     Some((offset, producers))
+}
+
+fn decode_earlier(body: &mut &[u8]) -> Option<LastRecord> {
+    Some(LastRecord {
+        epoch: ProducerEpoch(body.try_get_i16().ok()?),
+        sequence: Sequence(body.try_get_i32().ok()?),
+        base_offset: Offset(body.try_get_u64().ok()?),
+        marker_offset: Offset(body.try_get_u64().ok()?),
+    })
 }
 
 fn decode_batch(body: &mut &[u8]) -> Option<Remembered> {

@@ -179,7 +179,6 @@ impl Rewrite<'_> {
             if !self.is_remembered(header) {
                 return Ok(out.drop_batch(header)?);
             }
-            self.remaining.note(header);
             return Ok(out.keep(batch)?);
         }
         let records = UnpackedBatch::of(batch).map_err(|error| unreadable(header, &error))?;
@@ -190,10 +189,10 @@ impl Rewrite<'_> {
         if kept == 0 && !self.is_remembered(header) {
             return Ok(out.drop_batch(header)?);
         }
-        self.remaining.note(header);
         if kept == 0 {
             return Ok(out.replace(&emptied(header))?);
         }
+        self.remaining.note(header);
         let horizon = self.new_horizon(header, has_tombstones);
         if has_tombstones {
             self.outcome.latest_horizon = self.outcome.latest_horizon.max(horizon.or(self.horizon_ahead(header)));
@@ -206,7 +205,7 @@ impl Rewrite<'_> {
     }
 
     /// A marker stays while a batch of its transaction is left below, then for the time of a tombstone (KIP-534), and
-    /// while it is the last that its producer is known by.
+    /// while the state of its producer is derived from it.
     fn marker(&mut self, batch: &Batch, out: &mut Output) -> Result<(), CompactionError> {
         let (header, now) = (batch.header(), self.plan.now.earliest);
         let Some(id) = header.producer_id.filter(|_| batch.control().is_some()) else { return Ok(out.keep(batch)?) };
@@ -324,7 +323,7 @@ impl Aborted {
 }
 
 impl Remaining {
-    /// Notes that a batch stays, if only its header.
+    /// Notes that records of a batch stay. If only its header stays, its marker is remembered together with it.
     fn note(&mut self, header: &BatchHeader) {
         if header.is_transactional() {
             self.0.extend(header.producer_id);

@@ -258,25 +258,29 @@ fn continued(since: i16, epoch: i16, sequence: i32) -> Append {
 }
 
 #[test]
-fn continued_sequences_follow_the_last_record_across_markers_and_restarts() {
+fn continued_sequences_follow_the_last_record_across_markers_compactions_and_restarts() {
     for has_snapshot in [false, true] {
         let disk = disk();
         let mut log = open(&disk);
         assert_eq!(word(&put(&mut log, continued(0, 0, 40), 0)), "stored at 0", "the producer is unknown");
         put(&mut log, end(1, 1, COMMIT, 0), 0).expect("is accepted");
         put(&mut log, end(1, 2, ABORT, 0), 0).expect("is accepted");
-        if has_snapshot {
-            roll(&mut log);
-        }
+        put(&mut log, plain(&["a", "b"]), 0).expect("is accepted");
+        compact(&mut log, 0);
+        compact(&mut log, 5_000);
         drop(log);
-        let mut log = open(&disk.restart());
+        let disk = disk.restart();
+        if !has_snapshot {
+            lose(&disk, ".snapshot");
+        }
+        let mut log = open(&disk);
         for (epoch, sequence) in [(2, 0), (2, 40), (2, 43), (5, 0), (5, 40)] {
             assert_eq!(word(&put(&mut log, continued(0, epoch, sequence), 0)), "OutOfOrderSequence");
         }
-        assert_eq!(word(&put(&mut log, continued(0, 5, 42), 0)), "stored at 4");
-        assert_eq!(word(&put(&mut log, continued(0, 5, 42), 0)), "duplicate of 4");
+        assert_eq!(word(&put(&mut log, continued(0, 5, 42), 0)), "stored at 6");
+        assert_eq!(word(&put(&mut log, continued(0, 5, 42), 0)), "duplicate of 6");
         put(&mut log, end(1, 6, COMMIT, 0), 0).expect("is accepted");
         assert_eq!(word(&put(&mut log, continued(7, 7, 44), 0)), "OutOfOrderSequence", "the client started again");
-        assert_eq!(word(&put(&mut log, continued(7, 7, 0), 0)), "stored at 7");
+        assert_eq!(word(&put(&mut log, continued(7, 7, 0), 0)), "stored at 9");
     }
 }
