@@ -13,6 +13,7 @@ mod counters;
 mod error;
 mod metadata;
 mod modules;
+mod pattern;
 mod producer_ids;
 mod start;
 
@@ -52,19 +53,24 @@ pub use dry_runs::{
 };
 pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicActivity};
 pub use error::{
-    CloseError, FetchError, FilteredAt, GroupCommitted, GroupError, ModuleError, OpenError, ProcessorError,
-    ProduceError, RecordFault, StoreError, TopicError, TransactionError,
+    CloseError, FetchError, FilteredAt, GroupCommitted, GroupError, KafkaProduceError, KafkaReadError, ModuleError,
+    OpenError, ProcessorError, ProduceError, RecordFault, StoreError, TopicError, TransactionError,
 };
 pub use execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
 pub use groups::{
     AssignorName, CommitWhat, CommittedOffset, GroupActivity, GroupCursor, GroupDescription, GroupFetch, GroupFetched,
-    GroupMember, GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupStats, GroupTopic, JoinGroup, Membership,
-    OffsetCommit, OffsetReset, RejectRecords, ResetCause, TransactionOffset, TransactionOffsets,
+    GroupMember, GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupStats, GroupTopic, JoinGroup,
+    KafkaGroupError, Membership, OffsetCommit, OffsetReset, RejectRecords, ResetCause, TransactionOffset,
+    TransactionOffsets, new_member_id,
 };
 pub use levada_coordinator::{
-    AssignmentEpoch, AssignorFallback, Generation, GroupState, GroupSummary, MemberState, Producer,
-    Start as GroupStart, TransactionHandle, TransactionOutcome, TransactionState, TransactionView,
+    AssignmentEpoch, AssignorFallback, ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol, Committed,
+    ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, GroupState, GroupSummary, KafkaCaller,
+    KafkaCommit, KafkaGroup, KafkaMember, KafkaMemberError, KafkaOffsets, KafkaSubscription, KafkaTransaction,
+    MemberState, Producer, Start as GroupStart, TransactionHandle, TransactionOutcome, TransactionState,
+    TransactionView, TransactionalIdView,
 };
+pub use levada_extension::TopicPartition;
 pub use levada_partition::{CpuWork as Work, Isolation, PartitionError, PartitionUnavailable, run_cpu_work as compute};
 pub use levada_streams::{StateEntry, StateQuery};
 pub use metadata::{
@@ -72,13 +78,18 @@ pub use metadata::{
     ProcessorStep, SinkKey, SourceSpec, StartPosition, Then, WindowShape, WindowSpec,
 };
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
+pub use pattern::{PatternError, select_by_pattern};
 pub use processors::{
     FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting, ResetOutcome,
 };
-pub use produce::{Accepted, Acks, BatchesRequest, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};
+pub use produce::{
+    Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KafkaBatch, Placed, ProduceRecord, ProduceRequest,
+    Produced, StoredBatch,
+};
 pub use read::{
-    FetchRequest, Fetched, FetchedRecords, Filtered, Positions, RecordFilter, TimeOffset, TopicPart, TopicReader,
-    TopicStart, TopicsReader, TopicsStart, UnpackedStart, Volume, VolumeRequest,
+    FetchRequest, Fetched, FetchedRecords, Filtered, FoundOffset, KafkaFetch, KafkaFetchPartition, KafkaFetched,
+    OffsetQuery, PartitionAddress, Positions, RecordFilter, TimeOffset, TopicPart, TopicReader, TopicStart,
+    TopicsReader, TopicsStart, UnpackedStart, Volume, VolumeRequest,
 };
 pub use topics::{
     AlterTopic, CreateTopic, PartitionDescription, PartitionState, TopicDescription, TopicPage, Truncated,
