@@ -41,18 +41,26 @@ pub(crate) async fn begin(client: &Client) -> Option<FeedPosition> {
 }
 
 /// Writes the feed from `position` on, with `pace` between two records. It never ends.
-pub(crate) async fn run(client: Client, pace: Duration, mut position: Option<FeedPosition>) {
-    let lines: Vec<&str> = FEED.lines().collect();
-    if let Err(error) = processors::put_built_in(&client).await {
+pub(crate) async fn run(client: Client, pace: Duration, position: Option<FeedPosition>) {
+    // The feed does not wait until the modules are compiled.
+    tokio::join!(put_processors(&client), write_feed(&client, pace, position));
+}
+
+async fn put_processors(client: &Client) {
+    if let Err(error) = processors::put_built_in(client).await {
         warn!("the demo cannot create its processor: {error:#}");
     }
-    // The feed does not need modules, and a broker may not run any.
-    if let Err(error) = put_examples(&client).await {
+    // A broker may not run any modules.
+    if let Err(error) = put_examples(client).await {
         warn!("the demo cannot use its modules: {error:#}");
     }
+}
+
+async fn write_feed(client: &Client, pace: Duration, mut position: Option<FeedPosition>) {
+    let lines: Vec<&str> = FEED.lines().collect();
     loop {
         // The broker may be shutting down, or its disk may have failed.
-        let Err(error) = replay(&client, &lines, &mut position, pace).await;
+        let Err(error) = replay(client, &lines, &mut position, pace).await;
         warn!("the demo waits 5 s after an error: {error:#}");
         tokio::time::sleep_until(Instant::now() + Duration::from_secs(5)).await;
     }
