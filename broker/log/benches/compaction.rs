@@ -36,9 +36,9 @@ struct Run {
 }
 
 fn main() {
-    let number = |name: &str, default: u64| env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(default);
-    let (bytes, keys) = (number("LEVADA_BENCH_MIB", 1024) * MIB, number("LEVADA_BENCH_KEYS", 1_000_000));
-    let turns = number("LEVADA_BENCH_TURNS", 3);
+    let (bytes, keys) =
+        (number_from_env("LEVADA_BENCH_MIB", 1024) * MIB, number_from_env("LEVADA_BENCH_KEYS", 1_000_000));
+    let turns = number_from_env("LEVADA_BENCH_TURNS", 3);
     println!("{} MiB, {keys} keys, values of {VALUE_BYTES} bytes, {BATCH_RECORDS} records a batch", bytes / MIB);
     println!("| turn | way | MB/s | of copy | passes | MiB after | peak of allocations, MiB |");
     println!("|---|---|---|---|---|---|---|");
@@ -73,6 +73,10 @@ fn main() {
             std::fs::remove_dir_all(&path).expect("the log goes");
         }
     }
+}
+
+fn number_from_env(name: &str, default: u64) -> u64 {
+    env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(default)
 }
 
 /// Megabytes (10^6) a second.

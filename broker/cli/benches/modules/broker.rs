@@ -21,11 +21,10 @@ impl Broker {
     pub(crate) fn start(dir: &Path, flags: &[&str]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_levada"));
         command.args(["serve", "--output", "json", "--log-level", "off", "--listen", "127.0.0.1:0"]);
-        let port = |line: &str| {
+        let server = Server::spawn(command.arg("--data-dir").arg(dir).args(flags), |line: &str| {
             let ready: Value = serde_json::from_str(line).ok()?;
             ready["url"].as_str()?.rsplit(':').next()?.parse().ok()
-        };
-        let server = Server::spawn(command.arg("--data-dir").arg(dir).args(flags), port);
+        });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         Self { server, runtime, client: reqwest::Client::new() }
     }

@@ -190,13 +190,7 @@ pub(crate) fn start(setting: &Setting<'_>) {
     }
     broker.server.stop();
     Broker::start(&without, &[]).server.stop();
-    let ready = |dir: &Path| {
-        let server = Broker::start(dir, &[]).server;
-        let seconds = server.ready_seconds;
-        server.stop();
-        seconds * 1e3
-    };
-    let turns: Vec<_> = (0..setting.turns.max(5)).map(|_| (ready(&with), ready(&without))).collect();
+    let turns: Vec<_> = (0..setting.turns.max(5)).map(|_| (start_time_ms(&with), start_time_ms(&without))).collect();
     let (a, b) = (median(turns.iter().map(|it| it.0).collect()), median(turns.iter().map(|it| it.1).collect()));
     table::row(
         &format!("start to readyz with {MODULES} known modules of {} KiB", EVERYTHING.len() / 1024),
@@ -205,6 +199,13 @@ pub(crate) fn start(setting: &Setting<'_>) {
         a / b,
         "30 ms more at most",
     );
+}
+
+fn start_time_ms(dir: &Path) -> f64 {
+    let server = Broker::start(dir, &[]).server;
+    let seconds = server.ready_seconds;
+    server.stop();
+    seconds * 1e3
 }
 
 /// A load beside a hostile one, how many requests of that one were answered, and the load alone.
@@ -223,7 +224,6 @@ pub(crate) fn neighbours(setting: &Setting<'_>) {
         let run = || load::run(&broker.server, &request, 4, setting.duration);
         let turns: Vec<Turn> = (0..setting.turns).map(|_| (beside(&broker, &body, run), run())).collect();
         let pick = |value: &dyn Fn(&Turn) -> f64| median(turns.iter().map(value).collect());
-        let text = |p50: f64, p99: f64, rate: f64| format!("p50 {p50:.0} µs, p99 {p99:.0} µs, {rate:.0} requests/s");
         let ours = |percent| pick(&|it: &Turn| it.0.0.percentile_us(percent));
         let theirs = |percent| pick(&|it: &Turn| it.1.percentile_us(percent));
         table::row(
@@ -231,12 +231,16 @@ pub(crate) fn neighbours(setting: &Setting<'_>) {
                 "one record a request, 4 connections, {durability}, beside 8 producers of a topic whose validator never ends ({:.0} of their requests refused)",
                 pick(&|it| it.0.1 as f64)
             ),
-            &text(ours(50.0), ours(99.0), pick(&|it| it.0.0.rate())),
-            &format!("alone {}", text(theirs(50.0), theirs(99.0), pick(&|it| it.1.rate()))),
+            &latency_text(ours(50.0), ours(99.0), pick(&|it| it.0.0.rate())),
+            &format!("alone {}", latency_text(theirs(50.0), theirs(99.0), pick(&|it| it.1.rate()))),
             pick(&|it| it.0.0.percentile_us(50.0) / it.1.percentile_us(50.0)),
             "reported (p50)",
         );
     }
+}
+
+fn latency_text(p50: f64, p99: f64, rate: f64) -> String {
+    format!("p50 {p50:.0} µs, p99 {p99:.0} µs, {rate:.0} requests/s")
 }
 
 /// Runs a load beside producers whose module never ends; how many of their requests were answered meanwhile.

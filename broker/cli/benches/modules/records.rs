@@ -38,11 +38,14 @@ pub(crate) fn values(count: usize) -> Vec<Bytes> {
 
 /// A JSON request of keyed records with these values.
 pub(crate) fn request(values: &[Bytes]) -> Vec<u8> {
-    let record = |(place, value): (usize, &Bytes)| {
-        let value = std::str::from_utf8(value).expect("it is JSON");
-        format!(r#"{{"key":"key-{place:012}","value":{value}}}"#)
-    };
-    let records: Vec<_> = values.iter().enumerate().map(record).collect();
+    let records: Vec<_> = values
+        .iter()
+        .enumerate()
+        .map(|(place, value): (usize, &Bytes)| {
+            let value = std::str::from_utf8(value).expect("it is JSON");
+            format!(r#"{{"key":"key-{place:012}","value":{value}}}"#)
+        })
+        .collect();
     format!(r#"{{"records":[{}]}}"#, records.join(",")).into_bytes()
 }
 

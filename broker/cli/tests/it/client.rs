@@ -66,18 +66,21 @@ fn a_request_with_an_idempotency_key_is_stored_once() {
     with_client(async |client| {
         let produce =
             async |text| client.produce_with_key("t", &[NewRecord::text(text)], AcksWord::All, Some("k")).await;
-        let place = |result: ProduceAnswer| match &result.records[0] {
-            Placement::Placed(placed) => (placed.partition, placed.offset),
-            Placement::Failed { problem } => panic!("{problem:?}"),
-        };
-        let first = place(produce("a").await.expect("it is stored"));
-        assert_eq!(place(produce("a").await.expect("the same response")), first);
+        let first = first_position(produce("a").await.expect("it is stored"));
+        assert_eq!(first_position(produce("a").await.expect("the same response")), first);
         assert_eq!(code(produce("b").await), ErrorCode::IdempotencyKeyReused);
         let options = RawOptions { idempotency_key: Some("raw".into()), ..RawOptions::default() };
         let raw = client.produce_raw("t", "x", &options).await.expect("it is stored");
         assert_eq!(client.produce_raw("t", "x", &options).await.expect("the same response").offset, raw.offset);
         assert_eq!(client.fetch("t", 0, &FetchQuery::default()).await.expect("read").records.len(), 2);
     });
+}
+
+fn first_position(result: ProduceAnswer) -> (u32, Option<u64>) {
+    match &result.records[0] {
+        Placement::Placed(placed) => (placed.partition, placed.offset),
+        Placement::Failed { problem } => panic!("{problem:?}"),
+    }
 }
 
 #[test]
@@ -117,16 +120,18 @@ fn streams_and_batches_are_written_and_read() {
 fn a_time_is_found_in_every_partition() {
     with_client(async |client| {
         client.create_topic("t", 2, BTreeMap::new()).await.expect("it is created");
-        let at = |partition, timestamp| NewRecord {
-            partition: Some(partition),
-            timestamp: Some(timestamp),
-            ..NewRecord::text("x")
-        };
-        client.produce("t", &[at(0, 10), at(0, 20), at(1, 5)], AcksWord::All).await.expect("they are stored");
+        client
+            .produce("t", &[record_at(0, 10), record_at(0, 20), record_at(1, 5)], AcksWord::All)
+            .await
+            .expect("they are stored");
         let offsets = client.offsets_at("t", 15).await.expect("it is found");
         let found: Vec<_> = offsets.iter().map(|o| (o.partition, o.offset, o.timestamp)).collect();
         assert_eq!(found, [(0, 1, Some(20)), (1, 1, None)]);
     });
+}
+
+fn record_at(partition: u32, timestamp: i64) -> NewRecord {
+    NewRecord { partition: Some(partition), timestamp: Some(timestamp), ..NewRecord::text("x") }
 }
 
 #[test]

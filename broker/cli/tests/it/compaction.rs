@@ -258,11 +258,10 @@ fn the_newest_record_of_each_key_survives_kill_9_during_compaction() {
         writers = runtime.block_on(async {
             let responses = Arc::new(Semaphore::new(0));
             let watches = writers.iter().filter(|writer| writer.topic == TOPICS[0].0).map(Writer::watch).collect();
-            let client = || Client::new(&server.url).expect("a valid address");
-            let reader = tokio::spawn(read_on(client(), watches));
+            let reader = tokio::spawn(read_on(Client::new(&server.url).expect("a valid address"), watches));
             let mut running = JoinSet::new();
             for writer in writers {
-                running.spawn(writer.write(client(), Arc::clone(&responses)));
+                running.spawn(writer.write(Client::new(&server.url).expect("a valid address"), Arc::clone(&responses)));
             }
             responses.acquire_many(enough).await.expect("it stays open").forget();
             passes += count_passes(server.port());

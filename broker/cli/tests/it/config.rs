@@ -102,10 +102,13 @@ fn a_flag_overrides_a_boolean_of_the_file() {
 
 #[test]
 fn producing_creates_topics_on_loopback_only_by_default() {
-    let creates = |flags: &[&str]| printed(serve().args(flags))["auto-create-topics"].as_bool();
-    assert_eq!(creates(&["--listen", "[::1]:0"]), Some(true));
-    assert_eq!(creates(&["--listen", "0.0.0.0:0"]), Some(false));
-    assert_eq!(creates(&["--listen", "0.0.0.0:0", "--auto-create-topics", "true"]), Some(true));
+    assert_eq!(auto_creates_topics(&["--listen", "[::1]:0"]), Some(true));
+    assert_eq!(auto_creates_topics(&["--listen", "0.0.0.0:0"]), Some(false));
+    assert_eq!(auto_creates_topics(&["--listen", "0.0.0.0:0", "--auto-create-topics", "true"]), Some(true));
+}
+
+fn auto_creates_topics(flags: &[&str]) -> Option<bool> {
+    printed(serve().args(flags))["auto-create-topics"].as_bool()
 }
 
 #[test]

@@ -130,11 +130,7 @@ fn others_get_the_partitions_of_a_killed_member_after_its_session_time_out() {
 fn members_share_the_partitions_and_get_those_of_one_that_leaves() {
     let server = Server::new(&[]);
     server.levada(&["topic", "create", "t", "--partitions", "4"]).ok();
-    let start = || {
-        let args = ["consume", "t", "--group", "g", "--follow"];
-        Running::start(server.command(&args).stderr(Stdio::null()))
-    };
-    let (mut one, other) = (start(), start());
+    let (mut one, other) = (start_member(&server), start_member(&server));
     let shares = shares_of(&server, 2);
     assert!(shares.iter().all(|(_, partitions)| partitions.len() == 2), "{shares:?}");
     for partition in 0..4 {
@@ -167,21 +163,22 @@ fn members_share_the_partitions_and_get_those_of_one_that_leaves() {
     assert_eq!(lines, ["100", "101", "102", "103"], "and nothing that the other one had committed");
 }
 
+fn start_member(server: &Server) -> Running {
+    let args = ["consume", "t", "--group", "g", "--follow"];
+    Running::start(server.command(&args).stderr(Stdio::null()))
+}
+
 #[test]
 fn a_stopped_static_member_keeps_its_partitions_until_it_is_removed() {
     let server = Server::new(&[]);
     server.levada(&["topic", "create", "t", "--partitions", "4"]).ok();
-    let start = |name| {
-        let args = ["consume", "t", "--group", "g", "--follow", "--instance-id", name];
-        Running::start(server.command(&args).stderr(Stdio::null()))
-    };
-    let (mut a, _b) = (start("a"), start("b"));
+    let (mut a, _b) = (start_instance(&server, "a"), start_instance(&server, "b"));
     let shares = shares_of(&server, 2);
     let generation = describe(&server, "g").generation;
     a.signal(Signal::TERM);
     assert!(a.wait().success());
     assert_eq!(shares_of(&server, 2), shares, "it has not left");
-    let a = start("a");
+    let a = start_instance(&server, "a");
     let partition = shares.iter().find(|(name, _)| name.as_deref() == Some("a")).expect("it is there").1[0];
     numbers(&server, partition, 7..8);
     assert_eq!(a.line(), "7");
@@ -194,20 +191,35 @@ fn a_stopped_static_member_keeps_its_partitions_until_it_is_removed() {
     assert_eq!((shares[0].0.as_deref(), shares[0].1.len()), (Some("b"), 4));
 }
 
+fn start_instance(server: &Server, name: &str) -> Running {
+    let args = ["consume", "t", "--group", "g", "--follow", "--instance-id", name];
+    Running::start(server.command(&args).stderr(Stdio::null()))
+}
+
 #[test]
 fn each_run_continues_at_the_committed_offsets() {
     let server = Server::new(&[]);
     numbers(&server, 0, 0..10);
-    let read = |args: &[&str]| server.levada(&[&["consume", "t", "--group", "g"], args].concat()).ok();
-    assert_eq!(read(&["--max", "3"]), "0\n1\n2\n");
-    assert_eq!(read(&["--max", "2", "--commit", "before"]), "3\n4\n");
+    assert_eq!(consume_in_group(&server, &["--max", "3"]), "0\n1\n2\n");
+    assert_eq!(consume_in_group(&server, &["--max", "2", "--commit", "before"]), "3\n4\n");
     assert_eq!(committed(&server, "g"), 5);
-    assert_eq!(read(&["--from", "latest"]), "5\n6\n7\n8\n9\n", "what is committed wins over --from");
-    let fresh = |group, from| server.levada(&["consume", "t", "--group", group, "--from", from]).ok();
-    assert_eq!(fresh("i", "latest"), "");
-    assert_eq!(fresh("j", "time:0").lines().count(), 10);
+    assert_eq!(
+        consume_in_group(&server, &["--from", "latest"]),
+        "5\n6\n7\n8\n9\n",
+        "what is committed wins over --from"
+    );
+    assert_eq!(consume_from(&server, "i", "latest"), "");
+    assert_eq!(consume_from(&server, "j", "time:0").lines().count(), 10);
     let objects = server.levada(&["consume", "t", "--group", "h", "--output", "json"]).json();
     assert_eq!((&objects[9]["topic"], &objects[9]["value"]), (&"t".into(), &9.into()));
+}
+
+fn consume_in_group(server: &Server, args: &[&str]) -> String {
+    server.levada(&[&["consume", "t", "--group", "g"], args].concat()).ok()
+}
+
+fn consume_from(server: &Server, group: &str, from: &str) -> String {
+    server.levada(&["consume", "t", "--group", group, "--from", from]).ok()
 }
 
 #[test]

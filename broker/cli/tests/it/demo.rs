@@ -94,10 +94,13 @@ fn after_a_restart_the_feed_continues() {
 fn the_pace_is_kept() {
     // One record per hour. The broker has stored a hundred before it is ready, and stores the next one at once.
     let server = Server::new(&["--demo", "--demo-pace-ms=3600000"]);
-    let count = || server.levada(&["consume", "earthquakes"]).ok().lines().count();
-    assert!(count() >= 100);
+    assert!(count_earthquakes(&server) >= 100);
     follow(&server, "101");
-    assert_eq!(count(), 101);
+    assert_eq!(count_earthquakes(&server), 101);
+}
+
+fn count_earthquakes(server: &Server) -> usize {
+    server.levada(&["consume", "earthquakes"]).ok().lines().count()
 }
 
 #[test]

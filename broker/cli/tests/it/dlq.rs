@@ -137,17 +137,14 @@ fn a_dead_letter_is_stored_once_even_if_the_progress_was_lost() {
     server.pipe(&["produce", TOPIC, "--header", "original_topic=orders"], "2\n").ok();
     let mut first = redrive(&server, &[]);
     // As after a kill before the progress was committed.
-    let forget = || {
-        server.levada(&["group", "reset", &format!("redrive.{TOPIC}"), "--topic", TOPIC, "--to", "earliest"]).ok();
-    };
-    forget();
+    reset_redrive_group(&server);
     for line in &mut first {
         assert_eq!(line["outcome"], "sent");
         line["outcome"] = "sent-already".into();
     }
     assert_eq!(redrive(&server, &["--max", "1"]), first, "at the same positions, and --max does not count them");
     assert_eq!(records(&server, "orders").len(), 2);
-    forget();
+    reset_redrive_group(&server);
     write_letter(&server, "k", "3", &["original_offset=9"]);
     let printed = server.levada(&["dlq", "redrive", TOPIC]);
     assert!(printed.err.contains("1 sent back, 2 already sent before, 0 skipped, 0 rejected"), "{printed:?}");
@@ -156,6 +153,10 @@ fn a_dead_letter_is_stored_once_even_if_the_progress_was_lost() {
     assert!(
         lines[0].starts_with("0:0 was already sent to orders ") && lines[2].starts_with("0:2 sent back to orders ")
     );
+}
+
+fn reset_redrive_group(server: &Server) {
+    server.levada(&["group", "reset", &format!("redrive.{TOPIC}"), "--topic", TOPIC, "--to", "earliest"]).ok();
 }
 
 #[test]

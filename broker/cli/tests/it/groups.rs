@@ -20,8 +20,11 @@ fn server() -> Server {
 fn reset(server: &Server, args: &[&str]) -> Vec<(u64, u64)> {
     let args = [&["group", "reset", "g", "--output", "json"], args].concat();
     let offsets = server.levada(&args).json()["offsets"].clone();
-    let number = |value: &Value| value.as_u64().expect("a number");
     offsets.as_array().expect("a list").iter().map(|o| (number(&o["partition"]), number(&o["committed"]))).collect()
+}
+
+fn number(value: &Value) -> u64 {
+    value.as_u64().expect("a number")
 }
 
 #[test]

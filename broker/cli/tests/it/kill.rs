@@ -116,8 +116,9 @@ fn every_acknowledged_record_survives_kill_9_under_load() {
         let create = ["topic", "create", topic, "--partitions", "2", "--config", "segment.bytes=8192"];
         server.levada(&[&create[..], &["--config", &format!("durability={durability}")]].concat()).ok();
     }
-    let new = |number| Writer { number, topic: TOPICS[number % 2], next: 0, acked: HashMap::new() };
-    let mut writers: Vec<_> = (0..WRITERS).map(new).collect();
+    let mut writers: Vec<_> = (0..WRITERS)
+        .map(|number| Writer { number, topic: TOPICS[number % 2], next: 0, acked: HashMap::new() })
+        .collect();
     for kill in 1..=KILLS * soak() {
         // Between one and 40 responses, so that the kills hit different moments.
         let enough = u32::try_from(1 + kill * 7 % 40).expect("small");

@@ -169,12 +169,15 @@ fn zeros_at_the_end_are_damage_except_in_the_newest_segment() {
 fn a_missing_segment_is_damage() {
     let dir = stored();
     let all = segments(dir.path());
-    let base = |path: &Path| lines(log("dump", path, &["--output", "ndjson"]))[0]["base_offset"].clone();
-    let (from, to) = (base(&all[1]), base(&all[2]));
+    let (from, to) = (first_base_offset(&all[1]), first_base_offset(&all[2]));
     fs::remove_file(&all[1]).expect("it is removed");
     let found = damage(dir.path());
     assert_eq!(found.len(), 1);
     assert_eq!((&found[0]["from_offset"], &found[0]["to_offset"]), (&from, &to));
+}
+
+fn first_base_offset(path: &Path) -> Value {
+    lines(log("dump", path, &["--output", "ndjson"]))[0]["base_offset"].clone()
 }
 
 #[test]
@@ -214,14 +217,13 @@ fn a_compacted_log_has_no_damage() {
     let server = Server::new(&[]);
     let config = ["--config", "cleanup.policy=compact", "--config", "compression.type=zstd"];
     server.levada(&[&["topic", "create", "t"][..], &config].concat()).ok();
-    let record = |key: &'static str, n: u32| NewRecord::text(format!("{key} {n}")).with_key(key);
     for n in 0..4 {
         // Only empty batches remain of these.
-        server.store("t", &[record("a", n), record("b", n)]);
+        server.store("t", &[numbered_record("a", n), numbered_record("b", n)]);
     }
-    let gone = NewRecord { value: NewValue::Tombstone, ..record("b", 4) };
-    server.store("t", &[record("a", 4), gone]);
-    server.store("t", &[record("a", 5), record("c", 5)]);
+    let gone = NewRecord { value: NewValue::Tombstone, ..numbered_record("b", 4) };
+    server.store("t", &[numbered_record("a", 4), gone]);
+    server.store("t", &[numbered_record("a", 5), numbered_record("c", 5)]);
     server.levada(&["topic", "compact", "t"]).ok();
     server.levada(&["consume", "t", "--group", "g"]).ok();
     server.levada(&["group", "reset", "g", "--topic", "t", "--to", "5"]).ok();
@@ -257,4 +259,8 @@ fn a_compacted_log_has_no_damage() {
         now > 1_600_000_000_000 && now <= marks[0]["max_timestamp"].as_i64().expect("a time"),
         "its own time: {mark}"
     );
+}
+
+fn numbered_record(key: &'static str, n: u32) -> NewRecord {
+    NewRecord::text(format!("{key} {n}")).with_key(key)
 }

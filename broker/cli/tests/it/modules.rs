@@ -116,13 +116,8 @@ fn a_dry_run_names_failed_records_and_shows_all_others() {
     let dir = TempDir::new().expect("a temporary directory");
     let wasm = dir.path().join("cases.wasm");
     write_file(&wasm, CASES);
-    let lines = |printed: Printed| {
-        assert!(printed.err.contains("the module failed on 1 of 3 records"), "{printed:?}");
-        assert_eq!(printed.code, Some(1), "{printed:?}");
-        printed.out.lines().map(str::to_owned).collect::<Vec<_>>()
-    };
     let args = ["module", "test", text(&wasm), "--format", "text"];
-    let out = lines(run(program().args(args), b"a\nbad\nb\n"));
+    let out = lines_after_one_failure(run(program().args(args), b"a\nbad\nb\n"));
     assert!(out[0].starts_with("1: {") && out[1].starts_with("3: {"), "{out:?}");
     assert!(out[2].starts_with("2: failed: a bad record (") && out[2].contains("cases.rs:"), "{out:?}");
 
@@ -130,12 +125,19 @@ fn a_dry_run_names_failed_records_and_shows_all_others() {
     server.levada(&["module", "push", "Cases_1.0", text(&wasm)]).ok();
     server.levada(&["topic", "create", "t"]).ok();
     server.pipe(&["produce", "t", "--format", "text"], "before\na\nbad\nb\n").ok();
-    let stored = lines(server.levada(&["module", "dry-run", "Cases_1.0", "--topic", "t", "--from", "tail:3"]));
+    let stored =
+        lines_after_one_failure(server.levada(&["module", "dry-run", "Cases_1.0", "--topic", "t", "--from", "tail:3"]));
     assert!(stored[2].starts_with("2: failed (partition 0 offset 2): a bad record ("), "{stored:?}");
     let compare = ["--format", "text", "--compare", "1"];
     let uploaded = server.pipe(&[&["module", "dry-run", "Cases_1.0"], &compare[..]].concat(), "a\nbad\nb\n");
     assert!(uploaded.err.contains("the outputs are the same"), "{uploaded:?}");
-    assert_eq!(lines(uploaded), out);
+    assert_eq!(lines_after_one_failure(uploaded), out);
+}
+
+fn lines_after_one_failure(printed: Printed) -> Vec<String> {
+    assert!(printed.err.contains("the module failed on 1 of 3 records"), "{printed:?}");
+    assert_eq!(printed.code, Some(1), "{printed:?}");
+    printed.out.lines().map(str::to_owned).collect::<Vec<_>>()
 }
 
 #[test]
@@ -216,20 +218,21 @@ fn a_new_project_prints_its_next_commands() {
 #[test]
 fn the_demo_uploads_modules_and_a_broker_can_run_without() {
     let server = Server::new(&["--demo", "--demo-pace-ms=1000"]);
-    let names = |server: &Server| {
-        let listed = server.levada(&["module", "list", "--output", "json"]).json();
-        let names = listed.as_array().expect("a list").iter().map(|it| it["name"].as_str().expect("a name").to_owned());
-        names.collect::<Vec<_>>()
-    };
     let expected: Vec<_> = levada_examples::examples().iter().map(|example| example.name.to_owned()).collect();
-    assert!((0..100_000).any(|_| names(&server) == expected), "all come");
+    assert!((0..100_000).any(|_| module_names(&server) == expected), "all come");
     let (status, dir) = server.terminate();
     assert!(status.success());
     let dir = dir.expect("it is its own");
     let server = Server::on(dir.path(), &["--modules=false"]);
-    assert_eq!(names(&server), expected, "they are kept");
+    assert_eq!(module_names(&server), expected, "they are kept");
     let (_file, wasm) = file_of("strong-quakes");
     assert!(server.levada(&["module", "push", "x", text(&wasm)]).failed(1).contains("modules-off"));
+}
+
+fn module_names(server: &Server) -> Vec<String> {
+    let listed = server.levada(&["module", "list", "--output", "json"]).json();
+    let names = listed.as_array().expect("a list").iter().map(|it| it["name"].as_str().expect("a name").to_owned());
+    names.collect::<Vec<_>>()
 }
 
 #[test]

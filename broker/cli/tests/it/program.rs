@@ -81,8 +81,11 @@ pub(crate) fn run(command: &mut Command, input: &[u8]) -> Printed {
     let writer = thread::spawn(move || drop(stdin.write_all(&input)));
     let output = child.wait_with_output().expect("the program ends");
     writer.join().expect("writing does not panic");
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("tests print text");
-    Printed { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
+    Printed { code: output.status.code(), out: into_text(output.stdout), err: into_text(output.stderr) }
+}
+
+fn into_text(bytes: Vec<u8>) -> String {
+    String::from_utf8(bytes).expect("tests print text")
 }
 
 /// Runs `levada` without a broker.

@@ -29,13 +29,10 @@ fn the_ready_line_names_the_real_port() {
 #[test]
 fn a_directory_or_port_in_use_is_an_error() {
     let server = Server::new(&[]);
-    let start = |listen: &str, dir: &std::path::Path| {
-        run(program().args(["serve", "--listen", listen, "--data-dir"]).arg(dir), b"").failed(1)
-    };
-    let error = start("127.0.0.1:0", &server.dir);
+    let error = failed_start("127.0.0.1:0", &server.dir);
     assert!(error.contains("in use by another broker"), "{error}");
     let other = TempDir::new().expect("a temporary directory");
-    let error = start(&format!("127.0.0.1:{}", server.port()), other.path());
+    let error = failed_start(&format!("127.0.0.1:{}", server.port()), other.path());
     let (port, next) = (server.port(), server.port() + 1);
     let expected = format!("port {port} is already in use; choose another one, e.g. --listen 127.0.0.1:{next}");
     assert_eq!(error, format!("error: {expected}\n"));
@@ -44,6 +41,10 @@ fn a_directory_or_port_in_use_is_an_error() {
     let error = run(program().args(serve).arg(other.path()), b"").failed(1);
     assert!(error.starts_with("error: cannot listen on 192.0.2.1:0: ") && error.contains("--listen"), "{error}");
     assert_eq!(error.matches("os error").count(), 1, "{error}");
+}
+
+fn failed_start(listen: &str, dir: &std::path::Path) -> String {
+    run(program().args(["serve", "--listen", listen, "--data-dir"]).arg(dir), b"").failed(1)
 }
 
 #[test]

@@ -101,21 +101,16 @@ fn offsets_are_committed_with_their_transaction_and_a_repeated_one_is_executed_o
     let server = server();
     with_client(&server, async |client| {
         client.produce("t", &[numbered("in")], levada_client::AcksWord::All).await.expect("it is stored");
-        let offsets = |offset| TransactionOffsets {
-            group: "g".into(),
-            member_id: None,
-            offsets: vec![GroupPlace { topic: "t".into(), partition: 0, offset }],
-        };
         let mut producer = client.transactional_producer("p", None).await.expect("it starts");
         let mut open = producer.begin().await.expect("it begins");
-        open.add_offsets(&offsets(1)).await.expect("they are added");
+        open.add_offsets(&group_offsets(1)).await.expect("they are added");
         assert!(client.committed_offsets("g").await.expect("it is read").is_empty());
         open.commit().await.expect("it is committed");
         let committed = client.committed_offsets("g").await.expect("it is read");
         assert_eq!(committed.into_values().collect::<Vec<_>>(), [1]);
 
         let record = ExecuteRecord { topic: "t".into(), record: numbered("out") };
-        let whole = ExecuteTransaction { records: vec![record], group_offsets: Some(offsets(0)) };
+        let whole = ExecuteTransaction { records: vec![record], group_offsets: Some(group_offsets(0)) };
         let first = client.execute_with_retries(&whole, "k", Duration::ZERO).await.expect("it is done");
         let again = client.execute(&whole, Some("k")).await.expect("it was done");
         assert_eq!((first.duplicate, again.duplicate, &first.records), (false, true, &again.records));
@@ -123,4 +118,12 @@ fn offsets_are_committed_with_their_transaction_and_a_repeated_one_is_executed_o
         let committed = client.committed_offsets("g").await.expect("it is read");
         assert_eq!(committed.into_values().collect::<Vec<_>>(), [0]);
     });
+}
+
+fn group_offsets(offset: u64) -> TransactionOffsets {
+    TransactionOffsets {
+        group: "g".into(),
+        member_id: None,
+        offsets: vec![GroupPlace { topic: "t".into(), partition: 0, offset }],
+    }
 }

@@ -58,17 +58,18 @@ async fn a_redirect_is_an_error_that_names_the_new_address() {
 
 #[tokio::test]
 async fn topics_are_listed_over_all_pages() {
-    let topic = |name| {
-        format!(
-            r#"{{"name":"{name}","id":"i","internal":false,"partition_count":1,"partitions":[],"config":{{}},"effective_config":{{}}}}"#
-        )
-    };
-    let first = Reply::json(format!(r#"{{"topics":[{}],"next_cursor":"a&b"}}"#, topic("a")));
-    let second = Reply::json(format!(r#"{{"topics":[{}],"next_cursor":null}}"#, topic("b")));
+    let first = Reply::json(format!(r#"{{"topics":[{}],"next_cursor":"a&b"}}"#, topic_json("a")));
+    let second = Reply::json(format!(r#"{{"topics":[{}],"next_cursor":null}}"#, topic_json("b")));
     let (script, client) = client(vec![first, second]).await;
     let names: Vec<_> = client.topics().await.expect("two pages").into_iter().map(|topic| topic.name).collect();
     assert_eq!(names, ["a", "b"]);
     assert!(script.requests()[1].line.contains("cursor=a%26b"), "{}", script.requests()[1].line);
+}
+
+fn topic_json(name: &str) -> String {
+    format!(
+        r#"{{"name":"{name}","id":"i","internal":false,"partition_count":1,"partitions":[],"config":{{}},"effective_config":{{}}}}"#
+    )
 }
 
 #[tokio::test]

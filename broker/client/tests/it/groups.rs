@@ -123,13 +123,12 @@ async fn records_are_rejected_in_one_call() {
 
 #[tokio::test]
 async fn groups_are_listed_over_all_pages() {
-    let page = |group: &str, next: &str| {
-        Reply::json(format!(
-            r#"{{"groups":[{{"group":"{group}","state":"stable","members":1}}],"next_cursor":{next}}}"#
-        ))
-    };
-    let (script, client) = client(vec![page("a", "\"b+c\""), page("b", "null")]).await;
+    let (script, client) = client(vec![group_page("a", "\"b+c\""), group_page("b", "null")]).await;
     let names: Vec<_> = client.groups().await.expect("two pages").into_iter().map(|group| group.group).collect();
     assert_eq!(names, ["a", "b"]);
     assert_eq!(lines(&script)[1], "GET /v1/groups?cursor=b%2Bc");
+}
+
+fn group_page(group: &str, next: &str) -> Reply {
+    Reply::json(format!(r#"{{"groups":[{{"group":"{group}","state":"stable","members":1}}],"next_cursor":{next}}}"#))
 }

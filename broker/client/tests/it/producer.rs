@@ -124,8 +124,11 @@ async fn a_wrong_record_does_not_affect_the_others() {
 #[tokio::test]
 async fn a_request_that_is_too_large_is_split() {
     let script = Script::new(vec![], |request| {
-        let too_large = || Reply::problem(&Problem::new(ErrorCode::BodyTooLarge, "at most two"));
-        if request.values().len() > 2 { too_large() } else { store(request) }
+        if request.values().len() > 2 {
+            Reply::problem(&Problem::new(ErrorCode::BodyTooLarge, "at most two"))
+        } else {
+            store(request)
+        }
     })
     .await;
     let producer = producer(&script, patient(7));

@@ -37,17 +37,19 @@ async fn until(what: &str, is_true: impl Fn() -> bool) {
 #[tokio::test]
 async fn topics_are_created_changed_and_deleted() {
     let engine = open();
-    let partitions =
-        || engine.describe_topic(&Principal::anonymous(), &topic()).map_or(0, |topic| topic.partition_count);
     let id = TopicId(Uuid::from_u128(1));
     propose(&engine, Command::CreateTopic { name: topic(), id, partitions: 1, config: BTreeMap::new() });
-    until("the topic exists", || partitions() == 1).await;
+    until("the topic exists", || partition_count(&engine) == 1).await;
     let resize = Command::AlterTopic { name: topic(), if_version: None, partitions: Some(3), config: BTreeMap::new() };
     propose(&engine, resize);
-    until("it has more partitions", || partitions() == 3).await;
+    until("it has more partitions", || partition_count(&engine) == 3).await;
     propose(&engine, Command::DeleteTopic { name: topic() });
-    until("it is deleted", || partitions() == 0).await;
+    until("it is deleted", || partition_count(&engine) == 0).await;
     until("its files are deleted", || engine.parts.context.metadata.image().deletions.is_empty()).await;
+}
+
+fn partition_count(engine: &Engine) -> u32 {
+    engine.describe_topic(&Principal::anonymous(), &topic()).map_or(0, |topic| topic.partition_count)
 }
 
 #[tokio::test]

@@ -89,9 +89,16 @@ async fn a_group_has_its_offsets_after_a_compaction_of_its_log() {
     let disk = Disk { clock: clock.clone(), storage: Arc::new(SimStorage::new(clock)) };
     let engine = disk.open();
     create_topic(&engine, &topic(), 2).await;
-    let record =
-        |n: u32| ProduceRecord { record: Record::default(), timestamp: None, partition: Some(PartitionIndex(n % 2)) };
-    let request = ProduceRequest { records: (0..20).map(record).collect(), ..ProduceRequest::default() };
+    let request = ProduceRequest {
+        records: (0..20)
+            .map(|n: u32| ProduceRecord {
+                record: Record::default(),
+                timestamp: None,
+                partition: Some(PartitionIndex(n % 2)),
+            })
+            .collect(),
+        ..ProduceRequest::default()
+    };
     engine.produce(&Principal::anonymous(), &topic(), request).await.expect("produced");
     let (mut one, mut two) = (producer(&engine, "one").await, producer(&engine, "two").await);
     for round in 0..6 {

@@ -151,22 +151,23 @@ async fn an_expected_offset_holds_for_the_first_batch() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
-    let expecting = async |offset| {
-        let mut bytes = plain(&["a"]);
-        bytes.extend_from_slice(&plain(&["b"]));
-        let request = BatchesRequest {
-            partition: p(0),
-            bytes,
-            acks: Acks::All,
-            expected_offset: Some(Offset(offset)),
-            transaction: None,
-        };
-        engine.produce_batches(&me(), &name("t"), request).await.expect("taken")
-    };
-    assert_eq!(offsets(&expecting(0).await), [0, 1]);
-    let late = expecting(0).await;
+    assert_eq!(offsets(&produce_expecting(&engine, 0).await), [0, 1]);
+    let late = produce_expecting(&engine, 0).await;
     assert!(late.records.iter().all(Result::is_err), "and none of those behind it");
     assert_eq!(all(&engine, "t", 0, 0).await.len(), 2);
+}
+
+async fn produce_expecting(engine: &Engine, offset: u64) -> Produced {
+    let mut bytes = plain(&["a"]);
+    bytes.extend_from_slice(&plain(&["b"]));
+    let request = BatchesRequest {
+        partition: p(0),
+        bytes,
+        acks: Acks::All,
+        expected_offset: Some(Offset(offset)),
+        transaction: None,
+    };
+    engine.produce_batches(&me(), &name("t"), request).await.expect("taken")
 }
 
 #[tokio::test]

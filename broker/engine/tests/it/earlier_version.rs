@@ -94,10 +94,9 @@ async fn check_topics(engine: &Engine) {
     let page = engine.list_topics(&me(), None, 100).expect("topics");
     let names: Vec<_> = page.topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.as_str()).collect();
     assert_eq!(names, ["customers", "large", "orders", "readings"]);
-    let topic = |topic| engine.describe_topic(&me(), &name(topic)).expect("it is there");
-    assert_eq!(topic("orders").config, set(&[("retention.ms", json!(-1))]));
-    assert_eq!(topic("customers").config, set(&[("cleanup.policy", json!("compact"))]));
-    let readings = topic("readings");
+    assert_eq!(describe(engine, "orders").config, set(&[("retention.ms", json!(-1))]));
+    assert_eq!(describe(engine, "customers").config, set(&[("cleanup.policy", json!("compact"))]));
+    let readings = describe(engine, "readings");
     assert_eq!(readings.config, set(&[("durability", json!("page-cache")), ("retention.ms", json!(-1))]));
     assert_eq!((readings.version, readings.partition_count, readings.partitions.len()), (4, 2, 2));
     assert!(readings.partitions.iter().all(|partition| partition.state == PartitionState::Active));
@@ -110,6 +109,10 @@ async fn check_topics(engine: &Engine) {
     assert_eq!(all(engine, "readings", 1, 0).await, [(0, "2".to_owned())]);
     let customers = fetch(engine, "customers", 0, StartPosition::Earliest).await.expect("a read");
     assert_eq!((values(&customers).len(), customers.next_offset), (2, Offset(3)), "compacted");
+}
+
+fn describe(engine: &Engine, topic: &str) -> levada_engine::TopicDescription {
+    engine.describe_topic(&me(), &name(topic)).expect("it is there")
 }
 
 async fn check_groups(engine: &Engine) {

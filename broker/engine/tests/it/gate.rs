@@ -177,8 +177,10 @@ impl Storage for Gate {
         // `<offset>.swap-<offset>`, whose index follows it.
         let kind = to.extension().and_then(|kind| kind.to_str()).unwrap_or_default();
         if kind.starts_with("swap-") && kind != "swap-index" {
-            let is_held = |state: &State| state.shut_for_swaps && state.swaps_let == 0;
-            self.door.pass(is_held, |state| state.swaps_let = state.swaps_let.saturating_sub(1));
+            self.door.pass(
+                |state: &State| state.shut_for_swaps && state.swaps_let == 0,
+                |state| state.swaps_let = state.swaps_let.saturating_sub(1),
+            );
         }
         self.inner.rename(from, to)
     }
@@ -234,10 +236,15 @@ impl File for GatedFile {
     fn sync_data(&self) -> io::Result<()> {
         self.door.note_sync();
         let is_record = self.is_log && self.has_news.swap(false, Ordering::AcqRel);
-        let is_within = |folder: &String| self.path.split('/').any(|part| part == folder);
-        let is_shut = |state: &State| state.shut && state.shut_within.as_ref().is_none_or(is_within);
-        let is_held = |state: &State| (is_record && is_shut(state)) || (self.is_copy && state.shut_for_copies);
-        self.door.pass(is_held, |_| ());
+        let is_shut = |state: &State| {
+            state.shut
+                && state
+                    .shut_within
+                    .as_ref()
+                    .is_none_or(|folder: &String| self.path.split('/').any(|part| part == folder))
+        };
+        self.door
+            .pass(|state: &State| (is_record && is_shut(state)) || (self.is_copy && state.shut_for_copies), |_| ());
         self.inner.sync_data()
     }
 }

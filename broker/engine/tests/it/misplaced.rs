@@ -115,13 +115,7 @@ async fn a_partition_whose_log_was_moved_to_one_that_was_never_written_is_not_se
     produce(&engine, "t", vec![to(0, "kept")]).await;
     engine.close().await.expect("closed");
     let [one, other] = [0, 1].map(|partition| format!("{t}/{partition}/"));
-    let rename = |from: &str, to: &str| {
-        for path in disk.paths().into_iter().filter(|path| path.contains(from)) {
-            let target = path.replace(from, to);
-            disk.rename(std::path::Path::new(&path), std::path::Path::new(&target)).expect("renamed");
-        }
-    };
-    rename(&one, &other);
+    rename_files(&disk, &one, &other);
     let engine = bench.open();
     for partition in [0, 1] {
         let refused = produce(&engine, "t", vec![to(partition, "new")]).await.records.remove(0);
@@ -132,8 +126,15 @@ async fn a_partition_whose_log_was_moved_to_one_that_was_never_written_is_not_se
     }
     assert_eq!(offsets(&produce(&engine, "t", vec![to(2, "new")]).await), [0], "a new partition is served");
     engine.close().await.expect("closed");
-    rename(&other, &one);
+    rename_files(&disk, &other, &one);
     let engine = bench.open();
     assert_eq!(all(&engine, "t", 0, 0).await, [(0, "kept".to_owned())]);
     assert_eq!(offsets(&produce(&engine, "t", vec![to(1, "new")]).await), [0]);
+}
+
+fn rename_files(disk: &SimStorage, from: &str, to: &str) {
+    for path in disk.paths().into_iter().filter(|path| path.contains(from)) {
+        let target = path.replace(from, to);
+        disk.rename(std::path::Path::new(&path), std::path::Path::new(&target)).expect("renamed");
+    }
 }

@@ -69,21 +69,22 @@ async fn a_key_with_another_body_is_refused_wherever_that_body_would_go() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 3, &[]).await;
-    let pinned = |partition, digest| {
-        let mut request = keyed("k", digest, &["a"]);
-        request.records[0].partition = Some(p(partition));
-        request
-    };
-    assert!(!send(&engine, pinned(0, 1)).await.duplicate);
+    assert!(!send(&engine, request_to_partition(0, 1)).await.duplicate);
     for partition in [0, 1, 2] {
-        let reused = fault(send(&engine, pinned(partition, 2)).await);
+        let reused = fault(send(&engine, request_to_partition(partition, 2)).await);
         assert!(
             matches!(reused, StoreError::Partition(PartitionError::Rejected(AppendError::KeyReused))),
             "partition {partition}"
         );
     }
-    assert!(send(&engine, pinned(0, 1)).await.duplicate);
+    assert!(send(&engine, request_to_partition(0, 1)).await.duplicate);
     assert!(all(&engine, "t", 1, 0).await.is_empty() && all(&engine, "t", 2, 0).await.is_empty());
+}
+
+fn request_to_partition(partition: u32, digest: u8) -> ProduceRequest {
+    let mut request = keyed("k", digest, &["a"]);
+    request.records[0].partition = Some(p(partition));
+    request
 }
 
 #[tokio::test]
@@ -104,17 +105,20 @@ async fn a_retry_completes_what_only_some_partitions_have() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
-    let both = |values: [&str; 2]| ProduceRequest {
-        once: Idempotence::Key { key: "k".to_owned(), body_digest: [7; 32] },
-        ..request(vec![to(0, values[0]), to(1, values[1])])
-    };
     // As after a crash between the two: only partition 0 has its part.
-    let half = ProduceRequest { records: vec![to(0, "a")], ..both(["a", "b"]) };
+    let half = ProduceRequest { records: vec![to(0, "a")], ..request_to_both_partitions(["a", "b"]) };
     send(&engine, half).await;
-    let retried = send(&engine, both(["a", "b"])).await;
+    let retried = send(&engine, request_to_both_partitions(["a", "b"])).await;
     assert!(!retried.duplicate, "a part of it is new");
     assert_eq!((all(&engine, "t", 0, 0).await.len(), all(&engine, "t", 1, 0).await.len()), (1, 1));
-    assert!(send(&engine, both(["a", "b"])).await.duplicate);
+    assert!(send(&engine, request_to_both_partitions(["a", "b"])).await.duplicate);
+}
+
+fn request_to_both_partitions(values: [&str; 2]) -> ProduceRequest {
+    ProduceRequest {
+        once: Idempotence::Key { key: "k".to_owned(), body_digest: [7; 32] },
+        ..request(vec![to(0, values[0]), to(1, values[1])])
+    }
 }
 
 #[tokio::test]

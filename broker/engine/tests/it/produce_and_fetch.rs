@@ -85,9 +85,14 @@ async fn every_wrong_record_is_named_and_nothing_is_stored() {
     create(&engine, "t", 1, &[("max.message.bytes", json!(10))]).await;
     let mut many = record("", "1");
     many.record.headers = vec![Header { name: String::new(), value: None }; 1_001];
-    let at = |time| levada_engine::ProduceRecord { timestamp: Some(Timestamp(time)), ..record("", "1") };
-    let records =
-        vec![record("", "12345678901"), record("", "fine"), many, to(7, "1"), at(-1), at(START.0 + 3_600_001)];
+    let records = vec![
+        record("", "12345678901"),
+        record("", "fine"),
+        many,
+        to(7, "1"),
+        record_at(-1),
+        record_at(START.0 + 3_600_001),
+    ];
     let Err(ProduceError::Records(faults)) = engine.produce(&me(), &name("t"), request(records)).await else {
         panic!("the records are wrong");
     };
@@ -105,19 +110,32 @@ async fn every_wrong_record_is_named_and_nothing_is_stored() {
     assert!(all(&engine, "t", 0, 0).await.is_empty());
 }
 
+fn record_at(time: i64) -> levada_engine::ProduceRecord {
+    levada_engine::ProduceRecord { timestamp: Some(Timestamp(time)), ..record("", "1") }
+}
+
 #[tokio::test]
 async fn requests_that_cannot_be_stored_at_all_are_refused_as_a_whole() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
-    let refused = async |topic: &str, request| engine.produce(&me(), &name(topic), request).await.expect_err("refused");
-    assert!(matches!(refused("t", request(Vec::new())).await, ProduceError::Empty));
-    assert!(matches!(refused("none", request(vec![record("", "1")])).await, ProduceError::NotFound(_)));
-    assert!(matches!(refused("__audit", request(vec![record("", "1")])).await, ProduceError::Internal(_)));
+    assert!(matches!(produce_error(&engine, "t", request(Vec::new())).await, ProduceError::Empty));
+    assert!(matches!(produce_error(&engine, "none", request(vec![record("", "1")])).await, ProduceError::NotFound(_)));
+    assert!(matches!(
+        produce_error(&engine, "__audit", request(vec![record("", "1")])).await,
+        ProduceError::Internal(_)
+    ));
     let parted = ProduceRequest { expected_offset: Some(Offset(0)), ..request(vec![to(0, "1"), to(1, "2")]) };
-    assert!(matches!(refused("t", parted).await, ProduceError::OnePartition(_)));
+    assert!(matches!(produce_error(&engine, "t", parted).await, ProduceError::OnePartition(_)));
     let unnamed = ProduceRequest { expected_offset: Some(Offset(0)), ..request(vec![record("k", "1")]) };
-    assert!(matches!(refused("t", unnamed).await, ProduceError::OnePartition(_)), "which partition is meant?");
+    assert!(
+        matches!(produce_error(&engine, "t", unnamed).await, ProduceError::OnePartition(_)),
+        "which partition is meant?"
+    );
+}
+
+async fn produce_error(engine: &levada_engine::Engine, topic: &str, request: ProduceRequest) -> ProduceError {
+    engine.produce(&me(), &name(topic), request).await.expect_err("refused")
 }
 
 #[tokio::test]

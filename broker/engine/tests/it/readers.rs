@@ -20,10 +20,12 @@ async fn step(reader: &mut TopicReader, max_records: usize) -> Vec<(u32, String)
 }
 
 fn flat(parts: &[levada_engine::Fetched]) -> Vec<(u32, String)> {
-    let part = |part: &levada_engine::Fetched| {
-        values(part).into_iter().map(|(_, value)| (part.partition.0, value)).collect::<Vec<_>>()
-    };
-    parts.iter().flat_map(part).collect()
+    parts
+        .iter()
+        .flat_map(|part: &levada_engine::Fetched| {
+            values(part).into_iter().map(|(_, value)| (part.partition.0, value)).collect::<Vec<_>>()
+        })
+        .collect()
 }
 
 #[tokio::test]
@@ -77,27 +79,28 @@ async fn a_waiting_reader_wakes_for_records_in_any_partition_and_for_new_partiti
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
     let mut reader = reader(&engine, StartPosition::Latest).await;
-    let wait = |mut reader: TopicReader| {
-        tokio::spawn(async move {
-            let parts = reader.next(100, 1 << 20, LONG).await.expect("a step");
-            (flat(&parts), reader)
-        })
-    };
     for partition in [1, 0] {
-        let waiting = wait(reader);
+        let waiting = spawn_read(reader);
         tokio::task::yield_now().await;
         produce(&engine, "t", vec![to(partition, "x")]).await;
         let (seen, back) = waiting.await.expect("woken");
         assert_eq!(seen, [(partition, "x".to_owned())]);
         reader = back;
     }
-    let waiting = wait(reader);
+    let waiting = spawn_read(reader);
     tokio::task::yield_now().await;
     let more = AlterTopic { partitions: Some(3), ..AlterTopic::default() };
     engine.alter_topic(&me(), &name("t"), more).await.expect("altered");
     produce(&engine, "t", vec![to(2, "new")]).await;
     let (seen, _) = waiting.await.expect("woken");
     assert_eq!(seen, [(2, "new".to_owned())], "a new partition is read from its start");
+}
+
+fn spawn_read(mut reader: TopicReader) -> tokio::task::JoinHandle<(Vec<(u32, String)>, TopicReader)> {
+    tokio::spawn(async move {
+        let parts = reader.next(100, 1 << 20, LONG).await.expect("a step");
+        (flat(&parts), reader)
+    })
 }
 
 #[tokio::test]
@@ -176,17 +179,18 @@ async fn times_are_looked_up_in_every_partition() {
         let record = levada_engine::ProduceRecord { timestamp: Some(Timestamp(START.0 + time)), ..to(partition, "x") };
         produce(&engine, "t", vec![record]).await;
     }
-    let look = async |time| {
-        let found = engine.offsets_for_time(&me(), &name("t"), Timestamp(START.0 + time)).await.expect("a look-up");
-        found.into_iter().map(|f| (f.offset.0, f.timestamp.map(|t| t.0 - START.0))).collect::<Vec<_>>()
-    };
-    assert_eq!(look(0).await, [(0, Some(10)), (0, Some(5))]);
-    assert_eq!(look(15).await, [(1, Some(30)), (1, None)], "the end where there is none");
-    assert_eq!(look(31).await, [(3, None), (1, None)]);
+    assert_eq!(offsets_at(&engine, 0).await, [(0, Some(10)), (0, Some(5))]);
+    assert_eq!(offsets_at(&engine, 15).await, [(1, Some(30)), (1, None)], "the end where there is none");
+    assert_eq!(offsets_at(&engine, 31).await, [(3, None), (1, None)]);
     let fetched = fetch(&engine, "t", 0, StartPosition::Time(Timestamp(START.0 + 15))).await.expect("a read");
     assert_eq!(values(&fetched)[0].0, 1);
     let fetched = fetch(&engine, "t", 0, StartPosition::Time(Timestamp(START.0 + 99))).await.expect("a read");
     assert_eq!((values(&fetched).len(), fetched.next_offset), (0, Offset(3)));
+}
+
+async fn offsets_at(engine: &Engine, time: i64) -> Vec<(u64, Option<i64>)> {
+    let found = engine.offsets_for_time(&me(), &name("t"), Timestamp(START.0 + time)).await.expect("a look-up");
+    found.into_iter().map(|f| (f.offset.0, f.timestamp.map(|t| t.0 - START.0))).collect::<Vec<_>>()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -66,8 +66,11 @@ async fn open() -> Engine {
 
 /// Two records with times, of which one is in the future; both for partition 1.
 fn records() -> Vec<ProduceRecord> {
-    let at = |ms: i64, value| ProduceRecord { timestamp: Some(Timestamp(START.0 + ms)), ..to(1, value) };
-    vec![at(5_000, "reject"), at(7, "b")]
+    vec![record_at(5_000, "reject"), record_at(7, "b")]
+}
+
+fn record_at(ms: i64, value: &str) -> ProduceRecord {
+    ProduceRecord { timestamp: Some(Timestamp(START.0 + ms)), ..to(1, value) }
 }
 
 fn places(produced: &Produced) -> Vec<Placed> {
@@ -107,10 +110,12 @@ async fn a_request_with_a_key_gets_its_first_answer_after_its_topic_changed() {
 
 #[tokio::test]
 async fn a_request_with_a_key_that_names_no_partition_gets_its_first_answer_too() {
-    let single = || vec![ProduceRecord { partition: None, ..records().remove(0) }];
-    assert_repeats(async |_| key("k"), single).await;
-    let several = || records().into_iter().map(|record| ProduceRecord { partition: None, ..record }).collect();
-    assert_repeats(async |_| key("k"), several).await;
+    assert_repeats(async |_| key("k"), || vec![ProduceRecord { partition: None, ..records().remove(0) }]).await;
+    assert_repeats(
+        async |_| key("k"),
+        || records().into_iter().map(|record| ProduceRecord { partition: None, ..record }).collect(),
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -149,48 +154,51 @@ async fn built_batches_get_their_first_answer_after_their_topic_changed() {
         let (id, epoch) = engine.init_producer(&me()).await.expect("an id");
         let mut bytes = batch((id, epoch, Sequence(0)), &records());
         bytes.extend_from_slice(&batch((id, epoch, Sequence(2)), &records()));
-        let send = async |bytes| {
-            let request =
-                BatchesRequest { partition: p(1), bytes, acks: Acks::All, expected_offset: None, transaction: None };
-            engine.produce_batches(&me(), &name("t"), request).await
-        };
-        let first = send(bytes.clone()).await.expect("taken");
+        let first = send_batches(&engine, bytes.clone()).await.expect("taken");
         change.apply(&engine).await;
-        let again = send(bytes.clone()).await.expect(change.what);
+        let again = send_batches(&engine, bytes.clone()).await.expect(change.what);
         assert_eq!((places(&again), again.duplicate), (places(&first), true), "{}", change.what);
         assert_eq!(all_uncommitted(&engine).await, 4, "{}", change.what);
         // With more that is new and refused, the answer does not say that nothing is stored.
         if change.what == "smaller records" {
             bytes.extend_from_slice(&batch((id, epoch, Sequence(4)), &records()));
-            let refused = send(bytes).await;
+            let refused = send_batches(&engine, bytes).await;
             assert!(matches!(refused, Err(ProduceError::Incomplete(_))), "{refused:?}");
         }
     }
 }
 
+async fn send_batches(engine: &Engine, bytes: BytesMut) -> Result<Produced, ProduceError> {
+    let request = BatchesRequest { partition: p(1), bytes, acks: Acks::All, expected_offset: None, transaction: None };
+    engine.produce_batches(&me(), &name("t"), request).await
+}
+
 #[tokio::test]
 async fn a_transaction_of_one_request_gets_its_first_answer_after_its_topics_changed() {
-    let request = |digest| ExecuteRequest {
-        records: records().into_iter().map(|record| ExecuteRecord { topic: name("t"), record }).collect(),
-        group_offsets: None,
-        key: Some(("k".to_owned(), [digest; 32])),
-    };
     for change in CHANGES {
         let engine = open().await;
-        let first = engine.execute_transaction(&me(), request(1)).await.expect("done");
+        let first = engine.execute_transaction(&me(), execute_request(1)).await.expect("done");
         change.apply(&engine).await;
-        let again = engine.execute_transaction(&me(), request(1)).await.expect(change.what);
+        let again = engine.execute_transaction(&me(), execute_request(1)).await.expect(change.what);
         assert_eq!((again.records, again.duplicate), (first.records.clone(), true), "{}", change.what);
-        let reused = engine.execute_transaction(&me(), request(2)).await;
+        let reused = engine.execute_transaction(&me(), execute_request(2)).await;
         assert!(matches!(reused, Err(TransactionError::KeyReused)), "{reused:?}");
         engine.delete_topic(&me(), &name("t")).await.expect("deleted");
-        let again = engine.execute_transaction(&me(), request(1)).await.expect("deleted");
+        let again = engine.execute_transaction(&me(), execute_request(1)).await.expect("deleted");
         assert_eq!((again.records, again.duplicate), (first.records, true));
     }
     let engine = open().await;
     CHANGES[1].apply(&engine).await;
-    let refused = engine.execute_transaction(&me(), request(1)).await;
+    let refused = engine.execute_transaction(&me(), execute_request(1)).await;
     assert!(matches!(refused, Err(TransactionError::Produce { .. })), "it is new: {refused:?}");
+}
+
+fn execute_request(digest: u8) -> ExecuteRequest {
+    ExecuteRequest {
+        records: records().into_iter().map(|record| ExecuteRecord { topic: name("t"), record }).collect(),
+        group_offsets: None,
+        key: Some(("k".to_owned(), [digest; 32])),
+    }
 }
 
 #[tokio::test]
@@ -226,21 +234,23 @@ async fn the_rest_of_a_request_is_judged_as_new_and_its_refusal_says_that_a_part
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
-    let send =
-        async |records| engine.produce(&me(), &name("t"), ProduceRequest { once: key("k"), ..request(records) }).await;
     // As a crash between the partitions leaves it.
-    send(vec![to(0, "long")]).await.expect("taken");
+    send_with_key(&engine, vec![to(0, "long")]).await.expect("taken");
     let config = set(&[("max.message.bytes", json!(2))]).into_iter().map(|(name, value)| (name, Some(value)));
     let change = AlterTopic { config: config.collect(), ..AlterTopic::default() };
     engine.alter_topic(&me(), &name("t"), change).await.expect("altered");
-    let refused = send(vec![to(0, "long"), to(1, "long")]).await;
+    let refused = send_with_key(&engine, vec![to(0, "long"), to(1, "long")]).await;
     let Err(ProduceError::Incomplete(why)) = refused else { panic!("{refused:?}") };
     assert!(
         matches!(&*why, ProduceError::Records(faults) if matches!(faults[..], [(1, RecordFault::TooLarge { .. })]))
     );
-    let whole = send(vec![to(0, "long"), to(1, "b")]).await.expect("the rest is short enough");
+    let whole = send_with_key(&engine, vec![to(0, "long"), to(1, "b")]).await.expect("the rest is short enough");
     assert_eq!((offsets(&whole), whole.duplicate), (vec![0, 0], false));
     assert_eq!((all(&engine, "t", 0, 0).await.len(), all(&engine, "t", 1, 0).await.len()), (1, 1));
+}
+
+async fn send_with_key(engine: &Engine, records: Vec<ProduceRecord>) -> Result<Produced, ProduceError> {
+    engine.produce(&me(), &name("t"), ProduceRequest { once: key("k"), ..request(records) }).await
 }
 
 #[tokio::test]
@@ -248,8 +258,7 @@ async fn the_rest_of_a_request_is_refused_where_each_partition_left_holds_anothe
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
-    let keyed = |records| ProduceRequest { once: key("k"), ..request(records) };
-    let send = async |records| engine.produce(&me(), &name("t"), keyed(records)).await.expect("taken").records;
+    let send = async |records| engine.produce(&me(), &name("t"), keyed_request(records)).await.expect("taken").records;
     // As a crash between the partitions leaves it.
     send(vec![to(0, "b")]).await;
     let change = AlterTopic { partitions: Some(1), ..AlterTopic::default() };
@@ -261,10 +270,14 @@ async fn the_rest_of_a_request_is_refused_where_each_partition_left_holds_anothe
         assert_eq!(retried[1].as_ref().expect("it is stored").offset, Some(Offset(0)));
     }
     // A try that was placed while the other was on its way.
-    let both = keyed(vec![record("", "a"), record("", "b")]);
+    let both = keyed_request(vec![record("", "a"), record("", "b")]);
     let crossed = engine.produce_unchecked(&me(), &name("t"), both).await.expect("taken").records;
     assert!(crossed.iter().all(|record| matches!(record, Err(fault) if matches!(**fault, StoreError::OtherTry(_)))));
     assert_eq!(all(&engine, "t", 0, 0).await.len(), 1);
+}
+
+fn keyed_request(records: Vec<ProduceRecord>) -> ProduceRequest {
+    ProduceRequest { once: key("k"), ..request(records) }
 }
 
 #[tokio::test]
@@ -273,22 +286,26 @@ async fn a_request_that_compaction_has_thinned_is_not_stored_again_in_partitions
     let engine = bench.open();
     create(&engine, "t", 1, &[("cleanup.policy", json!("compact"))]).await;
     let keys = ["a", "b", "c", "d", "e", "f"];
-    let first = || keys.map(|key| record(key, "old")).to_vec();
-    let send = async |once, records| {
-        engine.produce(&me(), &name("t"), ProduceRequest { once, ..request(records) }).await.expect("taken")
-    };
-    let stored = offsets(&send(key("k"), first()).await);
+    let stored = offsets(&send_once(&engine, key("k"), keys.map(|key| record(key, "old")).to_vec()).await);
     let change = AlterTopic { partitions: Some(3), ..AlterTopic::default() };
     engine.alter_topic(&me(), &name("t"), change).await.expect("altered");
     // Some of its records are replaced by newer ones, then all.
     for replaced in [&keys[..2], &keys[..]] {
-        let newer = |key: &&str| ProduceRecord { partition: Some(p(0)), ..record(key, "new") };
-        send(Idempotence::No, replaced.iter().map(newer).collect()).await;
+        send_once(
+            &engine,
+            Idempotence::No,
+            replaced.iter().map(|key: &&str| ProduceRecord { partition: Some(p(0)), ..record(key, "new") }).collect(),
+        )
+        .await;
         engine.compact_topic(&me(), &name("t"), LONG, false).await.expect("compacted");
-        let retried = send(key("k"), first()).await;
+        let retried = send_once(&engine, key("k"), keys.map(|key| record(key, "old")).to_vec()).await;
         assert_eq!((offsets(&retried), retried.duplicate), (stored.clone(), true));
         assert!(all(&engine, "t", 1, 0).await.is_empty() && all(&engine, "t", 2, 0).await.is_empty());
     }
+}
+
+async fn send_once(engine: &Engine, once: Idempotence, records: Vec<ProduceRecord>) -> Produced {
+    engine.produce(&me(), &name("t"), ProduceRequest { once, ..request(records) }).await.expect("taken")
 }
 
 /// A clock that moves with each look at it.
@@ -310,11 +327,10 @@ async fn a_repeat_has_the_times_of_the_first_answer_and_of_what_is_stored() {
     let clock = Arc::new(Ticking(AtomicI64::new(START.0)));
     let engine = Engine::open(EngineOptions { clock, ..bench.options() }).expect("the engine opens");
     create(&engine, "t", 1, &[]).await;
-    let given = |ms| ProduceRecord { timestamp: Some(Timestamp(START.0 + ms)), ..record("", "given") };
     let cases = [
         vec![record("", "a")],
         vec![record("", "a"), record("", "b")],
-        vec![given(1_000_000), record("", "a"), given(0)],
+        vec![record_with_time(1_000_000), record("", "a"), record_with_time(0)],
     ];
     for (place, records) in cases.into_iter().enumerate() {
         let request = ProduceRequest { once: key(&place.to_string()), ..request(records) };
@@ -322,6 +338,10 @@ async fn a_repeat_has_the_times_of_the_first_answer_and_of_what_is_stored() {
         let again = engine.produce(&me(), &name("t"), request).await.expect("taken");
         assert_eq!((places(&again), again.duplicate), (places(&first), true), "{place}");
     }
+}
+
+fn record_with_time(ms: i64) -> ProduceRecord {
+    ProduceRecord { timestamp: Some(Timestamp(START.0 + ms)), ..record("", "given") }
 }
 
 #[tokio::test]

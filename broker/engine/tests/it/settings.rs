@@ -78,22 +78,23 @@ async fn durability_decides_whether_an_append_syncs() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("durability", json!("page-cache"))]).await;
-    let syncs = async || {
-        let before = engine.stats().syncs;
-        produce(&engine, "t", vec![record("", "x")]).await;
-        engine.stats().syncs - before
-    };
-    assert_eq!(syncs().await, 0);
+    assert_eq!(syncs_of_one_append(&engine).await, 0);
     let before = engine.stats().syncs;
     alter(&engine, "durability", json!("fsync")).await;
     assert_eq!(engine.stats().syncs - before, 1, "what is there becomes durable as well");
-    assert_eq!(syncs().await, 1);
+    assert_eq!(syncs_of_one_append(&engine).await, 1);
     alter(&engine, "durability", json!("page-cache")).await;
-    assert_eq!(syncs().await, 0);
+    assert_eq!(syncs_of_one_append(&engine).await, 0);
     let before = engine.stats().syncs;
     engine.run_maintenance();
     engine.run_maintenance();
     assert_eq!(engine.stats().syncs - before, 1, "housekeeping flushes what is dirty, once");
+}
+
+async fn syncs_of_one_append(engine: &Engine) -> u64 {
+    let before = engine.stats().syncs;
+    produce(engine, "t", vec![record("", "x")]).await;
+    engine.stats().syncs - before
 }
 
 #[tokio::test]
@@ -101,16 +102,17 @@ async fn the_newest_keys_are_remembered() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("max.idempotency.keys", json!(2))]).await;
-    let is_repeat = async |key: &str| {
-        let once = Idempotence::Key { key: key.to_owned(), body_digest: [1; 32] };
-        let request = ProduceRequest { once, ..request(vec![record("", key)]) };
-        engine.produce(&me(), &name("t"), request).await.expect("taken").duplicate
-    };
     for (key, expected) in [("a", false), ("b", false), ("a", true), ("c", false), ("b", true), ("a", false)] {
-        assert_eq!(is_repeat(key).await, expected, "{key}");
+        assert_eq!(is_repeat(&engine, key).await, expected, "{key}");
     }
     alter(&engine, "max.idempotency.keys", json!(3)).await;
-    assert!(!is_repeat("d").await && is_repeat("c").await && is_repeat("a").await);
+    assert!(!is_repeat(&engine, "d").await && is_repeat(&engine, "c").await && is_repeat(&engine, "a").await);
+}
+
+async fn is_repeat(engine: &Engine, key: &str) -> bool {
+    let once = Idempotence::Key { key: key.to_owned(), body_digest: [1; 32] };
+    let request = ProduceRequest { once, ..request(vec![record("", key)]) };
+    engine.produce(&me(), &name("t"), request).await.expect("taken").duplicate
 }
 
 #[tokio::test]
@@ -118,14 +120,17 @@ async fn timestamps_from_the_future_are_refused_beyond_the_setting() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("message.timestamp.after.max.ms", json!(100))]).await;
-    let at = |ms| request(vec![ProduceRecord { timestamp: Some(Timestamp(START.0 + ms)), ..record("", "x") }]);
-    assert!(engine.produce(&me(), &name("t"), at(100)).await.is_ok());
-    let Err(ProduceError::Records(faults)) = engine.produce(&me(), &name("t"), at(101)).await else {
+    assert!(engine.produce(&me(), &name("t"), request_at(100)).await.is_ok());
+    let Err(ProduceError::Records(faults)) = engine.produce(&me(), &name("t"), request_at(101)).await else {
         panic!("too far")
     };
     assert!(matches!(faults[0].1, RecordFault::Timestamp { max, .. } if max == Timestamp(START.0 + 100)));
     bench.clock.advance(1);
-    assert!(engine.produce(&me(), &name("t"), at(101)).await.is_ok());
+    assert!(engine.produce(&me(), &name("t"), request_at(101)).await.is_ok());
+}
+
+fn request_at(ms: i64) -> ProduceRequest {
+    request(vec![ProduceRecord { timestamp: Some(Timestamp(START.0 + ms)), ..record("", "x") }])
 }
 
 #[tokio::test]
@@ -153,10 +158,13 @@ async fn too_few_replicas_refuse_acks_all() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("min.insync.replicas", json!(2))]).await;
-    let with = |acks| ProduceRequest { acks, ..request(vec![record("", "x")]) };
-    let refused = engine.produce(&me(), &name("t"), with(Acks::All)).await;
+    let refused = engine.produce(&me(), &name("t"), request_with(Acks::All)).await;
     assert!(matches!(refused, Err(ProduceError::NotEnoughReplicas { in_sync: 1, needed: 2 })));
-    assert!(engine.produce(&me(), &name("t"), with(Acks::Leader)).await.is_ok());
+    assert!(engine.produce(&me(), &name("t"), request_with(Acks::Leader)).await.is_ok());
+}
+
+fn request_with(acks: Acks) -> ProduceRequest {
+    ProduceRequest { acks, ..request(vec![record("", "x")]) }
 }
 
 #[tokio::test]
@@ -273,26 +281,32 @@ async fn producers_are_forgotten_after_the_expiration() {
     let options = EngineOptions { producer_expiration: Duration::from_secs(60), ..bench.options() };
     let engine = Engine::open(options).expect("opens");
     create(&engine, "t", 1, &[]).await;
-    let keyed = || ProduceRequest {
-        once: Idempotence::Key { key: "k".to_owned(), body_digest: [1; 32] },
-        ..request(vec![record("", "x")])
-    };
     let (id, _) = engine.init_producer(&me()).await.expect("an id");
     let sequenced = |sequence| ProduceRequest {
         once: Idempotence::Producer { id, epoch: ProducerEpoch(0), sequence: Sequence(sequence) },
         ..request(vec![to(0, "x")])
     };
-    let duplicate = async |request| engine.produce(&me(), &name("t"), request).await.expect("taken").duplicate;
-    assert!(!duplicate(keyed()).await && !duplicate(sequenced(0)).await);
+    assert!(!is_duplicate(&engine, keyed_request()).await && !is_duplicate(&engine, sequenced(0)).await);
     bench.clock.advance(59_000);
     engine.run_maintenance();
-    assert!(duplicate(keyed()).await && duplicate(sequenced(0)).await);
+    assert!(is_duplicate(&engine, keyed_request()).await && is_duplicate(&engine, sequenced(0)).await);
     bench.clock.advance(2_000);
     engine.run_maintenance();
     assert!(
-        !duplicate(keyed()).await && !duplicate(sequenced(0)).await,
+        !is_duplicate(&engine, keyed_request()).await && !is_duplicate(&engine, sequenced(0)).await,
         "the partition has forgotten the producer and the key"
     );
+}
+
+fn keyed_request() -> ProduceRequest {
+    ProduceRequest {
+        once: Idempotence::Key { key: "k".to_owned(), body_digest: [1; 32] },
+        ..request(vec![record("", "x")])
+    }
+}
+
+async fn is_duplicate(engine: &Engine, request: ProduceRequest) -> bool {
+    engine.produce(&me(), &name("t"), request).await.expect("taken").duplicate
 }
 
 #[tokio::test(start_paused = true)]

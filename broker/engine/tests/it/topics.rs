@@ -44,19 +44,25 @@ async fn what_cannot_be_created_is_refused_by_its_reason() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
-    let refused = async |topic, partitions, config: &[_]| {
-        let new = CreateTopic { name: name(topic), partitions, config: set(config) };
-        engine.create_topic(&me(), new).await.expect_err("refused")
-    };
-    assert!(matches!(refused("t", 1, &[]).await, TopicError::Exists(_)));
-    assert!(matches!(refused("__processor.t", 1, &[]).await, TopicError::Reserved(_)));
-    assert!(matches!(refused("u", 0, &[]).await, TopicError::PartitionCount { got: 0, max: 10_000 }));
-    assert!(matches!(refused("u", 10_001, &[]).await, TopicError::PartitionCount { .. }));
-    let unknown = refused("u", 1, &[("retention", json!(1))]).await;
+    assert!(matches!(creation_error(&engine, "t", 1, &[]).await, TopicError::Exists(_)));
+    assert!(matches!(creation_error(&engine, "__processor.t", 1, &[]).await, TopicError::Reserved(_)));
+    assert!(matches!(creation_error(&engine, "u", 0, &[]).await, TopicError::PartitionCount { got: 0, max: 10_000 }));
+    assert!(matches!(creation_error(&engine, "u", 10_001, &[]).await, TopicError::PartitionCount { .. }));
+    let unknown = creation_error(&engine, "u", 1, &[("retention", json!(1))]).await;
     assert!(matches!(unknown, TopicError::Config(ConfigError::Unknown { .. })));
-    let invalid = refused("u", 1, &[("retention.ms", json!(-5))]).await;
+    let invalid = creation_error(&engine, "u", 1, &[("retention.ms", json!(-5))]).await;
     assert!(matches!(invalid, TopicError::Config(ConfigError::Invalid { .. })));
     assert_eq!(engine.stats().topics, 1);
+}
+
+async fn creation_error(
+    engine: &Engine,
+    topic: &str,
+    partitions: u32,
+    config: &[(&str, serde_json::Value)],
+) -> TopicError {
+    let new = CreateTopic { name: name(topic), partitions, config: set(config) };
+    engine.create_topic(&me(), new).await.expect_err("refused")
 }
 
 #[tokio::test]
@@ -67,10 +73,13 @@ async fn a_listing_comes_in_pages_by_name() {
         create(&engine, topic, 1, &[]).await;
     }
     let page = engine.list_topics(&me(), None, 2).expect("a page");
-    let names = |page: &levada_engine::TopicPage| page.topics.iter().map(|t| t.name.to_string()).collect::<Vec<_>>();
-    assert_eq!((names(&page), &page.next_after), (vec!["a".to_owned(), "b".to_owned()], &Some(name("b"))));
+    assert_eq!((topic_names(&page), &page.next_after), (vec!["a".to_owned(), "b".to_owned()], &Some(name("b"))));
     let page = engine.list_topics(&me(), page.next_after.as_ref(), 2).expect("a page");
-    assert_eq!((names(&page), page.next_after), (vec!["c".to_owned()], None));
+    assert_eq!((topic_names(&page), page.next_after), (vec!["c".to_owned()], None));
+}
+
+fn topic_names(page: &levada_engine::TopicPage) -> Vec<String> {
+    page.topics.iter().map(|t| t.name.to_string()).collect::<Vec<_>>()
 }
 
 #[tokio::test]
@@ -180,16 +189,21 @@ async fn what_was_accepted_before_a_partition_retires_is_stored() {
 async fn the_clean_marker_is_there_only_while_nothing_runs() {
     const MARKER: &str = "data/clean-shutdown";
     let (bench, disk) = Bench::sim();
-    let has_marker = |disk: &SimStorage| disk.paths().iter().any(|path| path.trim_start_matches('/') == MARKER);
-    let cut = || disk.crash(&levada_log::CrashPlan::all_lost());
     let engine = bench.open();
     assert!(!has_marker(&disk));
     engine.close().await.expect("closed");
-    assert!(has_marker(&cut()), "durably there");
+    assert!(has_marker(&disk.crash(&levada_log::CrashPlan::all_lost())), "durably there");
     let engine = bench.open();
-    assert!(!has_marker(&disk) && !has_marker(&cut()), "durably gone before any log is opened");
+    assert!(
+        !has_marker(&disk) && !has_marker(&disk.crash(&levada_log::CrashPlan::all_lost())),
+        "durably gone before any log is opened"
+    );
     drop(engine);
     assert!(!has_marker(&disk), "a crash leaves none");
+}
+
+fn has_marker(disk: &SimStorage) -> bool {
+    disk.paths().iter().any(|path| path.trim_start_matches('/') == MARKER)
 }
 
 #[tokio::test]
@@ -325,8 +339,11 @@ async fn cut_at_every_step(change: impl AsyncFn(&Engine) -> bool, check: impl As
             assert!(dirs.iter().all(|dir| known.iter().any(|t| t.id.to_string() == *dir)), "after {steps}: {dirs:?}");
             for topic in &known {
                 let dirs = disk.list(format!("data/log/{}", topic.id).as_ref()).expect("the partitions");
-                let is_known = |dir: &String| topic.partitions.iter().any(|p| p.partition.to_string() == *dir);
-                assert!(dirs.iter().all(is_known), "after {steps}: {dirs:?} of {}", topic.name);
+                assert!(
+                    dirs.iter().all(|dir: &String| topic.partitions.iter().any(|p| p.partition.to_string() == *dir)),
+                    "after {steps}: {dirs:?} of {}",
+                    topic.name
+                );
             }
             check(&engine, done).await;
             if done {
@@ -404,17 +421,12 @@ async fn metadata_that_are_damaged_or_gone_stop_the_start_and_nothing_is_touched
     produce(&engine, "t", vec![record("", "a")]).await;
     engine.close().await.expect("closed");
     let sound = disk.contents("data/metadata.redb");
-    let refuses = |what: &str| {
-        let error = Engine::open(bench.options()).err().unwrap_or_else(|| panic!("{what} is no start"));
-        assert!(error.to_string().contains("metadata.redb"), "{error}");
-        assert!(error.to_string().contains("backup"), "it says what to do: {error}");
-    };
     disk.overwrite("data/metadata.redb", &[]);
-    refuses("an empty file");
+    assert_start_fails(&bench, "an empty file");
     disk.overwrite("data/metadata.redb", &vec![0; sound.len()]);
-    refuses("a file of zeros");
+    assert_start_fails(&bench, "a file of zeros");
     disk.overwrite("data/metadata.redb", &sound[..sound.len() / 2]);
-    refuses("half a file");
+    assert_start_fails(&bench, "half a file");
     for place in (0..sound.len()).step_by(sound.len() / 97) {
         let mut flipped = sound.clone();
         flipped[place] ^= 0x10;
@@ -426,10 +438,16 @@ async fn metadata_that_are_damaged_or_gone_stop_the_start_and_nothing_is_touched
         }
     }
     disk.remove("data/metadata.redb");
-    refuses("no file beside logs");
+    assert_start_fails(&bench, "no file beside logs");
     let file = disk.open("data/metadata.redb".as_ref()).expect("made");
     drop(file);
     disk.overwrite("data/metadata.redb", &sound);
     let engine = bench.open();
     assert_eq!(all(&engine, "t", 0, 0).await.len(), 1, "with the backup in place nothing was lost");
+}
+
+fn assert_start_fails(bench: &Bench, what: &str) {
+    let error = Engine::open(bench.options()).err().unwrap_or_else(|| panic!("{what} is no start"));
+    assert!(error.to_string().contains("metadata.redb"), "{error}");
+    assert!(error.to_string().contains("backup"), "it says what to do: {error}");
 }

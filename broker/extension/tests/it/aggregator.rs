@@ -124,9 +124,12 @@ proptest! {
         let texts: Vec<String> = integers.iter().map(i64::to_string).collect();
         let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
         let [sum, min, max, _] = worths(&texts);
-        let or_null = |extreme: Option<&i64>| extreme.map_or("null".to_owned(), i64::to_string);
         prop_assert_eq!(sum, integers.iter().copied().map(i128::from).sum::<i128>().to_string());
         prop_assert_eq!(min, or_null(integers.iter().min()));
         prop_assert_eq!(max, or_null(integers.iter().max()));
     }
+}
+
+fn or_null(extreme: Option<&i64>) -> String {
+    extreme.map_or("null".to_owned(), i64::to_string)
 }

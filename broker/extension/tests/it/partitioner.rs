@@ -37,9 +37,12 @@ fn the_partition_of_records_without_a_key_changes_with_each_call() {
 #[test]
 fn a_partitioner_of_keys_also_accepts_records() {
     let topic = TopicName::new("t").expect("a name");
-    let record =
-        |key: &'static str| KeyRecord { timestamp: Timestamp(1), key: Some(key.as_bytes()), value: None, headers: &[] };
-    let records = ["wu", "TT0124"].map(record);
+    let records = ["wu", "TT0124"].map(|key: &'static str| KeyRecord {
+        timestamp: Timestamp(1),
+        key: Some(key.as_bytes()),
+        value: None,
+        headers: &[],
+    });
     let keys = Keys { topic: &topic, moment: Moment { time: Timestamp(2), seed: 3 }, records: &records };
     let expected = Murmur2::default().partition(&[Some(b"wu"), Some(b"TT0124")], 10);
     assert_eq!(Murmur2::default().place(&keys, 10), Ok(expected));

@@ -35,50 +35,53 @@ fn an_offset_of_an_open_transaction_is_not_returned() {
 
 #[test]
 fn a_committed_offset_does_not_go_back() {
-    let next = || {
-        let history = committed();
-        history.begin(2, 0).add_offset(2, 2);
-        history
-    };
-    next().end(2, Commit).look(Some(2)).is_good();
-    next().end(2, Commit).look(Some(1)).breaks(Rule::GroupOffsets);
+    with_pending_offset().end(2, Commit).look(Some(2)).is_good();
+    with_pending_offset().end(2, Commit).look(Some(1)).breaks(Rule::GroupOffsets);
     // The outcome is unknown until a reader has seen it.
-    next().ask_end(2, Commit).look(Some(1)).look(Some(2)).settle().is_good();
-    next().ask_end(2, Commit).look(Some(2)).look(Some(1)).settle().breaks(Rule::GroupOffsets);
-    next().ask_end(2, Commit).look(Some(2)).look(None).settle().breaks(Rule::GroupOffsets);
+    with_pending_offset().ask_end(2, Commit).look(Some(1)).look(Some(2)).settle().is_good();
+    with_pending_offset().ask_end(2, Commit).look(Some(2)).look(Some(1)).settle().breaks(Rule::GroupOffsets);
+    with_pending_offset().ask_end(2, Commit).look(Some(2)).look(None).settle().breaks(Rule::GroupOffsets);
     // A request that was sent before may still get the old offset.
     let history = committed();
     let before = history.now();
     history.begin(2, 0).add_offset(2, 2).end(2, Commit).look_since(before, Some(1)).look(Some(2)).is_good();
 }
 
+fn with_pending_offset() -> HistoryBuilder {
+    let history = committed();
+    history.begin(2, 0).add_offset(2, 2);
+    history
+}
+
 #[test]
 fn the_offset_that_was_added_last_counts() {
-    let two = || {
-        let history = HistoryBuilder::default();
-        history.start(0).begin(1, 0).add_offset(1, 1).begin(2, 0).add_offset(2, 2).end(2, Commit).look(Some(2));
-        history.end(1, Commit);
-        history
-    };
-    two().look(Some(2)).is_good();
-    two().look(Some(1)).breaks(Rule::GroupOffsets);
+    with_two_commits().look(Some(2)).is_good();
+    with_two_commits().look(Some(1)).breaks(Rule::GroupOffsets);
     // If both were added at the same time, either of them may count.
     let history = HistoryBuilder::default();
     history.start(0).begin(1, 0).ask_offset(1, 1).begin(2, 0).add_offset(2, 2).offset_added(1, 1);
     history.end(1, Commit).end(2, Commit).look(Some(1)).is_good();
 }
 
+fn with_two_commits() -> HistoryBuilder {
+    let history = HistoryBuilder::default();
+    history.start(0).begin(1, 0).add_offset(1, 1).begin(2, 0).add_offset(2, 2).end(2, Commit).look(Some(2));
+    history.end(1, Commit);
+    history
+}
+
 #[test]
 fn offsets_and_records_of_a_transaction_have_one_outcome() {
-    let unknown = || {
-        let history = committed();
-        history.begin(2, 0).send(value(2, 0), 0, 0).add_offset(2, 2).ask_end(2, Commit).start(1).settle();
-        history
-    };
-    unknown().read(Committed, 0, 2, &[(0, value(2, 0))]).look(Some(2)).is_good();
-    unknown().read(Committed, 0, 2, &[]).look(Some(1)).is_good();
-    unknown().read(Committed, 0, 2, &[(0, value(2, 0))]).look(Some(1)).breaks(Rule::GroupOffsets);
-    unknown().read(Committed, 0, 2, &[]).look(Some(2)).breaks(Rule::AllOrNothing);
+    with_unknown_outcome().read(Committed, 0, 2, &[(0, value(2, 0))]).look(Some(2)).is_good();
+    with_unknown_outcome().read(Committed, 0, 2, &[]).look(Some(1)).is_good();
+    with_unknown_outcome().read(Committed, 0, 2, &[(0, value(2, 0))]).look(Some(1)).breaks(Rule::GroupOffsets);
+    with_unknown_outcome().read(Committed, 0, 2, &[]).look(Some(2)).breaks(Rule::AllOrNothing);
+}
+
+fn with_unknown_outcome() -> HistoryBuilder {
+    let history = committed();
+    history.begin(2, 0).send(value(2, 0), 0, 0).add_offset(2, 2).ask_end(2, Commit).start(1).settle();
+    history
 }
 
 #[test]

@@ -277,11 +277,14 @@ impl Broker for Memory {
                     || self.bug == Bug::ForgetAborted
                     || self.bug == Bug::ShowUndecided && inside.is_open(name)
             };
-            let place = |(place, entry): (u64, &Entry)| match entry {
-                Entry::Record(value, name) if shows(name.as_ref()) => Some((Offset(place), *value)),
-                _ => None,
-            };
-            let records = (0..bound).zip(entries).skip_while(|(place, _)| *place < from.0).filter_map(place).collect();
+            let records = (0..bound)
+                .zip(entries)
+                .skip_while(|(place, _)| *place < from.0)
+                .filter_map(|(place, entry): (u64, &Entry)| match entry {
+                    Entry::Record(value, name) if shows(name.as_ref()) => Some((Offset(place), *value)),
+                    _ => None,
+                })
+                .collect();
             let last_stable = if self.bug == Bug::ShowUndecided { high_watermark } else { last_stable };
             Ok(Found {
                 records,

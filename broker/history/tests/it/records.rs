@@ -165,15 +165,16 @@ fn an_acknowledged_record_lies_before_those_sent_later() {
     history.start(0).begin(1, 0).send(value(1, 0), 0, 1).send(value(1, 1), 0, 0);
     history.end(1, Commit).settle().read(Committed, 0, 3, &[(0, value(1, 1)), (1, value(1, 0))]).breaks(Rule::Order);
     // The records of one request keep their order.
-    let request = |offsets: [u64; 2]| {
-        let values = vec![value(1, 0), value(1, 1)];
-        let history = HistoryBuilder::default();
-        history.start(0).begin(1, 0).event(Event::SendAsked(crate::builder::partition(0), values));
-        history.sent(value(1, 0), 0, offsets[0]).sent(value(1, 1), 0, offsets[1]).end(1, Abort).settle();
-        history
-    };
-    request([0, 1]).is_good();
-    request([1, 0]).breaks(Rule::Order);
+    aborted_request_at([0, 1]).is_good();
+    aborted_request_at([1, 0]).breaks(Rule::Order);
+}
+
+fn aborted_request_at(offsets: [u64; 2]) -> HistoryBuilder {
+    let values = vec![value(1, 0), value(1, 1)];
+    let history = HistoryBuilder::default();
+    history.start(0).begin(1, 0).event(Event::SendAsked(crate::builder::partition(0), values));
+    history.sent(value(1, 0), 0, offsets[0]).sent(value(1, 1), 0, offsets[1]).end(1, Abort).settle();
+    history
 }
 
 #[test]

@@ -133,7 +133,12 @@ fn offsets(log: &PartitionLog, from: u64) -> Vec<u64> {
 
 /// What a reader of the whole log knows of each key in the end.
 fn table(log: &PartitionLog) -> BTreeMap<String, Option<String>> {
-    let text = |bytes: Bytes| String::from_utf8(bytes.to_vec()).expect("text");
-    let entry = |record: RecordRef| (text(record.record.key.expect("a key")), record.record.value.map(text));
-    records(log, 0).into_iter().map(entry).collect()
+    records(log, 0)
+        .into_iter()
+        .map(|record: RecordRef| (into_text(record.record.key.expect("a key")), record.record.value.map(into_text)))
+        .collect()
+}
+
+fn into_text(bytes: Bytes) -> String {
+    String::from_utf8(bytes.to_vec()).expect("text")
 }

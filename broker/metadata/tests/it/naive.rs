@@ -154,12 +154,11 @@ impl Naive {
                 _ => false,
             },
             Command::DeleteModule { name } => {
-                let uses = |topic: &NaiveTopic| {
-                    let named = topic.config.get("partitioner").and_then(Value::as_str);
-                    named.is_some_and(|text| text.contains(&format!(":{name}")))
-                };
-                let steps = |processor: &NaiveProcessor| processor.module == name.as_str();
-                let is_used = self.topics.values().any(uses) || self.processors.values().any(steps);
+                let is_used =
+                    self.topics.values().any(|topic: &NaiveTopic| {
+                        let named = topic.config.get("partitioner").and_then(Value::as_str);
+                        named.is_some_and(|text| text.contains(&format!(":{name}")))
+                    }) || self.processors.values().any(|processor: &NaiveProcessor| processor.module == name.as_str());
                 !is_used && self.modules.remove(name.as_str()).is_some()
             }
             Command::PutProcessor { name, spec, layout, .. } => {

@@ -114,11 +114,21 @@ fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo writes JSON");
-    let text = |value: &Value| value.as_str().expect("a text").to_owned();
-    let list = |value: &Value| value.as_array().expect("a list").clone();
-    let normal = |dependency: &Value| dependency["kind"].is_null().then(|| text(&dependency["name"]));
-    let of = |package: &Value| list(&package["dependencies"]).iter().filter_map(normal).collect();
-    list(&metadata["packages"]).iter().map(|package| (text(&package["name"]), of(package))).collect()
+    let of = |package: &Value| {
+        list_of(&package["dependencies"])
+            .iter()
+            .filter_map(|dependency: &Value| dependency["kind"].is_null().then(|| text_of(&dependency["name"])))
+            .collect()
+    };
+    list_of(&metadata["packages"]).iter().map(|package| (text_of(&package["name"]), of(package))).collect()
+}
+
+fn text_of(value: &Value) -> String {
+    value.as_str().expect("a text").to_owned()
+}
+
+fn list_of(value: &Value) -> Vec<Value> {
+    value.as_array().expect("a list").clone()
 }
 
 fn rust_files(dir: &Path, found: &mut Vec<PathBuf>) {
@@ -163,12 +173,14 @@ fn released() -> Vec<(String, Vec<String>)> {
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let lines = String::from_utf8(output.stdout).expect("cargo writes text");
-    let of = |line: &str| {
-        let (package, features) = line.split_once('|').expect("as it was asked for");
-        let name = package.split(' ').next().unwrap_or_default().to_owned();
-        (name, features.trim_end_matches(" (*)").split(',').map(str::to_owned).collect())
-    };
-    lines.lines().map(of).collect()
+    lines
+        .lines()
+        .map(|line: &str| {
+            let (package, features) = line.split_once('|').expect("as it was asked for");
+            let name = package.split(' ').next().unwrap_or_default().to_owned();
+            (name, features.trim_end_matches(" (*)").split(',').map(str::to_owned).collect())
+        })
+        .collect()
 }
 
 #[test]

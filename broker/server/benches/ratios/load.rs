@@ -75,8 +75,13 @@ impl Script for Same {
 
 /// Sends `requests[i % len]` on connection `i`, over and over, for `duration` after a warm-up of a fifth of it.
 pub(crate) fn run(server: &Server, requests: &[Vec<u8>], connections: usize, duration: Duration) -> Measured {
-    let same = |i: usize| Box::new(Same(requests[i % requests.len()].clone())) as Box<dyn Script>;
-    run_scripts(server, (0..connections).map(same).collect(), duration)
+    run_scripts(
+        server,
+        (0..connections)
+            .map(|i: usize| Box::new(Same(requests[i % requests.len()].clone())) as Box<dyn Script>)
+            .collect(),
+        duration,
+    )
 }
 
 /// Lets each script have a connection, for `duration` after a warm-up of a fifth of it.
@@ -84,8 +89,8 @@ pub(crate) fn run_scripts(server: &Server, scripts: Vec<Box<dyn Script>>, durati
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let go = |scripts: Vec<Box<dyn Script>>, until: Instant| async move {
-            let connection = |script| tokio::spawn(one_connection(server.port, script, until));
-            let tasks: Vec<_> = scripts.into_iter().map(connection).collect();
+            let tasks: Vec<_> =
+                scripts.into_iter().map(|script| tokio::spawn(one_connection(server.port, script, until))).collect();
             let (mut scripts, mut all) = (Vec::new(), Vec::new());
             for task in tasks {
                 let (script, latencies) = task.await.expect("the task lives").expect("all is answered with 2xx");

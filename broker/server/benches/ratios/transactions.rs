@@ -182,14 +182,16 @@ pub(crate) fn execute(setting: &Setting<'_>) {
     let levada = Server::start("levada", &setting.fresh("levada"));
     create(&levada, "t", PARTITIONS, "fsync");
     for count in [1, 100] {
-        let whole = |partition| {
-            let records = vec![record(r#""topic":"t","#, partition); count].join(",");
-            let body = format!(r#"{{"records":[{records}]}}"#);
-            request("POST", "/v1/transactions/execute", &[JSON], body.as_bytes())
-        };
-        let plain = |partition| request("POST", "/v1/topics/t/records", &[JSON], &records(count, partition));
-        let ours: Vec<_> = (0..PARTITIONS).map(whole).collect();
-        let theirs: Vec<_> = (0..PARTITIONS).map(plain).collect();
+        let ours: Vec<_> = (0..PARTITIONS)
+            .map(|partition| {
+                let records = vec![record(r#""topic":"t","#, partition); count].join(",");
+                let body = format!(r#"{{"records":[{records}]}}"#);
+                request("POST", "/v1/transactions/execute", &[JSON], body.as_bytes())
+            })
+            .collect();
+        let theirs: Vec<_> = (0..PARTITIONS)
+            .map(|partition| request("POST", "/v1/topics/t/records", &[JSON], &records(count, partition)))
+            .collect();
         let (a, b, ratio, cpu) = by_turns(
             setting,
             || load::run(&levada, &ours, CONNECTIONS, setting.duration),

@@ -73,13 +73,18 @@ async fn the_limit_counts_decompressed_bytes() {
 #[tokio::test]
 async fn max_body_bytes_is_the_limit() {
     let harness = Harness::start(|options| options.server.max_body_bytes = 40).await;
-    let body = |length: usize| format!("{:<length$}", r#"{"name":"fits"}"#);
     let media = "application/json";
-    let answer = harness.body(Method::POST, "/v1/topics", media, body(41)).await.expect(413);
+    let answer = harness.body(Method::POST, "/v1/topics", media, padded_body(41)).await.expect(413);
     assert_eq!((answer.json()["limit_value"].as_u64(), answer.json()["effect"].as_str()), (Some(40), Some("none")));
-    create_packed(&harness, "gzip", gzip(body(41).as_bytes())).await.expect(413);
-    create_packed(&harness, "zstd", zstd::encode_all(body(41).as_bytes(), 3).expect("in memory")).await.expect(413);
-    harness.body(Method::POST, "/v1/topics", media, body(40)).await.expect(201);
+    create_packed(&harness, "gzip", gzip(padded_body(41).as_bytes())).await.expect(413);
+    create_packed(&harness, "zstd", zstd::encode_all(padded_body(41).as_bytes(), 3).expect("in memory"))
+        .await
+        .expect(413);
+    harness.body(Method::POST, "/v1/topics", media, padded_body(40)).await.expect(201);
+}
+
+fn padded_body(length: usize) -> String {
+    format!("{:<length$}", r#"{"name":"fits"}"#)
 }
 
 #[tokio::test]

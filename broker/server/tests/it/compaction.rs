@@ -145,23 +145,18 @@ async fn an_event_stream_goes_on_from_a_hole(harness: &Harness) {
 #[tokio::test]
 async fn tombstones_are_kept_for_the_configured_time() {
     let harness = compacted(json!({})).await;
-    let patch = |config: Value| {
-        let body = json!({ "config": config });
-        let harness = &harness;
-        async move { harness.json(Method::PATCH, "/v1/topics/t", &body).await }
-    };
-    let topic = patch(json!({ "delete.retention.ms": 1_000 })).await.expect(200).json();
+    let topic = patch_config(&harness, json!({ "delete.retention.ms": 1_000 })).await.expect(200).json();
     assert_eq!(
         (&topic["config"]["delete.retention.ms"], &topic["effective_config"]["delete.retention.ms"]),
         (&json!(1_000), &json!(1_000))
     );
     assert_eq!(harness.get("/v1/topics/t").await.expect(200).json()["config"], topic["config"]);
-    let unknown = patch(json!({ "delete.retention": 1_000 })).await.expect(422);
+    let unknown = patch_config(&harness, json!({ "delete.retention": 1_000 })).await.expect(422);
     assert_eq!(
         (unknown.code().as_str(), &unknown.json()["errors"][0]["pointer"]),
         ("unknown-config", &json!("/config/delete.retention"))
     );
-    let bad = patch(json!({ "delete.retention.ms": -5 })).await.expect(422);
+    let bad = patch_config(&harness, json!({ "delete.retention.ms": -5 })).await.expect(422);
     let detail = bad.json()["detail"].as_str().expect("text").to_owned();
     assert!(bad.code() == "invalid-config" && detail.contains("an integer from 0 to 2^53 - 1"), "{detail}");
     assert_eq!(harness.get("/v1/topics/t").await.expect(200).json()["config"], topic["config"], "nothing was changed");
@@ -183,20 +178,18 @@ async fn tombstones_are_kept_for_the_configured_time() {
     }
 }
 
+async fn patch_config(harness: &Harness, config: Value) -> Answer {
+    let body = json!({ "config": config });
+    harness.json(Method::PATCH, "/v1/topics/t", &body).await
+}
+
 #[tokio::test]
 async fn a_record_without_a_key_is_rejected_in_every_kind_of_produce_request() {
     let harness = compacted(json!({})).await;
-    let is_refused = |answer: Answer, pointer: Option<&str>| {
-        let problem = answer.expect(422).json();
-        assert_eq!((&problem["code"], &problem["retryable"]), (&json!("key-required"), &json!(false)), "{problem}");
-        assert_eq!(problem["errors"][0]["pointer"].as_str(), pointer, "{problem}");
-        assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains("needs one")), "{problem}");
-    };
-    let json = |records: Value| json!({ "records": records }).to_string();
-    is_refused(produce(&harness, "t", json(json!([{ "value": "x" }]))).await, Some("/records/0/key"));
+    assert_key_required(produce(&harness, "t", records_body(json!([{ "value": "x" }]))).await, Some("/records/0/key"));
     let three = json!([{ "key": "a", "value": 1 }, { "value": 2 }, { "key": "b", "value": 3 }]);
-    is_refused(produce(&harness, "t", json(three)).await, Some("/records/1/key"));
-    is_refused(harness.body(Method::POST, "/v1/topics/t/raw", "text/plain", "x").await, None);
+    assert_key_required(produce(&harness, "t", records_body(three)).await, Some("/records/1/key"));
+    assert_key_required(harness.body(Method::POST, "/v1/topics/t/raw", "text/plain", "x").await, None);
     let media = "application/vnd.levada.record-batch";
     let refused =
         harness.body(Method::POST, "/v1/topics/t/records?partition=0", media, batch(&[Some("a"), None])).await;
@@ -204,7 +197,7 @@ async fn a_record_without_a_key_is_rejected_in_every_kind_of_produce_request() {
         refused.json()["detail"].as_str().is_some_and(|detail| detail.starts_with("batch 0: record 1")),
         "{refused:?}"
     );
-    is_refused(refused, None);
+    assert_key_required(refused, None);
     assert_eq!(offsets(&read(&harness, "t", 0, "").await), [0; 0], "nothing was stored");
 
     let lines = "{\"key\":\"a\",\"value\":1}\n{\"value\":2}\n{\"key\":null,\"value\":2}\n{\"key\":\"b\",\"value\":3}\n";
@@ -216,11 +209,22 @@ async fn a_record_without_a_key_is_rejected_in_every_kind_of_produce_request() {
     assert_eq!(answers[1]["problem"]["errors"][0]["pointer"], "/key");
     assert_eq!((&answers[4]["accepted"], &answers[4]["refused"]), (&json!(2), &json!(2)));
 
-    produce(&harness, "t", json(json!([{ "key": "", "value": "x" }]))).await.expect(200);
-    produce(&harness, "t", json(json!([{ "key": "a", "value": null }]))).await.expect(200);
+    produce(&harness, "t", records_body(json!([{ "key": "", "value": "x" }]))).await.expect(200);
+    produce(&harness, "t", records_body(json!([{ "key": "a", "value": null }]))).await.expect(200);
     harness.body(Method::POST, "/v1/topics/t/raw?key=", "text/plain", "x").await.expect(200);
     compact(&harness).await;
     assert_eq!(offsets(&read(&harness, "t", 0, "").await), [1, 3, 4]);
+}
+
+fn assert_key_required(answer: Answer, pointer: Option<&str>) {
+    let problem = answer.expect(422).json();
+    assert_eq!((&problem["code"], &problem["retryable"]), (&json!("key-required"), &json!(false)), "{problem}");
+    assert_eq!(problem["errors"][0]["pointer"].as_str(), pointer, "{problem}");
+    assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains("needs one")), "{problem}");
+}
+
+fn records_body(records: Value) -> String {
+    json!({ "records": records }).to_string()
 }
 
 /// The second half of the segment.
@@ -252,9 +256,12 @@ async fn a_topic_with_records_without_keys_cannot_become_compacted() {
 async fn a_damaged_segment_fails_compaction_of_its_topic_until_it_is_repaired() {
     let disk = SimStorage::new(Arc::new(SystemClock));
     let storage = disk.clone();
-    let open =
-        move |options| Engine::open(EngineOptions { storage: Arc::new(storage), data_dir: "data".into(), ..options });
-    let mut harness = Harness::start_with(Arc::new(Contract::load()), |_| {}, open).await;
+    let mut harness = Harness::start_with(
+        Arc::new(Contract::load()),
+        |_| {},
+        move |options| Engine::open(EngineOptions { storage: Arc::new(storage), data_dir: "data".into(), ..options }),
+    )
+    .await;
     harness.node.opened().await.expect("it opens");
     for name in ["t", "other"] {
         topic(&harness, name, 1, json!({ "cleanup.policy": "compact" })).await;
@@ -270,15 +277,14 @@ async fn a_damaged_segment_fails_compaction_of_its_topic_until_it_is_repaired() 
     let at = bytes.windows(7).position(|window| window == b"damaged").expect("it is stored") as u64;
     disk.corrupt(&segment, at, 1);
 
-    let ask = |name: &str| harness.send(harness.request(Method::POST, &format!("/v1/topics/{name}/compact")));
-    let failed = ask("t").await.expect(409).json();
+    let failed = request_compaction_of(&harness, "t").await.expect(409).json();
     assert_eq!(
         (&failed["code"], &failed["effect"], &failed["retryable"]),
         (&json!("damaged-records"), &json!("partial"), &json!(false))
     );
     let detail = failed["detail"].as_str().expect("text");
     assert!(detail.contains("offsets 1 to 2 are damaged") && detail.contains("accept_loss=true"), "{failed}");
-    let done = ask("other").await.expect(200).json();
+    let done = request_compaction_of(&harness, "other").await.expect(200).json();
     assert_eq!(done["partitions"][0]["after_records"], 1, "the other topic goes on");
     let error = partition(&harness).await["compaction"]["error"].clone();
     assert!(error["reason"].as_str().is_some_and(|reason| reason.contains("damaged")), "{error}");
@@ -290,17 +296,24 @@ async fn a_damaged_segment_fails_compaction_of_its_topic_until_it_is_repaired() 
     }
     produce(&harness, "t", r#"{"records":[{"key":"t","value":"goes on"}]}"#).await.expect(200);
     disk.corrupt(&segment, at, 1);
-    assert_eq!(ask("t").await.expect(200).json()["partitions"][0]["after_records"], 1);
+    assert_eq!(request_compaction_of(&harness, "t").await.expect(200).json()["partitions"][0]["after_records"], 1);
     assert_eq!(partition(&harness).await["compaction"].get("error"), None);
+}
+
+async fn request_compaction_of(harness: &Harness, name: &str) -> Answer {
+    harness.send(harness.request(Method::POST, &format!("/v1/topics/{name}/compact"))).await
 }
 
 #[tokio::test]
 async fn damaged_records_are_deleted_if_the_loss_is_accepted_and_remain_a_gap() {
     let disk = SimStorage::new(Arc::new(SystemClock));
     let storage = disk.clone();
-    let open =
-        move |options| Engine::open(EngineOptions { storage: Arc::new(storage), data_dir: "data".into(), ..options });
-    let mut harness = Harness::start_with(Arc::new(Contract::load()), |_| {}, open).await;
+    let mut harness = Harness::start_with(
+        Arc::new(Contract::load()),
+        |_| {},
+        move |options| Engine::open(EngineOptions { storage: Arc::new(storage), data_dir: "data".into(), ..options }),
+    )
+    .await;
     harness.node.opened().await.expect("it opens");
     topic(&harness, "t", 1, json!({ "cleanup.policy": "compact" })).await;
     for value in ["\"first\"", "\"damaged\"", "\"last\""] {
@@ -309,12 +322,15 @@ async fn damaged_records_are_deleted_if_the_loss_is_accepted_and_remain_a_gap() 
     let segment = disk.paths().into_iter().find(|path| path.ends_with(".log")).expect("a segment");
     let at = disk.contents(&segment).windows(7).position(|window| window == b"damaged").expect("it is stored") as u64;
     disk.corrupt(&segment, at, 1);
-    let ask = |query: &str| harness.send(harness.request(Method::POST, &format!("/v1/topics/t/compact{query}")));
-    assert_eq!(ask("?accept_loss=false").await.expect(409).code(), "damaged-records");
-    let done = ask("?accept_loss=true").await.expect(200).json();
+    assert_eq!(request_compaction_with(&harness, "?accept_loss=false").await.expect(409).code(), "damaged-records");
+    let done = request_compaction_with(&harness, "?accept_loss=true").await.expect(200).json();
     assert_eq!(done["partitions"][0]["lost"], json!([{ "from": 1, "to": 2 }]));
-    let done = ask("").await.expect(200).json();
+    let done = request_compaction_with(&harness, "").await.expect(200).json();
     assert_eq!((&done["partitions"][0]["after_records"], done["partitions"][0].get("lost")), (&json!(1), None));
+}
+
+async fn request_compaction_with(harness: &Harness, query: &str) -> Answer {
+    harness.send(harness.request(Method::POST, &format!("/v1/topics/t/compact{query}"))).await
 }
 
 fn batch(keys: &[Option<&'static str>]) -> Vec<u8> {

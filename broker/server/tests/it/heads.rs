@@ -8,16 +8,17 @@ use crate::raw::exchange;
 #[tokio::test]
 async fn too_many_headers_are_rejected() {
     let harness = Harness::start(|options| options.server.max_headers = 20).await;
-    let flood = |count: usize| {
-        (0..count).fold(harness.request(Method::GET, "/healthz"), |r, n| r.header(format!("x-{n}"), "1"))
-    };
-    harness.send(flood(15)).await.expect(200);
-    let answer = harness.send(flood(20)).await.expect(431);
+    harness.send(request_with_headers(&harness, 15)).await.expect(200);
+    let answer = harness.send(request_with_headers(&harness, 20)).await.expect(431);
     assert_eq!((answer.code().as_str(), answer.json()["limit"].as_str()), ("headers-too-large", Some("--max-headers")));
     // Beyond the bytes that are read, the response is only a status.
     let many = (0..5000).map(|n| format!("x-{n}: 1\r\n")).collect::<String>();
     let head = format!("GET /healthz HTTP/1.1\r\nhost: localhost\r\n{many}\r\n");
     exchange(harness.node.address(), head).await.expect("an answer").expect(431);
+}
+
+fn request_with_headers(harness: &Harness, count: usize) -> reqwest::RequestBuilder {
+    (0..count).fold(harness.request(Method::GET, "/healthz"), |r, n| r.header(format!("x-{n}"), "1"))
 }
 
 #[tokio::test]
@@ -42,11 +43,14 @@ async fn too_large_headers_and_paths_are_rejected() {
 #[tokio::test]
 async fn a_request_id_is_copied_or_created() {
     let harness = Harness::start(|_| {}).await;
-    let with_id = |id: &str| harness.request(Method::GET, "/v1/topics/none").header("x-request-id", id);
-    assert_eq!(harness.send(with_id("trace-7")).await.expect(404).header("x-request-id"), "trace-7");
-    assert_ne!(harness.send(with_id("a b")).await.expect(404).header("x-request-id"), "a b");
+    assert_eq!(harness.send(request_with_id(&harness, "trace-7")).await.expect(404).header("x-request-id"), "trace-7");
+    assert_ne!(harness.send(request_with_id(&harness, "a b")).await.expect(404).header("x-request-id"), "a b");
     let (one, two) = (harness.get("/healthz").await, harness.get("/healthz").await);
     assert_ne!(one.header("x-request-id"), two.header("x-request-id"));
+}
+
+fn request_with_id(harness: &Harness, id: &str) -> reqwest::RequestBuilder {
+    harness.request(Method::GET, "/v1/topics/none").header("x-request-id", id)
 }
 
 #[tokio::test]

@@ -40,17 +40,18 @@ async fn requests_without_one_host_are_malformed() {
 async fn a_page_of_another_site_stores_nothing() {
     let harness =
         Harness::start(|options| options.server.allowed_origins = vec!["https://app.example.org".to_owned()]).await;
-    let create = |origin: &'static str| {
-        let request = harness.request(Method::POST, "/v1/topics").header("origin", origin);
-        harness.send(request.json(&json!({ "name": "written" })))
-    };
     for origin in ["http://evil.example.net", "null", "http://localhost:1"] {
-        assert_eq!(create(origin).await.expect(403).code(), "cross-site", "{origin}");
+        assert_eq!(create_from_origin(&harness, origin).await.expect(403).code(), "cross-site", "{origin}");
     }
     let request = harness.request(Method::POST, "/v1/topics").header("sec-fetch-site", "cross-site");
     harness.send(request.json(&json!({ "name": "written" }))).await.expect(403);
     harness.get("/v1/topics/written").await.expect(404);
-    create("https://app.example.org").await.expect(201);
+    create_from_origin(&harness, "https://app.example.org").await.expect(201);
     let own = format!("http://{}", harness.authority());
     harness.send(harness.request(Method::DELETE, "/v1/topics/written").header("origin", own)).await.expect(204);
+}
+
+async fn create_from_origin(harness: &Harness, origin: &'static str) -> crate::harness::Answer {
+    let request = harness.request(Method::POST, "/v1/topics").header("origin", origin);
+    harness.send(request.json(&json!({ "name": "written" }))).await
 }

@@ -91,11 +91,10 @@ const EVENTS: &str = "/v1/topics/t/records?from=earliest";
 /// An engine that opens when the test sends a message.
 fn opened_later() -> (mpsc::Sender<()>, impl FnOnce(levada_engine::EngineOptions) -> OpenedEngine + Send + 'static) {
     let (open_now, opened) = mpsc::channel();
-    let open = move |options| {
+    (open_now, move |options| {
         opened.recv().expect("the test sends a message, or has ended");
         Engine::open(options)
-    };
-    (open_now, open)
+    })
 }
 
 type OpenedEngine = Result<Engine, levada_engine::OpenError>;
@@ -118,8 +117,12 @@ async fn an_event_stream_before_the_engine_is_open_waits_for_it() {
 #[tokio::test]
 async fn an_event_stream_gets_status_200_even_if_the_engine_is_not_open_in_time() {
     let (open_now, open) = opened_later();
-    let at_once = |options: &mut levada_node::NodeOptions| options.server.sse_heartbeat = Duration::from_millis(1);
-    let mut harness = Harness::start_with(Arc::new(Contract::load()), at_once, open).await;
+    let mut harness = Harness::start_with(
+        Arc::new(Contract::load()),
+        |options: &mut levada_node::NodeOptions| options.server.sse_heartbeat = Duration::from_millis(1),
+        open,
+    )
+    .await;
     let request = harness.request(Method::GET, EVENTS).header("accept", "text/event-stream");
     let answer = harness.send(request).await.expect(200);
     assert_eq!((answer.header("content-type"), answer.header("retry-after")), ("text/event-stream", ""));

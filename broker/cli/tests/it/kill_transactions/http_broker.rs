@@ -115,8 +115,7 @@ impl HttpBroker {
         headers: &[(&str, String)],
         values: &[Value],
     ) -> Result<Vec<Offset>, Refusal> {
-        let record = |value: &Value| json!({ "value_text": value.to_string(), "partition": partition.index.0 });
-        let body = json!({ "records": values.iter().map(record).collect::<Vec<_>>() });
+        let body = json!({ "records": values.iter().map(|value: &Value| json!({ "value_text": value.to_string(), "partition": partition.index.0 })).collect::<Vec<_>>() });
         let path = format!("/v1/topics/{}/records", partition.topic);
         let placed: Placed = self.post(&path, headers, body).await?;
         Ok(placed.records.iter().map(|record| Offset(record.offset)).collect())
@@ -236,11 +235,10 @@ impl Broker for HttpBroker {
         records: &[(Partition, Value)],
         offset: Option<&(GroupName, Partition, Offset)>,
     ) -> Result<Vec<Offset>, Refusal> {
-        let record = |(partition, value): &(Partition, Value)| {
+        let mut body = json!({ "records": records.iter().map(|(partition, value): &(Partition, Value)| {
             let (topic, index) = (partition.topic.as_str(), partition.index.0);
             json!({ "topic": topic, "partition": index, "value_text": value.to_string() })
-        };
-        let mut body = json!({ "records": records.iter().map(record).collect::<Vec<_>>() });
+        }).collect::<Vec<_>>() });
         if let Some((group, partition, offset)) = offset {
             body["group_offsets"] = offsets(group, partition, *offset);
         }

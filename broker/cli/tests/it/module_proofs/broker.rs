@@ -139,8 +139,9 @@ impl Broker {
 
     /// Waits until a processor has no lag, and readers see all its records.
     pub(crate) async fn worked_off(&self, name: &str) -> Processor {
-        let is_done = |it: &Processor| !it.tasks.is_empty() && it.tasks.iter().all(|task| task.lag == 0);
-        let standing = self.processor_that(name, is_done).await;
+        let standing = self
+            .processor_that(name, |it: &Processor| !it.tasks.is_empty() && it.tasks.iter().all(|task| task.lag == 0))
+            .await;
         // A new position can be visible shortly before the records of its transaction.
         let begun = Instant::now();
         while !self.client.transactions().await.expect("a list").is_empty() {

@@ -52,21 +52,24 @@ async fn a_tombstone_stays_for_its_time_and_its_customer_never_comes_back() {
     update_all(&engine).await;
     produce(&engine, "customers", vec![tombstone("customer-7")]).await;
     compact(&engine, "customers").await;
-    let offsets = async || all(&engine, "customers", 0, 0).await.into_iter().map(|(at, _)| at).collect::<Vec<_>>();
     let rest = vec![90, 91, 92, 93, 94, 95, 96, 98, 99];
     let with_mark = [&rest[..], &[100]].concat();
-    assert_eq!(offsets().await, with_mark, "the mark is seen by readers that are behind");
+    assert_eq!(stored_offsets(&engine).await, with_mark, "the mark is seen by readers that are behind");
     bench.clock.advance(999);
     engine.run_compaction();
-    assert_eq!(offsets().await, with_mark, "not yet");
+    assert_eq!(stored_offsets(&engine).await, with_mark, "not yet");
     bench.clock.advance(1);
     engine.run_compaction();
-    assert_eq!(offsets().await, rest, "the customer is gone");
+    assert_eq!(stored_offsets(&engine).await, rest, "the customer is gone");
     compact(&engine, "customers").await;
-    assert_eq!(offsets().await, rest);
+    assert_eq!(stored_offsets(&engine).await, rest);
     store(&engine, "customers", &[("customer-7", "new")]).await;
     assert_eq!(
         engine.describe_topic(&me(), &name("customers")).expect("there").partitions[0].high_watermark,
         Offset(102)
     );
+}
+
+async fn stored_offsets(engine: &Engine) -> Vec<u64> {
+    all(engine, "customers", 0, 0).await.into_iter().map(|(at, _)| at).collect::<Vec<_>>()
 }

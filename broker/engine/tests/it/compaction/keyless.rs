@@ -62,9 +62,8 @@ async fn a_topic_that_holds_records_without_a_key_is_not_switched_and_the_first_
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
-    let keyed = |key: &str| levada_engine::ProduceRecord { partition: Some(p(1)), ..record(key, "x") };
-    produce(&engine, "t", vec![keyed("a"), keyed("b")]).await;
-    produce(&engine, "t", vec![keyed("a"), to(1, "no key"), to(1, "no key")]).await;
+    produce(&engine, "t", vec![keyed_record("a"), keyed_record("b")]).await;
+    produce(&engine, "t", vec![keyed_record("a"), to(1, "no key"), to(1, "no key")]).await;
     let before = engine.describe_topic(&me(), &name("t")).expect("there");
     for policy in ["compact", "compact,delete"] {
         let refused = switch(&engine, "t", policy).await.expect_err("it is not switched");
@@ -76,7 +75,7 @@ async fn a_topic_that_holds_records_without_a_key_is_not_switched_and_the_first_
     assert_eq!(engine.describe_topic(&me(), &name("t")).expect("there"), before, "nothing was changed");
     offsets(&produce(&engine, "t", vec![to(0, "still taken"), to(1, "still taken")]).await);
     engine.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(1)), (p(1), Offset(6))]).await.expect("truncated");
-    produce(&engine, "t", vec![keyed("a"), keyed("a")]).await;
+    produce(&engine, "t", vec![keyed_record("a"), keyed_record("a")]).await;
     let switched = switch(&engine, "t", "compact").await.expect("nothing without a key is left");
     assert_eq!(switched.config["cleanup.policy"], json!("compact"));
     let refused = engine.produce(&me(), &name("t"), request(vec![to(0, "x")])).await;
@@ -85,6 +84,10 @@ async fn a_topic_that_holds_records_without_a_key_is_not_switched_and_the_first_
     assert_eq!(all(&engine, "t", 1, 6).await, [(7, "x".to_owned())]);
     switch(&engine, "t", "delete").await.expect("the way back is free");
     offsets(&produce(&engine, "t", vec![to(0, "taken again")]).await);
+}
+
+fn keyed_record(key: &str) -> levada_engine::ProduceRecord {
+    levada_engine::ProduceRecord { partition: Some(p(1)), ..record(key, "x") }
 }
 
 #[tokio::test]

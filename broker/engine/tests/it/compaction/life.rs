@@ -168,15 +168,16 @@ async fn a_partition_that_is_dropped_meanwhile_is_left_out_and_the_others_are_to
 #[tokio::test]
 async fn an_engine_that_is_given_up_puts_nothing_in_place_any_more() {
     let (gate, disk, engine) = in_a_pass(1).await;
-    let segments = || {
-        let paths = disk.paths().into_iter().filter(|path| path.ends_with(".log"));
-        paths.map(|path| (path.clone(), disk.contents(&path))).collect::<Vec<_>>()
-    };
-    let before = segments();
+    let before = segment_files(&disk);
     drop(engine);
     gate.open();
     until("the copy is gone", async || !disk.paths().iter().any(|path| path.contains(".cleaned"))).await;
-    assert!(segments() == before, "the next engine is alone with the log");
+    assert!(segment_files(&disk) == before, "the next engine is alone with the log");
+}
+
+fn segment_files(disk: &levada_log::SimStorage) -> Vec<(String, Vec<u8>)> {
+    let paths = disk.paths().into_iter().filter(|path| path.ends_with(".log"));
+    paths.map(|path| (path.clone(), disk.contents(&path))).collect::<Vec<_>>()
 }
 
 #[tokio::test]
@@ -203,10 +204,6 @@ async fn what_was_stored_once_is_recognised_after_compaction_and_a_restart() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     compacted_topic(&engine, "t", 1, &[("segment.bytes", json!(1_024))]).await;
-    let keyed = |value: &str| ProduceRequest {
-        once: Idempotence::Key { key: value.to_owned(), body_digest: [7; 32] },
-        ..request(vec![record("k", value)])
-    };
     let (id, epoch) = engine.init_producer(&me()).await.expect("an id");
     let sequenced = |sequence: i32| {
         let mut record = record("k", &"v".repeat(200));
@@ -214,8 +211,7 @@ async fn what_was_stored_once_is_recognised_after_compaction_and_a_restart() {
         let once = Idempotence::Producer { id, epoch: ProducerEpoch(epoch.0), sequence: Sequence(sequence) };
         ProduceRequest { once, ..request(vec![record]) }
     };
-    let send = async |engine: &Engine, request| engine.produce(&me(), &name("t"), request).await.expect("judged");
-    let first = offsets(&send(&engine, keyed("first")).await);
+    let first = offsets(&send(&engine, keyed_request("first")).await);
     let mut given = Vec::new();
     for sequence in 0..10 {
         given.extend(offsets(&send(&engine, sequenced(sequence)).await));
@@ -223,7 +219,7 @@ async fn what_was_stored_once_is_recognised_after_compaction_and_a_restart() {
     compact(&engine, "t").await;
     assert_eq!(all(&engine, "t", 0, 0).await.len(), 1, "their records are gone");
     let check = async |engine: &Engine| {
-        let again = send(engine, keyed("first")).await;
+        let again = send(engine, keyed_request("first")).await;
         assert_eq!((again.duplicate, offsets(&again)), (true, first.clone()));
         for sequence in 5..10 {
             let again = send(engine, sequenced(sequence)).await;
@@ -239,4 +235,15 @@ async fn what_was_stored_once_is_recognised_after_compaction_and_a_restart() {
     let engine = bench.open();
     check(&engine).await;
     assert!(!send(&engine, sequenced(10)).await.duplicate, "and goes on");
+}
+
+fn keyed_request(value: &str) -> ProduceRequest {
+    ProduceRequest {
+        once: Idempotence::Key { key: value.to_owned(), body_digest: [7; 32] },
+        ..request(vec![record("k", value)])
+    }
+}
+
+async fn send(engine: &Engine, request: ProduceRequest) -> levada_engine::Produced {
+    engine.produce(&me(), &name("t"), request).await.expect("judged")
 }

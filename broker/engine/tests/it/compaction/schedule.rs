@@ -190,9 +190,9 @@ async fn the_cleaner_looks_by_itself_at_every_interval() {
     let engine = Engine::open(EngineOptions { maintenance_interval: interval, ..bench.options() }).expect("opens");
     compacted_topic(&engine, "t", 1, &[small()]).await;
     updates(&engine, "t", 12).await;
-    let has_compacted = async || {
+    until("the cleaner has cleaned", async || {
         tokio::time::advance(interval).await;
         engine.stats().compaction_passes > 0
-    };
-    until("the cleaner has cleaned", has_compacted).await;
+    })
+    .await;
 }

@@ -34,11 +34,13 @@ fn owned(headers: &[(&str, &str)]) -> Vec<(String, String)> {
 
 fn with_headers(key: &str, value: &str, headers: &[(&str, &str)]) -> ProduceRecord {
     let mut new = record(key, value);
-    let header = |(name, value): &(&str, &str)| Header {
-        name: (*name).to_owned(),
-        value: Some(Bytes::from((*value).to_owned())),
-    };
-    new.record.headers = headers.iter().map(header).collect();
+    new.record.headers = headers
+        .iter()
+        .map(|(name, value): &(&str, &str)| Header {
+            name: (*name).to_owned(),
+            value: Some(Bytes::from((*value).to_owned())),
+        })
+        .collect();
     new
 }
 
@@ -236,14 +238,21 @@ async fn a_rejection_of_too_much_is_refused_whole_but_one_record_never_is() {
     let refused = reject(&member, rejecting(&[("t", 0, 0), ("t", 0, 1)], &most, None)).await;
     assert!(matches!(refused, Err(GroupError::RejectTooLarge { .. })), "{refused:?}");
     assert!(engine.describe_topic(&me(), &name("t.dead-letter")).is_err(), "nothing was done for it");
-    let place = |offset| ("t.dead-letter".to_owned(), 0, offset);
     let alone = reject(&member, rejecting(&[("t", 0, 0)], &"x".repeat(40 << 20), None)).await;
-    assert_eq!(alone.expect("rejected"), [place(0)]);
+    assert_eq!(alone.expect("rejected"), [dead_letter_at(0)]);
     // More than is stored at once.
     let much = "x".repeat(3 << 20);
     let records = [("t", 0, 4), ("t", 0, 0), ("t", 0, 2), ("t", 0, 3), ("t", 0, 1)];
     let places = reject(&member, rejecting(&records, &much, None)).await.expect("rejected");
-    assert_eq!(places, [place(1), place(0), place(2), place(3), place(4)], "in the order of the rejection");
+    assert_eq!(
+        places,
+        [dead_letter_at(1), dead_letter_at(0), dead_letter_at(2), dead_letter_at(3), dead_letter_at(4)],
+        "in the order of the rejection"
+    );
+}
+
+fn dead_letter_at(offset: u64) -> (String, u32, u64) {
+    ("t.dead-letter".to_owned(), 0, offset)
 }
 
 #[tokio::test]

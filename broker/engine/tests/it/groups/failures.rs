@@ -72,16 +72,13 @@ async fn a_full_queue_refuses_and_changes_nothing() {
     let gate = Gate::before(disk);
     let engine = open(&bench.with(gate.clone()));
     filled(&engine, "t", 1, 2).await;
-    let commit = |offset| {
-        vec![OffsetCommit { topic: name("t"), partition: p(0), offset: StartPosition::Offset(Offset(offset)) }]
-    };
-    engine.commit_group_offsets(&me(), &group("g"), commit(0), false).await.expect("committed");
+    engine.commit_group_offsets(&me(), &group("g"), commits_at(0), false).await.expect("committed");
     gate.shut();
     let mut commits = JoinSet::new();
     let read_before = engine.stats().read_bytes;
     // One group may be on its way to the disk, and another one waits.
     for number in 0..2 * limits::PARTITION_QUEUE_APPENDS_MAX as u64 + 100 {
-        let (engine, commit) = (engine.clone(), commit(number % 3));
+        let (engine, commit) = (engine.clone(), commits_at(number % 3));
         commits.spawn(async move { engine.commit_group_offsets(&me(), &group("g"), commit, false).await });
     }
     for _ in 0..100 {
@@ -96,6 +93,10 @@ async fn a_full_queue_refuses_and_changes_nothing() {
     let live = committed(&engine, "g").await;
     drop(engine);
     assert_eq!(committed(&open(&bench), "g").await, live);
+}
+
+fn commits_at(offset: u64) -> Vec<OffsetCommit> {
+    vec![OffsetCommit { topic: name("t"), partition: p(0), offset: StartPosition::Offset(Offset(offset)) }]
 }
 
 #[tokio::test]

@@ -130,8 +130,10 @@ impl Member {
 
     /// Comes back when the member has its share.
     async fn settled(&self) {
-        let state = async || self.heartbeat().await.expect("it is a member").state;
-        until("the member is settled", async || matches!(state().await, MemberState::Stable | MemberState::Idle)).await;
+        until("the member is settled", async || {
+            matches!(self.heartbeat().await.expect("it is a member").state, MemberState::Stable | MemberState::Idle)
+        })
+        .await;
     }
 
     fn values(&self) -> Vec<&str> {
@@ -160,12 +162,15 @@ fn names(partitions: &[(levada_model::TopicName, levada_model::PartitionIndex)])
 
 /// Topic, partition, offset and value of all records.
 fn flat(fetched: &GroupFetched) -> Vec<(String, u32, u64, String)> {
-    let part = |part: &levada_engine::GroupPart| {
-        let (topic, partition) = (part.topic.to_string(), part.fetched.partition.0);
-        let records = values(&part.fetched).into_iter();
-        records.map(move |(offset, value)| (topic.clone(), partition, offset, value)).collect::<Vec<_>>()
-    };
-    fetched.parts.iter().flat_map(part).collect()
+    fetched
+        .parts
+        .iter()
+        .flat_map(|part: &levada_engine::GroupPart| {
+            let (topic, partition) = (part.topic.to_string(), part.fetched.partition.0);
+            let records = values(&part.fetched).into_iter();
+            records.map(move |(offset, value)| (topic.clone(), partition, offset, value)).collect::<Vec<_>>()
+        })
+        .collect()
 }
 
 /// What a group has committed.
@@ -196,10 +201,11 @@ pub(crate) async fn filled(engine: &Engine, topic: &str, partitions: u32, count:
 }
 
 pub(crate) async fn fill(engine: &Engine, topic: &str, partitions: u32, numbers: std::ops::Range<u32>) {
-    let record = |partition| {
-        numbers.clone().map(move |number| crate::support::to(partition, &format!("{topic}/{partition}/{number}")))
-    };
-    let records: Vec<_> = (0..partitions).flat_map(record).collect();
+    let records: Vec<_> = (0..partitions)
+        .flat_map(|partition| {
+            numbers.clone().map(move |number| crate::support::to(partition, &format!("{topic}/{partition}/{number}")))
+        })
+        .collect();
     crate::support::produce(engine, topic, records).await;
 }
 

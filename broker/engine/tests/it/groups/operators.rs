@@ -57,14 +57,15 @@ async fn all_groups_are_listed_by_name_also_after_a_restart() {
         engine.join_group(&me(), &group(of), joining(&["t"])).await.expect("it joins");
     }
     engine.commit_group_offsets(&me(), &group("e"), reset(1), false).await.expect("committed");
-    let listed = async |engine: &levada_engine::Engine| {
-        let groups = engine.list_groups(&me()).await.expect("a list");
-        groups.iter().map(|of| (of.group.to_string(), of.members)).collect::<Vec<_>>()
-    };
     let expected = [("a", 1), ("b", 1), ("c", 1), ("d", 1), ("e", 0)].map(|(of, members)| (of.to_owned(), members));
-    assert_eq!(listed(&engine).await, expected);
+    assert_eq!(member_counts(&engine).await, expected);
     drop(engine);
-    assert_eq!(listed(&open(&bench)).await, expected);
+    assert_eq!(member_counts(&open(&bench)).await, expected);
+}
+
+async fn member_counts(engine: &levada_engine::Engine) -> Vec<(String, usize)> {
+    let groups = engine.list_groups(&me()).await.expect("a list");
+    groups.iter().map(|of| (of.group.to_string(), of.members)).collect::<Vec<_>>()
 }
 
 #[tokio::test]

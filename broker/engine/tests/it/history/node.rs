@@ -213,18 +213,18 @@ impl Broker for Node {
 
     async fn start(&self, id: &str, timeout_ms: u64) -> Result<Producer, Refusal> {
         let id = TransactionalId::new(id).expect("an id");
-        let start = |engine: Engine| async move {
+        self.ask(|engine: Engine| async move {
             engine.init_transactional_producer(&me(), &id, timeout_ms).await.map_err(|error| of_transaction(&error))
-        };
-        self.ask(start).await
+        })
+        .await
     }
 
     async fn begin(&self, producer: &Producer) -> Result<TransactionHandle, Refusal> {
         let Producer { id, epoch } = *producer;
-        let begin = |engine: Engine| async move {
+        self.ask(|engine: Engine| async move {
             engine.begin_transaction(&me(), id, epoch).await.map_err(|error| of_transaction(&error))
-        };
-        self.ask(begin).await
+        })
+        .await
     }
 
     async fn send(
@@ -247,26 +247,27 @@ impl Broker for Node {
         offset: Offset,
     ) -> Result<(), Refusal> {
         let offsets = with_transaction(group, partition, offset);
-        let add = |engine: Engine| async move {
+        self.ask(|engine: Engine| async move {
             engine.add_transaction_offsets(&me(), *transaction, offsets).await.map_err(|error| of_transaction(&error))
-        };
-        self.ask(add).await
+        })
+        .await
     }
 
     async fn end(&self, transaction: &TransactionHandle, outcome: TransactionOutcome) -> Result<Producer, Refusal> {
-        let end = |engine: Engine| async move {
+        self.ask(|engine: Engine| async move {
             engine.end_transaction(&me(), *transaction, outcome).await.map_err(|error| of_transaction(&error))
-        };
-        self.ask(end).await
+        })
+        .await
     }
 
     async fn send_outside(&self, producer: &Producer, partition: &Partition, value: Value) -> Result<Offset, Refusal> {
         // The engine refuses it by its id alone; the partition must, too.
         let once = Idempotence::Producer { id: producer.id, epoch: producer.epoch, sequence: Sequence(0) };
-        let send = |engine: Engine| async move {
-            offsets(engine.produce_unchecked(&me(), &partition.topic, of(partition, once, &[value])).await)
-        };
-        Ok(self.ask(send).await?[0])
+        Ok(self
+            .ask(|engine: Engine| async move {
+                offsets(engine.produce_unchecked(&me(), &partition.topic, of(partition, once, &[value])).await)
+            })
+            .await?[0])
     }
 
     async fn store(&self, partition: &Partition, value: Value) -> Result<Offset, Refusal> {
@@ -279,14 +280,14 @@ impl Broker for Node {
             partition: partition.index,
             offset: StartPosition::Offset(offset),
         };
-        let commit = |engine: Engine| async move {
+        self.ask(|engine: Engine| async move {
             engine
                 .commit_group_offsets(&me(), group, vec![commit], false)
                 .await
                 .map(drop)
                 .map_err(|error| of_group(&error))
-        };
-        self.ask(commit).await
+        })
+        .await
     }
 
     async fn execute(
@@ -295,20 +296,22 @@ impl Broker for Node {
         records: &[(Partition, Value)],
         offset: Option<&(GroupName, Partition, Offset)>,
     ) -> Result<Vec<Offset>, Refusal> {
-        let record = |(partition, value): &(Partition, Value)| ExecuteRecord {
-            topic: partition.topic.clone(),
-            record: to(partition.index.0, &value.to_string()),
-        };
         let request = ExecuteRequest {
-            records: records.iter().map(record).collect(),
+            records: records
+                .iter()
+                .map(|(partition, value): &(Partition, Value)| ExecuteRecord {
+                    topic: partition.topic.clone(),
+                    record: to(partition.index.0, &value.to_string()),
+                })
+                .collect(),
             group_offsets: offset.map(|(group, partition, offset)| with_transaction(group, partition, *offset)),
             key: Some((key.to_owned(), [7; 32])),
         };
-        let execute = |engine: Engine| async move {
+        self.ask(|engine: Engine| async move {
             let executed = engine.execute_transaction(&me(), request).await.map_err(|error| of_transaction(&error))?;
             Ok(executed.records.iter().filter_map(|record| record.placed.offset).collect())
-        };
-        self.ask(execute).await
+        })
+        .await
     }
 
     async fn read(&self, view: View, partition: &Partition, from: Offset) -> Result<Found, Refusal> {
@@ -325,10 +328,11 @@ impl Broker for Node {
             filter: None,
             as_stored: false,
         };
-        let fetch = |engine: Engine| async move {
-            engine.fetch(&me(), &partition.topic, partition.index, request).await.map_err(of_fetch)
-        };
-        let fetched = self.ask(fetch).await?;
+        let fetched = self
+            .ask(|engine: Engine| async move {
+                engine.fetch(&me(), &partition.topic, partition.index, request).await.map_err(of_fetch)
+            })
+            .await?;
         let record = |record: Result<levada_log::RecordRef, _>| {
             let record = record.map_err(|error: levada_log::RecordsError| wrong(error))?;
             let text = String::from_utf8(record.record.value.unwrap_or_default().to_vec()).map_err(wrong)?;
@@ -342,17 +346,20 @@ impl Broker for Node {
     }
 
     async fn group_offset(&self, group: &GroupName, partition: &Partition) -> Result<Option<Offset>, Refusal> {
-        let look = |engine: Engine| async move {
-            match engine.group_offsets(&me(), group).await {
-                Ok(offsets) => Ok(offsets),
-                Err(GroupError::NotFound(_)) => Ok(Vec::new()),
-                Err(error) => Err(of_group(&error)),
-            }
-        };
-        let offsets = self.ask(look).await?;
-        let is_it = |committed: &&levada_engine::CommittedOffset| {
-            (&committed.topic, committed.partition) == (&partition.topic, partition.index)
-        };
-        Ok(offsets.iter().find(is_it).map(|committed| committed.committed))
+        let offsets = self
+            .ask(|engine: Engine| async move {
+                match engine.group_offsets(&me(), group).await {
+                    Ok(offsets) => Ok(offsets),
+                    Err(GroupError::NotFound(_)) => Ok(Vec::new()),
+                    Err(error) => Err(of_group(&error)),
+                }
+            })
+            .await?;
+        Ok(offsets
+            .iter()
+            .find(|committed: &&levada_engine::CommittedOffset| {
+                (&committed.topic, committed.partition) == (&partition.topic, partition.index)
+            })
+            .map(|committed| committed.committed))
     }
 }

@@ -113,11 +113,10 @@ impl Run {
         create(engine, "b", 2, &[small, ("durability", json!(durability))]).await;
         create(engine, "source", 1, &[]).await;
         produce(engine, "source", (0..SOURCE_END).map(|_| to(0, "x")).collect()).await;
-        let of = |topic: &str, index| Partition { topic: name(topic), index: p(index) };
         Setting {
-            partitions: vec![of("a", 0), of("a", 1), of("b", 0), of("b", 1)],
+            partitions: vec![partition_of("a", 0), partition_of("a", 1), partition_of("b", 0), partition_of("b", 1)],
             groups: ["g", "h"].map(|group| GroupName::new(group).expect("a name")).to_vec(),
-            source: of("source", 0),
+            source: partition_of("source", 0),
             source_end: Offset(SOURCE_END),
             timeout_ms: TIMEOUT_MS,
         }
@@ -141,6 +140,10 @@ impl Run {
         }
         tasks
     }
+}
+
+fn partition_of(topic: &str, index: u32) -> Partition {
+    Partition { topic: name(topic), index: p(index) }
 }
 
 /// Keeps the engine's clock, for so long.

@@ -70,14 +70,21 @@ async fn stored_records_are_tried_with_their_places_and_nothing_is_stored() {
         let report = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
         report.records.iter().map(|record| record.place.expect("it is stored")).collect::<Vec<_>>()
     };
-    let places = |places: &[(u32, u64)]| places.iter().map(|(q, o)| (p(*q), Offset(*o))).collect::<Vec<_>>();
-    assert_eq!(tried(StartPosition::Tail(2), 100).await, places(&[(0, 3), (0, 4), (1, 3), (1, 4)]));
-    assert_eq!(tried(StartPosition::Earliest, 4).await, places(&[(0, 0), (0, 1), (1, 0), (1, 1)]), "the same of each");
+    assert_eq!(tried(StartPosition::Tail(2), 100).await, positions(&[(0, 3), (0, 4), (1, 3), (1, 4)]));
+    assert_eq!(
+        tried(StartPosition::Earliest, 4).await,
+        positions(&[(0, 0), (0, 1), (1, 0), (1, 1)]),
+        "the same of each"
+    );
     assert_eq!(tried(StartPosition::Latest, 4).await, []);
     assert_eq!((all(&engine, "t", 0, 0).await.len(), engine.stats().topics), (5, 1));
     let missing = DryRunInput::Topic { topic: name("none"), from: StartPosition::Earliest, max_records: 1 };
     let missing = engine.dry_run_module(&me(), &named("m"), trial(ModuleWorld::Transform, missing)).await;
     assert!(matches!(missing, Err(ModuleError::Fetch(_))), "{missing:?}");
+}
+
+fn positions(places: &[(u32, u64)]) -> Vec<(PartitionIndex, Offset)> {
+    places.iter().map(|(q, o)| (p(*q), Offset(*o))).collect::<Vec<_>>()
 }
 
 #[tokio::test]
@@ -115,17 +122,9 @@ async fn partitioners_and_aggregators_are_tried_too() {
 #[tokio::test]
 async fn an_assignor_is_tried_on_members_and_topics() {
     let (engine, _) = two_versions().await;
-    let member = |id: &str, instance: Option<&str>, topics: Option<&[&str]>| DryRunMember {
-        member_id: MemberId::new(id).expect("an id"),
-        instance_id: instance.map(|id| InstanceId::new(id).expect("an id")),
-        topics: topics.map(|topics| topics.iter().copied().map(name).collect()),
-        owned: Vec::new(),
-    };
-    let topic = |topic: &str, partitions| DryRunTopic { topic: name(topic), partitions, lags: vec![7] };
-    let group = |members: Vec<DryRunMember>| DryRunInput::Group { members, topics: vec![topic("b", 1), topic("a", 2)] };
     // Static members come first in what an assignor is given, and the answer is in the order of the trial.
-    let members = vec![member("m1", None, Some(&["a"])), member("m2", Some("i"), None)];
-    let asked = DryRun { compare_with: Some(1), ..trial(ModuleWorld::Assignor, group(members)) };
+    let members = vec![dry_run_member("m1", None, Some(&["a"])), dry_run_member("m2", Some("i"), None)];
+    let asked = DryRun { compare_with: Some(1), ..trial(ModuleWorld::Assignor, group_input(members)) };
     let report = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
     let shares = vec![vec![(name("a"), p(1))], vec![(name("a"), p(0)), (name("b"), p(0))]];
     assert_eq!(report.tried.output, Ok(DryRunOutput::Assignment(shares)));
@@ -134,20 +133,40 @@ async fn an_assignor_is_tried_on_members_and_topics() {
         config: r#"{"only":"i"}"#.to_owned(),
         ..trial(
             ModuleWorld::Assignor,
-            group(vec![member("m1", None, Some(&["a"])), member("m2", Some("i"), Some(&["a"]))]),
+            group_input(vec![dry_run_member("m1", None, Some(&["a"])), dry_run_member("m2", Some("i"), Some(&["a"]))]),
         )
     };
     let report = engine.dry_run_module(&me(), &named("m"), only).await.expect("tried");
     let Err(ModuleCallError::Failed { reason }) = &report.tried.output else { panic!("no member reads b: {report:?}") };
     assert!(reason.contains("topic b"), "{reason}");
-    for members in
-        [vec![], vec![member("m1", None, None), member("m1", None, None)], vec![member("m1", None, Some(&["none"]))]]
-    {
-        let refused = engine.dry_run_module(&me(), &named("m"), trial(ModuleWorld::Assignor, group(members))).await;
+    for members in [
+        vec![],
+        vec![dry_run_member("m1", None, None), dry_run_member("m1", None, None)],
+        vec![dry_run_member("m1", None, Some(&["none"]))],
+    ] {
+        let refused =
+            engine.dry_run_module(&me(), &named("m"), trial(ModuleWorld::Assignor, group_input(members))).await;
         assert!(matches!(refused, Err(ModuleError::DryRun(_))), "{refused:?}");
     }
-    let other = trial(ModuleWorld::Transform, group(vec![member("m1", None, None)]));
+    let other = trial(ModuleWorld::Transform, group_input(vec![dry_run_member("m1", None, None)]));
     assert!(matches!(engine.dry_run_module(&me(), &named("m"), other).await, Err(ModuleError::DryRun(_))));
+}
+
+fn dry_run_member(id: &str, instance: Option<&str>, topics: Option<&[&str]>) -> DryRunMember {
+    DryRunMember {
+        member_id: MemberId::new(id).expect("an id"),
+        instance_id: instance.map(|id| InstanceId::new(id).expect("an id")),
+        topics: topics.map(|topics| topics.iter().copied().map(name).collect()),
+        owned: Vec::new(),
+    }
+}
+
+fn dry_run_topic(topic: &str, partitions: u32) -> DryRunTopic {
+    DryRunTopic { topic: name(topic), partitions, lags: vec![7] }
+}
+
+fn group_input(members: Vec<DryRunMember>) -> DryRunInput {
+    DryRunInput::Group { members, topics: vec![dry_run_topic("b", 1), dry_run_topic("a", 2)] }
 }
 
 #[tokio::test]
@@ -181,21 +200,30 @@ async fn records_on_which_a_module_fails_are_named_and_all_others_are_answered()
 #[tokio::test]
 async fn what_cannot_be_tried_is_refused() {
     let (engine, _) = two_versions().await;
-    let refused = async |trial: DryRun| engine.dry_run_module(&me(), &named("m"), trial).await.expect_err("refused");
-    let one = || given(&[("k", "v")]);
-    assert!(matches!(refused(trial(ModuleWorld::Assignor, one())).await, ModuleError::DryRun(_)));
-    let none = DryRun { partition_count: Some(0), ..trial(ModuleWorld::Partitioner, one()) };
-    assert!(matches!(refused(none).await, ModuleError::DryRun(_)));
-    let config = DryRun { config: "[".to_owned(), ..trial(ModuleWorld::Transform, one()) };
-    assert!(matches!(refused(config).await, ModuleError::Config { .. }));
-    let version = DryRun { compare_with: Some(3), ..trial(ModuleWorld::Transform, one()) };
-    assert!(matches!(refused(version).await, ModuleError::NoVersion { version: 3, .. }));
+    assert!(matches!(dry_run_error(&engine, trial(ModuleWorld::Assignor, one_record())).await, ModuleError::DryRun(_)));
+    let none = DryRun { partition_count: Some(0), ..trial(ModuleWorld::Partitioner, one_record()) };
+    assert!(matches!(dry_run_error(&engine, none).await, ModuleError::DryRun(_)));
+    let config = DryRun { config: "[".to_owned(), ..trial(ModuleWorld::Transform, one_record()) };
+    assert!(matches!(dry_run_error(&engine, config).await, ModuleError::Config { .. }));
+    let version = DryRun { compare_with: Some(3), ..trial(ModuleWorld::Transform, one_record()) };
+    assert!(matches!(dry_run_error(&engine, version).await, ModuleError::NoVersion { version: 3, .. }));
     let many = given(&vec![("k", "v"); limits::DRY_RUN_RECORDS_MAX + 1]);
-    assert!(matches!(refused(trial(ModuleWorld::Transform, many)).await, ModuleError::DryRun(_)));
+    assert!(matches!(dry_run_error(&engine, trial(ModuleWorld::Transform, many)).await, ModuleError::DryRun(_)));
+}
+
+async fn dry_run_error(engine: &Engine, trial: DryRun) -> ModuleError {
+    engine.dry_run_module(&me(), &named("m"), trial).await.expect_err("refused")
+}
+
+fn one_record() -> DryRunInput {
+    given(&[("k", "v")])
 }
 
 /// Values by key; what the counting of records by key gives, for instance.
 fn by_key(values: &[(Option<Bytes>, Option<Bytes>)]) -> BTreeMap<String, String> {
-    let text = |bytes: &Option<Bytes>| String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned();
-    values.iter().map(|(key, value)| (text(key), text(value))).collect()
+    values.iter().map(|(key, value)| (text_of(key), text_of(value))).collect()
+}
+
+fn text_of(bytes: &Option<Bytes>) -> String {
+    String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned()
 }

@@ -192,13 +192,8 @@ async fn what_comes_before_a_record_over_which_the_filter_fails_is_delivered_and
         let request = FetchRequest { filter: Some(by.clone()), ..read_from(StartPosition::Earliest) };
         let front = read(&engine, request.clone()).await.expect("what is before it");
         assert_eq!((values(&front), front.next_offset), (at(&[(0, "a"), (2, "b"), (3, "c")]), Offset(4)));
-        let told = |fault: FetchError| {
-            let FetchError::Filter { at: Some(at), .. } = &fault else { panic!("{fault:?}") };
-            assert_eq!((at.topic.as_str(), at.partition, at.offset), ("t", p(0), Offset(4)));
-            assert_eq!(fault.to_string(), "filter f failed on offset 4 of partition 0 of topic t: it trapped");
-        };
         let there = FetchRequest { from: StartPosition::Offset(Offset(4)), ..request.clone() };
-        told(read(&engine, there).await.expect_err("it is the first"));
+        assert_trapped_at_offset_4(read(&engine, there).await.expect_err("it is the first"));
         let behind = FetchRequest { from: StartPosition::Offset(Offset(5)), ..request.clone() };
         assert_eq!(values(&read(&engine, behind).await.expect("read")), at(&[(5, "d")]));
         // What is dropped before it is passed over, and then it is told.
@@ -210,7 +205,7 @@ async fn what_comes_before_a_record_over_which_the_filter_fails_is_delivered_and
         let mut reader = reader.filtered(by);
         let front = reader.next(500, 1 << 20, Duration::ZERO).await.expect("what is before it");
         assert_eq!(values(&front[0]), at(&[(0, "a"), (2, "b"), (3, "c")]));
-        told(reader.next(500, 1 << 20, Duration::ZERO).await.expect_err("it is the first"));
+        assert_trapped_at_offset_4(reader.next(500, 1 << 20, Duration::ZERO).await.expect_err("it is the first"));
         assert_eq!(reader.positions().next, [(p(0), Offset(4))], "it stands before it");
         host.0.busy.store(true, Ordering::SeqCst);
         let fault = read(&engine, request).await;
@@ -219,6 +214,12 @@ async fn what_comes_before_a_record_over_which_the_filter_fails_is_delivered_and
             "{fault:?}"
         );
     }
+}
+
+fn assert_trapped_at_offset_4(fault: FetchError) {
+    let FetchError::Filter { at: Some(at), .. } = &fault else { panic!("{fault:?}") };
+    assert_eq!((at.topic.as_str(), at.partition, at.offset), ("t", p(0), Offset(4)));
+    assert_eq!(fault.to_string(), "filter f failed on offset 4 of partition 0 of topic t: it trapped");
 }
 
 #[tokio::test]
@@ -248,22 +249,23 @@ async fn a_long_backlog_of_what_does_not_pass_keeps_no_other_partition_waiting()
         produce(&engine, "t", vec![to(2, "drop"); backlog / 2]).await;
     }
     produce(&engine, "t", vec![to(1, "hit")]).await;
-    let reader = async || {
-        let start = TopicStart::From(StartPosition::Earliest);
-        let reader = engine.topic_reader(&me(), &name("t"), start, Isolation::ReadCommitted).await.expect("a reader");
-        reader.filtered(filter(&engine, "{}").await)
-    };
-    let mut all = reader().await;
+    let mut all = filtered_reader(&engine).await;
     host.0.jobs.lock().clear();
     let read = all.next(500, 1 << 20, Duration::ZERO).await.expect("read");
     assert_eq!(read.iter().flat_map(values).collect::<Vec<_>>(), at(&[(0, "hit")]));
     assert_eq!(host.0.jobs.lock().len(), 1, "the first job looks at all of them");
-    let mut one = reader().await;
+    let mut one = filtered_reader(&engine).await;
     let mut looks = 0;
     while one.next(1, 1 << 20, Duration::ZERO).await.expect("read").is_empty() {
         looks += 1;
         assert!(looks < 2, "{:?}", one.positions());
     }
+}
+
+async fn filtered_reader(engine: &Engine) -> levada_engine::TopicReader {
+    let start = TopicStart::From(StartPosition::Earliest);
+    let reader = engine.topic_reader(&me(), &name("t"), start, Isolation::ReadCommitted).await.expect("a reader");
+    reader.filtered(filter(engine, "{}").await)
 }
 
 #[tokio::test]
@@ -305,11 +307,10 @@ async fn few_reads_are_judged_at_once_and_the_others_wait_for_their_turn() {
             read(&engine, request).await.map(|fetched| values(&fetched))
         });
     }
-    let calls = || host.0.calls.lock().len();
-    until("as many are judged as may be", async || calls() == FILTERED_READS_AT_ONCE_MAX).await;
+    until("as many are judged as may be", async || host.0.calls.lock().len() == FILTERED_READS_AT_ONCE_MAX).await;
     let request = FetchRequest { filter: Some(other), ..read_from(StartPosition::Earliest) };
     read(&engine, request).await.expect("another filter keeps on");
-    assert_eq!(calls(), FILTERED_READS_AT_ONCE_MAX + 1);
+    assert_eq!(host.0.calls.lock().len(), FILTERED_READS_AT_ONCE_MAX + 1);
     host.hold(false);
     while let Some(done) = reads.join_next().await {
         assert_eq!(done.expect("no panic").expect("read"), at(&[(0, "a")]));
@@ -321,13 +322,17 @@ async fn a_filter_follows_the_active_version_unless_it_names_one() {
     let (engine, _) = holding(&["a", "drop"], "uncompressed").await;
     let follows = Some(filter(&engine, "{}").await);
     let pinned = Some(engine.record_filter(&me(), &of("f@1"), "{}").await.expect("a filter"));
-    let first = async |by: &Option<RecordFilter>| {
-        let fetched = read(&engine, FetchRequest { filter: by.clone(), ..read_from(StartPosition::Earliest) }).await;
-        values(&fetched.expect("read"))
-    };
-    assert_eq!(first(&follows).await, at(&[(0, "a")]));
+    assert_eq!(read_with_filter(&engine, &follows).await, at(&[(0, "a")]));
     put(&engine, "f", module(&["transform"], json!({"upper": true}))).await;
-    assert_eq!((first(&follows).await, first(&pinned).await), (at(&[(0, "A")]), at(&[(0, "a")])));
+    assert_eq!(
+        (read_with_filter(&engine, &follows).await, read_with_filter(&engine, &pinned).await),
+        (at(&[(0, "A")]), at(&[(0, "a")]))
+    );
+}
+
+async fn read_with_filter(engine: &Engine, by: &Option<RecordFilter>) -> Vec<(u64, String)> {
+    let fetched = read(engine, FetchRequest { filter: by.clone(), ..read_from(StartPosition::Earliest) }).await;
+    values(&fetched.expect("read"))
 }
 
 #[tokio::test]
@@ -374,24 +379,25 @@ async fn a_compacted_topic_is_filtered_like_another() {
             let value = |n: usize| ["a", "drop", "twice"][(i + n) % 3].to_owned();
             produce(&engine, "t", (0..10).map(|n| record(&format!("key-{}", n * i), &value(n))).collect()).await;
         }
-        let offsets = |fetched: Fetched| {
-            let kept = values(&fetched).into_iter().filter(|(_, value)| value != "drop" && !value.ends_with("/2"));
-            kept.map(|(offset, value)| (offset, value.replace("/1", ""))).collect::<Vec<_>>()
-        };
-        let before = offsets(read(&engine, read_from(StartPosition::Earliest)).await.expect("read"));
+        let before = kept_values(read(&engine, read_from(StartPosition::Earliest)).await.expect("read"));
         engine.compact_topic(&me(), &name("t"), LONG, false).await.expect("compacted");
-        let wanted = offsets(read(&engine, read_from(StartPosition::Earliest)).await.expect("read"));
+        let wanted = kept_values(read(&engine, read_from(StartPosition::Earliest)).await.expect("read"));
         assert!(wanted.len() < before.len(), "something is gone");
         let by = Some(filter(&engine, "{}").await);
         let filtered = FetchRequest { filter: by.clone(), ..read_from(StartPosition::Earliest) };
-        assert_eq!(offsets(read(&engine, filtered).await.expect("read")), wanted);
+        assert_eq!(kept_values(read(&engine, filtered).await.expect("read")), wanted);
         let (mut found, mut next) = (Vec::new(), Offset(0));
         while next < Offset(50) {
             let page = FetchRequest { filter: by.clone(), max_records: 3, ..read_from(StartPosition::Offset(next)) };
             let fetched = read(&engine, page).await.expect("read");
             next = fetched.next_offset;
-            found.extend(offsets(fetched));
+            found.extend(kept_values(fetched));
         }
         assert_eq!(found, wanted, "in pages");
     }
+}
+
+fn kept_values(fetched: Fetched) -> Vec<(u64, String)> {
+    let kept = values(&fetched).into_iter().filter(|(_, value)| value != "drop" && !value.ends_with("/2"));
+    kept.map(|(offset, value)| (offset, value.replace("/1", ""))).collect::<Vec<_>>()
 }

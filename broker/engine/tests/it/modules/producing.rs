@@ -80,23 +80,24 @@ async fn murmur2_stands_in_for_a_partitioner_without_a_usable_answer_and_that_is
     let murmur2 = placed(&engine, &["trap", "a", "b"]).await;
     alter(&engine, "partitioner", json!("module:m")).await;
     assert_eq!(placed(&engine, &["trap", "a", "b"]).await, murmur2, "it traps");
-    let seen = |engine: &Engine| {
-        let described = engine.describe_topic(&me(), &name("t")).expect("there");
-        assert_eq!(engine.stats().partitioner_fallbacks, described.partitioner_fallbacks);
-        (described.partitioner_fallbacks, described.partitioner_fault.unwrap_or_default())
-    };
-    assert_eq!(seen(&engine), (1, "module m: it trapped".to_owned()));
+    assert_eq!(fallbacks(&engine), (1, "module m: it trapped".to_owned()));
     alter(&engine, "partitioner.config", json!({"to": 4})).await;
     assert_eq!(placed(&engine, &["trap", "a", "b"]).await, murmur2, "out of range");
-    assert_eq!(seen(&engine).0, 2);
+    assert_eq!(fallbacks(&engine).0, 2);
     host.0.busy.store(true, Ordering::SeqCst);
     let busy = engine.produce(&me(), &name("t"), request(vec![record("a", "v")])).await;
     assert!(matches!(busy, Err(ProduceError::PartitionerBusy { .. })), "one that is busy is waited for: {busy:?}");
-    assert_eq!(seen(&engine).0, 2);
+    assert_eq!(fallbacks(&engine).0, 2);
     engine.close().await.expect("closed");
     let engine = bench.with(disk.restart()).open();
     assert_eq!(placed(&engine, &["a"]).await, murmur2[1..2], "no host");
-    assert_eq!(seen(&engine), (1, "module m: this broker runs no modules".to_owned()));
+    assert_eq!(fallbacks(&engine), (1, "module m: this broker runs no modules".to_owned()));
+}
+
+fn fallbacks(engine: &Engine) -> (u64, String) {
+    let described = engine.describe_topic(&me(), &name("t")).expect("there");
+    assert_eq!(engine.stats().partitioner_fallbacks, described.partitioner_fallbacks);
+    (described.partitioner_fallbacks, described.partitioner_fault.unwrap_or_default())
 }
 
 #[tokio::test]
@@ -127,8 +128,10 @@ fn placements(produced: &Produced) -> Vec<(u32, u64)> {
 async fn a_retry_with_a_key_meets_its_first_try_also_where_the_partitioner_has_another_answer_by_now() {
     let (engine, host) = engine();
     put(&engine, "m", module(&["partitioner"], json!({}))).await;
-    let of_many = || vec![record("a", "v"), record("bb", "v"), record("a", "v"), record("ccc", "w")];
-    for (topic, records) in [("t", of_many()), ("one", vec![record("a", "v")])] {
+    for (topic, records) in [
+        ("t", vec![record("a", "v"), record("bb", "v"), record("a", "v"), record("ccc", "w")]),
+        ("one", vec![record("a", "v")]),
+    ] {
         create(&engine, topic, 4, &[("partitioner", json!("module:m")), ("compression.type", json!("zstd"))]).await;
         let send = async || engine.produce(&me(), &name(topic), keyed(records.clone())).await.expect("taken");
         let first = send().await;
@@ -164,13 +167,18 @@ async fn what_a_first_try_did_not_store_is_stored_by_the_retry_beside_what_it_di
     assert_eq!(placements(&part), [(1, 0)]);
     alter(&engine, "partitioner.config", json!({"to": 1})).await;
     alter(&engine, "validator", json!("module:m")).await;
-    let whole = || vec![record("a", "reject"), record("bb", "v")];
-    let done = send(whole()).await.expect("what is stored is not judged anew");
+    let done = send(vec![record("a", "reject"), record("bb", "v")]).await.expect("what is stored is not judged anew");
     assert_eq!((placements(&done), done.duplicate), (vec![(1, 0), (2, 0)], false));
-    let again = send(whole()).await.expect("taken");
+    let again = send(vec![record("a", "reject"), record("bb", "v")]).await.expect("taken");
     assert_eq!((placements(&again), again.duplicate), (vec![(1, 0), (2, 0)], true));
-    let stored = async |partition| all(&engine, "t", partition, 0).await.len();
-    assert_eq!((stored(0).await, stored(1).await, stored(2).await), (0, 1, 1));
+    assert_eq!(
+        (record_count(&engine, 0).await, record_count(&engine, 1).await, record_count(&engine, 2).await),
+        (0, 1, 1)
+    );
+}
+
+async fn record_count(engine: &Engine, partition: u32) -> usize {
+    all(engine, "t", partition, 0).await.len()
 }
 
 #[tokio::test]
@@ -178,14 +186,15 @@ async fn nothing_stands_in_for_the_partitioner_where_it_alone_knows_where_a_firs
     let (engine, _) = engine();
     put(&engine, "m", module(&["partitioner"], json!({}))).await;
     create(&engine, "t", 3, &[("partitioner", json!("module:m"))]).await;
-    let whole = || keyed(vec![record("a", "v"), record("bb", "v")]);
-    let first = engine.produce(&me(), &name("t"), whole()).await.expect("taken");
+    let first =
+        engine.produce(&me(), &name("t"), keyed(vec![record("a", "v"), record("bb", "v")])).await.expect("taken");
     engine.truncate_topic(&me(), &name("t"), vec![(p(1), Offset(1)), (p(2), Offset(1))]).await.expect("truncated");
     alter(&engine, "partitioner.config", json!({"to": 9})).await;
-    let refused = engine.produce(&me(), &name("t"), whole()).await;
+    let refused = engine.produce(&me(), &name("t"), keyed(vec![record("a", "v"), record("bb", "v")])).await;
     assert!(matches!(refused, Err(ProduceError::Partitioner { .. })), "{refused:?}");
     alter(&engine, "partitioner.config", json!({})).await;
-    let again = engine.produce(&me(), &name("t"), whole()).await.expect("taken");
+    let again =
+        engine.produce(&me(), &name("t"), keyed(vec![record("a", "v"), record("bb", "v")])).await.expect("taken");
     assert_eq!((placements(&again), again.duplicate), (placements(&first), true));
 }
 
@@ -218,18 +227,19 @@ async fn keyless_records_follow_those_before_them_unless_a_module_places_them() 
     let (engine, _) = engine();
     put(&engine, "m", module(&["partitioner"], json!({}))).await;
     create(&engine, "t", 4, &[]).await;
-    let follow = async |partition| {
-        let records = vec![record("", "v"), record("", "v")];
-        let request = ProduceRequest { keyless_to: Some(p(partition)), ..request(records) };
-        partitions(&engine.produce(&me(), &name("t"), request).await.expect("taken"))
-    };
     for partition in [3, 0, 2] {
-        assert_eq!(follow(partition).await, [partition, partition]);
+        assert_eq!(produce_keyless_to(&engine, partition).await, [partition, partition]);
     }
-    assert!(follow(4).await[0] < 4, "one that is not there is not followed");
+    assert!(produce_keyless_to(&engine, 4).await[0] < 4, "one that is not there is not followed");
     alter(&engine, "partitioner", json!("module:m")).await;
     alter(&engine, "partitioner.config", json!({"to": 1})).await;
-    assert_eq!(follow(3).await, [1, 1]);
+    assert_eq!(produce_keyless_to(&engine, 3).await, [1, 1]);
+}
+
+async fn produce_keyless_to(engine: &Engine, partition: u32) -> Vec<u32> {
+    let records = vec![record("", "v"), record("", "v")];
+    let request = ProduceRequest { keyless_to: Some(p(partition)), ..request(records) };
+    partitions(&engine.produce(&me(), &name("t"), request).await.expect("taken"))
 }
 
 #[tokio::test]
@@ -340,23 +350,26 @@ async fn batches_with_a_record_that_the_validator_rejects_are_refused_whole() {
     let (engine, _) = engine();
     put(&engine, "judge", module(&["transform"], json!({}))).await;
     create(&engine, "t", 1, &[("validator", json!("module:judge"))]).await;
-    let send = async |parts: Vec<BytesMut>| {
-        let bytes = parts.iter().flat_map(|part| part.to_vec()).collect::<Vec<_>>();
-        let bytes = BytesMut::from(&bytes[..]);
-        let request =
-            BatchesRequest { partition: p(0), bytes, acks: Acks::All, expected_offset: None, transaction: None };
-        engine.produce_batches(&me(), &name("t"), request).await
-    };
     for compression in [Compression::None, Compression::Zstd] {
-        let refused = send(vec![batch(compression, &["a", "b"]), batch(compression, &["c", "reject"])]).await;
+        let refused =
+            send_batches(&engine, vec![batch(compression, &["a", "b"]), batch(compression, &["c", "reject"])]).await;
         let Err(ProduceError::Rejected { batch: 1, record: 1, reason, .. }) = refused else { panic!("{refused:?}") };
         assert_eq!(reason, "reject is not for us");
-        let refused = send(vec![batch(compression, &["trap"])]).await;
+        let refused = send_batches(&engine, vec![batch(compression, &["trap"])]).await;
         assert!(matches!(refused, Err(ProduceError::Validator { .. })), "{refused:?}");
     }
     assert_eq!(all(&engine, "t", 0, 0).await, []);
-    let stored = send(vec![batch(Compression::Zstd, &["a"]), batch(Compression::None, &["b"])]).await.expect("good");
+    let stored = send_batches(&engine, vec![batch(Compression::Zstd, &["a"]), batch(Compression::None, &["b"])])
+        .await
+        .expect("good");
     assert_eq!(offsets(&stored), [0, 1]);
+}
+
+async fn send_batches(engine: &Engine, parts: Vec<BytesMut>) -> Result<Produced, ProduceError> {
+    let bytes = parts.iter().flat_map(|part| part.to_vec()).collect::<Vec<_>>();
+    let bytes = BytesMut::from(&bytes[..]);
+    let request = BatchesRequest { partition: p(0), bytes, acks: Acks::All, expected_offset: None, transaction: None };
+    engine.produce_batches(&me(), &name("t"), request).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -130,15 +130,14 @@ async fn settings_that_name_modules_are_checked() {
     put(&engine, "judge", module(&TRANSFORM, json!({}))).await;
     put(&engine, "place", module(&["partitioner"], json!({}))).await;
     create(&engine, "t", 1, &[]).await;
-    let refused = async |setting: &str, value: Value| match alter(&engine, "t", setting, value.clone()).await {
-        Err(TopicError::Module { setting: named, error }) if named == setting => *error,
-        other => panic!("{setting}={value}: {other:?}"),
-    };
-    assert!(matches!(refused("validator", json!("module:none")).await, ModuleError::NotFound(_)));
-    assert!(matches!(refused("validator", json!("module:judge@2")).await, ModuleError::NoVersion { .. }));
-    let world = refused("validator", json!("module:place")).await;
+    assert!(matches!(setting_error(&engine, "validator", json!("module:none")).await, ModuleError::NotFound(_)));
+    assert!(matches!(
+        setting_error(&engine, "validator", json!("module:judge@2")).await,
+        ModuleError::NoVersion { .. }
+    ));
+    let world = setting_error(&engine, "validator", json!("module:place")).await;
     assert!(matches!(world, ModuleError::Config { error: ModuleConfigError::World { .. }, .. }), "{world}");
-    assert!(matches!(refused("partitioner", json!("module:judge")).await, ModuleError::Config { .. }));
+    assert!(matches!(setting_error(&engine, "partitioner", json!("module:judge")).await, ModuleError::Config { .. }));
     for text in ["judge", "module:", "module:a b", "module:judge@0", "module:judge@x"] {
         assert!(matches!(alter(&engine, "t", "validator", json!(text)).await, Err(TopicError::Config(_))), "{text}");
     }
@@ -153,6 +152,13 @@ async fn settings_that_name_modules_are_checked() {
     let config = set(&[("partitioner", json!("module:none"))]);
     let new = CreateTopic { name: name("new"), partitions: 1, config };
     assert!(matches!(engine.create_topic(&me(), new).await, Err(TopicError::Module { setting: "partitioner", .. })));
+}
+
+async fn setting_error(engine: &Engine, setting: &str, value: Value) -> ModuleError {
+    match alter(engine, "t", setting, value.clone()).await {
+        Err(TopicError::Module { setting: named, error }) if named == setting => *error,
+        other => panic!("{setting}={value}: {other:?}"),
+    }
 }
 
 #[tokio::test]
@@ -289,15 +295,18 @@ async fn every_call_asks_the_authorizer() {
     };
     let engine = Engine::open(options).expect("the engine opens");
     let (who, m) = (me(), named("m"));
-    let denied = |error: ModuleError| assert!(matches!(error, ModuleError::Denied(_)), "{error}");
-    denied(engine.put_module(&who, &m, module(&TRANSFORM, json!({})), true).await.expect_err("denied"));
-    denied(engine.module(&who, &m).expect_err("denied"));
-    denied(engine.activate_module(&who, &m, 1).await.expect_err("denied"));
-    denied(engine.delete_module(&who, &m).await.expect_err("denied"));
-    denied(engine.module_wasm(&who, &m, 1).await.expect_err("denied"));
-    denied(engine.module_logs(&who, &of("m"), 0, 1).await.expect_err("denied"));
-    denied(engine.module_stats(&who, &of("m")).await.expect_err("denied"));
+    assert_denied(engine.put_module(&who, &m, module(&TRANSFORM, json!({})), true).await.expect_err("denied"));
+    assert_denied(engine.module(&who, &m).expect_err("denied"));
+    assert_denied(engine.activate_module(&who, &m, 1).await.expect_err("denied"));
+    assert_denied(engine.delete_module(&who, &m).await.expect_err("denied"));
+    assert_denied(engine.module_wasm(&who, &m, 1).await.expect_err("denied"));
+    assert_denied(engine.module_logs(&who, &of("m"), 0, 1).await.expect_err("denied"));
+    assert_denied(engine.module_stats(&who, &of("m")).await.expect_err("denied"));
     assert_eq!(engine.modules(&who).expect("those that it may see"), []);
+}
+
+fn assert_denied(error: ModuleError) {
+    assert!(matches!(error, ModuleError::Denied(_)), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -25,12 +25,14 @@ pub(super) async fn holding(values: &[&str]) -> (Engine, HostHandle) {
 /// Values of the dead letters, and the headers of the last one.
 pub(super) async fn letters(engine: &Engine, topic: &str) -> (Vec<String>, Vec<(String, String)>) {
     let fetched = fetch(engine, topic, 0, StartPosition::Earliest).await.expect("a read");
-    let text =
-        |bytes: &Option<bytes::Bytes>| String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned();
     let records: Vec<_> = fetched.records().map(|record| record.expect("sound").record).collect();
     let last = records.last().map(|record| record.headers.clone()).unwrap_or_default();
-    let headers = last.iter().map(|header| (header.name.clone(), text(&header.value))).collect();
-    (records.iter().map(|record| text(&record.value)).collect(), headers)
+    let headers = last.iter().map(|header| (header.name.clone(), text_of(&header.value))).collect();
+    (records.iter().map(|record| text_of(&record.value)).collect(), headers)
+}
+
+fn text_of(bytes: &Option<bytes::Bytes>) -> String {
+    String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned()
 }
 
 #[tokio::test]

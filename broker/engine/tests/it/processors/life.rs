@@ -185,32 +185,50 @@ async fn a_document_that_cannot_be_is_refused_with_pointers() {
     modules::put(&engine, "p", module(&["partitioner"], json!({}))).await;
     create(&engine, "in", 1, &[]).await;
     create(&engine, "out", 1, &[]).await;
-    let refused = async |spec: ProcessorSpec| match engine.put_processor(&me(), &called(P), spec).await {
-        Err(ProcessorError::Document(faults)) => faults.into_iter().map(|(at, _)| at).collect::<Vec<_>>(),
-        other => panic!("{other:?}"),
-    };
-    let good = || spec(vec![]);
-    assert_eq!(refused(ProcessorSpec { sources: vec![], ..good() }).await, ["/sources"]);
+    assert_eq!(error_pointers(&engine, ProcessorSpec { sources: vec![], ..valid_spec() }).await, ["/sources"]);
     let sources = ["in", "none", "in", "__consumer_offsets"].map(|topic| from(topic, StartPosition::Earliest)).into();
     let at = ["/sources/1/topic", "/sources/2/topic", "/sources/3/topic"];
-    assert_eq!(refused(ProcessorSpec { sources, ..good() }).await, at);
+    assert_eq!(error_pointers(&engine, ProcessorSpec { sources, ..valid_spec() }).await, at);
     for sink in ["none", "in", "__consumer_offsets"] {
-        assert_eq!(refused(ProcessorSpec { sink: name(sink), ..good() }).await, ["/sink/topic"]);
+        assert_eq!(error_pointers(&engine, ProcessorSpec { sink: name(sink), ..valid_spec() }).await, ["/sink/topic"]);
     }
-    assert_eq!(refused(ProcessorSpec { timestamp: Some("at".to_owned()), ..good() }).await, ["/timestamp/json"]);
-    assert_eq!(refused(failing(Then::DeadLetter(Some(name("in"))), good())).await, ["/on_error/topic"]);
+    assert_eq!(
+        error_pointers(&engine, ProcessorSpec { timestamp: Some("at".to_owned()), ..valid_spec() }).await,
+        ["/timestamp/json"]
+    );
+    assert_eq!(
+        error_pointers(&engine, failing(Then::DeadLetter(Some(name("in"))), valid_spec())).await,
+        ["/on_error/topic"]
+    );
     let on_error = OnError { attempts: 0, then: Then::Skip };
-    assert_eq!(refused(ProcessorSpec { on_error, ..good() }).await, ["/on_error/attempts"]);
+    assert_eq!(error_pointers(&engine, ProcessorSpec { on_error, ..valid_spec() }).await, ["/on_error/attempts"]);
     for commit_interval_ms in [0, 60_001] {
-        assert_eq!(refused(ProcessorSpec { commit_interval_ms, ..good() }).await, ["/commit_interval_ms"]);
+        assert_eq!(
+            error_pointers(&engine, ProcessorSpec { commit_interval_ms, ..valid_spec() }).await,
+            ["/commit_interval_ms"]
+        );
     }
     let refuse = ProcessorStep::Transform { module: of("f"), config: r#"{"refuse": true}"#.to_owned() };
     let steps = vec![transform("f"), transform("none"), transform("f@2"), transform("p"), refuse];
     let at = [1, 2, 3].map(|place| format!("/steps/{place}/transform/module"));
-    assert_eq!(refused(spec(steps)).await, [&at[..], &["/steps/4/transform/config".to_owned()]].concat());
-    assert_eq!(refused(spec(vec![transform("f"); 17])).await, ["/steps"]);
-    assert_eq!(refused(documented(json!("x".repeat(300_000)), good())).await, [""]);
+    assert_eq!(
+        error_pointers(&engine, spec(steps)).await,
+        [&at[..], &["/steps/4/transform/config".to_owned()]].concat()
+    );
+    assert_eq!(error_pointers(&engine, spec(vec![transform("f"); 17])).await, ["/steps"]);
+    assert_eq!(error_pointers(&engine, documented(json!("x".repeat(300_000)), valid_spec())).await, [""]);
     assert!(engine.processors(&me(), None, 9).await.expect("a list").0.is_empty());
+}
+
+async fn error_pointers(engine: &levada_engine::Engine, spec: ProcessorSpec) -> Vec<String> {
+    match engine.put_processor(&me(), &called(P), spec).await {
+        Err(ProcessorError::Document(faults)) => faults.into_iter().map(|(at, _)| at).collect::<Vec<_>>(),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn valid_spec() -> ProcessorSpec {
+    spec(vec![])
 }
 
 #[tokio::test]

@@ -56,7 +56,6 @@ async fn to_write_in_a_transaction_one_must_be_allowed_the_transaction_and_the_t
     ] {
         let authorizer = Arc::new(Only(operation, resource));
         let engine = Engine::open(EngineOptions { authorizer, ..bench.options() }).expect("it opens");
-        let is_denied = |result: Result<Produced, ProduceError>| matches!(result, Err(ProduceError::Denied(_)));
         let added = engine.add_transaction_offsets(&me(), transaction, offsets.clone()).await;
         let denied = [
             is_denied(engine.produce(&me(), &name("t"), of_transaction(transaction)).await),
@@ -66,6 +65,10 @@ async fn to_write_in_a_transaction_one_must_be_allowed_the_transaction_and_the_t
         assert_eq!(denied.map(|denied| !denied), allowed, "{operation:?} {resource}");
         engine.close().await.expect("closed");
     }
+}
+
+fn is_denied(result: Result<Produced, ProduceError>) -> bool {
+    matches!(result, Err(ProduceError::Denied(_)))
 }
 
 #[tokio::test]

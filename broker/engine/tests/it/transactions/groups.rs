@@ -17,12 +17,18 @@ fn neighbour() -> String {
 }
 
 pub(super) fn offsets(of: &str, member: Option<&MemberId>, list: &[(u32, u64)]) -> TransactionOffsets {
-    let offset = |(partition, offset): &(u32, u64)| TransactionOffset {
-        topic: name("t"),
-        partition: p(*partition),
-        offset: Offset(*offset),
-    };
-    TransactionOffsets { group: group(of), member_id: member.cloned(), offsets: list.iter().map(offset).collect() }
+    TransactionOffsets {
+        group: group(of),
+        member_id: member.cloned(),
+        offsets: list
+            .iter()
+            .map(|(partition, offset): &(u32, u64)| TransactionOffset {
+                topic: name("t"),
+                partition: p(*partition),
+                offset: Offset(*offset),
+            })
+            .collect(),
+    }
 }
 
 pub(super) async fn plain(engine: &Engine, of: &str, offset: u64) {

@@ -42,8 +42,10 @@ struct Model {
 impl Model {
     fn stable(&self, partition: u32) -> usize {
         let entries = &self.partitions[partition as usize];
-        let is_open = |entry: &Entry| entry.value.is_some() && entry.of.is_some_and(|of| self.outcomes[of].is_none());
-        entries.iter().position(is_open).unwrap_or(entries.len())
+        entries
+            .iter()
+            .position(|entry: &Entry| entry.value.is_some() && entry.of.is_some_and(|of| self.outcomes[of].is_none()))
+            .unwrap_or(entries.len())
     }
 
     /// Offsets and values of what counts from an offset on, and the bound.

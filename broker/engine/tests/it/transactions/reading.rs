@@ -179,21 +179,33 @@ async fn places_are_told_by_what_the_reader_may_see() {
     one.end(ABORT).await;
     two.send("t", vec![to(0, "c")]).await;
     produce(&engine, "t", vec![to(0, "d")]).await;
-    let first = async |from, isolation| {
-        let fetched = read(&engine, "t", from, isolation).await;
-        (values(&fetched).first().map_or(fetched.next_offset.0, |(offset, _)| *offset), texts(&fetched))
-    };
     assert_eq!(marks(&engine, "t"), (0, 4, 6));
-    assert_eq!(first(StartPosition::Latest, ReadCommitted).await, (4, vec![]));
-    assert_eq!(first(StartPosition::Latest, ReadUncommitted).await, (6, vec![]));
-    assert_eq!(first(StartPosition::Tail(1), ReadCommitted).await, (1, owned(&["b"])));
-    assert_eq!(first(StartPosition::Tail(3), ReadCommitted).await, (0, owned(&["a", "b"])), "there are two that count");
-    assert_eq!(first(StartPosition::Tail(3), ReadUncommitted).await, (2, owned(&["x", "c", "d"])));
+    assert_eq!(first_offset_and_texts(&engine, StartPosition::Latest, ReadCommitted).await, (4, vec![]));
+    assert_eq!(first_offset_and_texts(&engine, StartPosition::Latest, ReadUncommitted).await, (6, vec![]));
+    assert_eq!(first_offset_and_texts(&engine, StartPosition::Tail(1), ReadCommitted).await, (1, owned(&["b"])));
+    assert_eq!(
+        first_offset_and_texts(&engine, StartPosition::Tail(3), ReadCommitted).await,
+        (0, owned(&["a", "b"])),
+        "there are two that count"
+    );
+    assert_eq!(
+        first_offset_and_texts(&engine, StartPosition::Tail(3), ReadUncommitted).await,
+        (2, owned(&["x", "c", "d"]))
+    );
     let beyond = engine.fetch(&me(), &name("t"), p(0), read_from(StartPosition::Offset(Offset(7)))).await;
     assert!(beyond.is_err(), "beyond the end for everyone");
     let mut committed = reader(&engine, StartPosition::Earliest, ReadCommitted).await;
     assert_eq!(step(&mut committed, 500, Duration::ZERO).await, ["a", "b"]);
     assert_eq!(committed.positions().next, [(p(0), Offset(4))]);
+}
+
+async fn first_offset_and_texts(
+    engine: &levada_engine::Engine,
+    from: StartPosition,
+    isolation: levada_engine::Isolation,
+) -> (u64, Vec<String>) {
+    let fetched = read(engine, "t", from, isolation).await;
+    (values(&fetched).first().map_or(fetched.next_offset.0, |(offset, _)| *offset), texts(&fetched))
 }
 
 #[tokio::test]
@@ -203,13 +215,12 @@ async fn a_time_leads_to_a_record_that_counts() {
     create(&engine, "t", 1, &[]).await;
     let mut one = Transactor::start(&engine, "one").await;
     let mut two = Transactor::start(&engine, "two").await;
-    let at = |time, value| levada_engine::ProduceRecord { timestamp: Some(Timestamp(START.0 + time)), ..to(0, value) };
-    one.send("t", vec![at(10, "aborted")]).await;
+    one.send("t", vec![record_at(10, "aborted")]).await;
     bench.clock.advance(20);
     one.end(ABORT).await;
-    one.send("t", vec![at(30, "committed")]).await;
+    one.send("t", vec![record_at(30, "committed")]).await;
     one.end(COMMIT).await;
-    two.send("t", vec![at(40, "open")]).await;
+    two.send("t", vec![record_at(40, "open")]).await;
     let look = async |time: i64| {
         let time = Timestamp(START.0 + time);
         let found = engine.offsets_for_time(&me(), &name("t"), time).await.expect("a look-up").remove(0);
@@ -222,6 +233,10 @@ async fn a_time_leads_to_a_record_that_counts() {
     assert_eq!(look(5).await, (2, Some(30), owned(&["committed", "aborted"])));
     assert_eq!(look(15).await, (2, Some(30), owned(&["committed", "committed"])));
     assert_eq!(look(35).await, (4, None, owned(&["open"])));
+}
+
+fn record_at(time: i64, value: &str) -> levada_engine::ProduceRecord {
+    levada_engine::ProduceRecord { timestamp: Some(Timestamp(START.0 + time)), ..to(0, value) }
 }
 
 #[tokio::test]
@@ -288,13 +303,9 @@ async fn a_long_stretch_that_does_not_count_is_passed_in_bounded_steps_that_say_
     one.end(ABORT).await;
     produce(&engine, "t", vec![to(0, "a")]).await;
     // One batch a read.
-    let step = async |from, wait| {
-        let request = FetchRequest { max_bytes: 1, wait, ..read_from(StartPosition::Offset(Offset(from))) };
-        engine.fetch(&me(), &name("t"), p(0), request).await.expect("a read")
-    };
     let (mut next, mut steps) = (0, 0);
     let found = loop {
-        let fetched = step(next, Duration::ZERO).await;
+        let fetched = fetch_one_batch(&engine, next, Duration::ZERO).await;
         assert!(fetched.next_offset.0 > next, "it comes on");
         (next, steps) = (fetched.next_offset.0, steps + 1);
         if !texts(&fetched).is_empty() {
@@ -303,7 +314,7 @@ async fn a_long_stretch_that_does_not_count_is_passed_in_bounded_steps_that_say_
     };
     assert_eq!((found, next), (owned(&["a"]), 502));
     assert!((5..=20).contains(&steps), "{steps} steps");
-    assert_eq!(texts(&step(0, LONG).await), ["a"], "who has time gets there in one");
+    assert_eq!(texts(&fetch_one_batch(&engine, 0, LONG).await), ["a"], "who has time gets there in one");
     let mut reader = reader(&engine, StartPosition::Earliest, ReadCommitted).await;
     let mut parts = Vec::new();
     while parts.is_empty() {
@@ -312,6 +323,11 @@ async fn a_long_stretch_that_does_not_count_is_passed_in_bounded_steps_that_say_
         assert!(reader.positions().next[0].1 > before);
     }
     assert_eq!(parts.iter().flat_map(texts).collect::<Vec<_>>(), ["a"]);
+}
+
+async fn fetch_one_batch(engine: &levada_engine::Engine, from: u64, wait: Duration) -> Fetched {
+    let request = FetchRequest { max_bytes: 1, wait, ..read_from(StartPosition::Offset(Offset(from))) };
+    engine.fetch(&me(), &name("t"), p(0), request).await.expect("a read")
 }
 
 #[tokio::test]
@@ -328,18 +344,20 @@ async fn batches_come_without_aborted_ones_with_markers_and_with_what_was_aborte
     two.end(COMMIT).await;
     let aborted = AbortedTransaction { first_offset: Offset(0), last_offset: Offset(3), producer_id: one.producer.id };
     drop((one, two));
-    let bases =
-        |fetched: &Fetched| -> Vec<u64> { fetched.batches.iter().map(|batch| batch.header().base_offset.0).collect() };
     for is_opened_anew in [false, true] {
         if is_opened_anew {
             engine.close().await.expect("closed");
             engine = bench.open();
         }
         let committed = read(&engine, "t", StartPosition::Earliest, ReadCommitted).await;
-        assert_eq!((bases(&committed), committed.aborted), (vec![1, 3, 4], vec![aborted]));
+        assert_eq!((base_offsets(&committed), committed.aborted), (vec![1, 3, 4], vec![aborted]));
         let all = read(&engine, "t", StartPosition::Earliest, ReadUncommitted).await;
-        assert_eq!((bases(&all), all.aborted), (vec![0, 1, 2, 3, 4], vec![]));
+        assert_eq!((base_offsets(&all), all.aborted), (vec![0, 1, 2, 3, 4], vec![]));
         let behind = read(&engine, "t", StartPosition::Offset(Offset(4)), ReadCommitted).await;
         assert_eq!(behind.aborted, []);
     }
+}
+
+fn base_offsets(fetched: &Fetched) -> Vec<u64> {
+    fetched.batches.iter().map(|batch| batch.header().base_offset.0).collect()
 }

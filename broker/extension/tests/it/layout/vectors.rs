@@ -346,18 +346,22 @@ fn too_many_headers_or_records_are_rejected_before_decoding() {
 
 #[test]
 fn limits_are_exact_to_the_byte() {
-    let result = |length: u32| {
-        let head = [&[1, 0, 0, 0, 1, 0, 0, 0][..], &length.to_le_bytes()].concat();
-        Bytes::from([head, vec![b'1'; length as usize]].concat())
-    };
     let limits =
         ModuleResultLimits { accumulator_bytes_max: 10, record_bytes_max: 20, result_bytes_max: 33, ..LIMITS() };
-    assert!(decode_accumulators(result(10), 1, &limits).is_ok());
+    assert!(decode_accumulators(result_of_length(10), 1, &limits).is_ok());
     let error = ModuleResultError::TooMany { item: 0, part: "bytes", got: 11, max: 10 };
-    assert_eq!(decode_accumulators(result(11), 1, &limits), Err(error));
-    assert!(decode_values(result(20), 1, &limits).is_ok());
-    assert!(matches!(decode_values(result(21), 1, &limits), Err(ModuleResultError::TooMany { got: 21, .. })));
-    assert_eq!(decode_values(result(22), 1, &limits), Err(ModuleResultError::TooLarge { bytes: 34, bytes_max: 33 }));
+    assert_eq!(decode_accumulators(result_of_length(11), 1, &limits), Err(error));
+    assert!(decode_values(result_of_length(20), 1, &limits).is_ok());
+    assert!(matches!(decode_values(result_of_length(21), 1, &limits), Err(ModuleResultError::TooMany { got: 21, .. })));
+    assert_eq!(
+        decode_values(result_of_length(22), 1, &limits),
+        Err(ModuleResultError::TooLarge { bytes: 34, bytes_max: 33 })
+    );
     let words = Bytes::from_static(b"\x01\0\0\0\x01\0\0\0\x05\0\0\0words");
     assert!(matches!(decode_values(words, 1, &limits), Err(ModuleResultError::Json { .. })), "a value is JSON");
+}
+
+fn result_of_length(length: u32) -> Bytes {
+    let head = [&[1, 0, 0, 0, 1, 0, 0, 0][..], &length.to_le_bytes()].concat();
+    Bytes::from([head, vec![b'1'; length as usize]].concat())
 }

@@ -122,10 +122,9 @@ fn one_record_of_a_packed_batch_costs_no_more_than_the_pieces_up_to_it() {
 
 #[test]
 fn declared_sizes_cost_nothing() {
-    let snappy = |declared: &[u8]| [b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x07", declared, b"\0a"].concat();
     let cases: [(&str, Compression, Vec<u8>); 6] = [
         ("a snappy block of 4 GiB", Compression::Snappy, b"\xff\xff\xff\xff\x0f\0a".to_vec()),
-        ("a framed snappy block of 4 GiB", Compression::Snappy, snappy(b"\xff\xff\xff\xff\x0f")),
+        ("a framed snappy block of 4 GiB", Compression::Snappy, snappy_frame(b"\xff\xff\xff\xff\x0f")),
         (
             "a snappy frame with a part of 2 GiB",
             Compression::Snappy,
@@ -142,4 +141,8 @@ fn declared_sizes_cost_nothing() {
         let most = most_allocated(&bytes, limits::BATCH_BYTES_MAX);
         assert!(most < 10 * MIB, "{name}: {most} bytes");
     }
+}
+
+fn snappy_frame(declared: &[u8]) -> Vec<u8> {
+    [b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x07", declared, b"\0a"].concat()
 }

@@ -95,17 +95,22 @@ proptest! {
 
 #[test]
 fn null_and_empty_and_repeated_names_stay_what_they_are() {
-    let header = |name: &str, value: Option<&'static [u8]>| Header {
-        name: name.to_owned(),
-        value: value.map(Bytes::from_static),
-    };
-    let headers = vec![header("h", None), header("", Some(b"\xff\0")), header("h", Some(b"")), header("é", None)];
+    let headers = vec![
+        record_header("h", None),
+        record_header("", Some(b"\xff\0")),
+        record_header("h", Some(b"")),
+        record_header("é", None),
+    ];
     let record = Record { key: Some(Bytes::new()), value: None, headers };
     let batch = build(NewBatch::default(), &[(Timestamp(-1), record.clone())]).stamp(Offset(0), LeaderEpoch(0));
     assert_eq!(
         read(&batch),
         [RecordRef { offset: Offset(0), timestamp: Timestamp(-1), timestamp_type: TimestampType::CreateTime, record }]
     );
+}
+
+fn record_header(name: &str, value: Option<&'static [u8]>) -> Header {
+    Header { name: name.to_owned(), value: value.map(Bytes::from_static) }
 }
 
 #[test]

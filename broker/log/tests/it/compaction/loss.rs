@@ -90,14 +90,17 @@ fn a_missing_segment_is_a_loss_like_any_other() {
     drop(log);
     let disk = disk.restart();
     let logs: Vec<_> = disk.paths().into_iter().filter(|path| path.ends_with(".log")).collect();
-    let base = |path: &str| Offset(path[3..23].parse().expect("digits"));
-    let lost = Damage { from: base(&logs[1]), to: base(&logs[2]) };
+    let lost = Damage { from: base_offset(&logs[1]), to: base_offset(&logs[2]) };
     disk.remove(&logs[1]);
     let mut log = open(&disk, options());
     run(&mut log, 0).err().expect("it counts");
     assert_eq!(accept(&mut log).lost, [lost]);
     assert_eq!(gaps(&log), [lost]);
     assert_eq!(compact(&mut log, 0).after_records, 10);
+}
+
+fn base_offset(path: &str) -> Offset {
+    Offset(path[3..23].parse().expect("digits"))
 }
 
 #[test]

@@ -156,15 +156,7 @@ impl Life {
             let model = self.model.iter().find(|batch| batch.header.base_offset == found.base_offset);
             let model = model.expect("no batch is new");
             assert_eq!(found.delete_horizon().map(|horizon| horizon.0), model.horizon, "{found:?}");
-            let unchanged = |header: BatchHeader| BatchHeader {
-                size_bytes: 0,
-                crc: 0,
-                record_count: 0,
-                attributes: header.attributes & !0x40,
-                base_timestamp: Timestamp(0),
-                ..header
-            };
-            assert_eq!(unchanged(found), unchanged(model.header));
+            assert_eq!(stable_fields(found), stable_fields(model.header));
         }
         assert_eq!(log.reader().damage(), []);
     }
@@ -187,6 +179,17 @@ impl Life {
                 assert!(is_known, "{header:?} is stored again");
             }
         }
+    }
+}
+
+fn stable_fields(header: BatchHeader) -> BatchHeader {
+    BatchHeader {
+        size_bytes: 0,
+        crc: 0,
+        record_count: 0,
+        attributes: header.attributes & !0x40,
+        base_timestamp: Timestamp(0),
+        ..header
     }
 }
 

@@ -116,8 +116,7 @@ fn interrupted_read(joins: bool) -> usize {
         compact(&mut log, 0);
     }
     let compacted = run(&mut log, 0).expect("runs");
-    let segments = |disk: &SimStorage| disk.paths().iter().filter(|path| path.ends_with(".log")).count();
-    let segments_before = segments(&storage.disk);
+    let segments_before = segment_count(&storage.disk);
     // No file of a sealed segment is open: a reader must open them by their names.
     let (reader, end, before) = (log.reader(), log.marks().log_end, records(&log, 0).len());
     for _ in 0..2 {
@@ -141,7 +140,11 @@ fn interrupted_read(joins: bool) -> usize {
     let keys: Vec<Bytes> = found.into_iter().map(|r| r.expect("is whole").record.key.expect("a key")).collect();
     let others = keys.iter().filter(|key| key[..] != b"churn"[..]).count();
     assert_eq!((others, keys.len() <= before), (60, true));
-    let segments_after = segments(&storage.disk);
+    let segments_after = segment_count(&storage.disk);
     assert_eq!(segments_after < segments_before, joins, "{segments_after} of {segments_before}");
     segments_after
+}
+
+fn segment_count(disk: &SimStorage) -> usize {
+    disk.paths().iter().filter(|path| path.ends_with(".log")).count()
 }

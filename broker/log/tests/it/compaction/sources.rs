@@ -164,7 +164,6 @@ fn a_reader_in_the_middle_of_a_segment_goes_on_over_the_swap() {
             .0
     };
     let mut log = open();
-    let key = |n: u64| format!("key-{}", n % 25);
     let (is_done, written) = (AtomicBool::new(false), AtomicU64::new(0));
     std::thread::scope(|scope| {
         for max_bytes in [1, 400, 1 << 20] {
@@ -179,7 +178,7 @@ fn a_reader_in_the_middle_of_a_segment_goes_on_over_the_swap() {
                         assert_eq!(chunk.gaps, []);
                         for record in chunk.batches.iter().flat_map(|batch| batch.records().expect("unpacks")) {
                             let record = record.expect("is whole");
-                            assert_eq!(record.record.key.as_deref(), Some(key(record.offset.0).as_bytes()));
+                            assert_eq!(record.record.key.as_deref(), Some(key_of(record.offset.0).as_bytes()));
                         }
                         assert!(chunk.next_offset > at);
                         at = chunk.next_offset;
@@ -188,7 +187,7 @@ fn a_reader_in_the_middle_of_a_segment_goes_on_over_the_swap() {
             });
         }
         for n in 0..600 {
-            put(&mut log, &key(n), Some("value"), 0);
+            put(&mut log, &key_of(n), Some("value"), 0);
             written.store(n + 1, Ordering::Release);
             if n % 50 == 49 {
                 compact(&mut log, 0);
@@ -199,6 +198,10 @@ fn a_reader_in_the_middle_of_a_segment_goes_on_over_the_swap() {
     assert_eq!(offsets(&log, 0), (575..600).collect::<Vec<_>>());
     drop(log);
     assert_eq!(offsets(&open(), 0).len(), 25);
+}
+
+fn key_of(n: u64) -> String {
+    format!("key-{}", n % 25)
 }
 
 #[test]

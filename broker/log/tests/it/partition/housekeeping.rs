@@ -28,8 +28,7 @@ fn maintain(log: &mut PartitionLog, now: i64) -> Retained {
 fn the_active_segment_is_rolled_when_its_first_append_is_old_and_never_when_empty() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("p");
-    let settings = || LogOptions { segment_ms: 100, ..options() };
-    let (mut log, _) = open(&path, settings());
+    let (mut log, _) = open(&path, short_segments());
     maintain(&mut log, 1_000);
     assert_eq!(logs(&path), [""; 0], "nothing was written, so there is no file");
     append(&mut log, batch_at(0, &["x"]), 1_000);
@@ -38,11 +37,15 @@ fn the_active_segment_is_rolled_when_its_first_append_is_old_and_never_when_empt
     assert_eq!(logs(&path).len(), 1);
     log.close().expect("closes");
     // A restart does not make it young again.
-    let (mut log, _) = open(&path, settings());
+    let (mut log, _) = open(&path, short_segments());
     maintain(&mut log, 1_101);
     assert_eq!(logs(&path), ["00000000000000000000.log", "00000000000000000002.log"]);
     maintain(&mut log, 9_999);
     assert_eq!(logs(&path).len(), 2);
+}
+
+fn short_segments() -> LogOptions {
+    LogOptions { segment_ms: 100, ..options() }
 }
 
 #[test]

@@ -48,8 +48,7 @@ fn a_higher_epoch_begins_at_zero_and_fences_the_lower() {
 fn a_producer_outlives_its_records_and_ends_by_its_own_clock_alone() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("p");
-    let settings = || LogOptions { segment_bytes: 1024, producer_expiration_ms: 60_000, ..options() };
-    let (mut log, _) = open(&path, settings());
+    let (mut log, _) = open(&path, expiring_options());
     for sequence in 0..7 {
         append(&mut log, batch_of(7, 0, sequence, &["x"]), 1_000);
     }
@@ -58,13 +57,17 @@ fn a_producer_outlives_its_records_and_ends_by_its_own_clock_alone() {
     assert_eq!(log.reader().log_start(), Offset(7));
     drop(log);
     // After a restart without any record left: still the same result.
-    let (mut log, _) = open(&path, settings());
+    let (mut log, _) = open(&path, expiring_options());
     assert_eq!(repeat_of(&stage(&mut log, batch_of(7, 0, 6, &["x"]), 50_000)), Some(Offset(6)));
     assert!(matches!(refused(&mut log, 0, 9, 50_000), AppendError::OutOfOrderSequence { .. }));
     append(&mut log, batch_of(7, 0, 7, &["x"]), 50_000);
     // Idle beyond the expiry, any sequence is taken, and its resend recognised.
     assert_eq!(repeat_of(&stage(&mut log, batch_of(7, 0, 14, &["x"]), 110_001)), None);
     assert_eq!(repeat_of(&stage(&mut log, batch_of(7, 0, 14, &["x"]), 110_002)), Some(Offset(8)));
+}
+
+fn expiring_options() -> LogOptions {
+    LogOptions { segment_bytes: 1024, producer_expiration_ms: 60_000, ..options() }
 }
 
 /// The same key gets the same result before and after restarts and the removal of all records.

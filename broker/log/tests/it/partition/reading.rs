@@ -11,8 +11,7 @@ use super::{append, batch_at, batch_of, open, options, read_all, stage};
 fn what_was_appended_is_read_back_byte_for_byte_also_after_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("p");
-    let small = || levada_log::LogOptions { segment_bytes: 1024, ..options() };
-    let (mut log, recovery) = open(&path, small());
+    let (mut log, recovery) = open(&path, small_segments());
     assert_eq!(recovery.scanned_bytes, 0);
     let written: Vec<Batch> = (0..200).map(|n| append(&mut log, batch_at(n, &["one", "two"]), n)).collect();
     assert_eq!(log.marks().log_end, Offset(400));
@@ -22,7 +21,7 @@ fn what_was_appended_is_read_back_byte_for_byte_also_after_a_restart() {
     }
     assert_eq!(read_all(&log, 399, 1), written[199..]);
     drop(log);
-    let (log, recovery) = open(&path, small());
+    let (log, recovery) = open(&path, small_segments());
     assert_eq!(recovery.cut_bytes, 0);
     assert_eq!(recovery.damage, []);
     assert_eq!(log.marks().log_end, Offset(400));
@@ -30,12 +29,15 @@ fn what_was_appended_is_read_back_byte_for_byte_also_after_a_restart() {
     assert!(matches!(log.reader().read(Offset(401), 1, Offset(500)), Err(ReadError::BeyondEnd { .. })));
 }
 
+fn small_segments() -> levada_log::LogOptions {
+    levada_log::LogOptions { segment_bytes: 1024, ..options() }
+}
+
 #[test]
 fn a_clean_close_spares_the_scan_and_loses_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("p");
-    let settings = || levada_log::LogOptions { write_ahead_zeros: true, ..options() };
-    let (mut log, _) = open(&path, settings());
+    let (mut log, _) = open(&path, with_zeros_ahead());
     let mut written = Vec::new();
     for n in 0..20 {
         written.push(append(&mut log, batch_of(7, 0, n, &["x"]), 5));
@@ -44,7 +46,7 @@ fn a_clean_close_spares_the_scan_and_loses_nothing() {
     log.close().expect("closes");
     let storage = Arc::new(DiskStorage);
     let (mut log, recovery) =
-        PartitionLog::open(storage, &path, crate::IDENTITY, settings(), Timestamp(9), true).expect("opens");
+        PartitionLog::open(storage, &path, crate::IDENTITY, with_zeros_ahead(), Timestamp(9), true).expect("opens");
     assert!(recovery.clean);
     assert_eq!(recovery.scanned_bytes, 0);
     assert_eq!(read_all(&log, 0, 100), written);
@@ -53,8 +55,12 @@ fn a_clean_close_spares_the_scan_and_loses_nothing() {
     assert_eq!(repeat, Appended::Duplicate { base_offset: Offset(19), timestamp: first_time });
     append(&mut log, batch_of(7, 0, 20, &["y"]), 10);
     drop(log);
-    let (mut log, recovery) = open(&path, settings());
+    let (mut log, recovery) = open(&path, with_zeros_ahead());
     assert!(!recovery.clean);
     assert_eq!(log.marks().log_end, Offset(21));
     assert!(matches!(stage(&mut log, batch_of(7, 0, 20, &["y"]), 10), Appended::Duplicate { .. }));
+}
+
+fn with_zeros_ahead() -> levada_log::LogOptions {
+    levada_log::LogOptions { write_ahead_zeros: true, ..options() }
 }

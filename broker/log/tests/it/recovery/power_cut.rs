@@ -128,15 +128,8 @@ fn a_random_trace_survives_a_power_cut_anywhere() {
 fn the_trace_has_what_it_is_for() {
     let (disk, model) = cut_after(u64::MAX, &full(), Plant::default(), 512);
     assert!(!model.is_cut);
-    let made = |kind: &str| {
-        (0..200)
-            .flat_map(|n| cut_after(n, &full(), Plant::default(), 512).0.paths())
-            .filter(|path| path.ends_with(kind))
-            .collect::<BTreeSet<_>>()
-            .len()
-    };
-    assert!(made(".log") >= 5, "segments");
-    assert!(made(".snapshot") >= 3, "snapshots");
+    assert!(count_created_files(".log") >= 5, "segments");
+    assert!(count_created_files(".snapshot") >= 3, "snapshots");
     assert_eq!(
         disk.paths().iter().filter(|path| path.ends_with(".log")).count(),
         1,
@@ -144,6 +137,14 @@ fn the_trace_has_what_it_is_for() {
     );
     assert!(model.start_least > Offset(3));
     assert_eq!(model.batches.last().map(|batch| batch.header().leader_epoch.0), Some(1));
+}
+
+fn count_created_files(kind: &str) -> usize {
+    (0..200)
+        .flat_map(|n| cut_after(n, &full(), Plant::default(), 512).0.paths())
+        .filter(|path| path.ends_with(kind))
+        .collect::<BTreeSet<_>>()
+        .len()
 }
 
 #[test]
@@ -195,11 +196,15 @@ fn a_tail_that_was_cut_off_never_comes_back() {
     let mut runner = Runner::new(open(&disk, options(), false, PlantedFaults::default()).expect("opens").0);
     runner.run(&[one(40), Operation::Write, Operation::Sync, one(40), Operation::Write, one(40), Operation::Write]);
     let log = "/p/00000000000000000000.log";
-    let fate = |pending: &Pending| match pending {
-        Pending::Block { path, block: 1 } if path == log => Fate::Lost,
-        _ => Fate::Kept,
-    };
-    let crashed = disk.crash(&CrashPlan::fates(disk.pending().iter().map(fate).collect()));
+    let crashed = disk.crash(&CrashPlan::fates(
+        disk.pending()
+            .iter()
+            .map(|pending: &Pending| match pending {
+                Pending::Block { path, block: 1 } if path == log => Fate::Lost,
+                _ => Fate::Kept,
+            })
+            .collect(),
+    ));
     assert_eq!(crashed.contents(log).len(), 3 * block_bytes);
     let mut again = Runner::new(open(&crashed, options(), false, PlantedFaults::default()).expect("opens").0);
     assert_eq!(again.log.marks().log_end, Offset(1));

@@ -75,8 +75,11 @@ pub(super) struct Runner {
 impl Model {
     /// The batches that have records in a range of offsets.
     pub(super) fn between(&self, from: Offset, to: Offset) -> Vec<Batch> {
-        let holds = |batch: &&Batch| batch.header().next_offset() > from && batch.header().base_offset < to;
-        self.batches.iter().filter(holds).cloned().collect()
+        self.batches
+            .iter()
+            .filter(|batch: &&Batch| batch.header().next_offset() > from && batch.header().base_offset < to)
+            .cloned()
+            .collect()
     }
 
     fn next_sequence(&self, id: ProducerId) -> Sequence {

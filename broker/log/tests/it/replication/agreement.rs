@@ -37,10 +37,11 @@ fn two_replicas_that_compact_their_logs_agree_on_what_is_left() {
 
 #[test]
 fn a_seed_decides_all_of_a_life() {
-    let files = |pair: &Pair| {
-        let disks = pair.replicas.iter().map(|replica| &replica.disk);
-        disks.flat_map(|disk| disk.paths().into_iter().map(|path| (disk.contents(&path), path))).collect::<Vec<_>>()
-    };
     let [first, second] = [0, 1].map(|_| live(5, false, Plant::default()).expect("lives"));
-    assert!(files(&first) == files(&second) && first.high_watermark.0 > 20);
+    assert!(all_files(&first) == all_files(&second) && first.high_watermark.0 > 20);
+}
+
+fn all_files(pair: &Pair) -> Vec<(Vec<u8>, String)> {
+    let disks = pair.replicas.iter().map(|replica| &replica.disk);
+    disks.flat_map(|disk| disk.paths().into_iter().map(|path| (disk.contents(&path), path))).collect::<Vec<_>>()
 }

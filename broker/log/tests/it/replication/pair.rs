@@ -429,8 +429,11 @@ impl Pair {
             ensure!((marks.log_end, marks.high_watermark) == (end, end), "{which} has {marks:?}, not {end}");
             let stable = marks.last_stable;
             let chunk = reader.read_committed(marks.log_start, usize::MAX, stable)?;
-            let counts = |batch: &&Batch| !chunk.aborted.iter().any(|aborted| aborted.holds(batch.header()));
-            let data = chunk.batches.iter().filter(|batch| !batch.header().is_control()).filter(counts);
+            let data = chunk
+                .batches
+                .iter()
+                .filter(|batch| !batch.header().is_control())
+                .filter(|batch: &&Batch| !chunk.aborted.iter().any(|aborted| aborted.holds(batch.header())));
             let records = data.flat_map(|batch| batch.records().expect("unpacks")).map(|record| record.expect("whole"));
             let found = newest(records.filter(|record| record.offset >= marks.log_start));
             let right = self.table(marks.log_start, stable);

@@ -82,19 +82,20 @@ fn a_stored_batch_must_continue_the_log_and_have_the_right_checksum() {
 #[test]
 fn a_stored_batch_is_never_rejected_because_of_its_producer_and_updates_what_is_known_of_it() {
     let mut log = open(&disk());
-    let idempotent = |epoch, sequence| {
-        let producer = Some((ProducerId(1), ProducerEpoch(epoch), Sequence(sequence)));
-        let batch = batch(NewBatch { producer, ..NewBatch::default() }, 0, &[("a", None)]);
-        Append { batch, check: SequenceCheck::Producer, expected_offset: None }
-    };
-    store(&mut log, idempotent(4, 0), 0);
-    log.stage(idempotent(4, 7), LeaderEpoch(0), Timestamp(0)).expect_err("a client left some out");
-    log.append_stored(idempotent(4, 7).batch.stamp(Offset(1), LeaderEpoch(0)), Timestamp(0))
+    store(&mut log, idempotent_append(4, 0), 0);
+    log.stage(idempotent_append(4, 7), LeaderEpoch(0), Timestamp(0)).expect_err("a client left some out");
+    log.append_stored(idempotent_append(4, 7).batch.stamp(Offset(1), LeaderEpoch(0)), Timestamp(0))
         .expect("the leader took it");
-    let next = log.stage(idempotent(4, 8), LeaderEpoch(0), Timestamp(0)).expect("continues");
+    let next = log.stage(idempotent_append(4, 8), LeaderEpoch(0), Timestamp(0)).expect("continues");
     assert!(matches!(next, Appended::Stored(_)));
-    let repeat = log.stage(idempotent(4, 7), LeaderEpoch(0), Timestamp(0)).expect("is a repeat");
+    let repeat = log.stage(idempotent_append(4, 7), LeaderEpoch(0), Timestamp(0)).expect("is a repeat");
     assert!(matches!(repeat, Appended::Duplicate { base_offset: Offset(1), .. }), "{repeat:?}");
+}
+
+fn idempotent_append(epoch: i16, sequence: i32) -> Append {
+    let producer = Some((ProducerId(1), ProducerEpoch(epoch), Sequence(sequence)));
+    let batch = batch(NewBatch { producer, ..NewBatch::default() }, 0, &[("a", None)]);
+    Append { batch, check: SequenceCheck::Producer, expected_offset: None }
 }
 
 #[test]

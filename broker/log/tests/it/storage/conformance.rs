@@ -92,13 +92,16 @@ fn a_changed_length_cuts_or_adds_zeros() {
 fn a_file_is_created_only_by_open_and_only_once() {
     each(|storage, dir| {
         let path = dir.join("f");
-        let missing = |result: std::io::Result<Arc<dyn File>>| result.err().map(|error| error.kind());
-        assert_eq!(missing(storage.open_existing(&path)), Some(ErrorKind::NotFound));
-        assert_eq!(missing(storage.open(&dir.join("none").join("f"))), Some(ErrorKind::NotFound));
+        assert_eq!(error_kind(storage.open_existing(&path)), Some(ErrorKind::NotFound));
+        assert_eq!(error_kind(storage.open(&dir.join("none").join("f"))), Some(ErrorKind::NotFound));
         write(&*storage.open(&path).expect("created"), b"kept", 0);
         assert_eq!(contents(&*storage.open(&path).expect("opened")), b"kept");
         assert_eq!(names(storage, dir), ["f"]);
     });
+}
+
+fn error_kind(result: std::io::Result<Arc<dyn File>>) -> Option<ErrorKind> {
+    result.err().map(|error| error.kind())
 }
 
 #[test]

@@ -115,12 +115,14 @@ fn a_marker_that_stays_for_its_producer_makes_no_pass_due() {
     put(&mut log, data(1, 0, 0, &["a"]), 0).expect("is accepted");
     put(&mut log, end(1, 1, ABORT, 0), 0).expect("is accepted");
     compact(&mut log, 0);
-    let due =
-        |log: &mut PartitionLog, now| log.plan_compaction(Timestamp(now), Offset(2), false).expect("plans").is_some();
-    assert!(!due(&mut log, 999));
-    assert!(due(&mut log, 1_000), "its horizon is over");
+    assert!(!is_compaction_due(&mut log, 999));
+    assert!(is_compaction_due(&mut log, 1_000), "its horizon is over");
     compact(&mut log, 1_000);
-    assert!(!due(&mut log, 1_000), "again and again for nothing");
+    assert!(!is_compaction_due(&mut log, 1_000), "again and again for nothing");
+}
+
+fn is_compaction_due(log: &mut PartitionLog, now: i64) -> bool {
+    log.plan_compaction(Timestamp(now), Offset(2), false).expect("plans").is_some()
 }
 
 #[test]

@@ -81,8 +81,7 @@ fn a_chunk_that_lies_about_where_it_ends_is_found_out() {
     let mut lies = 0;
     for path in files(&whole, ".index") {
         let honest = whole.contents(&path);
-        let is_chunk = |at: &usize| honest[*at..].starts_with(b"LVTX");
-        for start in (0..honest.len()).filter(is_chunk) {
+        for start in (0..honest.len()).filter(|at: &usize| honest[*at..].starts_with(b"LVTX")) {
             let number = |at| u32::from_be_bytes(honest[at..at + 4].try_into().expect("four"));
             let (aborted, opened) = (number(start + POSITION_AT + 4), number(start + OPEN_COUNT_AT));
             let end = start + OPEN_COUNT_AT + 4 + 33 * aborted as usize + 18 * opened as usize;
@@ -110,8 +109,11 @@ fn committed(log: &PartitionLog) -> Vec<RecordRef> {
     let (mut at, mut records) = (marks.log_start, Vec::new());
     while at < marks.last_stable {
         let chunk = reader.read_committed(at, 300, marks.last_stable).expect("reads");
-        let counts = |batch: &&Batch| !chunk.aborted.iter().any(|aborted| aborted.holds(batch.header()));
-        let data = chunk.batches.iter().filter(counts).filter(|batch| !batch.header().is_control());
+        let data = chunk
+            .batches
+            .iter()
+            .filter(|batch: &&Batch| !chunk.aborted.iter().any(|aborted| aborted.holds(batch.header())))
+            .filter(|batch| !batch.header().is_control());
         records.extend(data.flat_map(|batch| batch.records().expect("unpacks")).map(|record| record.expect("whole")));
         at = chunk.next_offset;
     }
@@ -178,13 +180,8 @@ fn a_lost_marker_ends_compaction_since_it_may_have_been_a_commit() {
 fn a_snapshot_of_the_version_before_transactions_is_read() {
     let disk = disk();
     let mut log = open(&disk);
-    let idempotent = |sequence| {
-        let producer = Some((ProducerId(9), ProducerEpoch(2), Sequence(sequence)));
-        let batch = batch(NewBatch { producer, ..NewBatch::default() }, &["a"]);
-        Append { batch, check: SequenceCheck::Producer, expected_offset: None }
-    };
-    put(&mut log, idempotent(0), 0).expect("is accepted");
-    put(&mut log, idempotent(1), 0).expect("is accepted");
+    put(&mut log, idempotent_append(0), 0).expect("is accepted");
+    put(&mut log, idempotent_append(1), 0).expect("is accepted");
     log.settle().expect("settles");
     drop(log);
     let disk = disk.restart();
@@ -201,9 +198,15 @@ fn a_snapshot_of_the_version_before_transactions_is_read() {
     // Only this file knows it: the first segment is gone.
     files(&disk, ".log").iter().for_each(|path| disk.remove(path));
     let mut log = open(&disk);
-    assert_eq!(word(&put(&mut log, idempotent(1), 0)), "duplicate of 1");
-    assert_eq!(word(&put(&mut log, idempotent(3), 0)), "OutOfOrderSequence");
+    assert_eq!(word(&put(&mut log, idempotent_append(1), 0)), "duplicate of 1");
+    assert_eq!(word(&put(&mut log, idempotent_append(3), 0)), "OutOfOrderSequence");
     assert_eq!(log.open_transactions(), []);
+}
+
+fn idempotent_append(sequence: i32) -> Append {
+    let producer = Some((ProducerId(9), ProducerEpoch(2), Sequence(sequence)));
+    let batch = batch(NewBatch { producer, ..NewBatch::default() }, &["a"]);
+    Append { batch, check: SequenceCheck::Producer, expected_offset: None }
 }
 
 #[test]
@@ -214,9 +217,6 @@ fn the_index_of_a_log_without_transactions_is_as_it_always_was() {
         put(&mut log, plain(&["a"]), 0).expect("is accepted");
     }
     log.settle().expect("settles");
-    let has_transactions = |disk: &SimStorage| {
-        files(disk, ".index").iter().any(|path| disk.contents(path).windows(4).any(|bytes| bytes == b"LVTX"))
-    };
     assert!(files(&disk, ".index").len() > 1 && !has_transactions(&disk));
     // The first transaction in a segment with such an index.
     drop(log);
@@ -231,4 +231,8 @@ fn the_index_of_a_log_without_transactions_is_as_it_always_was() {
     put(&mut log, end(1, 1, ABORT, 0), 0).expect("is accepted");
     let aborted = log.reader().aborted(Offset(0), log.marks().log_end).expect("reads");
     assert_eq!(aborted.iter().map(|a| (a.first_offset.0, a.last_offset.0)).collect::<Vec<_>>(), [(20, 21)]);
+}
+
+fn has_transactions(disk: &SimStorage) -> bool {
+    files(disk, ".index").iter().any(|path| disk.contents(path).windows(4).any(|bytes| bytes == b"LVTX"))
 }

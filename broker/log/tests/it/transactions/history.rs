@@ -135,10 +135,9 @@ impl History {
         }
         let of_epoch = behind_marker.filter(|entry| entry.header.producer_epoch == new.producer_epoch);
         let newest: Vec<&BatchHeader> = of_epoch.take(REMEMBERED).map(|entry| &entry.header).collect();
-        let is_repeat = |old: &&&BatchHeader| {
+        if let Some(old) = newest.iter().find(|old: &&&BatchHeader| {
             (old.base_sequence, old.last_offset_delta) == (new.base_sequence, new.last_offset_delta)
-        };
-        if let Some(old) = newest.iter().find(is_repeat) {
+        }) {
             return format!("duplicate of {}", old.base_offset);
         }
         let expected = newest.first().map_or(0, |old| old.base_sequence.advance(old.last_offset_delta + 1).0);
@@ -190,9 +189,10 @@ impl History {
     pub(crate) fn lists_open(&self, log: &PartitionLog) -> Result<(), String> {
         let open: Vec<(Offset, ProducerId)> =
             log.open_transactions().iter().map(|open| (open.first_offset, open.producer_id)).collect();
-        let is_open = |index: &usize| self.0[*index].marker.is_none() && self.fate(*index) == Fate::Open;
         let mut expected: Vec<(Offset, ProducerId)> = Vec::new();
-        for index in (0..self.0.len()).filter(is_open) {
+        for index in
+            (0..self.0.len()).filter(|index: &usize| self.0[*index].marker.is_none() && self.fate(*index) == Fate::Open)
+        {
             let header = self.0[index].header;
             let id = header.producer_id.expect("a transaction has one");
             if expected.iter().all(|(_, known)| *known != id) {

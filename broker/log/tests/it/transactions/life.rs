@@ -205,10 +205,7 @@ fn names(keys: &[u8]) -> Vec<&'static str> {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let keys = || prop::collection::vec(0..6_u8, 1..4);
-    let mostly = |right: i32| prop_oneof![12 => Just(right), 1 => Just(right - 1), 1 => Just(right + 1)];
-    let epoch = |right: i32| mostly(right).prop_map(|epoch| i16::try_from(epoch).expect("small"));
-    let data = (1..5_u8, prop::bool::weighted(0.85), epoch(0), mostly(0), keys()).prop_map(
+    let data = (1..5_u8, prop::bool::weighted(0.85), mostly_epoch(0), mostly(0), any_keys()).prop_map(
         |(producer, transactional, epoch, sequence, keys)| Step::Data {
             producer,
             transactional,
@@ -217,9 +214,12 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
             keys,
         },
     );
-    let assigned =
-        (1..5_u8, epoch(0), keys()).prop_map(|(producer, epoch, keys)| Step::Assigned { producer, epoch, keys });
-    let end = (1..5_u8, any::<bool>(), epoch(1), mostly(0))
+    let assigned = (1..5_u8, mostly_epoch(0), any_keys()).prop_map(|(producer, epoch, keys)| Step::Assigned {
+        producer,
+        epoch,
+        keys,
+    });
+    let end = (1..5_u8, any::<bool>(), mostly_epoch(1), mostly(0))
         .prop_map(|(producer, abort, epoch, coordinator)| Step::End { producer, abort, epoch, coordinator });
     let memory_bytes = prop_oneof![Just(0_usize), 100..400_usize, Just(1 << 20)];
     let bound = prop_oneof![3 => Just(255_u8), 1 => any::<u8>()];
@@ -227,7 +227,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         15 => data,
         5 => assigned,
         10 => end,
-        2 => keys().prop_map(Step::Plain),
+        2 => any_keys().prop_map(Step::Plain),
         4 => Just(Step::Write),
         6 => Just(Step::Sync),
         2 => Just(Step::Roll),
@@ -239,6 +239,18 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
             .prop_map(|(lose_snapshots, lose_indexes)| Step::Restart { lose_snapshots, lose_indexes }),
     ];
     prop::collection::vec(step, 1..90)
+}
+
+fn any_keys() -> impl Strategy<Value = Vec<u8>> {
+    prop::collection::vec(0..6_u8, 1..4)
+}
+
+fn mostly(right: i32) -> impl Strategy<Value = i32> {
+    prop_oneof![12 => Just(right), 1 => Just(right - 1), 1 => Just(right + 1)]
+}
+
+fn mostly_epoch(right: i32) -> impl Strategy<Value = i16> {
+    mostly(right).prop_map(|epoch| i16::try_from(epoch).expect("small"))
 }
 
 /// All records that a plain reader gets.

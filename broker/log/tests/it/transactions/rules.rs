@@ -42,26 +42,27 @@ fn a_position_moves_past_markers_and_aborted_records() {
 
 #[test]
 fn a_producer_that_was_idle_or_whose_records_were_deleted_continues_and_stores_nothing_twice() {
-    let idempotent = |sequence, records| {
-        let producer = Some((ProducerId(1), ProducerEpoch(0), Sequence(sequence)));
-        let batch = batch(NewBatch { producer, ..NewBatch::default() }, &vec!["key"; records]);
-        Append { batch, check: SequenceCheck::Producer, expected_offset: None }
-    };
     let disk = disk();
     let mut log = open(&disk);
     log.set_options(LogOptions { producer_expiration_ms: 60_000, ..options() });
-    assert!(is_stored(&put(&mut log, idempotent(0, 7), 0)));
+    assert!(is_stored(&put(&mut log, idempotent_append(0, 7), 0)));
     log.maintain(Timestamp(60_001), Offset(0)).expect("maintains");
-    assert!(is_stored(&put(&mut log, idempotent(7, 8), 60_001)));
-    assert_eq!(word(&put(&mut log, idempotent(7, 8), 60_002)), "duplicate of 7");
+    assert!(is_stored(&put(&mut log, idempotent_append(7, 8), 60_001)));
+    assert_eq!(word(&put(&mut log, idempotent_append(7, 8), 60_002)), "duplicate of 7");
     // All its records are deleted, and it continues before it is forgotten.
     log.truncate_front(Offset(15)).expect("truncates");
-    assert_eq!(word(&put(&mut log, idempotent(7, 8), 60_003)), "duplicate of 7");
-    assert!(is_stored(&put(&mut log, idempotent(15, 1), 60_004)));
+    assert_eq!(word(&put(&mut log, idempotent_append(7, 8), 60_003)), "duplicate of 7");
+    assert!(is_stored(&put(&mut log, idempotent_append(15, 1), 60_004)));
     drop(log);
     let mut log = open(&disk.restart());
-    assert_eq!(word(&put(&mut log, idempotent(15, 1), 60_005)), "duplicate of 15");
+    assert_eq!(word(&put(&mut log, idempotent_append(15, 1), 60_005)), "duplicate of 15");
     assert_eq!(log.marks().log_end, Offset(16));
+}
+
+fn idempotent_append(sequence: i32, records: usize) -> Append {
+    let producer = Some((ProducerId(1), ProducerEpoch(0), Sequence(sequence)));
+    let batch = batch(NewBatch { producer, ..NewBatch::default() }, &vec!["key"; records]);
+    Append { batch, check: SequenceCheck::Producer, expected_offset: None }
 }
 
 #[test]
@@ -92,15 +93,18 @@ fn a_marker_ends_nothing_before_it_is_written_and_nothing_for_good_before_it_is_
     let disk = disk();
     let mut log = open(&disk);
     put(&mut log, data(1, 0, 0, &["a"]), 0).expect("is accepted");
-    let stable = |log: &PartitionLog| (log.marks().last_stable.0, log.marks().synced_stable.0);
     log.stage(end(1, 1, COMMIT, 0), LeaderEpoch(0), Timestamp(0)).expect("is accepted");
-    assert_eq!(stable(&log), (0, 0));
+    assert_eq!(stable_offsets(&log), (0, 0));
     log.write(Timestamp(0)).expect("writes");
-    assert_eq!(stable(&log), (2, 0));
+    assert_eq!(stable_offsets(&log), (2, 0));
     log.sync().expect("syncs");
-    assert_eq!(stable(&log), (2, 2));
+    assert_eq!(stable_offsets(&log), (2, 2));
     log.stage(data(2, 0, 0, &["a"]), LeaderEpoch(0), Timestamp(0)).expect("is accepted");
-    assert_eq!((stable(&log), log.open_transactions().len()), ((2, 2), 1));
+    assert_eq!((stable_offsets(&log), log.open_transactions().len()), ((2, 2), 1));
+}
+
+fn stable_offsets(log: &PartitionLog) -> (u64, u64) {
+    (log.marks().last_stable.0, log.marks().synced_stable.0)
 }
 
 #[test]
@@ -146,10 +150,6 @@ fn a_fenced_epoch_stays_fenced_after_restarts_and_without_snapshots() {
 fn a_transaction_that_spans_segments_is_listed_wherever_one_looks() {
     let disk = disk();
     let mut log = open(&disk);
-    let listed = |reader: &LogReader, from, to| {
-        let found = reader.aborted(Offset(from), Offset(to)).expect("reads");
-        found.iter().map(|a| (a.producer_id.0, a.first_offset.0, a.last_offset.0)).collect::<Vec<_>>()
-    };
     put(&mut log, data(1, 0, 0, &["a"]), 0).expect("is accepted");
     for _ in 0..5 {
         roll(&mut log);
@@ -164,13 +164,18 @@ fn a_transaction_that_spans_segments_is_listed_wherever_one_looks() {
     for log in [&log, &open(&disk.restart()), &open(&again)] {
         let reader = log.reader();
         for from in 0..=7 {
-            assert_eq!(listed(&reader, from, from + 1)[0], (1, 0, 7), "from {from}");
+            assert_eq!(aborted_ranges(&reader, from, from + 1)[0], (1, 0, 7), "from {from}");
         }
-        assert_eq!(listed(&reader, 0, 6), [(1, 0, 7)]);
-        assert_eq!(listed(&reader, 0, 9), [(1, 0, 7), (2, 6, 8)]);
-        assert_eq!(listed(&reader, 8, 9), [(2, 6, 8)]);
-        assert_eq!(listed(&reader, 3, 3), []);
+        assert_eq!(aborted_ranges(&reader, 0, 6), [(1, 0, 7)]);
+        assert_eq!(aborted_ranges(&reader, 0, 9), [(1, 0, 7), (2, 6, 8)]);
+        assert_eq!(aborted_ranges(&reader, 8, 9), [(2, 6, 8)]);
+        assert_eq!(aborted_ranges(&reader, 3, 3), []);
     }
+}
+
+fn aborted_ranges(reader: &LogReader, from: u64, to: u64) -> Vec<(i64, u64, u64)> {
+    let found = reader.aborted(Offset(from), Offset(to)).expect("reads");
+    found.iter().map(|a| (a.producer_id.0, a.first_offset.0, a.last_offset.0)).collect::<Vec<_>>()
 }
 
 #[test]
@@ -200,38 +205,40 @@ fn a_list_is_read_from_where_the_range_lies_and_not_from_the_whole_log() {
 fn a_batch_without_a_sequence_gets_the_next_and_those_that_have_one_go_on_behind_it() {
     let disk = disk();
     let mut log = open(&disk);
-    let assigned = |epoch, keys: &[&str]| Append { check: SequenceCheck::Assigned, ..data(1, epoch, 0, keys) };
-    let given = |answer: Result<Appended, AppendError>| match answer {
-        Ok(Appended::Stored(batch)) => batch.header().base_sequence.0,
-        other => panic!("{other:?}"),
-    };
-    assert_eq!(given(put(&mut log, assigned(0, &["a", "b"]), 0)), 0);
-    assert_eq!(given(put(&mut log, assigned(0, &["a", "b"]), 0)), 2, "it is never a repeat");
-    assert_eq!(given(put(&mut log, data(1, 0, 4, &["c"]), 0)), 4);
+    assert_eq!(assigned_sequence(put(&mut log, without_sequence(0, &["a", "b"]), 0)), 0);
+    assert_eq!(assigned_sequence(put(&mut log, without_sequence(0, &["a", "b"]), 0)), 2, "it is never a repeat");
+    assert_eq!(assigned_sequence(put(&mut log, data(1, 0, 4, &["c"]), 0)), 4);
     drop(log);
     let mut log = open(&disk.restart());
     assert_eq!(word(&put(&mut log, data(1, 0, 2, &["a", "b"]), 0)), "duplicate of 2");
-    assert_eq!(given(put(&mut log, assigned(0, &["d"]), 0)), 5);
+    assert_eq!(assigned_sequence(put(&mut log, without_sequence(0, &["d"]), 0)), 5);
     put(&mut log, end(1, 1, COMMIT, 0), 0).expect("is accepted");
-    assert_eq!(word(&put(&mut log, assigned(0, &["e"]), 0)), "ProducerFenced");
-    assert_eq!(given(put(&mut log, assigned(1, &["e"]), 0)), 0, "each transaction begins anew");
-    assert_eq!(word(&put(&mut log, assigned(2, &["f"]), 0)), "TransactionOpen");
+    assert_eq!(word(&put(&mut log, without_sequence(0, &["e"]), 0)), "ProducerFenced");
+    assert_eq!(assigned_sequence(put(&mut log, without_sequence(1, &["e"]), 0)), 0, "each transaction begins anew");
+    assert_eq!(word(&put(&mut log, without_sequence(2, &["f"]), 0)), "TransactionOpen");
     let chunk = log.reader().read(Offset(0), 1 << 20, log.marks().log_end).expect("sound");
     assert_eq!((chunk.gaps, chunk.batches.len()), (vec![], 6));
+}
+
+fn without_sequence(epoch: i16, keys: &[&str]) -> Append {
+    Append { check: SequenceCheck::Assigned, ..data(1, epoch, 0, keys) }
+}
+
+fn assigned_sequence(answer: Result<Appended, AppendError>) -> i32 {
+    match answer {
+        Ok(Appended::Stored(batch)) => batch.header().base_sequence.0,
+        other => panic!("{other:?}"),
+    }
 }
 
 #[test]
 fn a_time_is_found_at_a_record_that_counts_and_at_no_marker() {
     let mut log = open(&disk());
-    let at = |mut append: Append, time| {
-        append.batch.set_append_time(Timestamp(time));
-        append
-    };
-    put(&mut log, at(data(1, 0, 0, &["a"]), 5), 0).expect("is accepted");
-    put(&mut log, at(data(2, 0, 0, &["b"]), 6), 0).expect("is accepted");
-    put(&mut log, at(end(1, 1, ABORT, 0), 7), 0).expect("is accepted");
-    put(&mut log, at(end(2, 1, COMMIT, 0), 8), 0).expect("is accepted");
-    put(&mut log, at(plain(&["c"]), 9), 0).expect("is accepted");
+    put(&mut log, with_append_time(data(1, 0, 0, &["a"]), 5), 0).expect("is accepted");
+    put(&mut log, with_append_time(data(2, 0, 0, &["b"]), 6), 0).expect("is accepted");
+    put(&mut log, with_append_time(end(1, 1, ABORT, 0), 7), 0).expect("is accepted");
+    put(&mut log, with_append_time(end(2, 1, COMMIT, 0), 8), 0).expect("is accepted");
+    put(&mut log, with_append_time(plain(&["c"]), 9), 0).expect("is accepted");
     let (reader, end) = (log.reader(), log.marks().last_stable);
     let told = |found: Result<Option<(Offset, Timestamp)>, _>| found.expect("reads").map(|(offset, _)| offset.0);
     for (time, any, committed) in [(5, 0, 1), (6, 1, 1), (7, 4, 4), (8, 4, 4), (9, 4, 4)] {
@@ -239,6 +246,11 @@ fn a_time_is_found_at_a_record_that_counts_and_at_no_marker() {
         assert_eq!(told(reader.committed_offset_for_time(Timestamp(time), end)), Some(committed), "{time}");
     }
     assert_eq!(told(reader.committed_offset_for_time(Timestamp(10), end)), None);
+}
+
+fn with_append_time(mut append: Append, time: i64) -> Append {
+    append.batch.set_append_time(Timestamp(time));
+    append
 }
 
 #[test]

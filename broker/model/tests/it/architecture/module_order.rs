@@ -117,13 +117,12 @@ fn modules_depend_on_each_other_in_the_declared_order() {
         let folder = root().join(order.folder);
         let mut paths = Vec::new();
         rust_files(&folder, &mut paths);
-        let read = |path: &Path| fs::read_to_string(path).expect("readable");
         let files: Vec<_> = paths
             .iter()
-            .map(|path| (path.strip_prefix(&folder).expect("below the folder").to_owned(), read(path)))
+            .map(|path| (path.strip_prefix(&folder).expect("below the folder").to_owned(), read_text(path)))
             .collect();
         let parent = [folder.join("lib.rs"), folder.join("mod.rs"), folder.with_extension("rs")];
-        let parent = read(parent.iter().find(|path| path.exists()).expect("the file that declares the modules"));
+        let parent = read_text(parent.iter().find(|path| path.exists()).expect("the file that declares the modules"));
 
         let found: BTreeSet<_> = files.iter().filter_map(|(file, _)| module_path(file).into_iter().next()).collect();
         let declared: BTreeSet<_> = order.modules.iter().map(|module| (*module).to_owned()).collect();
@@ -131,6 +130,10 @@ fn modules_depend_on_each_other_in_the_declared_order() {
         let wrong = wrong_uses(order, &parent, &files);
         assert!(wrong.is_empty(), "in {}:\n{}", order.folder, wrong.join("\n"));
     }
+}
+
+fn read_text(path: &Path) -> String {
+    fs::read_to_string(path).expect("readable")
 }
 
 /// Each use of a later module, as a line with the file and both modules. `parent` is the text of the file that declares the
@@ -221,8 +224,9 @@ fn read_path(tokens: &[TokenTree], mut at: usize, mut path: Vec<String>, found: 
             Some(TokenTree::Ident(word)) => path.push(word.to_string()),
             Some(TokenTree::Group(group)) if group.delimiter() == Delimiter::Brace => {
                 let inner: Vec<_> = group.stream().into_iter().collect();
-                let is_comma = |token: &TokenTree| matches!(token, TokenTree::Punct(sign) if sign.as_char() == ',');
-                for part in inner.split(is_comma) {
+                for part in
+                    inner.split(|token: &TokenTree| matches!(token, TokenTree::Punct(sign) if sign.as_char() == ','))
+                {
                     read_path(part, 0, path.clone(), found);
                 }
                 return at + 1;
@@ -243,8 +247,11 @@ fn read_path(tokens: &[TokenTree], mut at: usize, mut path: Vec<String>, found: 
 
 /// Whether `::` is at this place.
 fn is_separator(tokens: &[TokenTree], at: usize) -> bool {
-    let is_colon = |token: Option<&TokenTree>| matches!(token, Some(TokenTree::Punct(sign)) if sign.as_char() == ':');
     is_colon(tokens.get(at)) && is_colon(tokens.get(at + 1))
+}
+
+fn is_colon(token: Option<&TokenTree>) -> bool {
+    matches!(token, Some(TokenTree::Punct(sign)) if sign.as_char() == ':')
 }
 
 fn is_word(token: Option<&TokenTree>, expected: &str) -> bool {

@@ -129,30 +129,32 @@ async fn invalid_commits_are_rejected_with_a_pointer() {
     let mut member = Member::join(&harness, "g", &["t"]).await;
     member.until(|member| member.state() == "stable").await;
     let before = committed(&harness, "g").await;
-    let place =
-        |topic: &str, partition: u64, offset: u64| json!({ "topic": topic, "partition": partition, "offset": offset });
     for (offsets, status, code, pointer) in [
-        (json!([place("t", 1, 0), place("t", 0, 6)]), 422, "invalid-offset", "/offsets/1"),
-        (json!([place("t", 0, 1), place("t", 0, 2)]), 422, "invalid-field", "/offsets/1/partition"),
-        (json!([place("a b", 0, 0)]), 422, "invalid-offset", "/offsets/0/topic"),
-        (json!(vec![place("t", 0, 0); GROUP_OFFSETS_MAX + 1]), 422, "invalid-field", "/offsets"),
+        (json!([position("t", 1, 0), position("t", 0, 6)]), 422, "invalid-offset", "/offsets/1"),
+        (json!([position("t", 0, 1), position("t", 0, 2)]), 422, "invalid-field", "/offsets/1/partition"),
+        (json!([position("a b", 0, 0)]), 422, "invalid-offset", "/offsets/0/topic"),
+        (json!(vec![position("t", 0, 0); GROUP_OFFSETS_MAX + 1]), 422, "invalid-field", "/offsets"),
     ] {
         let answer = member.commit_as(json!({ "offsets": offsets })).await.expect(status);
         assert_eq!((answer.code().as_str(), answer.json()["errors"][0]["pointer"].as_str()), (code, Some(pointer)));
     }
-    for foreign in [place("other", 0, 0), place("t", 9, 0), place("nowhere", 0, 0)] {
+    for foreign in [position("other", 0, 0), position("t", 9, 0), position("nowhere", 0, 0)] {
         let answer = member.commit_as(json!({ "offsets": [foreign] })).await.expect(409);
         assert_eq!(answer.code(), "illegal-generation");
         let refused = answer.json()["refused"][0].clone();
         assert_eq!((&refused["topic"], &refused["partition"]), (&foreign["topic"], &foreign["partition"]));
     }
     assert_eq!(committed(&harness, "g").await, before, "nothing was committed");
-    let mixed = json!({ "offsets": [place("t", 0, 2), place("other", 0, 0)] });
+    let mixed = json!({ "offsets": [position("t", 0, 2), position("other", 0, 0)] });
     let answer = member.commit_as(mixed).await.expect(200).json();
     assert_eq!(
         (&answer["committed"], answer["refused"].as_array().map(Vec::len)),
-        (&json!([place("t", 0, 2)]), Some(1))
+        (&json!([position("t", 0, 2)]), Some(1))
     );
+}
+
+fn position(topic: &str, partition: u64, offset: u64) -> Value {
+    json!({ "topic": topic, "partition": partition, "offset": offset })
 }
 
 #[tokio::test]

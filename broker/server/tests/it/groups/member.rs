@@ -110,8 +110,11 @@ pub(crate) fn partitions(list: &Value) -> Vec<u64> {
 
 /// The partition and offset of each record.
 pub(crate) fn places(records: &[Value]) -> Vec<(u64, u64)> {
-    let number = |record: &Value, name: &str| record[name].as_u64().expect("a number");
-    records.iter().map(|record| (number(record, "partition"), number(record, "offset"))).collect()
+    records.iter().map(|record| (number_field(record, "partition"), number_field(record, "offset"))).collect()
+}
+
+fn number_field(record: &Value, name: &str) -> u64 {
+    record[name].as_u64().expect("a number")
 }
 
 /// The records that the members of a group have read, each with a count.

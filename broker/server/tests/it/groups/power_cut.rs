@@ -27,10 +27,11 @@ const BACKLOG: u64 = 200;
 
 async fn start_on(disk: &SimStorage) -> Harness {
     let disk = disk.clone();
-    let open =
-        move |options| Engine::open(EngineOptions { storage: Arc::new(disk), data_dir: "data".into(), ..options });
     let change = |options: &mut levada_node::NodeOptions| options.engine.group_initial_rebalance_delay = Duration::ZERO;
-    let mut harness = Harness::start_with(Arc::new(Contract::load()), change, open).await;
+    let mut harness = Harness::start_with(Arc::new(Contract::load()), change, move |options| {
+        Engine::open(EngineOptions { storage: Arc::new(disk), data_dir: "data".into(), ..options })
+    })
+    .await;
     harness.node.opened().await.expect("it opens");
     harness
 }
@@ -142,8 +143,11 @@ async fn ends(harness: &Harness) -> Vec<u64> {
 async fn committed(harness: &Harness) -> BTreeMap<u64, u64> {
     let group = harness.get("/v1/groups/g").await.expect(200).json();
     let offsets = group["offsets"].as_array().expect("offsets").iter();
-    let number = |offset: &serde_json::Value, name: &str| offset[name].as_u64().expect("a number");
-    offsets.map(|offset| (number(offset, "partition"), number(offset, "committed"))).collect()
+    offsets.map(|offset| (number_field(offset, "partition"), number_field(offset, "committed"))).collect()
+}
+
+fn number_field(offset: &serde_json::Value, name: &str) -> u64 {
+    offset[name].as_u64().expect("a number")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

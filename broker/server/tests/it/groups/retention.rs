@@ -84,15 +84,11 @@ async fn a_commit_in_a_compacted_range_continues_at_the_next_record() {
     let timed = Timed::start(|_| {}).await;
     let harness = &timed.harness;
     topic(harness, "t", 1, json!({ "cleanup.policy": "compact" })).await;
-    let store = |key: String| async move {
-        let record = json!({ "records": [{ "key": key, "value": key }] });
-        harness.json(Method::POST, "/v1/topics/t/records", &record).await.expect(200);
-    };
     for key in "abcdabcabc".chars() {
-        store(key.to_string()).await;
+        store_key(harness, key.to_string()).await;
     }
     harness.send(harness.request(Method::POST, "/v1/topics/t/compact")).await.expect(200);
-    store("e".to_owned()).await;
+    store_key(harness, "e".to_owned()).await;
     let commit = json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": 4 }] });
     harness.json(Method::PUT, "/v1/groups/g/offsets", &commit).await.expect(200);
     let mut member = Member::join(harness, "g", &["t"]).await;
@@ -101,8 +97,7 @@ async fn a_commit_in_a_compacted_range_continues_at_the_next_record() {
     assert_eq!(places(&records), [(0, 7), (0, 8), (0, 9), (0, 10)]);
     assert_eq!((member.last.get("gaps"), member.last.get("resets")), (None, None), "a hole is no loss");
     member.commit().await.expect(200);
-    let lag = |group: serde_json::Value| (group["offsets"][0]["committed"].clone(), group["offsets"][0]["lag"].clone());
-    assert_eq!(lag(harness.get("/v1/groups/g").await.expect(200).json()), (json!(11), json!(0)));
+    assert_eq!(committed_and_lag(harness.get("/v1/groups/g").await.expect(200).json()), (json!(11), json!(0)));
 
     // A committed position in a compacted range is valid, and so is one at the end of an empty segment.
     let inside = json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": 5 }] });
@@ -110,11 +105,20 @@ async fn a_commit_in_a_compacted_range_continues_at_the_next_record() {
     member.cursor.clear();
     assert_eq!(places(&member.fetch("max_records=1").await), [(0, 7)]);
     for key in ["a", "b", "c", "e"] {
-        store(key.to_owned()).await;
+        store_key(harness, key.to_owned()).await;
     }
     harness.send(harness.request(Method::POST, "/v1/topics/t/compact")).await.expect(200);
     let rest = member.fetch("").await;
     assert_eq!(places(&rest), [(0, 11), (0, 12), (0, 13), (0, 14)]);
     member.commit().await.expect(200);
-    assert_eq!(lag(harness.get("/v1/groups/g").await.expect(200).json()), (json!(15), json!(0)));
+    assert_eq!(committed_and_lag(harness.get("/v1/groups/g").await.expect(200).json()), (json!(15), json!(0)));
+}
+
+async fn store_key(harness: &crate::harness::Harness, key: String) {
+    let record = json!({ "records": [{ "key": key, "value": key }] });
+    harness.json(Method::POST, "/v1/topics/t/records", &record).await.expect(200);
+}
+
+fn committed_and_lag(group: serde_json::Value) -> (serde_json::Value, serde_json::Value) {
+    (group["offsets"][0]["committed"].clone(), group["offsets"][0]["lag"].clone())
 }

@@ -50,12 +50,7 @@ async fn new_partitions_are_assigned_too() {
 async fn a_join_names_the_topics_that_do_not_exist() {
     let harness = Harness::start(|_| {}).await;
     harness.topic("t").await;
-    let join = |topics: serde_json::Value| {
-        let body = json!({ "topics": topics });
-        let harness = &harness;
-        async move { harness.json(Method::POST, "/v1/groups/g/members", &body).await }
-    };
-    let answer = join(json!(["t", "nowhere", "neither"])).await.expect(404);
+    let answer = join_topics(&harness, json!(["t", "nowhere", "neither"])).await.expect(404);
     let places: Vec<_> =
         answer.json()["errors"].as_array().expect("places").iter().map(|e| e["pointer"].clone()).collect();
     assert_eq!((answer.code().as_str(), json!(places)), ("topic-not-found", json!(["/topics/1", "/topics/2"])));
@@ -65,7 +60,7 @@ async fn a_join_names_the_topics_that_do_not_exist() {
         (json!(["a b"]), "/topics/0"),
         (json!("t"), "/topics"),
     ] {
-        let answer = join(topics).await.expect(422);
+        let answer = join_topics(&harness, topics).await.expect(422);
         assert_eq!(
             (answer.code().as_str(), answer.json()["errors"][0]["pointer"].as_str()),
             ("invalid-field", Some(pointer))
@@ -76,4 +71,9 @@ async fn a_join_names_the_topics_that_do_not_exist() {
     assert_eq!(answer["errors"][0]["pointer"], "/assignor");
     assert!(answer["detail"].as_str().is_some_and(|detail| detail.contains("no assignor module:fair")), "{answer}");
     harness.get("/v1/groups/g").await.expect(404);
+}
+
+async fn join_topics(harness: &Harness, topics: serde_json::Value) -> crate::harness::Answer {
+    let body = json!({ "topics": topics });
+    harness.json(Method::POST, "/v1/groups/g/members", &body).await
 }

@@ -40,14 +40,15 @@ async fn modules_are_listed_page_by_page() {
         put_transform(&harness, name, json!({})).await;
     }
     let first = harness.get("/v1/modules?limit=2").await.expect(200).json();
-    let names = |page: &serde_json::Value| {
-        let modules = page["modules"].as_array().expect("a list").iter();
-        modules.map(|module| module["name"].as_str().expect("a name").to_owned()).collect::<Vec<_>>()
-    };
-    assert_eq!(names(&first), ["a", "b"]);
+    assert_eq!(module_names(&first), ["a", "b"]);
     let cursor = first["next_cursor"].as_str().expect("there is more");
     let rest = harness.get(&format!("/v1/modules?cursor={cursor}")).await.expect(200).json();
-    assert_eq!((names(&rest), &rest["next_cursor"]), (vec!["c".to_owned()], &json!(null)));
+    assert_eq!((module_names(&rest), &rest["next_cursor"]), (vec!["c".to_owned()], &json!(null)));
+}
+
+fn module_names(page: &serde_json::Value) -> Vec<String> {
+    let modules = page["modules"].as_array().expect("a list").iter();
+    modules.map(|module| module["name"].as_str().expect("a name").to_owned()).collect::<Vec<_>>()
 }
 
 #[tokio::test]

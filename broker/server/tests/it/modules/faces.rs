@@ -37,8 +37,7 @@ async fn lines(harness: &Harness, texts: &[&str]) -> Vec<Value> {
 }
 
 async fn execute(harness: &Harness, texts: &[&str]) -> Answer {
-    let record = |text: &&str| json!({ "topic": "t", "key": "k", "value_text": text });
-    let body = json!({ "records": texts.iter().map(record).collect::<Vec<_>>() });
+    let body = json!({ "records": texts.iter().map(|text: &&str| json!({ "topic": "t", "key": "k", "value_text": text })).collect::<Vec<_>>() });
     harness.json(Method::POST, "/v1/transactions/execute", &body).await
 }
 
@@ -134,16 +133,17 @@ async fn a_topic_shows_how_often_murmur2_replaced_its_partitioner() {
     for _ in 0..2 {
         json_produce(&harness, &["v", "w"]).await.expect(200);
     }
-    let wanted = |told: &Value| {
-        assert_eq!(told["count"], 2, "requests, not records: {told}");
-        let reason = told["reason"].as_str().expect("a reason");
-        assert!(reason.starts_with("module p: ") && reason.contains('3'), "{told}");
-    };
-    wanted(&harness.get("/v1/topics/t").await.expect(200).json()["partitioner_fallbacks"]);
-    wanted(&harness.get("/v1/topics").await.expect(200).json()["topics"][0]["partitioner_fallbacks"]);
+    assert_two_fallbacks(&harness.get("/v1/topics/t").await.expect(200).json()["partitioner_fallbacks"]);
+    assert_two_fallbacks(&harness.get("/v1/topics").await.expect(200).json()["topics"][0]["partitioner_fallbacks"]);
     let metrics = harness.get("/metrics").await.expect(200).body;
     let metrics = String::from_utf8(metrics.to_vec()).expect("text");
     assert!(metrics.lines().any(|line| line == "levada_partitioner_fallbacks_total 2"), "{metrics}");
+}
+
+fn assert_two_fallbacks(told: &Value) {
+    assert_eq!(told["count"], 2, "requests, not records: {told}");
+    let reason = told["reason"].as_str().expect("a reason");
+    assert!(reason.starts_with("module p: ") && reason.contains('3'), "{told}");
 }
 
 /// Checks that the problem names the record on which a filter failed.
@@ -158,26 +158,25 @@ async fn a_filters_failed_record_is_reported_in_every_kind_of_read() {
     harness.topic("t").await;
     put_transform(&harness, "f", json!({})).await;
     store(&harness, "t", &["one", "drop", "trap", "deadline", "last"]).await;
-    let read = async |query: &str| harness.get(&format!("/v1/topics/t/{query}&filter=module:f")).await;
-    let front = read("partitions/0/records?offset=0").await.expect(200).json();
+    let front = read_filtered(&harness, "partitions/0/records?offset=0").await.expect(200).json();
     assert_eq!((texts(&front["records"]), &front["next_offset"]), (vec!["one".to_owned()], &json!(2)));
-    let failed = read("partitions/0/records?offset=1&wait_ms=30000").await.expect(503).json();
+    let failed = read_filtered(&harness, "partitions/0/records?offset=1&wait_ms=30000").await.expect(503).json();
     names(&failed, "module-failed", 2);
     assert_eq!(failed["next_offset"], 3);
-    names(&read("partitions/0/records?offset=3").await.expect(503).json(), "module-timeout", 3);
-    let behind = read("partitions/0/records?offset=4").await.expect(200).json();
+    names(&read_filtered(&harness, "partitions/0/records?offset=3").await.expect(503).json(), "module-timeout", 3);
+    let behind = read_filtered(&harness, "partitions/0/records?offset=4").await.expect(200).json();
     assert_eq!(texts(&behind["records"]), ["last"], "who knows where it is goes on behind it");
 
-    let front = read("records?from=earliest").await.expect(200).json();
+    let front = read_filtered(&harness, "records?from=earliest").await.expect(200).json();
     assert_eq!(texts(&front["records"]), ["one"]);
     let on = format!("records?from={}", front["cursor"].as_str().expect("a cursor"));
-    let failed = read(&format!("{on}&wait_ms=30000")).await.expect(503).json();
+    let failed = read_filtered(&harness, &format!("{on}&wait_ms=30000")).await.expect(503).json();
     names(&failed, "module-failed", 2);
     let on = format!("records?from={}", failed["cursor"].as_str().expect("a cursor"));
-    let failed = read(&on).await.expect(503).json();
+    let failed = read_filtered(&harness, &on).await.expect(503).json();
     names(&failed, "module-timeout", 3);
     let on = format!("records?from={}", failed["cursor"].as_str().expect("a cursor"));
-    assert_eq!(texts(&read(&on).await.expect(200).json()["records"]), ["last"]);
+    assert_eq!(texts(&read_filtered(&harness, &on).await.expect(200).json()["records"]), ["last"]);
 
     let request = harness.request(Method::GET, "/v1/topics/t/records?from=earliest&filter=module:f");
     let mut stream = harness.stream(request.header("accept", "text/event-stream")).await;
@@ -186,14 +185,12 @@ async fn a_filters_failed_record_is_reported_in_every_kind_of_read() {
         text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it goes on")));
     }
     let events: Vec<_> = text.split("\n\n").filter(|event| event.contains("data: ")).collect();
-    let field = |event: &str, name| event.lines().find_map(|line| line.strip_prefix(name)).expect(name).to_owned();
-    let data = |event| serde_json::from_str::<Value>(&field(event, "data: ")).expect("JSON");
-    assert_eq!((events.len(), &data(events[0])["value_text"]), (4, &json!("one")), "{text}");
-    names(&data(events[1]), "module-failed", 2);
-    names(&data(events[2]), "module-timeout", 3);
+    assert_eq!((events.len(), &event_data(events[0])["value_text"]), (4, &json!("one")), "{text}");
+    names(&event_data(events[1]), "module-failed", 2);
+    names(&event_data(events[2]), "module-timeout", 3);
     // A client that reconnects there continues after the record.
-    let on = format!("records?from={}", field(events[2], "id: "));
-    assert_eq!(texts(&read(&on).await.expect(200).json()["records"]), ["last"]);
+    let on = format!("records?from={}", event_field(events[2], "id: "));
+    assert_eq!(texts(&read_filtered(&harness, &on).await.expect(200).json()["records"]), ["last"]);
 
     let mut client = Client::open(&harness).await;
     client.subscribe(json!({ "from": "earliest", "filter": "module:f" })).await;
@@ -208,6 +205,18 @@ async fn a_filters_failed_record_is_reported_in_every_kind_of_read() {
     client.subscribe(json!({ "cursor": failed["cursor"], "filter": "module:f" })).await;
     client.credit(10).await;
     assert_eq!(texts(&client.until("records").await["records"]), ["last"]);
+}
+
+async fn read_filtered(harness: &Harness, query: &str) -> Answer {
+    harness.get(&format!("/v1/topics/t/{query}&filter=module:f")).await
+}
+
+fn event_field(event: &str, name: &str) -> String {
+    event.lines().find_map(|line| line.strip_prefix(name)).expect(name).to_owned()
+}
+
+fn event_data(event: &str) -> Value {
+    serde_json::from_str::<Value>(&event_field(event, "data: ")).expect("JSON")
 }
 
 #[tokio::test]
@@ -252,16 +261,15 @@ async fn a_subscription_delivers_all_records_before_one_on_which_its_filter_fail
     store(&harness, "t", &["trap"]).await;
     let mut client = Client::open(&harness).await;
     client.subscribe(json!({ "from": "earliest", "filter": "module:f" })).await;
-    let calls = || harness.modules.0.calls.lock().len();
     let mut first = 0;
     for text in before {
         client.credit(1).await;
         assert_eq!(texts(&client.until("records").await["records"]), [text]);
         match text {
-            "a" => first = calls(),
+            "a" => first = call_count(&harness),
             // It reads further records while half of them are sent.
             "c" => {
-                while calls() == first {
+                while call_count(&harness) == first {
                     tokio::task::yield_now().await
                 }
             }
@@ -269,6 +277,10 @@ async fn a_subscription_delivers_all_records_before_one_on_which_its_filter_fail
         }
     }
     names(&client.until("error").await["problem"], "module-failed", 4);
+}
+
+fn call_count(harness: &Harness) -> usize {
+    harness.modules.0.calls.lock().len()
 }
 
 #[tokio::test]

@@ -51,15 +51,21 @@ async fn a_topic_is_read_and_streamed_through_a_filter() {
 #[tokio::test]
 async fn an_invalid_filter_is_rejected_before_anything_is_read() {
     let harness = three_records().await;
-    let read = async |query: &str| harness.get(&format!("/v1/topics/t/partitions/0/records?{query}")).await;
-    assert_eq!(read("filter=f").await.expect(400).code(), "invalid-parameter");
-    assert_eq!(read("filter_config=%7B%7D").await.expect(400).code(), "invalid-parameter");
-    assert_eq!(read("filter=module:none").await.expect(404).code(), "module-not-found");
-    assert_eq!(read("filter=module:f@9").await.expect(404).code(), "module-not-found");
-    assert_eq!(read("filter=module:f&filter_config=7").await.expect(422).code(), "invalid-module-config");
+    assert_eq!(read_partition(&harness, "filter=f").await.expect(400).code(), "invalid-parameter");
+    assert_eq!(read_partition(&harness, "filter_config=%7B%7D").await.expect(400).code(), "invalid-parameter");
+    assert_eq!(read_partition(&harness, "filter=module:none").await.expect(404).code(), "module-not-found");
+    assert_eq!(read_partition(&harness, "filter=module:f@9").await.expect(404).code(), "module-not-found");
+    assert_eq!(
+        read_partition(&harness, "filter=module:f&filter_config=7").await.expect(422).code(),
+        "invalid-module-config"
+    );
     let request = harness.request(http::Method::GET, "/v1/topics/t/partitions/0/records?filter=module:f");
     let batches = harness.send(request.header("accept", "application/vnd.levada.record-batch")).await;
     assert_eq!(batches.expect(400).code(), "invalid-parameter");
+}
+
+async fn read_partition(harness: &Harness, query: &str) -> crate::harness::Answer {
+    harness.get(&format!("/v1/topics/t/partitions/0/records?{query}")).await
 }
 
 #[tokio::test]

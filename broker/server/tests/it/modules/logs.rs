@@ -32,8 +32,7 @@ async fn a_log_stream_continues_with_the_next_version_and_after_a_reconnect() {
     harness.topic("t").await;
     put_transform(&harness, "m", json!({})).await;
     store(&harness, "t", &["a"]).await;
-    let follow = || harness.request(Method::GET, "/v1/modules/m/logs").header("accept", "text/event-stream");
-    let mut stream = harness.stream(follow()).await;
+    let mut stream = harness.stream(follow_request(&harness)).await;
     let mut text = String::new();
     let read = "/v1/topics/t/partitions/0/records?filter=module:m";
     harness.get(read).await.expect(200);
@@ -46,7 +45,7 @@ async fn a_log_stream_continues_with_the_next_version_and_after_a_reconnect() {
         text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it goes on")));
     }
     harness.get(read).await.expect(200);
-    let mut resumed = harness.stream(follow().header("last-event-id", "2.0")).await;
+    let mut resumed = harness.stream(follow_request(&harness).header("last-event-id", "2.0")).await;
     let mut text = String::new();
     while !text.contains("data: {\"") {
         text.push_str(&String::from_utf8_lossy(&resumed.chunk().await.expect("a piece").expect("it goes on")));
@@ -55,7 +54,7 @@ async fn a_log_stream_continues_with_the_next_version_and_after_a_reconnect() {
 
     // New lines of the previous version come before those of the next one.
     harness.get("/v1/topics/t/partitions/0/records?filter=module:m@1").await.expect(200);
-    let mut behind = harness.stream(follow().header("last-event-id", "1.0")).await;
+    let mut behind = harness.stream(follow_request(&harness).header("last-event-id", "1.0")).await;
     let mut rest = String::new();
     while !rest.contains("id: 2.0") {
         rest.push_str(&String::from_utf8_lossy(&behind.chunk().await.expect("a piece").expect("it goes on")));
@@ -71,6 +70,10 @@ async fn a_log_stream_continues_with_the_next_version_and_after_a_reconnect() {
     put_transform(&harness, "m", json!({})).await;
     let missing = harness.request(Method::GET, "/v1/modules/m/logs?version=9").header("accept", "text/event-stream");
     assert_eq!(harness.send(missing).await.expect(404).code(), "module-not-found");
-    let wrong = harness.send(follow().header("last-event-id", "x")).await;
+    let wrong = harness.send(follow_request(&harness).header("last-event-id", "x")).await;
     assert_eq!(wrong.expect(400).code(), "invalid-cursor");
+}
+
+fn follow_request(harness: &Harness) -> reqwest::RequestBuilder {
+    harness.request(Method::GET, "/v1/modules/m/logs").header("accept", "text/event-stream")
 }

@@ -28,13 +28,16 @@ pub(crate) async fn put_transform(harness: &Harness, name: &str, more: Value) ->
 
 /// Stores texts in partition 0, each with a key.
 pub(crate) async fn store(harness: &Harness, topic: &str, texts: &[&str]) {
-    let record = |text: &&str| json!({ "key": "k", "value_text": text, "partition": 0 });
-    let body = json!({ "records": texts.iter().map(record).collect::<Vec<_>>() });
+    let body = json!({ "records": texts.iter().map(|text: &&str| json!({ "key": "k", "value_text": text, "partition": 0 })).collect::<Vec<_>>() });
     harness.json(Method::POST, &format!("/v1/topics/{topic}/records"), &body).await.expect(200);
 }
 
 /// The texts of the records in a response.
 pub(crate) fn texts(records: &Value) -> Vec<String> {
-    let text = |record: &Value| record["value_text"].as_str().expect("a text").to_owned();
-    records.as_array().expect("records").iter().map(text).collect()
+    records
+        .as_array()
+        .expect("records")
+        .iter()
+        .map(|record: &Value| record["value_text"].as_str().expect("a text").to_owned())
+        .collect()
 }

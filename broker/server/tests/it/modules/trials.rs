@@ -95,12 +95,14 @@ async fn a_failed_version_has_an_error() {
     let report = try_out(&harness, json!({ "world": "transform", "topic": "t" })).await.expect(200).json();
     let failed = json!([{ "input": 1, "partition": 0, "offset": 1, "reason": "it trapped" }]);
     assert_eq!((&report["fault"], &report["failed"]), (&json!("it trapped"), &failed));
-    let inputs =
-        |list: &Value| list.as_array().expect("a list").iter().map(|it| it["input"].clone()).collect::<Vec<_>>();
     assert_eq!(
-        (inputs(&report["verdicts"]), inputs(&report["outputs"])),
+        (inputs_of(&report["verdicts"]), inputs_of(&report["outputs"])),
         (vec![json!(0), json!(2)], vec![json!(0), json!(2)])
     );
+}
+
+fn inputs_of(list: &Value) -> Vec<Value> {
+    list.as_array().expect("a list").iter().map(|it| it["input"].clone()).collect::<Vec<_>>()
 }
 
 #[tokio::test]

@@ -193,24 +193,19 @@ async fn a_dry_run_of_a_document_stores_nothing() {
 async fn errors_of_a_document_have_pointers() {
     let harness = Harness::start(|_| {}).await;
     topics(&harness).await;
-    let with = |field: &str, value: Value| {
-        let mut wanted = document("in", "out", json!([]));
-        wanted[field] = value;
-        wanted
-    };
     for (wanted, pointer) in [
         (document("none", "out", json!([])), "/sources/0/topic"),
         (document("in", "none", json!([])), "/sink/topic"),
         (document("in", "out", json!([{ "transform": { "module": "none" } }])), "/steps/0/transform/module"),
-        (with("sources", json!([])), "/sources"),
-        (with("group_by", json!("key")), "/group_by"),
-        (with("window", json!({ "session": { "gap_ms": 1, "grace_ms": 0 } })), "/window"),
-        (with("aggregate", json!({})), "/aggregate"),
-        (with("emit", json!("final")), "/emit"),
-        (with("idle_ms", json!(1)), "/idle_ms"),
-        (with("colour", json!(1)), "/colour"),
-        (with("from", json!("earliest")), "/from"),
-        (with("on_error", json!({ "attempts": 0 })), "/on_error/attempts"),
+        (document_with("sources", json!([])), "/sources"),
+        (document_with("group_by", json!("key")), "/group_by"),
+        (document_with("window", json!({ "session": { "gap_ms": 1, "grace_ms": 0 } })), "/window"),
+        (document_with("aggregate", json!({})), "/aggregate"),
+        (document_with("emit", json!("final")), "/emit"),
+        (document_with("idle_ms", json!(1)), "/idle_ms"),
+        (document_with("colour", json!(1)), "/colour"),
+        (document_with("from", json!("earliest")), "/from"),
+        (document_with("on_error", json!({ "attempts": 0 })), "/on_error/attempts"),
     ] {
         let refused = put(&harness, "p", &wanted).await.expect(422).json();
         assert_eq!((&refused["code"], &refused["errors"][0]["pointer"]), (&json!("invalid-field"), &json!(pointer)));
@@ -220,4 +215,10 @@ async fn errors_of_a_document_have_pointers() {
     assert_eq!(twice.json()["errors"][0]["pointer"], "/sink");
     let both = document("no ne", "o ut", json!([]));
     assert_eq!(put(&harness, "p", &both).await.expect(422).json()["errors"].as_array().map(Vec::len), Some(2));
+}
+
+fn document_with(field: &str, value: Value) -> Value {
+    let mut wanted = document("in", "out", json!([]));
+    wanted[field] = value;
+    wanted
 }

@@ -98,33 +98,37 @@ async fn a_read_of_batches_begins_with_the_one_that_contains_the_offset() {
 async fn invalid_batches_are_rejected_and_nothing_is_stored() {
     let harness = Harness::start(|_| {}).await;
     harness.topic("t").await;
-    let changed = |at: usize, byte: u8| {
-        let mut batch = plain();
-        batch[at] ^= byte;
-        batch
-    };
     let cut = plain()[..plain().len() - 1].to_vec();
-    let with_flag = |flag: u8| sealed(changed(ATTRIBUTES_AT + 1, flag));
     for (what, bytes) in [
         ("nothing", Vec::new()),
         ("a cut batch", cut.clone()),
-        ("a wrong CRC", changed(RECORDS_AT, 1)),
-        ("a wrong count", sealed(changed(RECORD_COUNT_AT + 3, 1))),
-        ("a huge count", sealed(changed(RECORD_COUNT_AT, 0x7f))),
-        ("a longer length than there are bytes", changed(8, 0x7f)),
-        ("a negative length", changed(8, 0x80)),
-        ("another magic", changed(16, 3)),
+        ("a wrong CRC", with_flipped_bits(RECORDS_AT, 1)),
+        ("a wrong count", sealed(with_flipped_bits(RECORD_COUNT_AT + 3, 1))),
+        ("a huge count", sealed(with_flipped_bits(RECORD_COUNT_AT, 0x7f))),
+        ("a longer length than there are bytes", with_flipped_bits(8, 0x7f)),
+        ("a negative length", with_flipped_bits(8, 0x80)),
+        ("another magic", with_flipped_bits(16, 3)),
         ("a control batch", with_flag(0x20)),
         ("a transactional batch", with_flag(0x10)),
         ("an unknown compression", with_flag(0x07)),
         ("records that are not gzip", with_flag(0x01)),
-        ("a good batch and a bad one", [plain(), changed(RECORDS_AT, 1)].concat()),
+        ("a good batch and a bad one", [plain(), with_flipped_bits(RECORDS_AT, 1)].concat()),
         ("a good batch and rubbish", [plain(), b"rubbish".to_vec()].concat()),
     ] {
         let answer = send(&harness, "?partition=0", bytes).await.expect(422);
         assert_eq!(answer.code(), "invalid-batch", "{what}");
     }
     assert_eq!(count(&harness, "t").await, 0);
+}
+
+fn with_flipped_bits(at: usize, byte: u8) -> Vec<u8> {
+    let mut batch = plain();
+    batch[at] ^= byte;
+    batch
+}
+
+fn with_flag(flag: u8) -> Vec<u8> {
+    sealed(with_flipped_bits(ATTRIBUTES_AT + 1, flag))
 }
 
 /// Tiny batches that declare large counts and sizes.
@@ -158,9 +162,8 @@ async fn batches_need_a_partition_and_contain_their_producer() {
     assert_eq!(send(&harness, "", plain()).await.expect(400).code(), "invalid-parameter");
     assert_eq!(send(&harness, "?partition=2", plain()).await.expect(422).code(), "invalid-record");
     send(&harness, "?partition=0&results=all", plain()).await.expect(400);
-    let request = || harness.request(Method::POST, "/v1/topics/t/records?partition=0").header("content-type", MEDIA);
-    harness.send(request().header("idempotency-key", "1").body(plain())).await.expect(400);
-    harness.send(request().header("expected-offset", "1").body(plain())).await.expect(412);
+    harness.send(batches_request(&harness).header("idempotency-key", "1").body(plain())).await.expect(400);
+    harness.send(batches_request(&harness).header("expected-offset", "1").body(plain())).await.expect(412);
     let producer = harness.json(Method::POST, "/v1/producers", &json!({})).await.expect(200).json();
     let id = ProducerId(producer["producer_id"].as_i64().expect("an id"));
     let new = NewBatch { producer: Some((id, ProducerEpoch(0), Sequence(0))), ..NewBatch::default() };
@@ -169,6 +172,10 @@ async fn batches_need_a_partition_and_contain_their_producer() {
     let again = send(&harness, "?partition=0", numbered).await.expect(200).json();
     assert_eq!((&again["duplicate"], &again["records"][0]["offset"]), (&json!(true), &json!(0)));
     send(&harness, "?partition=0&acks=none", plain()).await.expect(202);
+}
+
+fn batches_request(harness: &Harness) -> reqwest::RequestBuilder {
+    harness.request(Method::POST, "/v1/topics/t/records?partition=0").header("content-type", MEDIA)
 }
 
 #[tokio::test]

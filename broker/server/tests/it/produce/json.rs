@@ -110,10 +110,9 @@ async fn json_that_is_not_utf8_is_rejected_with_line_and_column() {
 async fn deep_json_is_rejected_quickly() {
     let harness = Harness::start(|_| {}).await;
     harness.topic("t").await;
-    let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
-    store(&harness, "t", &[&nested(128)]).await;
+    store(&harness, "t", &[&nested_arrays(128)]).await;
     for depth in [129, 100_000] {
-        let body = format!("{{\"records\":[{{\"value\":{}}}]}}", nested(depth));
+        let body = format!("{{\"records\":[{{\"value\":{}}}]}}", nested_arrays(depth));
         let answer = produce(&harness, "t", body).await.expect(422);
         assert_eq!(answer.json()["errors"][0]["pointer"], "/records/0/value");
     }
@@ -122,7 +121,11 @@ async fn deep_json_is_rejected_quickly() {
     // The JSON reader of this test stops at a depth of 128 for the whole response, so only the value is checked.
     let answer = harness.stream(harness.request(Method::GET, "/v1/topics/t/partitions/0/records")).await;
     let text = answer.text().await.expect("a whole body");
-    assert!(text.contains(&format!("\"value\":{},", nested(128))), "{text}");
+    assert!(text.contains(&format!("\"value\":{},", nested_arrays(128))), "{text}");
+}
+
+fn nested_arrays(depth: usize) -> String {
+    format!("{}{}", "[".repeat(depth), "]".repeat(depth))
 }
 
 #[tokio::test]
@@ -158,18 +161,18 @@ async fn acks_determine_when_the_response_is_sent() {
     let harness = Harness::start(|_| {}).await;
     topic(&harness, "t", 1, json!({})).await;
     topic(&harness, "two", 1, json!({ "min.insync.replicas": 2 })).await;
-    let send = |topic: &'static str, acks: &'static str| {
-        let path = format!("/v1/topics/{topic}/records?acks={acks}");
-        let harness = &harness;
-        async move { harness.json(Method::POST, &path, &json!({ "records": [{ "value": 1 }] })).await }
-    };
-    assert_eq!(send("t", "all").await.expect(200).json()["records"][0]["offset"], 0);
-    assert_eq!(send("t", "leader").await.expect(200).json()["records"][0]["offset"], 1);
-    let answer = send("t", "none").await.expect(202).json();
+    assert_eq!(send_with_acks(&harness, "t", "all").await.expect(200).json()["records"][0]["offset"], 0);
+    assert_eq!(send_with_acks(&harness, "t", "leader").await.expect(200).json()["records"][0]["offset"], 1);
+    let answer = send_with_acks(&harness, "t", "none").await.expect(202).json();
     assert_eq!((&answer["records"][0]["partition"], answer["records"][0].get("offset")), (&json!(0), None));
-    assert_eq!(send("two", "all").await.expect(503).code(), "not-enough-replicas");
-    send("two", "leader").await.expect(200);
-    send("t", "some").await.expect(400);
+    assert_eq!(send_with_acks(&harness, "two", "all").await.expect(503).code(), "not-enough-replicas");
+    send_with_acks(&harness, "two", "leader").await.expect(200);
+    send_with_acks(&harness, "t", "some").await.expect(400);
+}
+
+async fn send_with_acks(harness: &Harness, topic: &'static str, acks: &'static str) -> crate::harness::Answer {
+    let path = format!("/v1/topics/{topic}/records?acks={acks}");
+    harness.json(Method::POST, &path, &json!({ "records": [{ "value": 1 }] })).await
 }
 
 #[tokio::test]
@@ -207,15 +210,19 @@ async fn headers_and_timestamps_are_read_as_they_were_sent() {
 async fn many_invalid_records_are_counted_and_the_first_ones_listed() {
     let harness = Harness::start(|_| {}).await;
     harness.topic("t").await;
-    let records = |record: Value, count: usize| json!({ "records": vec![record; count] }).to_string();
-    let lost = produce(&harness, "t", records(json!({ "value": 1, "partition": 9 }), 5_000)).await.expect(422).json();
+    let lost =
+        produce(&harness, "t", repeated_records(json!({ "value": 1, "partition": 9 }), 5_000)).await.expect(422).json();
     assert_eq!(lost["errors"].as_array().map(Vec::len), Some(100));
     assert_eq!(lost["errors"][99]["pointer"], "/records/99/partition");
     assert!(lost["detail"].as_str().is_some_and(|detail| detail.contains("5000")), "{}", lost["detail"]);
     let late = json!({ "value": 1, "timestamp": 9_007_199_254_740_991_u64 });
-    let late = produce(&harness, "t", records(late, 1)).await.expect(422).json();
+    let late = produce(&harness, "t", repeated_records(late, 1)).await.expect(422).json();
     assert_eq!(late["errors"][0]["pointer"], "/records/0/timestamp");
     assert_eq!(count(&harness, "t").await, 0);
+}
+
+fn repeated_records(record: Value, count: usize) -> String {
+    json!({ "records": vec![record; count] }).to_string()
 }
 
 #[tokio::test]

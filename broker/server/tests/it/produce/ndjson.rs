@@ -67,7 +67,6 @@ async fn an_invalid_line_is_rejected_with_its_number_and_the_others_are_stored()
     let answer = harness.body(Method::POST, PATH, MEDIA, sent.join("\n")).await.expect(200);
     assert_eq!(answer.header("content-type"), MEDIA);
     let answers = lines(&answer.body);
-    let told = |answer: &Value| (answer["line"].clone(), answer["problem"]["code"].clone());
     let expected = [
         (json!(1), json!(null)),
         (json!(2), json!("invalid-json")),
@@ -77,7 +76,13 @@ async fn an_invalid_line_is_rejected_with_its_number_and_the_others_are_stored()
         (json!(8), json!("record-too-large")),
         (json!(9), json!(null)),
     ];
-    assert_eq!(answers[..7].iter().map(told).collect::<Vec<_>>(), expected);
+    assert_eq!(
+        answers[..7]
+            .iter()
+            .map(|answer: &Value| (answer["line"].clone(), answer["problem"]["code"].clone()))
+            .collect::<Vec<_>>(),
+        expected
+    );
     assert_eq!(answers[1]["problem"]["detail"], "EOF while parsing a value at column 9");
     assert_eq!(answers[4]["problem"]["errors"][0]["pointer"], "/vlaue");
     assert_eq!(answers[7..], [json!({ "done": true, "accepted": 3, "refused": 4 })]);
@@ -239,16 +244,17 @@ async fn a_compressed_stream_is_decompressed_while_it_arrives() {
     let mut gzip = GzEncoder::new(Vec::new(), flate2::Compression::default());
     gzip.write_all(sent.as_bytes()).expect("packed");
     let packed = gzip.finish().expect("packed");
-    let post = |body: Vec<u8>| {
-        let request = harness.request(Method::POST, &format!("{PATH}?results=none")).header("content-type", MEDIA);
-        harness.send(request.header("content-encoding", "gzip").body(body))
-    };
-    let answer = post(packed.clone()).await.expect(200);
+    let answer = post_gzip(&harness, packed.clone()).await.expect(200);
     assert_eq!(answer.json(), json!({ "done": true, "accepted": 5000, "refused": 0 }));
-    let cut = post(packed[..packed.len() / 2].to_vec()).await.expect(200).json();
+    let cut = post_gzip(&harness, packed[..packed.len() / 2].to_vec()).await.expect(200).json();
     assert_eq!((&cut["done"], &cut["problem"]["code"]), (&json!(false), &json!("invalid-body")));
     let stored = count(&harness, "t").await - 5000;
     assert_eq!(cut["accepted"], stored, "what the answer says is what is stored");
+}
+
+async fn post_gzip(harness: &Harness, body: Vec<u8>) -> crate::harness::Answer {
+    let request = harness.request(Method::POST, &format!("{PATH}?results=none")).header("content-type", MEDIA);
+    harness.send(request.header("content-encoding", "gzip").body(body)).await
 }
 
 #[tokio::test]

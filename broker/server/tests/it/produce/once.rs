@@ -19,22 +19,23 @@ async fn a_request_with_an_idempotency_key_is_stored_once_also_over_restarts_and
     let body = json!({ "records": [{ "value": "a", "headers": [["Msg-Id", "1"]] }, { "value": "b" }] });
     let first = harness.send(with_key(&harness, "t", "1", &body)).await.expect(200);
     assert_eq!(first.header("idempotent-replayed"), "");
-    let offsets = |answer: &Answer| {
-        answer.json()["records"].as_array().expect("places").iter().map(|r| r["offset"].clone()).collect::<Vec<_>>()
-    };
     let replay = harness.send(with_key(&harness, "t", "1", &body)).await.expect(200);
-    assert_eq!((replay.header("idempotent-replayed"), offsets(&replay)), ("true", offsets(&first)));
+    assert_eq!((replay.header("idempotent-replayed"), stored_offsets(&replay)), ("true", stored_offsets(&first)));
     let harness = harness.restart(|_| {}).await;
     let replay = harness.send(with_key(&harness, "t", "1", &body)).await.expect(200);
-    assert_eq!((replay.header("idempotent-replayed"), offsets(&replay)), ("true", offsets(&first)));
+    assert_eq!((replay.header("idempotent-replayed"), stored_offsets(&replay)), ("true", stored_offsets(&first)));
     let all = json!({ "offsets": [{ "partition": 0, "before": 2 }] });
     harness.json(Method::POST, "/v1/topics/t/truncate", &all).await.expect(200);
     let harness = harness.restart(|_| {}).await;
     let replay = harness.send(with_key(&harness, "t", "1", &body)).await.expect(200);
-    assert_eq!((replay.header("idempotent-replayed"), offsets(&replay)), ("true", offsets(&first)));
+    assert_eq!((replay.header("idempotent-replayed"), stored_offsets(&replay)), ("true", stored_offsets(&first)));
     let similar = json!({ "records": [{ "value": "c", "headers": [["Orig-Msg-Id", "1"], ["Idempotency-Key", "1"]] }] });
     harness.json(Method::POST, "/v1/topics/t/records", &similar).await.expect(200);
     assert_eq!(count(&harness, "t").await, 3, "a record's header is no key");
+}
+
+fn stored_offsets(answer: &Answer) -> Vec<Value> {
+    answer.json()["records"].as_array().expect("places").iter().map(|r| r["offset"].clone()).collect::<Vec<_>>()
 }
 
 #[tokio::test]
@@ -44,15 +45,16 @@ async fn an_idempotency_key_with_another_request_is_rejected() {
     harness.send(with_key(&harness, "t", "1", &json!({ "records": [{ "value": 1 }] }))).await.expect(200);
     let other = harness.send(with_key(&harness, "t", "1", &json!({ "records": [{ "value": 2 }] }))).await.expect(422);
     assert_eq!(other.code(), "idempotency-key-reused");
-    let raw = |key: &str, value: &'static str| {
-        harness.request(Method::POST, &format!("/v1/topics/t/raw?key={key}")).header("idempotency-key", "2").body(value)
-    };
-    harness.send(raw("k", "v")).await.expect(200);
-    let replay = harness.send(raw("k", "v").header("traceparent", "00-1-1-00")).await.expect(200);
+    harness.send(raw_request(&harness, "k", "v")).await.expect(200);
+    let replay = harness.send(raw_request(&harness, "k", "v").header("traceparent", "00-1-1-00")).await.expect(200);
     assert_eq!(replay.header("idempotent-replayed"), "true");
     assert_eq!(replay.json().get("duplicate"), None);
-    assert_eq!(harness.send(raw("k", "w")).await.expect(422).code(), "idempotency-key-reused");
+    assert_eq!(harness.send(raw_request(&harness, "k", "w")).await.expect(422).code(), "idempotency-key-reused");
     assert_eq!(count(&harness, "t").await, 2);
+}
+
+fn raw_request(harness: &Harness, key: &str, value: &'static str) -> RequestBuilder {
+    harness.request(Method::POST, &format!("/v1/topics/t/raw?key={key}")).header("idempotency-key", "2").body(value)
 }
 
 fn numbered(harness: &Harness, producer: &Value, sequence: u64, values: &[u64]) -> RequestBuilder {
@@ -129,21 +131,22 @@ async fn a_wrong_expected_offset_stores_nothing() {
     let harness = Harness::start(|_| {}).await;
     harness.topic("t").await;
     topic(&harness, "two", 2, json!({})).await;
-    let send = |topic: &str, expected: &str, record: Value| {
-        let request = harness.request(Method::POST, &format!("/v1/topics/{topic}/records"));
-        request.header("expected-offset", expected).json(&json!({ "records": [record] }))
-    };
-    harness.send(send("t", "0", json!({ "value": 1 }))).await.expect(200);
-    let answer = harness.send(send("t", "0", json!({ "value": 2 }))).await.expect(412);
+    harness.send(request_expecting(&harness, "t", "0", json!({ "value": 1 }))).await.expect(200);
+    let answer = harness.send(request_expecting(&harness, "t", "0", json!({ "value": 2 }))).await.expect(412);
     assert_eq!((answer.code().as_str(), answer.json()["next_offset"].as_u64()), ("offset-mismatch", Some(1)));
-    harness.send(send("t", "1", json!({ "value": 2 }))).await.expect(200);
-    harness.send(send("two", "0", json!({ "value": 1 }))).await.expect(422);
-    harness.send(send("two", "0", json!({ "value": 1, "partition": 1 }))).await.expect(200);
-    harness.send(send("t", "x", json!({ "value": 1 }))).await.expect(400);
+    harness.send(request_expecting(&harness, "t", "1", json!({ "value": 2 }))).await.expect(200);
+    harness.send(request_expecting(&harness, "two", "0", json!({ "value": 1 }))).await.expect(422);
+    harness.send(request_expecting(&harness, "two", "0", json!({ "value": 1, "partition": 1 }))).await.expect(200);
+    harness.send(request_expecting(&harness, "t", "x", json!({ "value": 1 }))).await.expect(400);
     let raw = harness.request(Method::POST, "/v1/topics/t/raw").header("expected-offset", "0").body("1");
     harness.send(raw).await.expect(412);
     assert_eq!(read(&harness, "t", 0, "").await["records"][1]["value"], 2);
     assert_eq!(count(&harness, "t").await, 2);
+}
+
+fn request_expecting(harness: &Harness, topic: &str, expected: &str, record: Value) -> RequestBuilder {
+    let request = harness.request(Method::POST, &format!("/v1/topics/{topic}/records"));
+    request.header("expected-offset", expected).json(&json!({ "records": [record] }))
 }
 
 #[tokio::test]
@@ -162,14 +165,16 @@ async fn a_repeated_request_gets_its_first_response_after_its_topic_changed() {
         topic(&harness, &name, 2, json!({})).await;
         let soon = SystemClock.now().0 + 600_000;
         let body = json!({ "records": [{ "partition": 1, "value": "paid", "timestamp": soon }] });
-        let keyed = || with_key(&harness, &name, "order-1", &body);
         let raw = || {
             let path = format!("/v1/topics/{name}/raw?partition=1");
             harness.request(Method::POST, &path).header("idempotency-key", "order-2").body("paid")
         };
-        let first = [harness.send(keyed()).await.expect(200).json(), harness.send(raw()).await.expect(200).json()];
+        let first = [
+            harness.send(with_key(&harness, &name, "order-1", &body)).await.expect(200).json(),
+            harness.send(raw()).await.expect(200).json(),
+        ];
         harness.json(Method::PATCH, &format!("/v1/topics/{name}"), &change).await.expect(200);
-        for (request, first) in [keyed(), raw()].into_iter().zip(first) {
+        for (request, first) in [with_key(&harness, &name, "order-1", &body), raw()].into_iter().zip(first) {
             let again = harness.send(request).await.expect(200);
             assert_eq!((again.json(), again.header("idempotent-replayed")), (first, "true"), "{change}");
         }

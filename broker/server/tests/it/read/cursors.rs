@@ -34,17 +34,18 @@ async fn a_topic_with_the_maximum_number_of_partitions_is_read_with_cursors() {
     let harness = Harness::start(|_| {}).await;
     let new = json!({ "name": "t", "partitions": PARTITIONS_MAX, "config": { "durability": "page-cache" } });
     harness.json(Method::POST, "/v1/topics", &new).await.expect(201);
-    let store = async |value: u32| {
-        let records: Vec<Value> =
-            (0..PARTITIONS_MAX).step_by(100).map(|at| json!({ "value": value, "partition": at })).collect();
-        harness.json(Method::POST, "/v1/topics/t/records", &json!({ "records": records })).await.expect(200);
-    };
-    store(1).await;
+    store_in_many_partitions(&harness, 1).await;
     let first = harness.get("/v1/topics/t/records?from=earliest").await.expect(200).json();
     assert_eq!(first["records"].as_array().map(Vec::len), Some(100));
-    store(2).await;
+    store_in_many_partitions(&harness, 2).await;
     let cursor = first["cursor"].as_str().expect("a cursor");
     let rest = harness.get(&format!("/v1/topics/t/records?from={cursor}")).await.expect(200).json();
     let records = rest["records"].as_array().expect("records");
     assert!(records.len() == 100 && records.iter().all(|record| record["value"] == 2), "{}", records.len());
+}
+
+async fn store_in_many_partitions(harness: &Harness, value: u32) {
+    let records: Vec<Value> =
+        (0..PARTITIONS_MAX).step_by(100).map(|at| json!({ "value": value, "partition": at })).collect();
+    harness.json(Method::POST, "/v1/topics/t/records", &json!({ "records": records })).await.expect(200);
 }

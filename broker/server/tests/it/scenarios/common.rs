@@ -111,13 +111,16 @@ fn method_of(name: &str) -> Method {
 
 /// A path with valid values for its parameters.
 fn filled(template: &str) -> String {
-    let fill = |segment: &str| match segment {
+    template.split('/').map(fill_segment).collect::<Vec<_>>().join("/")
+}
+
+fn fill_segment(segment: &str) -> String {
+    match segment {
         "{partition}" | "{offset}" | "{version}" => "0".to_owned(),
         "{transaction}" => "0-0-0".to_owned(),
         parameter if parameter.starts_with('{') => "common".to_owned(),
         literal => literal.to_owned(),
-    };
-    template.split('/').map(fill).collect::<Vec<_>>().join("/")
+    }
 }
 
 /// The first media type of the operation's body, if it has one.

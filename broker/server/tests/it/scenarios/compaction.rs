@@ -10,8 +10,7 @@ use crate::produce::{store, topic};
 pub(crate) async fn run(harness: &Harness) {
     topic(harness, "compacted", 2, json!({ "cleanup.policy": "compact" })).await;
     let done = compact(harness, "compacted", "").await.expect(200).json();
-    let empty = |partition: u32| json!({ "partition": partition, "before_bytes": 0, "after_bytes": 0, "before_records": 0, "after_records": 0 });
-    assert_eq!(done, json!({ "partitions": [empty(0), empty(1)] }));
+    assert_eq!(done, json!({ "partitions": [empty_result(0), empty_result(1)] }));
     let asked = compact(harness, "compacted", "?wait_ms=0").await.expect(202).json();
     assert_eq!(asked, json!({ "partitions": [] }), "it is only asked for");
     compact(harness, "compacted", "?wait_ms=9007199254740992").await.expect(200);
@@ -27,6 +26,10 @@ pub(crate) async fn run(harness: &Harness) {
     let refused = harness.json(Method::PATCH, "/v1/topics/not-compacted", &policy).await.expect(409);
     assert_eq!(refused.code(), "keyless-records");
     assert_eq!(refused.json()["errors"][0]["pointer"], "/config/cleanup.policy");
+}
+
+fn empty_result(partition: u32) -> serde_json::Value {
+    json!({ "partition": partition, "before_bytes": 0, "after_bytes": 0, "before_records": 0, "after_records": 0 })
 }
 
 async fn compact(harness: &Harness, topic: &str, query: &str) -> Answer {

@@ -98,12 +98,12 @@ async fn members_come_and_go(harness: &Harness) {
         let path = format!("{member}/commit");
         async move { harness.json(Method::POST, &path, &body).await }
     };
-    let place = |offset: u64| json!({ "topic": "invoices", "partition": 0, "offset": offset });
     commit(json!({ "cursor": fetched["cursor"] })).await.expect(200);
-    commit(json!({ "offsets": [place(99)] })).await.expect(422);
+    commit(json!({ "offsets": [invoice_position(99)] })).await.expect(422);
     commit(json!({ "offsets": [{ "topic": "orders", "partition": 0, "offset": 0 }] })).await.expect(409);
     let reject = |offset: u64| {
-        let (path, body) = (format!("{member}/reject"), json!({ "records": [place(offset)], "reason": "illegible" }));
+        let (path, body) =
+            (format!("{member}/reject"), json!({ "records": [invoice_position(offset)], "reason": "illegible" }));
         async move { harness.json(Method::POST, &path, &body).await }
     };
     let letters = reject(0).await.expect(200).json();
@@ -118,6 +118,10 @@ async fn members_come_and_go(harness: &Harness) {
     harness.delete(replaced.header("location")).await.expect(204);
     harness.delete("/v1/groups/clerks").await.expect(204);
     harness.delete("/v1/groups/clerks").await.expect(404);
+}
+
+fn invoice_position(offset: u64) -> Value {
+    json!({ "topic": "invoices", "partition": 0, "offset": offset })
 }
 
 /// The group is listed and described, and its offsets can be changed only by its members.

@@ -58,18 +58,19 @@ async fn some_records_fail(harness: &Harness) {
 
 /// A body of the other type is rejected, also for a part of the path.
 async fn a_reused_key_is_refused(harness: &Harness) {
-    let send = |records: Value| async move {
-        let request = harness.request(Method::POST, RECORDS).header("idempotency-key", "of-two");
-        harness.send(request.json(&json!({ "records": records }))).await
-    };
-    send(json!([{ "value": 1, "partition": 0 }])).await.expect(200);
+    send_with_key(harness, json!([{ "value": 1, "partition": 0 }])).await.expect(200);
     for other in [
         json!([{ "value": 3, "partition": 0 }]),
         json!([{ "value": 3, "partition": 1 }]),
         json!([{ "value": 2, "partition": 1 }, { "value": 2, "partition": 0 }]),
     ] {
-        assert_eq!(send(other).await.expect(422).code(), "idempotency-key-reused");
+        assert_eq!(send_with_key(harness, other).await.expect(422).code(), "idempotency-key-reused");
     }
+}
+
+async fn send_with_key(harness: &Harness, records: Value) -> Answer {
+    let request = harness.request(Method::POST, RECORDS).header("idempotency-key", "of-two");
+    harness.send(request.json(&json!({ "records": records }))).await
 }
 
 async fn what_is_wrong_is_refused(harness: &Harness) {

@@ -74,16 +74,17 @@ async fn refused_at_creation(harness: &Harness) {
 }
 
 async fn altered(harness: &Harness) {
-    let patch = |body: Value| async move { harness.json(Method::PATCH, "/v1/topics/orders", &body).await };
-    let topic =
-        patch(json!({ "partitions": 5, "config": { "retention.ms": null, "segment.ms": 5 } })).await.expect(200).json();
+    let topic = patch_orders(harness, json!({ "partitions": 5, "config": { "retention.ms": null, "segment.ms": 5 } }))
+        .await
+        .expect(200)
+        .json();
     assert_eq!(
         (&topic["partition_count"], &topic["config"]),
         (&json!(5), &json!({ "durability": "page-cache", "segment.ms": 5 }))
     );
     assert_eq!(topic["effective_config"]["retention.ms"], 14 * 24 * 60 * 60 * 1000_u64);
     // Empty surplus partitions are deleted at once.
-    let topic = patch(json!({ "partitions": 3 })).await.expect(200).json();
+    let topic = patch_orders(harness, json!({ "partitions": 3 })).await.expect(200).json();
     assert_eq!((&topic["partition_count"], topic["partitions"].as_array().map(Vec::len)), (&json!(3), Some(3)));
     for (body, status, code) in [
         (json!({ "partitions": 0 }), 422, "invalid-partition-count"),
@@ -92,24 +93,29 @@ async fn altered(harness: &Harness) {
         (json!({ "name": "b" }), 422, "invalid-field"),
         (json!([]), 422, "invalid-field"),
     ] {
-        assert_eq!(patch(body.clone()).await.expect(status).code(), code, "{body}");
+        assert_eq!(patch_orders(harness, body.clone()).await.expect(status).code(), code, "{body}");
     }
     let answer = harness.json(Method::PATCH, "/v1/topics/nowhere", &json!({})).await.expect(404);
     assert_eq!(answer.code(), "topic-not-found");
 }
 
+async fn patch_orders(harness: &Harness, body: Value) -> Answer {
+    harness.json(Method::PATCH, "/v1/topics/orders", &body).await
+}
+
 async fn altered_only_at_the_version_that_was_read(harness: &Harness) {
     let etag = harness.get("/v1/topics/orders").await.expect(200).header("etag").to_owned();
-    let patch = |condition: String| async move {
-        let request = harness.request(Method::PATCH, "/v1/topics/orders").header("if-match", condition);
-        harness.send(request.json(&json!({ "config": { "segment.ms": 7 } }))).await
-    };
-    assert_eq!(patch("\"other\"".to_owned()).await.expect(412).code(), "precondition-failed");
-    assert_eq!(patch(format!("W/{etag}")).await.expect(412).code(), "precondition-failed");
-    let changed = patch(format!("\"other\", {etag}")).await.expect(200);
+    assert_eq!(patch_if_match(harness, "\"other\"".to_owned()).await.expect(412).code(), "precondition-failed");
+    assert_eq!(patch_if_match(harness, format!("W/{etag}")).await.expect(412).code(), "precondition-failed");
+    let changed = patch_if_match(harness, format!("\"other\", {etag}")).await.expect(200);
     assert_ne!(changed.header("etag"), etag);
-    patch(etag).await.expect(412);
-    patch("*".to_owned()).await.expect(200);
+    patch_if_match(harness, etag).await.expect(412);
+    patch_if_match(harness, "*".to_owned()).await.expect(200);
+}
+
+async fn patch_if_match(harness: &Harness, condition: String) -> Answer {
+    let request = harness.request(Method::PATCH, "/v1/topics/orders").header("if-match", condition);
+    harness.send(request.json(&json!({ "config": { "segment.ms": 7 } }))).await
 }
 
 async fn truncated(harness: &Harness) {

@@ -51,26 +51,28 @@ async fn offsets_are_taken_and_refused(harness: &Harness) {
 }
 
 async fn whole_ones_are_done_and_refused(harness: &Harness) {
-    let whole =
-        |topic: &str, offsets: Value| json!({ "records": [{ "topic": topic, "value": 1 }], "group_offsets": offsets });
-    let body = whole("ledger", group_offsets("readers", "ledger", 1));
+    let body = execute_body("ledger", group_offsets("readers", "ledger", 1));
     for replayed in ["", "true"] {
         let request = harness.request(Method::POST, EXECUTE).header("idempotency-key", "whole").json(&body);
         assert_eq!(harness.send(request).await.expect(200).header("idempotent-replayed"), replayed);
     }
-    harness.json(Method::POST, EXECUTE, &whole("__consumer_offsets", Value::Null)).await.expect(403);
+    harness.json(Method::POST, EXECUTE, &execute_body("__consumer_offsets", Value::Null)).await.expect(403);
     harness.json(Method::POST, EXECUTE, &json!({})).await.expect(422);
-    harness.json(Method::POST, EXECUTE, &whole("a b", Value::Null)).await.expect(400);
+    harness.json(Method::POST, EXECUTE, &execute_body("a b", Value::Null)).await.expect(400);
     let mut strangers = group_offsets("readers", "ledger", 1);
     strangers["member_id"] = json!("nobody");
     assert_eq!(
-        harness.json(Method::POST, EXECUTE, &whole("ledger", strangers)).await.expect(404).code(),
+        harness.json(Method::POST, EXECUTE, &execute_body("ledger", strangers)).await.expect(404).code(),
         "unknown-member"
     );
     let member = Member::join(harness, "active", &["ledger"]).await;
-    let beside = whole("ledger", group_offsets("active", "ledger", 1));
+    let beside = execute_body("ledger", group_offsets("active", "ledger", 1));
     assert_eq!(harness.json(Method::POST, EXECUTE, &beside).await.expect(409).code(), "group-not-empty");
     member.leave().await.expect(204);
+}
+
+fn execute_body(topic: &str, offsets: Value) -> Value {
+    json!({ "records": [{ "topic": topic, "value": 1 }], "group_offsets": offsets })
 }
 
 async fn zombies_are_refused(harness: &Harness) {

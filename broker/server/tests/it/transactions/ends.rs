@@ -210,12 +210,8 @@ async fn an_unexpected_body_is_ignored() {
 #[tokio::test]
 async fn the_id_and_timeout_of_a_new_producer_are_checked() {
     let harness = Harness::start(|_| {}).await;
-    let ask = |body: Value| {
-        let harness = &harness;
-        async move { harness.json(Method::POST, "/v1/producers", &body).await }
-    };
     for timeout in [Value::Null, json!(100), json!(60_000), json!(900_000)] {
-        ask(json!({ "transactional_id": "p", "timeout_ms": timeout })).await.expect(200);
+        create_producer(&harness, json!({ "transactional_id": "p", "timeout_ms": timeout })).await.expect(200);
     }
     for (body, pointer) in [
         (json!({ "transactional_id": "p", "timeout_ms": 99 }), "/timeout_ms"),
@@ -231,14 +227,18 @@ async fn the_id_and_timeout_of_a_new_producer_are_checked() {
         (json!({ "transactional_id": 7 }), "/transactional_id"),
         (json!({ "transactional_id": "p", "epoch": 1 }), "/epoch"),
     ] {
-        let refused = ask(body.clone()).await.expect(422);
+        let refused = create_producer(&harness, body.clone()).await.expect(422);
         assert_eq!(
             (refused.code().as_str(), &refused.json()["errors"][0]["pointer"]),
             ("invalid-field", &json!(pointer)),
             "{body}"
         );
     }
-    ask(json!({ "transactional_id": "é".repeat(255) })).await.expect(200);
+    create_producer(&harness, json!({ "transactional_id": "é".repeat(255) })).await.expect(200);
+}
+
+async fn create_producer(harness: &Harness, body: Value) -> crate::harness::Answer {
+    harness.json(Method::POST, "/v1/producers", &body).await
 }
 
 #[tokio::test]

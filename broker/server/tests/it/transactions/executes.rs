@@ -105,10 +105,9 @@ async fn an_error_rejects_the_whole_request_and_has_a_pointer() {
     harness.topic("a").await;
     topic(&harness, "b", 1, json!({ "max.message.bytes": 10, "cleanup.policy": "compact" })).await;
     let well = json!({ "topic": "a", "value": 1 });
-    let records = |records: Value| json!({ "records": records });
     for (body, status, code, pointer) in [
         (
-            records(
+            records_body(
                 json!([well, { "topic": "b", "key": "k", "value": 1 }, { "topic": "b", "key": "k", "value_text": "x".repeat(20) }]),
             ),
             413,
@@ -116,23 +115,23 @@ async fn an_error_rejects_the_whole_request_and_has_a_pointer() {
             "/records/2",
         ),
         (
-            records(json!([{ "topic": "b", "key": "k", "value": 1 }, well, { "topic": "b", "value": 1 }])),
+            records_body(json!([{ "topic": "b", "key": "k", "value": 1 }, well, { "topic": "b", "value": 1 }])),
             422,
             "key-required",
             "/records/2/key",
         ),
         (
-            records(json!([well, { "topic": "a", "value": 1, "partition": 7 }])),
+            records_body(json!([well, { "topic": "a", "value": 1, "partition": 7 }])),
             422,
             "invalid-record",
             "/records/1/partition",
         ),
-        (records(json!([well, { "topic": "a b", "value": 1 }])), 400, "invalid-topic-name", "/records/1/topic"),
-        (records(json!([well, { "value": 1 }])), 422, "invalid-field", "/records/1"),
-        (records(json!([well, { "topic": "a" }])), 422, "invalid-field", "/records/1"),
-        (records(json!([well, { "topic": 7, "value": 1 }])), 422, "invalid-field", "/records/1/topic"),
-        (records(json!([well, { "topic": "a", "value": 1, "acks": 1 }])), 422, "invalid-field", "/records/1/acks"),
-        (records(json!({})), 422, "invalid-field", "/records"),
+        (records_body(json!([well, { "topic": "a b", "value": 1 }])), 400, "invalid-topic-name", "/records/1/topic"),
+        (records_body(json!([well, { "value": 1 }])), 422, "invalid-field", "/records/1"),
+        (records_body(json!([well, { "topic": "a" }])), 422, "invalid-field", "/records/1"),
+        (records_body(json!([well, { "topic": 7, "value": 1 }])), 422, "invalid-field", "/records/1/topic"),
+        (records_body(json!([well, { "topic": "a", "value": 1, "acks": 1 }])), 422, "invalid-field", "/records/1/acks"),
+        (records_body(json!({})), 422, "invalid-field", "/records"),
         (json!({ "records": [well], "transaction": "x" }), 422, "invalid-field", "/transaction"),
         (json!({ "records": [well], "group_offsets": [] }), 422, "invalid-field", "/group_offsets"),
         (json!({ "records": [well], "group_offsets": { "group": "g" } }), 422, "invalid-field", "/group_offsets"),
@@ -166,14 +165,18 @@ async fn an_error_rejects_the_whole_request_and_has_a_pointer() {
         let found = refused.json()["errors"][0]["pointer"].as_str().expect("a pointer").to_owned();
         assert!(found == pointer || (code == "invalid-offset" && found.starts_with(pointer)), "{body}: {found}");
     }
-    let nowhere = records(json!([well, { "topic": "nowhere", "value": 1 }]));
+    let nowhere = records_body(json!([well, { "topic": "nowhere", "value": 1 }]));
     assert_eq!(execute(&harness, &nowhere).await.expect(404).code(), "topic-not-found");
-    let own = records(json!([well, { "topic": "__transaction_state", "value": 1 }]));
+    let own = records_body(json!([well, { "topic": "__transaction_state", "value": 1 }]));
     assert_eq!(execute(&harness, &own).await.expect(403).code(), "internal-topic");
     assert_eq!(committed(&harness, "a").await, [] as [Value; 0]);
     assert_eq!(standing(&harness, "g").await, None);
-    execute(&harness, &records(json!([well]))).await.expect(200);
+    execute(&harness, &records_body(json!([well]))).await.expect(200);
     assert_eq!(committed(&harness, "a").await, [json!(1)], "nothing holds readers up");
+}
+
+fn records_body(records: Value) -> Value {
+    json!({ "records": records })
 }
 
 #[tokio::test]
@@ -184,20 +187,21 @@ async fn a_member_commits_offsets_and_results_atomically() {
     store(&harness, "in", &["1", "2"]).await;
     let mut member = Member::join(&harness, "g", &["in"]).await;
     member.until(|member| member.assignment().len() == 1).await;
-    let with = |member: Value, value: u64| {
-        let mut offsets = group_offsets("g", "in", 2);
-        offsets["member_id"] = member;
-        json!({ "records": [{ "topic": "out", "value": value }], "group_offsets": offsets })
-    };
-    let refused = execute(&harness, &with(json!("nobody"), 1)).await.expect(404);
+    let refused = execute(&harness, &member_body(json!("nobody"), 1)).await.expect(404);
     assert_eq!(
         (refused.code().as_str(), &refused.json()["errors"][0]["pointer"]),
         ("unknown-member", &json!("/group_offsets/member_id"))
     );
-    assert_eq!(execute(&harness, &with(Value::Null, 2)).await.expect(409).code(), "group-not-empty");
+    assert_eq!(execute(&harness, &member_body(Value::Null, 2)).await.expect(409).code(), "group-not-empty");
     assert_eq!((committed(&harness, "out").await, standing(&harness, "g").await), (vec![], None));
-    execute(&harness, &with(json!(member.id), 3)).await.expect(200);
+    execute(&harness, &member_body(json!(member.id), 3)).await.expect(200);
     assert_eq!((committed(&harness, "out").await, standing(&harness, "g").await), (vec![json!(3)], Some(2)));
+}
+
+fn member_body(member: Value, value: u64) -> Value {
+    let mut offsets = group_offsets("g", "in", 2);
+    offsets["member_id"] = member;
+    json!({ "records": [{ "topic": "out", "value": value }], "group_offsets": offsets })
 }
 
 #[tokio::test]

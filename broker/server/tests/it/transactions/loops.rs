@@ -73,14 +73,15 @@ async fn every_record_is_processed_once_despite_crashes_and_restarts() {
         let done = committed(&harness, "out").await;
         assert_eq!(standing(&harness, "g").await.unwrap_or_default(), done.len() as u64, "both or neither");
     }
-    let read = |topic: &'static str| {
-        let path = format!("/v1/topics/{topic}/partitions/0/records?max_records=1000");
-        let harness = &harness;
-        async move { super::values(&harness.get(&path).await.expect(200).json()) }
-    };
-    let expected: Vec<_> = read("in").await.iter().map(|value| json!(value.as_u64().expect("a number") * 2)).collect();
+    let expected: Vec<_> =
+        read_values(&harness, "in").await.iter().map(|value| json!(value.as_u64().expect("a number") * 2)).collect();
     assert_eq!(expected.len(), RECORDS);
-    assert_eq!(read("out").await, expected);
+    assert_eq!(read_values(&harness, "out").await, expected);
+}
+
+async fn read_values(harness: &Harness, topic: &'static str) -> Vec<Value> {
+    let path = format!("/v1/topics/{topic}/partitions/0/records?max_records=1000");
+    super::values(&harness.get(&path).await.expect(200).json())
 }
 
 #[tokio::test]
@@ -90,13 +91,12 @@ async fn a_fenced_producer_and_its_successor_never_both_store_records() {
     harness.topic("out").await;
     store(&harness, "in", 1).await;
     let zombie = begin(&harness, &init(&harness, "doubler").await).await;
-    let out = |value: &'static str| json!([{ "value": value, "partition": 0 }]);
-    harness.send(producing(&harness, &zombie, "out", out("zombie"))).await.expect(200);
+    harness.send(producing(&harness, &zombie, "out", one_record("zombie"))).await.expect(200);
     let offsets = super::group_offsets("g", "in", 1);
     add_offsets(&harness, &zombie, &offsets).await.expect(200);
     // It stalls, and another one replaces it.
     let successor = begin(&harness, &init(&harness, "doubler").await).await;
-    harness.send(producing(&harness, &successor, "out", out("successor"))).await.expect(200);
+    harness.send(producing(&harness, &successor, "out", one_record("successor"))).await.expect(200);
     assert_eq!(end(&harness, &zombie, "commit").await.expect(403).code(), "producer-fenced");
     assert_eq!((standing(&harness, "g").await, committed(&harness, "out").await), (None, vec![] as Vec<Value>));
     add_offsets(&harness, &successor, &offsets).await.expect(200);
@@ -104,6 +104,10 @@ async fn a_fenced_producer_and_its_successor_never_both_store_records() {
     assert_eq!((standing(&harness, "g").await, committed(&harness, "out").await), (Some(1), vec![json!("successor")]));
     let all = harness.get("/v1/topics/out/partitions/0/records?isolation=read_uncommitted").await.expect(200).json();
     assert_eq!(super::values(&all), ["zombie", "successor"].map(Value::from));
+}
+
+fn one_record(value: &'static str) -> Value {
+    json!([{ "value": value, "partition": 0 }])
 }
 
 #[tokio::test]

@@ -83,37 +83,39 @@ async fn an_invalid_request_is_rejected_with_a_pointer_and_changes_nothing() {
     let harness = Harness::start(|_| {}).await;
     with_records(&harness).await;
     let transaction = transaction(&harness, "p").await;
-    let place =
-        |topic: &str, partition: u64, offset: u64| json!({ "topic": topic, "partition": partition, "offset": offset });
-    let of = |offsets: Value| json!({ "group": "g", "offsets": offsets });
-    let well = place("in", 0, 1);
+    let well = position("in", 0, 1);
     for (body, status, code, pointer) in [
-        (of(json!([well, place("nowhere", 0, 0)])), 422, "invalid-offset", "/offsets/1"),
-        (of(json!([place("in", 7, 0)])), 422, "invalid-offset", "/offsets/0"),
-        (of(json!([place("in", 0, 11)])), 422, "invalid-offset", "/offsets/0"),
-        (of(json!([place("a b", 0, 0)])), 422, "invalid-offset", "/offsets/0/topic"),
-        (of(json!([well, well])), 422, "invalid-field", "/offsets/1/partition"),
-        (of(json!([{ "topic": "in", "partition": 0 }])), 422, "invalid-field", "/offsets/0"),
-        (of(json!([{ "topic": "in", "partition": 0, "offset": -1 }])), 422, "invalid-field", "/offsets/0/offset"),
+        (offsets_body(json!([well, position("nowhere", 0, 0)])), 422, "invalid-offset", "/offsets/1"),
+        (offsets_body(json!([position("in", 7, 0)])), 422, "invalid-offset", "/offsets/0"),
+        (offsets_body(json!([position("in", 0, 11)])), 422, "invalid-offset", "/offsets/0"),
+        (offsets_body(json!([position("a b", 0, 0)])), 422, "invalid-offset", "/offsets/0/topic"),
+        (offsets_body(json!([well, well])), 422, "invalid-field", "/offsets/1/partition"),
+        (offsets_body(json!([{ "topic": "in", "partition": 0 }])), 422, "invalid-field", "/offsets/0"),
         (
-            of(json!([{ "topic": "in", "partition": 0, "offset": 9_007_199_254_740_992_u64 }])),
+            offsets_body(json!([{ "topic": "in", "partition": 0, "offset": -1 }])),
             422,
             "invalid-field",
             "/offsets/0/offset",
         ),
         (
-            of(json!([{ "topic": "in", "partition": 4_294_967_296_u64, "offset": 0 }])),
+            offsets_body(json!([{ "topic": "in", "partition": 0, "offset": 9_007_199_254_740_992_u64 }])),
+            422,
+            "invalid-field",
+            "/offsets/0/offset",
+        ),
+        (
+            offsets_body(json!([{ "topic": "in", "partition": 4_294_967_296_u64, "offset": 0 }])),
             422,
             "invalid-field",
             "/offsets/0/partition",
         ),
         (
-            of(json!([{ "topic": "in", "partition": 0, "offset": 1, "metadata": "" }])),
+            offsets_body(json!([{ "topic": "in", "partition": 0, "offset": 1, "metadata": "" }])),
             422,
             "invalid-field",
             "/offsets/0/metadata",
         ),
-        (of(json!({})), 422, "invalid-field", "/offsets"),
+        (offsets_body(json!({})), 422, "invalid-field", "/offsets"),
         (json!({ "group": "g" }), 422, "invalid-field", ""),
         (json!({ "offsets": [well] }), 422, "invalid-field", ""),
         (json!({ "group": "a\nb", "offsets": [well] }), 400, "invalid-group-name", "/group"),
@@ -132,6 +134,14 @@ async fn an_invalid_request_is_rejected_with_a_pointer_and_changes_nothing() {
     harness.body(Method::POST, &path, "text/plain", "{}").await.expect(415);
     end(&harness, &transaction, "commit").await.expect(200);
     assert_eq!(standing(&harness, "g").await, None);
+}
+
+fn position(topic: &str, partition: u64, offset: u64) -> Value {
+    json!({ "topic": topic, "partition": partition, "offset": offset })
+}
+
+fn offsets_body(offsets: Value) -> Value {
+    json!({ "group": "g", "offsets": offsets })
 }
 
 #[tokio::test]

@@ -110,10 +110,6 @@ async fn metrics_count_transactions() {
             timed.advance(60_000).await;
         }
     }
-    let told = async |line: &str| {
-        let page = harness.get("/metrics").await.expect(200);
-        String::from_utf8_lossy(&page.body).lines().any(|told| told == line)
-    };
     for line in [
         "levada_transactions_timed_out_total 1",
         "levada_transactions_begun_total 6",
@@ -121,8 +117,13 @@ async fn metrics_count_transactions() {
         "levada_transactions_aborted_total 2",
         "levada_transactions_open 2",
     ] {
-        crate::ws::client::eventually(async || told(line).await).await;
+        crate::ws::client::eventually(async || has_metric_line(harness, line).await).await;
     }
+}
+
+async fn has_metric_line(harness: &Harness, line: &str) -> bool {
+    let page = harness.get("/metrics").await.expect(200);
+    String::from_utf8_lossy(&page.body).lines().any(|told| told == line)
 }
 
 /// The producer gets an error, too.
@@ -150,8 +151,10 @@ async fn a_transaction_without_an_end_is_aborted_after_its_timeout() {
     assert_eq!(standing(harness, "g").await, Some(1));
 
     timed.advance(6_000).await;
-    let is_over = async || harness.get("/v1/transactions").await.expect(200).json()["transactions"] == json!([]);
-    crate::ws::client::eventually(is_over).await;
+    crate::ws::client::eventually(async || {
+        harness.get("/v1/transactions").await.expect(200).json()["transactions"] == json!([])
+    })
+    .await;
     assert_eq!(committed(harness, "t").await, [json!(1), json!(2)]);
     assert_eq!(standing(harness, "g").await, Some(1));
     assert_eq!(end(harness, &open, "commit").await.expect(409).code(), "transaction-ended");

@@ -49,24 +49,25 @@ async fn all_partitions_and_topics_of_a_transaction_end_together() {
     let harness = Harness::start(|_| {}).await;
     topic(&harness, "t", 3, json!({})).await;
     topic(&harness, "u", 2, json!({})).await;
-    let all = async || {
-        let mut all = Vec::new();
-        for (topic, partitions) in [("t", 3), ("u", 2)] {
-            for partition in 0..partitions {
-                all.extend(values(&read(&harness, topic, partition, "").await));
-            }
-        }
-        all
-    };
     for (how, count) in [("abort", 0), ("commit", 5)] {
         let transaction = transaction(&harness, how).await;
         let records: Vec<_> = (0..3).map(|n| json!({ "value": n, "partition": n })).collect();
         harness.send(producing(&harness, &transaction, "t", json!(records))).await.expect(200);
         harness.send(producing(&harness, &transaction, "u", json!(records[..2]))).await.expect(200);
-        assert_eq!(all().await.len(), 0);
+        assert_eq!(all_values(&harness).await.len(), 0);
         end(&harness, &transaction, how).await.expect(200);
-        assert_eq!(all().await.len(), count);
+        assert_eq!(all_values(&harness).await.len(), count);
     }
+}
+
+async fn all_values(harness: &Harness) -> Vec<Value> {
+    let mut all = Vec::new();
+    for (topic, partitions) in [("t", 3), ("u", 2)] {
+        for partition in 0..partitions {
+            all.extend(values(&read(harness, topic, partition, "").await));
+        }
+    }
+    all
 }
 
 #[tokio::test]
@@ -86,8 +87,7 @@ async fn a_retry_with_a_sequence_is_stored_once_and_needs_no_other_header() {
     };
     let first = send("0", false, &[1, 2]).await.expect(200).json();
     let again = send("0", true, &[1, 2]).await.expect(200).json();
-    let offsets = |answer: &Value| [0, 1].map(|at| answer["records"][at]["offset"].clone());
-    assert_eq!((offsets(&again), &again["duplicate"]), (offsets(&first), &json!(true)));
+    assert_eq!((first_two_offsets(&again), &again["duplicate"]), (first_two_offsets(&first), &json!(true)));
     assert_eq!(first.get("duplicate"), None);
     assert_eq!(send("5", false, &[9]).await.expect(409).json()["expected_sequence"], 2);
     send("2", false, &[3]).await.expect(200);
@@ -102,6 +102,10 @@ async fn a_retry_with_a_sequence_is_stored_once_and_needs_no_other_header() {
     harness.send(fresh.header("producer-sequence", "0")).await.expect(200);
     end(&harness, &transaction, "commit").await.expect(200);
     assert_eq!(committed(&harness, "t").await.len(), 6, "sequences begin anew in each transaction");
+}
+
+fn first_two_offsets(answer: &Value) -> [Value; 2] {
+    [0, 1].map(|at| answer["records"][at]["offset"].clone())
 }
 
 #[tokio::test]
@@ -124,7 +128,6 @@ async fn parameters_that_exclude_transactions_are_rejected() {
     harness.topic("t").await;
     let producer = init(&harness, "p").await;
     let transaction = begin(&harness, &producer).await;
-    let record = || producing(&harness, &transaction, "t", json!([{ "value": 1, "partition": 0 }]));
     for (name, value) in [
         ("idempotency-key", "k"),
         ("producer-id", "999"),
@@ -132,7 +135,10 @@ async fn parameters_that_exclude_transactions_are_rejected() {
         ("producer-sequence", "-1"),
         ("transaction", &transaction),
     ] {
-        let refused = harness.send(record().header(name, value)).await.expect(400);
+        let refused = harness
+            .send(producing(&harness, &transaction, "t", json!([{ "value": 1, "partition": 0 }])).header(name, value))
+            .await
+            .expect(400);
         assert_eq!(refused.code(), "invalid-parameter", "{name}");
         assert!(refused.json()["detail"].as_str().is_some_and(|text| text.to_lowercase().contains(name)), "{name}");
     }

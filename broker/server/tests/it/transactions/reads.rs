@@ -128,12 +128,8 @@ async fn positions_and_ends_depend_on_the_isolation() {
 async fn a_tail_has_the_requested_number_of_records_in_every_kind_of_read() {
     let harness = Harness::start(|_| {}).await;
     mixed(&harness).await;
-    let all = |isolation| match isolation {
-        "read_committed" => vec!["a", "b"],
-        _ => vec!["a", "aborted", "b", "open", "behind"],
-    };
     for (isolation, count) in [("read_committed", 1), ("read_committed", 2), ("read_uncommitted", 3)] {
-        let last = all(isolation);
+        let last = expected_values(isolation);
         let last: Vec<Value> = last[last.len() - count..].iter().map(|value| json!(value)).collect();
         let from = format!("tail:{count}");
         let page = read(&harness, "t", 0, &format!("offset={from}&isolation={isolation}")).await;
@@ -147,6 +143,13 @@ async fn a_tail_has_the_requested_number_of_records_in_every_kind_of_read() {
         let records = socket.records(count).await;
         let records: Vec<_> = records.iter().map(|record| record["value"].clone()).collect();
         assert_eq!(records, last, "{from} of the socket, {isolation}");
+    }
+}
+
+fn expected_values(isolation: &str) -> Vec<&'static str> {
+    match isolation {
+        "read_committed" => vec!["a", "b"],
+        _ => vec!["a", "aborted", "b", "open", "behind"],
     }
 }
 
@@ -190,25 +193,24 @@ async fn a_member_reads_only_committed_records_and_its_lag_counts_no_others() {
     assert_eq!(records.iter().map(|record| &record["value"]).collect::<Vec<_>>(), ["a", "b"]);
     let commit = json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": 5 }] });
     member.commit_as(commit).await.expect(200);
-    let lag = || async { harness.get("/v1/groups/g").await.expect(200).json()["offsets"][0]["lag"].clone() };
-    assert_eq!(lag().await, 0, "what is undecided is not waited for");
+    assert_eq!(group_lag(&harness).await, 0, "what is undecided is not waited for");
     end(&harness, &open, "commit").await.expect(200);
-    assert_eq!(lag().await, 3);
+    assert_eq!(group_lag(&harness).await, 3);
     while records.len() < 4 {
         records.extend(member.fetch("wait_ms=50").await);
     }
     assert_eq!(records[2..].iter().map(|record| &record["value"]).collect::<Vec<_>>(), ["open", "behind"]);
 }
 
+async fn group_lag(harness: &Harness) -> Value {
+    harness.get("/v1/groups/g").await.expect(200).json()["offsets"][0]["lag"].clone()
+}
+
 #[tokio::test]
 async fn stored_batches_include_markers_and_aborted_transactions_are_listed() {
     let harness = Harness::start(|_| {}).await;
     mixed(&harness).await;
-    let get = async |query: &str| {
-        let request = harness.request(Method::GET, &format!("{PARTITION}?{query}")).header("accept", BATCHES);
-        harness.send(request).await.expect(200)
-    };
-    let answer = get("").await;
+    let answer = get_batches(&harness, "").await;
     assert_eq!((answer.header("levada-next-offset"), answer.header("levada-last-stable-offset")), ("5", "5"));
     let aborted: Value = serde_json::from_str(answer.header("levada-aborted-transactions")).expect("JSON");
     assert_eq!(
@@ -216,17 +218,22 @@ async fn stored_batches_include_markers_and_aborted_transactions_are_listed() {
         (&json!(1), &json!(2), Some(1))
     );
     assert!(!answer.body.windows(7).any(|part| part == b"aborted"), "and without its batches");
-    let all = get("isolation=read_uncommitted").await;
+    let all = get_batches(&harness, "isolation=read_uncommitted").await;
     assert_eq!((all.header("levada-next-offset"), all.header("levada-aborted-transactions")), ("7", ""));
     assert!(all.body.windows(7).any(|part| part == b"aborted"));
-    assert_eq!(get("offset=3").await.header("levada-aborted-transactions"), "", "it ended before");
+    assert_eq!(get_batches(&harness, "offset=3").await.header("levada-aborted-transactions"), "", "it ended before");
     // The response has only a marker, and ends at once, too.
     for (offset, next) in [(4, "5"), (2, "5")] {
-        let rest = get(&format!("offset={offset}")).await;
+        let rest = get_batches(&harness, &format!("offset={offset}")).await;
         assert_eq!(rest.header("levada-next-offset"), next);
         let first = rest.body.first_chunk::<8>().map(|base| u64::from_be_bytes(*base));
         assert_eq!(first, Some(offset), "the batch's base offset");
     }
+}
+
+async fn get_batches(harness: &Harness, query: &str) -> crate::harness::Answer {
+    let request = harness.request(Method::GET, &format!("{PARTITION}?{query}")).header("accept", BATCHES);
+    harness.send(request).await.expect(200)
 }
 
 #[tokio::test]

@@ -92,15 +92,13 @@ async fn a_hundred_consecutive_invalid_frames_close_the_socket() {
 #[tokio::test]
 async fn binary_and_too_large_messages_close_the_socket() {
     let harness = Harness::start(|options| options.server.max_body_bytes = 1_000).await;
-    let text = |payload: Vec<u8>, opcode, is_last| Message::Frame(Frame::message(payload, opcode, is_last));
     let (first, on) = (OpCode::Data(Data::Text), OpCode::Data(Data::Continue));
-    let large = || vec![b' '; 600];
     for (messages, code) in [
         (vec![Message::binary(vec![1, 2, 3])], 1003),
-        (vec![text(vec![0xff, 0xfe], first, true)], 1007),
+        (vec![fragment(vec![0xff, 0xfe], first, true)], 1007),
         (vec![Message::text(" ".repeat(1_001))], 1009),
-        (vec![text(large(), first, false), text(large(), on, true)], 1009),
-        (vec![text(vec![b'{'], on, true)], 1002),
+        (vec![fragment(vec![b' '; 600], first, false), fragment(vec![b' '; 600], on, true)], 1009),
+        (vec![fragment(vec![b'{'], on, true)], 1002),
     ] {
         let mut client = Client::open(&harness).await;
         for message in messages {
@@ -109,6 +107,10 @@ async fn binary_and_too_large_messages_close_the_socket() {
         }
         assert_eq!(client.closed().await.expect("a reason").0, code);
     }
+}
+
+fn fragment(payload: Vec<u8>, opcode: OpCode, is_last: bool) -> Message {
+    Message::Frame(Frame::message(payload, opcode, is_last))
 }
 
 #[tokio::test]

@@ -103,9 +103,12 @@ async fn orders(harness: &Harness, partitions: u32) {
 
 async fn committed(harness: &Harness) -> BTreeMap<u64, u64> {
     let group = harness.get("/v1/groups/billing").await.expect(200).json();
-    let number = |offset: &Value, name: &str| offset[name].as_u64().expect("a number");
     let offsets = group["offsets"].as_array().expect("offsets").iter();
-    offsets.map(|offset| (number(offset, "partition"), number(offset, "committed"))).collect()
+    offsets.map(|offset| (number_field(offset, "partition"), number_field(offset, "committed"))).collect()
+}
+
+fn number_field(offset: &Value, name: &str) -> u64 {
+    offset[name].as_u64().expect("a number")
 }
 
 async fn members(harness: &Harness) -> usize {
@@ -154,15 +157,11 @@ async fn no_record_is_lost_or_repeated_while_members_join_and_leave() {
         assert!(peer.until(|peer| peer.assignment().len() == 2).await.is_empty());
     }
     store(&harness, "orders", 100).await;
-    let owned = |peer: &Peer, records: &[Value]| {
-        let owned = peer.assignment();
-        records.iter().all(|record| owned.contains(&record["partition"].as_u64().expect("a number")))
-    };
     let mut seen = Vec::new();
     let shares = [100 - in_partitions(&harness, &two).await, in_partitions(&harness, &two).await];
     for (peer, share) in [&mut one, &mut two].into_iter().zip(shares) {
         let records = peer.take(share).await;
-        assert!(owned(peer, &records));
+        assert!(owns_all(peer, &records));
         seen.extend(records);
         let (answer, _) = peer.commit().await;
         assert_eq!(answer["refused"], json!([]));
@@ -191,13 +190,18 @@ async fn no_record_is_lost_or_repeated_while_members_join_and_leave() {
     for peer in &mut peers {
         let share = in_partitions(&harness, peer).await / 2;
         let records = peer.take(share).await;
-        assert!(owned(peer, &records));
+        assert!(owns_all(peer, &records));
         seen.extend(records);
     }
     let mut places = places(&seen);
     places.sort_unstable();
     places.dedup();
     assert_eq!((seen.len(), places.len()), (200, 200));
+}
+
+fn owns_all(peer: &Peer, records: &[Value]) -> bool {
+    let owned = peer.assignment();
+    records.iter().all(|record| owned.contains(&record["partition"].as_u64().expect("a number")))
 }
 
 /// Number of records in the partitions of a member.

@@ -142,9 +142,8 @@ async fn a_client_that_sends_pings_and_reads_no_pongs_is_disconnected() {
     const PINGS_MAX: usize = 1 << 20;
     let harness = Harness::start(|options| options.server.ws_slow_reader_timeout = Duration::from_millis(200)).await;
     let mut client = Client::open(&harness).await;
-    let ping = || Message::Ping(vec![b'x'; 125].into());
     let mut sent = 0;
-    while sent < PINGS_MAX && client.inner.send(ping()).await.is_ok() {
+    while sent < PINGS_MAX && client.inner.send(Message::Ping(vec![b'x'; 125].into())).await.is_ok() {
         sent += 1;
     }
     assert!(sent < PINGS_MAX, "all {sent} pings were read, and their answers kept");

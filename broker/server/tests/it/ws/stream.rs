@@ -250,16 +250,11 @@ async fn a_subscription_can_deliver_stored_batches() {
 async fn a_position_in_a_compacted_range_continues_at_the_next_record() {
     let harness = Harness::start(|_| {}).await;
     topic(&harness, "t", 1, json!({ "cleanup.policy": "compact" })).await;
-    let compact = async || harness.send(harness.request(Method::POST, "/v1/topics/t/compact")).await.expect(200);
-    let store = async |key: &str| {
-        let record = json!({ "records": [{ "key": key, "value": key }] });
-        harness.json(Method::POST, "/v1/topics/t/records", &record).await.expect(200);
-    };
     for key in ["a", "b", "c", "d", "a", "b", "c", "a", "b", "c"] {
-        store(key).await;
+        store_key(&harness, key).await;
     }
-    compact().await;
-    store("e").await;
+    compact_topic(&harness).await;
+    store_key(&harness, "e").await;
     let commit = json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": 4 }] });
     harness.json(Method::PUT, "/v1/groups/g/offsets", &commit).await.expect(200);
     let mut client = Client::open(&harness).await;
@@ -282,9 +277,9 @@ async fn a_position_in_a_compacted_range_continues_at_the_next_record() {
 
     // The position before an empty segment is valid, and nothing is lost.
     for key in ["a", "b", "c", "d", "e"] {
-        store(key).await;
+        store_key(&harness, key).await;
     }
-    compact().await;
+    compact_topic(&harness).await;
     let mut again = Client::open(&harness).await;
     again.subscribe(json!({ "from": 3 })).await;
     again.credit(100).await;
@@ -294,6 +289,15 @@ async fn a_position_in_a_compacted_range_continues_at_the_next_record() {
         (vec![11, 12, 13, 14, 15], &json!(0))
     );
     again.expect("caught_up").await;
+}
+
+async fn compact_topic(harness: &Harness) -> crate::harness::Answer {
+    harness.send(harness.request(Method::POST, "/v1/topics/t/compact")).await.expect(200)
+}
+
+async fn store_key(harness: &Harness, key: &str) {
+    let record = json!({ "records": [{ "key": key, "value": key }] });
+    harness.json(Method::POST, "/v1/topics/t/records", &record).await.expect(200);
 }
 
 #[tokio::test]

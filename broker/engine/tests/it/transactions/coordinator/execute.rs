@@ -35,10 +35,13 @@ async fn execute(engine: &Engine, request: ExecuteRequest) -> Executed {
 
 /// Topic, partition and offset of each record.
 fn places(executed: &Executed) -> Vec<(String, u32, u64)> {
-    let place = |record: &levada_engine::ExecutedRecord| {
-        (record.topic.to_string(), record.placed.partition.0, record.placed.offset.expect("it was waited for").0)
-    };
-    executed.records.iter().map(place).collect()
+    executed
+        .records
+        .iter()
+        .map(|record: &levada_engine::ExecutedRecord| {
+            (record.topic.to_string(), record.placed.partition.0, record.placed.offset.expect("it was waited for").0)
+        })
+        .collect()
 }
 
 #[tokio::test]
@@ -55,8 +58,7 @@ async fn all_of_it_counts_at_once() {
     ];
     let request = ExecuteRequest { group_offsets: Some(offsets_of("g", "u", 0)), ..executing(records) };
     let executed = execute(&engine, request.clone()).await;
-    let at = |topic: &str, partition, offset| (topic.to_owned(), partition, offset);
-    assert_eq!(places(&executed), [at("t", 1, 0), at("u", 0, 0), at("t", 0, 0), at("t", 1, 1)]);
+    assert_eq!(places(&executed), [position("t", 1, 0), position("u", 0, 0), position("t", 0, 0), position("t", 1, 1)]);
     assert!(!executed.duplicate);
     assert_eq!((read(&engine, "t").await, read(&engine, "u").await), (vec!["c".to_owned()], vec!["b".to_owned()]));
     assert_eq!(all(&engine, "t", 1, 0).await.len(), 2);
@@ -71,16 +73,18 @@ async fn all_of_it_counts_at_once() {
     assert_eq!(engine.stats().transactions_committed, 3);
 }
 
+fn position(topic: &str, partition: u32, offset: u64) -> (String, u32, u64) {
+    (topic.to_owned(), partition, offset)
+}
+
 #[tokio::test]
 async fn what_can_be_refused_is_refused_before_anything_is_stored() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
     create(&engine, "compacted", 1, &[("cleanup.policy", json!("compact"))]).await;
-    let good = || to_topic("t", to(0, "good"));
-    let with = |record: ExecuteRecord| executing(vec![good(), record, good()]);
     assert!(matches!(try_execute(&engine, ExecuteRequest::default()).await, Err(TransactionError::Empty)));
-    let refused = try_execute(&engine, with(to_topic("none", to(0, "x")))).await;
+    let refused = try_execute(&engine, between_valid_records(to_topic("none", to(0, "x")))).await;
     assert!(
         matches!(&refused, Err(TransactionError::Produce { topic, place: 1, error }) if topic.as_str() == "none"
             && matches!(**error, ProduceError::NotFound(_))),
@@ -94,19 +98,20 @@ async fn what_can_be_refused_is_refused_before_anything_is_stored() {
         other => panic!("{other:?}"),
     };
     // At their places in the request.
-    assert_eq!(fault(with(to_topic("compacted", record("", "x")))).await, [(1, RecordFault::NoKey)]);
-    assert_eq!(fault(with(to_topic("t", to(7, "x")))).await, [(1, RecordFault::NoPartition(p(7)))]);
+    assert_eq!(fault(between_valid_records(to_topic("compacted", record("", "x")))).await, [(1, RecordFault::NoKey)]);
+    assert_eq!(fault(between_valid_records(to_topic("t", to(7, "x")))).await, [(1, RecordFault::NoPartition(p(7)))]);
     let large = to_topic("t", to(0, &"x".repeat(2 << 20)));
-    assert!(matches!(fault(with(large)).await[..], [(1, RecordFault::TooLarge { .. })]));
-    let refused = try_execute(&engine, with(to_topic("__transaction_state", to(0, "x")))).await;
+    assert!(matches!(fault(between_valid_records(large)).await[..], [(1, RecordFault::TooLarge { .. })]));
+    let refused = try_execute(&engine, between_valid_records(to_topic("__transaction_state", to(0, "x")))).await;
     assert!(
         matches!(&refused, Err(TransactionError::Produce { error, .. }) if matches!(**error, ProduceError::Internal(_))),
         "{refused:?}"
     );
     let offsets = Some(offsets_of("g", "none", 0));
-    let refused = try_execute(&engine, ExecuteRequest { group_offsets: offsets, ..executing(vec![good()]) }).await;
+    let refused =
+        try_execute(&engine, ExecuteRequest { group_offsets: offsets, ..executing(vec![valid_record()]) }).await;
     assert!(matches!(refused, Err(TransactionError::Group(_))), "{refused:?}");
-    let long = (0..limits::EXECUTE_ANSWER_BYTES_MAX / 12).map(|_| good()).collect();
+    let long = (0..limits::EXECUTE_ANSWER_BYTES_MAX / 12).map(|_| valid_record()).collect();
     let refused = try_execute(&engine, keyed("k", 1, long)).await;
     assert!(matches!(refused, Err(TransactionError::AnswerTooLarge { limit: limits::EXECUTE_ANSWER_BYTES_MAX })));
     let many =
@@ -119,22 +124,29 @@ async fn what_can_be_refused_is_refused_before_anything_is_stored() {
     assert_eq!(engine.stats().transactions_begun, 0);
 }
 
+fn valid_record() -> ExecuteRecord {
+    to_topic("t", to(0, "good"))
+}
+
+fn between_valid_records(record: ExecuteRecord) -> ExecuteRequest {
+    executing(vec![valid_record(), record, valid_record()])
+}
+
 #[tokio::test]
 async fn a_key_executes_once_and_answers_the_same_also_after_a_restart() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 3, &[]).await;
-    let records = || (0..6).map(|n| to_topic("t", record("", &n.to_string()))).collect::<Vec<_>>();
-    let first = execute(&engine, keyed("k", 1, records())).await;
+    let first = execute(&engine, keyed("k", 1, six_records())).await;
     assert!(!first.duplicate);
-    let again = execute(&engine, keyed("k", 1, records())).await;
+    let again = execute(&engine, keyed("k", 1, six_records())).await;
     assert_eq!((&again.records, again.duplicate), (&first.records, true));
-    let reused = try_execute(&engine, keyed("k", 2, records())).await;
+    let reused = try_execute(&engine, keyed("k", 2, six_records())).await;
     assert!(matches!(reused, Err(TransactionError::KeyReused)), "{reused:?}");
-    assert!(!execute(&engine, keyed("l", 2, records())).await.duplicate, "another key");
+    assert!(!execute(&engine, keyed("l", 2, six_records())).await.duplicate, "another key");
     drop(engine);
     let engine = bench.open();
-    let again = execute(&engine, keyed("k", 1, records())).await;
+    let again = execute(&engine, keyed("k", 1, six_records())).await;
     assert_eq!((again.records, again.duplicate), (first.records, true));
     let mut found = 0;
     for partition in 0..3 {
@@ -146,25 +158,32 @@ async fn a_key_executes_once_and_answers_the_same_also_after_a_restart() {
     engine.run_maintenance();
     until("they are forgotten", async || {
         engine.run_maintenance();
-        !execute(&engine, keyed("k", 2, records())).await.duplicate
+        !execute(&engine, keyed("k", 2, six_records())).await.duplicate
     })
     .await;
+}
+
+fn six_records() -> Vec<ExecuteRecord> {
+    (0..6).map(|n| to_topic("t", record("", &n.to_string()))).collect::<Vec<_>>()
 }
 
 #[tokio::test]
 async fn a_repeat_and_a_refused_one_leave_no_topic() {
     let (bench, _) = Bench::sim();
     let engine = Engine::open(EngineOptions { auto_create_topics: true, ..bench.options() }).expect("it opens");
-    let to_new = |topic: &str| vec![to_topic(topic, record("", "x"))];
-    let first = execute(&engine, keyed("k", 1, to_new("new"))).await;
+    let first = execute(&engine, keyed("k", 1, one_record_to("new"))).await;
     engine.delete_topic(&me(), &name("new")).await.expect("deleted");
-    let again = execute(&engine, keyed("k", 1, to_new("new"))).await;
+    let again = execute(&engine, keyed("k", 1, one_record_to("new"))).await;
     assert_eq!((again.records, again.duplicate), (first.records, true));
-    let reused = try_execute(&engine, keyed("k", 2, to_new("other"))).await;
+    let reused = try_execute(&engine, keyed("k", 2, one_record_to("other"))).await;
     assert!(matches!(reused, Err(TransactionError::KeyReused)), "{reused:?}");
     for topic in ["new", "other"] {
         assert!(engine.describe_topic(&me(), &name(topic)).is_err(), "{topic}");
     }
+}
+
+fn one_record_to(topic: &str) -> Vec<ExecuteRecord> {
+    vec![to_topic(topic, record("", "x"))]
 }
 
 #[tokio::test]

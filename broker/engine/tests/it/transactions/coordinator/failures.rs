@@ -195,13 +195,12 @@ async fn whoever_waits_is_answered_when_the_engine_closes_and_the_end_stands() {
     });
     let starting = timeout(LONG, starting).await.expect("it ends by itself").expect("no panic");
     assert!(matches!(starting, Err(TransactionError::Closing)), "nothing came of it: {starting:?}");
-    let stands = |refused: &Result<Producer, TransactionError>| matches!(refused, Err(TransactionError::Unanswered(why)) if matches!(**why, TransactionError::Closing));
     while let Some(ended) = timeout(LONG, ending.join_next()).await.expect("they end by themselves") {
         let ended = ended.expect("no panic");
-        assert!(stands(&ended), "{ended:?}");
+        assert!(is_interrupted_by_close(&ended), "{ended:?}");
     }
     let aborting = timeout(LONG, aborting).await.expect("it ends by itself").expect("no panic");
-    assert!(stands(&aborting), "it fenced the one before: {aborting:?}");
+    assert!(is_interrupted_by_close(&aborting), "it fenced the one before: {aborting:?}");
     gate.open();
     closing.await.expect("no panic").expect("closed");
     for refused in [
@@ -215,6 +214,10 @@ async fn whoever_waits_is_answered_when_the_engine_closes_and_the_end_stands() {
     let engine = bench.with(gate).open();
     commit(&engine, transaction).await;
     assert_eq!(read(&engine, "t").await, ["x"]);
+}
+
+fn is_interrupted_by_close(refused: &Result<Producer, TransactionError>) -> bool {
+    matches!(refused, Err(TransactionError::Unanswered(why)) if matches!(**why, TransactionError::Closing))
 }
 
 #[tokio::test]
@@ -270,11 +273,7 @@ async fn no_offsets_are_stored_before_their_group_is_in_the_transaction() {
     engine.commit_group_offsets(&me(), &group("g"), vec![plain.clone()], false).await.expect("committed");
     let transaction = begin(&engine, producer).await;
     let own = engine.describe_topic(&me(), &name("__transaction_state")).expect("a topic");
-    let written = || {
-        let offsets = engine.describe_topic(&me(), &name("__consumer_offsets")).expect("a topic");
-        offsets.partitions.iter().map(|partition| partition.high_watermark.0).sum::<u64>()
-    };
-    let before = written();
+    let before = group_log_length(&engine);
     gate.shut_within(&own.id.to_string());
     let mut adding = JoinSet::new();
     for _ in 0..3 {
@@ -287,11 +286,16 @@ async fn no_offsets_are_stored_before_their_group_is_in_the_transaction() {
     }
     // Whatever the group's coordinator has handed over by now is stored before this.
     engine.commit_group_offsets(&me(), &group("g"), vec![plain], false).await.expect("committed");
-    assert_eq!(written(), before + 1, "nothing of the transaction");
+    assert_eq!(group_log_length(&engine), before + 1, "nothing of the transaction");
     gate.open();
     adding.join_all().await.into_iter().for_each(|added| added.expect("added"));
     commit(&engine, transaction).await;
     assert_eq!(committed(&engine, "g").await, Some(0));
+}
+
+fn group_log_length(engine: &levada_engine::Engine) -> u64 {
+    let offsets = engine.describe_topic(&me(), &name("__consumer_offsets")).expect("a topic");
+    offsets.partitions.iter().map(|partition| partition.high_watermark.0).sum::<u64>()
 }
 
 #[tokio::test]
@@ -300,15 +304,18 @@ async fn however_many_ends_are_noted_later_one_task_a_coordinator_looks_after_th
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
     let mut producer = start(&engine, "a").await;
-    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
-    let before = tasks();
+    let before = task_count();
     for _ in 0..100 {
         let transaction = begin(&engine, producer).await;
         send(&engine, transaction, "t", &["x"]).await;
         producer = commit(&engine, transaction).await;
     }
-    let more = tasks().saturating_sub(before);
+    let more = task_count().saturating_sub(before);
     assert!(more < 10, "{more} tasks more");
+}
+
+fn task_count() -> usize {
+    tokio::runtime::Handle::current().metrics().num_alive_tasks()
 }
 
 #[tokio::test]

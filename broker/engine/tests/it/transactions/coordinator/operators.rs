@@ -122,14 +122,15 @@ async fn every_call_asks_the_authorizer() {
             engine.execute_transaction(&me(), alone).await.map(drop),
             engine.execute_transaction(&me(), both).await.map(drop),
         ];
-        let is_allowed = |result: Result<(), TransactionError>| {
-            !matches!(result, Err(TransactionError::Denied(_) | TransactionError::Group(GroupError::Denied(_))))
-                && !matches!(&result, Err(TransactionError::Produce { error, .. })
-                    if matches!(**error, ProduceError::Denied(_)))
-        };
         assert_eq!(results.map(is_allowed), allowed, "{operation:?} {resource}");
         engine.close().await.expect("closed");
     }
+}
+
+fn is_allowed(result: Result<(), TransactionError>) -> bool {
+    !matches!(result, Err(TransactionError::Denied(_) | TransactionError::Group(GroupError::Denied(_))))
+        && !matches!(&result, Err(TransactionError::Produce { error, .. })
+                    if matches!(**error, ProduceError::Denied(_)))
 }
 
 /// A producer adds offsets of a group to its transaction and dies. A new producer with another transactional id does not abort
