@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 
-use crate::program::{PATIENCE, Server, soak};
+use crate::program::{PATIENCE, Server, pause_between_checks, soak};
 
 const KILLS: u64 = 10;
 const MEMBERS: usize = 3;
@@ -115,7 +115,7 @@ impl Shared {
                     }
                 }
                 // The broker was killed before the first response.
-                Err(error) if error.is_retryable() => tokio::task::yield_now().await,
+                Err(error) if error.is_retryable() => pause_between_checks().await,
                 Err(error) => return self.add_error("a fetch", &error),
             }
         }

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 
 use self::http_broker::HttpBroker;
-use crate::program::{PATIENCE, Server, soak};
+use crate::program::{PATIENCE, Server, pause_between_checks, soak};
 
 const PRODUCERS: u32 = 6;
 const KILLS: u64 = 5;
@@ -121,7 +121,7 @@ async fn transactions_keep_all_guarantees_under_kill_9() {
                 begun.elapsed() < PATIENCE * u32::try_from(soak()).expect("small"),
                 "seed {seed} makes no progress"
             );
-            tokio::task::yield_now().await;
+            pause_between_checks().await;
         }
         load.broker().down();
         load.history().note(Event::Down("killed"));

@@ -234,3 +234,9 @@ pub(crate) fn terminal() -> (File, File) {
 pub(crate) fn write_file(path: &Path, bytes: impl AsRef<[u8]>) {
     std::fs::write(path, bytes).expect("a temporary file");
 }
+
+/// Waits between two checks of a condition, so that other threads and processes get the processor.
+#[expect(clippy::disallowed_methods, reason = "a pause between two checks of a condition")]
+pub(crate) async fn pause_between_checks() {
+    tokio::time::sleep(Duration::from_millis(1)).await;
+}

@@ -10,7 +10,9 @@ use levada_engine::{
 use levada_model::{Compression, ConfigKey, Offset, ProducerEpoch, Sequence, Timestamp, TimestampType};
 use serde_json::{Value, json};
 
-use crate::support::{Bench, START, all, create, fetch, me, name, offsets, p, produce, record, request, to, until};
+use crate::support::{
+    Bench, START, all, create, fetch, me, name, offsets, p, produce, record, request, spin_until, to,
+};
 
 /// Tests by the setting whose effect they show.
 const SHOWN: [(&str, &str); 20] = [
@@ -324,7 +326,7 @@ async fn housekeeping_comes_at_its_interval() {
         tokio::task::yield_now().await;
     }
     tokio::time::advance(Duration::from_secs(4)).await;
-    until("retention has removed the segment", async || engine.stats().segments_removed == 1).await;
+    spin_until("retention has removed the segment", async || engine.stats().segments_removed == 1).await;
     assert!(engine.describe_topic(&me(), &name("t")).expect("there").partitions[0].log_start_offset == Offset(1));
     assert!(fetch(&engine, "t", 0, StartPosition::Earliest).await.expect("a read").batches.is_empty());
 }

@@ -71,13 +71,28 @@ impl Bench {
     }
 }
 
-/// Comes back when something holds, which must come in the end.
-pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+/// Waits until a condition is true. Panics after [`LONG`].
+pub(crate) async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
     let start = Instant::now();
-    while !holds().await {
-        assert!(start.elapsed() < LONG, "it never came that {what}");
+    while !is_true().await {
+        assert!(start.elapsed() < LONG, "timed out waiting until {what}");
+        pause_between_checks().await;
+    }
+}
+
+/// Like [`until`], without pauses: for a state that passes quickly, and for a paused clock, which a pause would move.
+pub(crate) async fn spin_until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
+    let start = Instant::now();
+    while !is_true().await {
+        assert!(start.elapsed() < LONG, "timed out waiting until {what}");
         tokio::task::yield_now().await;
     }
+}
+
+/// Waits between two checks of a condition, so that other threads and processes get the processor.
+#[expect(clippy::disallowed_methods, reason = "a pause between two checks of a condition")]
+pub(crate) async fn pause_between_checks() {
+    tokio::time::sleep(Duration::from_millis(1)).await;
 }
 
 /// Polls a future so many times at most; its answer, if it has come.

@@ -9,7 +9,7 @@ use levada_model::{LeaderEpoch, Offset, Record, SystemClock, Timestamp};
 use serde_json::{Value, json};
 
 use crate::contract::Contract;
-use crate::harness::{Answer, Harness, event_names};
+use crate::harness::{Answer, Harness, event_names, pause_between_checks};
 use crate::produce::{produce, read, topic};
 use crate::raw::PATIENCE;
 
@@ -172,7 +172,7 @@ async fn tombstones_are_kept_for_the_configured_time() {
         assert_eq!(left["next_offset"], 2);
         match offsets(&left).as_slice() {
             [] => break,
-            [1] => tokio::task::yield_now().await,
+            [1] => pause_between_checks().await,
             other => panic!("the old value is back: {other:?}"),
         }
     }

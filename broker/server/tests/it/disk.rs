@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::contract::Contract;
-use crate::harness::Harness;
+use crate::harness::{Harness, pause_between_checks};
 
 const PARTITIONS: u64 = 2;
 const CLIENTS: usize = 4;
@@ -149,7 +149,7 @@ async fn pictures(plant: impl Fn(&SimStorage)) -> Vec<(Answered, SimStorage)> {
     for cut in 0..CUTS {
         let goal = usize::try_from(cut + 1).expect("small") * 20;
         while answered.lock().expect("no panic").records.len() < goal {
-            tokio::task::yield_now().await;
+            pause_between_checks().await;
         }
         let before = answered.lock().expect("no panic").clone();
         let plan = if cut == 0 { CrashPlan::all_lost() } else { CrashPlan::seeded(cut, 512) };

@@ -9,7 +9,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::broker::{Broker, document, header, says, texts};
-use crate::program::{PATIENCE, Server, soak, write_file};
+use crate::program::{PATIENCE, Server, pause_between_checks, soak, write_file};
 
 /// Size of the header of a record batch (v2).
 const BATCH_HEAD_BYTES: usize = 61;
@@ -71,7 +71,7 @@ async fn with_pause_a_failing_record_stops_the_processor_and_is_named() {
             break standing;
         }
         assert!(begun.elapsed() < PATIENCE, "{standing:?}");
-        tokio::task::yield_now().await;
+        pause_between_checks().await;
     };
     let failure = failed.failure.expect("it says why");
     assert_eq!((failure.topic.as_deref(), failure.partition, failure.offset), (Some("in"), Some(0), Some(1)));

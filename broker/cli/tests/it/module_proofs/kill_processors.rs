@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::broker::{Broker, counted, document};
 use super::report;
-use crate::program::{Server, soak};
+use crate::program::{Server, pause_between_checks, soak};
 
 const KILLS: u64 = 8;
 const PARTITIONS: u32 = 2;
@@ -115,7 +115,7 @@ async fn processors_lose_no_record_and_with_exactly_once_repeat_none_after_kill_
             producers.spawn(produce(client, partition, kill, 100));
         }
         while broker.sunk("exactly").await < enough {
-            tokio::task::yield_now().await;
+            pause_between_checks().await;
         }
         broker.server.running.signal(Signal::KILL);
         producers.join_all().await;

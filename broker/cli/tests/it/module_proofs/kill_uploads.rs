@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 
 use super::broker::Broker;
 use super::report;
-use crate::program::{PATIENCE, Server, soak};
+use crate::program::{PATIENCE, Server, pause_between_checks, soak};
 
 const KILLS: u64 = 12;
 
@@ -250,7 +250,7 @@ async fn the_compiler_ends_with_a_killed_broker() {
             kill_process(compiler, Signal::KILL).expect("it is there");
             panic!("the compiler outlives its server");
         }
-        tokio::task::yield_now().await;
+        pause_between_checks().await;
     }
     upload.await.expect("no panic");
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{compact, compacted_topic, state, store};
 use crate::gate::Gate;
-use crate::support::{Bench, all, create, me, name, p, produce, record, until};
+use crate::support::{Bench, all, create, me, name, p, produce, record, spin_until};
 
 /// Rolls at every few records.
 fn small() -> (&'static str, Value) {
@@ -190,7 +190,7 @@ async fn the_cleaner_looks_by_itself_at_every_interval() {
     let engine = Engine::open(EngineOptions { maintenance_interval: interval, ..bench.options() }).expect("opens");
     compacted_topic(&engine, "t", 1, &[small()]).await;
     updates(&engine, "t", 12).await;
-    until("the cleaner has cleaned", async || {
+    spin_until("the cleaner has cleaned", async || {
         tokio::time::advance(interval).await;
         engine.stats().compaction_passes > 0
     })

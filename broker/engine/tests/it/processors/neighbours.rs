@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::*;
 use crate::modules::{self, HostHandle, module};
-use crate::support::{create, produce, record, to};
+use crate::support::{create, produce, record, spin_until, to};
 
 /// More partitions than there is room for batches.
 const MANY: u32 = 20;
@@ -36,7 +36,7 @@ async fn poisoned_tasks_wait_without_holding_others_up_and_say_over_which_record
     let (engine, _) = many("trap", json!({})).await;
     let on_error = OnError { attempts: 100, then: Then::Pause };
     put(&engine, ProcessorSpec { on_error, ..spec(vec![transform("f")]) }).await;
-    until("all tasks try again", async || {
+    spin_until("all tasks try again", async || {
         let tasks = info(&engine).await.tasks;
         tasks.len() == MANY as usize && tasks.iter().all(|task| task.waiting.is_some())
     })

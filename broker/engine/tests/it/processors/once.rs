@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use super::*;
 use crate::modules::{self, HostHandle, module};
-use crate::support::{Bench, create, produce, to};
+use crate::support::{Bench, create, pause_between_checks, produce, spin_until, to};
 
 const PARTITIONS: u32 = 3;
 const CUTS: u64 = 6;
@@ -62,7 +62,7 @@ async fn feed(engine: Engine, next: Arc<AtomicU64>, stop: Arc<AtomicBool>) {
         let stats = engine.stats();
         let fed = (next.load(Ordering::Relaxed) - from) * u64::from(PARTITIONS);
         if fed > stats.processor_records_in - began.processor_records_in + WAITING_MAX {
-            tokio::task::yield_now().await;
+            pause_between_checks().await;
             continue;
         }
         let n = next.fetch_add(5, Ordering::Relaxed);
@@ -162,7 +162,7 @@ async fn a_broker_that_is_closed_at_any_moment_goes_on_where_it_was() {
             let mut feeders = JoinSet::new();
             feeders.spawn(feed(engine.clone(), next.clone(), stop.clone()));
             let goal = u64::from(round * 13 % 50);
-            until("something is processed", async || engine.stats().processor_records_in >= goal).await;
+            spin_until("something is processed", async || engine.stats().processor_records_in >= goal).await;
             engine.close().await.expect("closed");
             stop.store(true, Ordering::Relaxed);
             feeders.join_all().await;

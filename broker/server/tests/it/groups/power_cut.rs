@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::member::{Member, Seen, store, work};
 use crate::contract::Contract;
-use crate::harness::Harness;
+use crate::harness::{Harness, pause_between_checks};
 
 const PARTITIONS: u64 = 6;
 const WORKERS: usize = 3;
@@ -114,7 +114,7 @@ async fn pictures() -> Vec<(Answered, SimStorage)> {
                 store(&feeding, "t", 5).await;
                 stored += 5;
             } else {
-                tokio::task::yield_now().await;
+                pause_between_checks().await;
             }
         }
     });
@@ -122,7 +122,7 @@ async fn pictures() -> Vec<(Answered, SimStorage)> {
     for cut in 0..CUTS {
         let goal = usize::try_from(cut + 1).expect("small") * PACE;
         while answered.lock().expect("no panic").commits < goal {
-            tokio::task::yield_now().await;
+            pause_between_checks().await;
         }
         let before = answered.lock().expect("no panic").clone();
         let plan = if cut == 0 { CrashPlan::all_lost() } else { CrashPlan::seeded(cut, 512) };

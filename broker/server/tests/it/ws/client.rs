@@ -14,7 +14,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
-use crate::harness::{Harness, read_json};
+use crate::harness::{Harness, pause_between_checks, read_json};
 use crate::raw::PATIENCE;
 
 /// A socket.
@@ -185,7 +185,7 @@ pub(crate) fn offsets(records: &[Value]) -> Vec<u64> {
 pub(crate) async fn eventually(mut is_so: impl AsyncFnMut() -> bool) {
     let asking = async {
         while !is_so().await {
-            tokio::task::yield_now().await;
+            pause_between_checks().await;
         }
     };
     timeout(PATIENCE.max(Duration::from_secs(20)), asking).await.expect("it becomes so in time");
