@@ -11,7 +11,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::broker::Broker;
-use crate::load::{self, Measured};
+use crate::load::{self, Measurement};
 use crate::measuring::{median, thread_cpu_ns};
 use crate::{records, table};
 
@@ -63,7 +63,7 @@ pub(crate) fn partitioner(setting: &Setting<'_>) {
         for connections in [1, 16] {
             let run = |topic: &str| load::run(&broker.server, &request(topic), connections, setting.duration);
             let turns: Vec<_> = (0..setting.turns).map(|_| (run(&ours), run(&theirs))).collect();
-            let pick = |value: &dyn Fn(&(Measured, Measured)) -> f64| median(turns.iter().map(value).collect());
+            let pick = |value: &dyn Fn(&(Measurement, Measurement)) -> f64| median(turns.iter().map(value).collect());
             table::row(
                 &format!(
                     "100 JSON records of 100 B a request, placed by a module, {durability}, {connections} connections"
@@ -103,13 +103,13 @@ pub(crate) fn topic_to_topic(setting: &Setting<'_>) {
         values.len() as f64 / (thread_cpu_ns() - began) * 1e9
     };
     for guarantee in ["exactly-once", "at-least-once"] {
-        let mut turns: Vec<(Carried, f64)> = Vec::new();
+        let mut turns: Vec<(Throughput, f64)> = Vec::new();
         for turn in 0..setting.turns {
             let sink = format!("{guarantee}-{turn}");
             create(&broker, &sink, 1, json!({ "durability": "page-cache" }));
             turns.push((carry(&broker, guarantee, &sink, (values.len(), passing)), native()));
         }
-        let pick = |value: &dyn Fn(&(Carried, f64)) -> f64| median(turns.iter().map(value).collect());
+        let pick = |value: &dyn Fn(&(Throughput, f64)) -> f64| median(turns.iter().map(value).collect());
         table::row(
             &format!("JSON filter from topic to topic, 100 B, {guarantee}, one partition, records per second of CPU"),
             &format!("{:.0}/s ({:.0}/s of wall time)", pick(&|it| it.0.a_cpu_second), pick(&|it| it.0.a_second)),
@@ -121,14 +121,14 @@ pub(crate) fn topic_to_topic(setting: &Setting<'_>) {
 }
 
 /// Records that a processor carries in a second of wall time, and of the server's processor time.
-struct Carried {
+struct Throughput {
     a_second: f64,
     a_cpu_second: f64,
 }
 
 /// Lets a processor carry all.
 #[expect(clippy::disallowed_methods, reason = "the load is the server's; asking all the time would be one more")]
-fn carry(broker: &Broker, guarantee: &str, sink: &str, (all, passing): (usize, usize)) -> Carried {
+fn carry(broker: &Broker, guarantee: &str, sink: &str, (all, passing): (usize, usize)) -> Throughput {
     let document = json!({
         "sources": [{ "topic": "in", "start": "earliest" }],
         "steps": [{ "transform": { "module": "json-filter", "config": {} } }],
@@ -148,7 +148,7 @@ fn carry(broker: &Broker, guarantee: &str, sink: &str, (all, passing): (usize, u
     let (seconds, cpu) = (began.elapsed().as_secs_f64(), broker.server.cpu_seconds() - cpu);
     assert_eq!((&task["records_in"], &task["records_out"]), (&json!(all), &json!(passing)), "each is carried once");
     broker.ask(Method::DELETE, &path, "", Vec::new());
-    Carried { a_second: all as f64 / seconds, a_cpu_second: all as f64 / cpu }
+    Throughput { a_second: all as f64 / seconds, a_cpu_second: all as f64 / cpu }
 }
 
 /// From the first byte of an upload to the first record that has passed the module in a processor.
@@ -209,7 +209,7 @@ fn start_time_ms(dir: &Path) -> f64 {
 }
 
 /// A load beside a hostile one, how many requests of that one were answered, and the load alone.
-type Turn = ((Measured, u64), Measured);
+type Turn = ((Measurement, u64), Measurement);
 
 /// What a module that never ends costs the producers of another topic.
 pub(crate) fn neighbours(setting: &Setting<'_>) {
@@ -244,7 +244,7 @@ fn latency_text(p50: f64, p99: f64, rate: f64) -> String {
 }
 
 /// Runs a load beside producers whose module never ends; how many of their requests were answered meanwhile.
-fn beside(broker: &Broker, body: &[u8], run: impl Fn() -> Measured) -> (Measured, u64) {
+fn beside(broker: &Broker, body: &[u8], run: impl Fn() -> Measurement) -> (Measurement, u64) {
     let (ended, answered) = (AtomicBool::new(false), AtomicU64::new(0));
     let url = format!("http://127.0.0.1:{}/v1/topics/hot/records", broker.server.port);
     let hostile = || {

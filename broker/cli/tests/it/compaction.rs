@@ -89,7 +89,7 @@ fn a_group_continues_after_compacted_offsets() {
 }
 
 /// The number of the last acknowledged record of each key.
-type Acked = HashMap<String, u64>;
+type AckedByKey = HashMap<String, u64>;
 
 /// Writes records one by one. It retries each until it is acknowledged, also after kills.
 struct Writer {
@@ -97,7 +97,7 @@ struct Writer {
     topic: &'static str,
     /// The number of the record that is being written.
     next: Arc<AtomicU64>,
-    acked: Arc<Mutex<Acked>>,
+    acked: Arc<Mutex<AckedByKey>>,
     positions: HashMap<(u32, u64), (String, u64)>,
 }
 
@@ -147,17 +147,17 @@ impl Writer {
 struct Watch {
     topic: &'static str,
     next: Arc<AtomicU64>,
-    acked: Arc<Mutex<Acked>>,
+    acked: Arc<Mutex<AckedByKey>>,
 }
 
 impl Watch {
     /// The records that a reader must find if it starts now.
-    fn owed(&self) -> Acked {
+    fn owed(&self) -> AckedByKey {
         self.acked.lock().expect("no panic").clone()
     }
 
     /// Compares the records that a reader has found with those that it had to find.
-    fn check(&self, owed: Acked, found: &Found) {
+    fn check(&self, owed: AckedByKey, found: &Found) {
         let tried = self.next.load(Ordering::SeqCst);
         for (key, acked) in owed {
             match found.newest.get(&key) {

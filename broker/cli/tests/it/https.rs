@@ -166,7 +166,7 @@ fn without_a_ca_file_the_authorities_of_the_system_are_trusted() {
 }
 
 #[test]
-fn http_and_https_are_told_apart() {
+fn http_and_https_are_distinguished() {
     let (server, authority) = (Server::new(&[]), Authority::new());
     let error = topic_list(&server.url.replace("http:", "https:"), &authority).failed(1);
     assert!(error.contains("the server does not use TLS") && error.contains("http:// instead"), "{error}");

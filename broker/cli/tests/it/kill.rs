@@ -20,14 +20,14 @@ const PARTITIONS: u32 = 2;
 const FLAGS: &[&str] = &["--maintenance-interval-ms", "5"];
 
 /// The acknowledged position of a record: topic, partition, offset.
-type Place = (&'static str, u32, u64);
+type RecordPosition = (&'static str, u32, u64);
 
 /// Writes requests with idempotency keys. It retries each until it is acknowledged, also after kills.
 struct Writer {
     number: usize,
     topic: &'static str,
     next: u64,
-    acked: HashMap<Place, String>,
+    acked: HashMap<RecordPosition, String>,
 }
 
 impl Writer {
@@ -67,7 +67,7 @@ impl Writer {
 }
 
 /// Reads all records, and checks that their offsets are consecutive.
-async fn read_all(client: &Client) -> BTreeMap<Place, String> {
+async fn read_all(client: &Client) -> BTreeMap<RecordPosition, String> {
     let mut all = BTreeMap::new();
     for topic in TOPICS {
         for partition in 0..PARTITIONS {
@@ -91,7 +91,7 @@ async fn read_all(client: &Client) -> BTreeMap<Place, String> {
     all
 }
 
-fn check(all: &BTreeMap<Place, String>, writers: &[Writer], kills: u64) {
+fn check(all: &BTreeMap<RecordPosition, String>, writers: &[Writer], kills: u64) {
     for writer in writers {
         for (position, value) in &writer.acked {
             assert_eq!(all.get(position), Some(value), "acknowledged at {position:?}, after {kills} kills");

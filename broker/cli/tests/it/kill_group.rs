@@ -27,7 +27,7 @@ const FLAGS: &[&str] = &["--group-initial-rebalance-delay-ms", "5", "--maintenan
 
 /// The records and offsets that all tasks have seen, and the errors.
 #[derive(Default)]
-struct Ledger {
+struct ClientHistory {
     /// Acknowledged records by position.
     stored: BTreeMap<(u32, u64), String>,
     delivered: BTreeMap<(u32, u64), String>,
@@ -37,7 +37,7 @@ struct Ledger {
     errors: Vec<String>,
 }
 
-impl Ledger {
+impl ClientHistory {
     fn is_all_read(&self) -> bool {
         let mut next: BTreeMap<u32, u64> = BTreeMap::new();
         next.extend(self.stored.keys().map(|(partition, offset)| (*partition, offset + 1)));
@@ -79,22 +79,22 @@ impl Ledger {
 #[derive(Clone)]
 struct Shared {
     client: Client,
-    ledger: Arc<Mutex<Ledger>>,
+    history: Arc<Mutex<ClientHistory>>,
     /// One permit for each response to a member.
     responses: Arc<Semaphore>,
 }
 
 impl Shared {
-    fn ledger(&self) -> std::sync::MutexGuard<'_, Ledger> {
-        self.ledger.lock().expect("no panic")
+    fn history(&self) -> std::sync::MutexGuard<'_, ClientHistory> {
+        self.history.lock().expect("no panic")
     }
 
     fn known(&self) -> BTreeMap<u32, u64> {
-        self.ledger().committed.clone()
+        self.history().committed.clone()
     }
 
     fn add_error(&self, what: &str, error: &ClientError) {
-        self.ledger().errors.push(format!("{what}: {error}"));
+        self.history().errors.push(format!("{what}: {error}"));
     }
 
     /// Reads and commits as a member, until the task is dropped.
@@ -108,7 +108,7 @@ impl Shared {
             let known = self.known();
             match consumer.next(&query).await {
                 Ok(fetched) => {
-                    self.ledger().add_fetched(&known, &fetched);
+                    self.history().add_fetched(&known, &fetched);
                     self.responses.add_permits(1);
                     if !fetched.records.is_empty() {
                         self.commit(&mut consumer).await;
@@ -125,9 +125,9 @@ impl Shared {
         let known = self.known();
         match consumer.commit().await {
             Ok(committed) => {
-                let mut ledger = self.ledger();
+                let mut history = self.history();
                 for position in committed.committed {
-                    ledger.add_committed(&known, position.partition, position.offset, "the response to a commit");
+                    history.add_committed(&known, position.partition, position.offset, "the response to a commit");
                 }
             }
             Err(error) if error.is_retryable() => (),
@@ -153,7 +153,7 @@ impl Shared {
                 .expect("stored");
             let Placement::Placed(placed) = &produced.records[0] else { panic!("{produced:?}") };
             let position = (partition, placed.offset.expect("acks=all returns it"));
-            assert_eq!(self.ledger().stored.insert(position, value), None, "{position:?}");
+            assert_eq!(self.history().stored.insert(position, value), None, "{position:?}");
         }
     }
 
@@ -162,14 +162,14 @@ impl Shared {
         let known = self.known();
         match self.client.group_offsets("g").await {
             Ok(offsets) => {
-                let mut ledger = self.ledger();
+                let mut history = self.history();
                 for (partition, known) in &known {
                     if !offsets.iter().any(|offset| offset.partition == *partition) {
-                        ledger.errors.push(format!("no committed offset for {partition}, after {known}"));
+                        history.errors.push(format!("no committed offset for {partition}, after {known}"));
                     }
                 }
                 for offset in offsets {
-                    ledger.add_committed(&known, offset.partition, offset.committed, "the group's offsets");
+                    history.add_committed(&known, offset.partition, offset.committed, "the group's offsets");
                 }
             }
             Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::GroupNotFound) => {
@@ -180,8 +180,8 @@ impl Shared {
     }
 
     fn check(&self) {
-        let ledger = self.ledger();
-        assert_eq!(ledger.errors, [""; 0]);
+        let history = self.history();
+        assert_eq!(history.errors, [""; 0]);
     }
 }
 
@@ -213,7 +213,7 @@ async fn no_record_is_missed_and_no_committed_offset_goes_back_under_kill_9() {
     let port = server.port();
     server.levada(&["topic", "create", "t", "--partitions", "4", "--config", "segment.bytes=8192"]).ok();
     let client = Client::new(&server.url).expect("a valid address");
-    let shared = Shared { client, ledger: Arc::default(), responses: Arc::new(Semaphore::new(0)) };
+    let shared = Shared { client, history: Arc::default(), responses: Arc::new(Semaphore::new(0)) };
     let mut members = Members { shared: shared.clone(), tasks: JoinSet::new(), running: Default::default() };
     (0..MEMBERS).for_each(|index| members.start(index));
     for kill in 1..=KILLS * soak() {
@@ -247,17 +247,17 @@ async fn no_record_is_missed_and_no_committed_offset_goes_back_under_kill_9() {
         shared.check();
     }
     let start = Instant::now();
-    while !shared.ledger().is_all_read() {
+    while !shared.history().is_all_read() {
         assert!(start.elapsed() < PATIENCE, "not all is read: {:?}", shared.known());
         shared.read_offsets().await;
         shared.check();
     }
     {
-        let ledger = shared.ledger();
-        assert_eq!(ledger.stored.len() as u64, KILLS * soak() * ROUND_RECORDS);
-        assert_eq!(ledger.delivered, ledger.stored, "each acknowledged record was delivered unchanged");
-        let limit = ledger.stored.len() as u64;
-        assert!(ledger.repeats < limit, "too many repeated records: {} of {limit}", ledger.repeats);
+        let history = shared.history();
+        assert_eq!(history.stored.len() as u64, KILLS * soak() * ROUND_RECORDS);
+        assert_eq!(history.delivered, history.stored, "each acknowledged record was delivered unchanged");
+        let limit = history.stored.len() as u64;
+        assert!(history.repeats < limit, "too many repeated records: {} of {limit}", history.repeats);
     }
     members.tasks.shutdown().await;
     let (status, _) = server.terminate();

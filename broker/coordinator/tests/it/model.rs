@@ -56,7 +56,7 @@ pub(crate) struct Model {
     pub(crate) hold: BTreeMap<TopicPartition, (MemberId, u32)>,
     /// The target assignment.
     pub(crate) target: BTreeMap<TopicPartition, MemberId>,
-    pub(crate) told: BTreeSet<TopicPartition>,
+    pub(crate) notified: BTreeSet<TopicPartition>,
     pub(crate) deadline: BTreeMap<TopicPartition, u64>,
     pub(crate) generation: u32,
     pub(crate) due: bool,
@@ -164,7 +164,7 @@ impl Model {
         for (partition, (holder, _)) in &mut self.hold {
             if *holder == old_id {
                 *holder = id.clone();
-                self.told.remove(partition);
+                self.notified.remove(partition);
             }
         }
         self.target.values_mut().filter(|owner| **owner == old_id).for_each(|owner| *owner = id.clone());
@@ -197,7 +197,7 @@ impl Model {
     pub(crate) fn poll(&mut self, member: &MemberId, again: bool) {
         self.alive(member, true);
         for partition in self.revoking(member) {
-            if !again && self.told.contains(&partition) {
+            if !again && self.notified.contains(&partition) {
                 self.release(partition);
             }
         }
@@ -206,7 +206,7 @@ impl Model {
 
     /// A response has reported all revocations.
     pub(crate) fn tell(&mut self, member: &MemberId) {
-        self.told.extend(self.revoking(member));
+        self.notified.extend(self.revoking(member));
     }
 
     pub(crate) fn remove(&mut self, member: &MemberId) {
@@ -268,7 +268,7 @@ impl Model {
             for (partition, (holder, _)) in &self.hold {
                 let owner = self.target.get(partition);
                 if owner == Some(holder) {
-                    self.told.remove(partition);
+                    self.notified.remove(partition);
                     self.deadline.remove(partition);
                 } else if before.get(partition) == Some(holder) {
                     self.deadline.insert(*partition, self.tick + self.members[holder].rebalance);
@@ -287,12 +287,12 @@ impl Model {
     /// A new coordinator has read the log.
     pub(crate) fn restart(&mut self) {
         (self.rebalance_at, self.last, self.task, self.looked) = (None, None, None, None);
-        self.told.clear();
+        self.notified.clear();
         if self.members.is_empty() {
             let written = self.offsets.values().map(|offset| match offset {
                 Offset::Committed { wall, .. } | Offset::Expired { wall } => *wall,
             });
-            let written = written.chain(self.standing().map(|pending| pending.wall));
+            let written = written.chain(self.effective_pending().map(|pending| pending.wall));
             let since = written.chain(self.empty_since).max().unwrap_or(self.wall);
             let passed = u64::try_from(self.wall - since).unwrap_or(0);
             self.expiry_at = (!self.is_gone()).then(|| self.tick + OPTIONS.offsets_retention_ms.saturating_sub(passed));
@@ -420,7 +420,7 @@ impl Model {
 
     fn release(&mut self, partition: TopicPartition) {
         self.hold.remove(&partition);
-        self.told.remove(&partition);
+        self.notified.remove(&partition);
         self.deadline.remove(&partition);
     }
 

@@ -13,7 +13,7 @@ use levada_extension::{AssignorError, TopicPartition};
 use levada_model::{InstanceId, LeaderEpoch, MemberId, Offset, TopicName};
 use proptest::prelude::{ProptestConfig, proptest};
 
-use self::events::{Change, Epoch, Event, How, events};
+use self::events::{AssignorBehavior, Change, Epoch, Event, events};
 use crate::kit::{self, Answers, World, group, instance_id, member, topic};
 use crate::model::{self, Model};
 
@@ -223,24 +223,24 @@ impl Both {
         }
     }
 
-    fn answer(&mut self, how: How) {
+    fn answer(&mut self, how: AssignorBehavior) {
         let Some(task) = self.real.tasks.first() else { return };
         let well = kit::well_or_built_in(task);
         let mut assignment = well.clone().expect("the built-in assignor never fails");
         let answer = match how {
-            How::Well => well,
-            How::Fault => Err(AssignorError { reason: "no".to_owned() }),
-            How::Twice => {
+            AssignorBehavior::Valid => well,
+            AssignorBehavior::Fault => Err(AssignorError { reason: "no".to_owned() }),
+            AssignorBehavior::Twice => {
                 let all: Vec<_> = assignment.iter().flatten().copied().collect();
                 assignment.iter_mut().for_each(|list| list.extend(&all));
                 Ok(assignment)
             }
-            How::Nobody => Ok(vec![Vec::new(); assignment.len()]),
-            How::Rotated => {
+            AssignorBehavior::Unassigned => Ok(vec![Vec::new(); assignment.len()]),
+            AssignorBehavior::Rotated => {
                 assignment.rotate_left(1);
                 Ok(assignment)
             }
-            How::WrongToken => return self.real.answer_wrongly(),
+            AssignorBehavior::WrongToken => return self.real.answer_wrongly(),
         };
         let open = self.model.task.as_ref().map(|(open, _, _)| open.token);
         if open == Some(task.token) {
@@ -391,7 +391,7 @@ impl Both {
         let before = self.model.generation;
         let mut quiet = 0;
         for _ in 0..20 {
-            self.apply(&Event::Answer { how: How::Well });
+            self.apply(&Event::Answer { how: AssignorBehavior::Valid });
             self.apply(&Event::Everybody { fetches: true });
             quiet = if self.model.state() == GroupState::Stable { quiet + 1 } else { 0 };
             self.apply(&Event::Pass { steps: 1 });

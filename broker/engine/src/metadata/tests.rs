@@ -69,7 +69,7 @@ proptest! {
     #![proptest_config(Config { cases: 64, ..Config::default() })]
 
     #[test]
-    fn the_file_has_what_commands_did_also_over_power_cuts(
+    fn the_file_matches_the_applied_commands_also_after_power_cuts(
         commands in vec(levada_metadata::arbitrary::command(), 1..40),
         cut in 0..40_usize,
     ) {
@@ -142,7 +142,7 @@ fn a_command_whose_future_is_dropped_is_applied() {
     let disk = disk();
     let metadata = open(&disk);
     let mut proposal = metadata.propose(Command::TakeProducerIds { count: 10 });
-    // The first poll has it accepted.
+    // The first poll submits the command.
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     drop(proposal.as_mut().poll(&mut context));
     drop(proposal);
@@ -159,7 +159,7 @@ fn the_first_start_draws_an_identity_that_stays() {
 }
 
 #[test]
-fn producer_ids_are_answered_from_where_the_last_block_ended() {
+fn producer_ids_continue_where_the_last_block_ended() {
     let metadata = open(&disk());
     for first in [0, 10, 20] {
         let change = propose(&metadata, &Command::TakeProducerIds { count: 10 }).expect("the disk works");
@@ -178,7 +178,7 @@ fn a_command_after_the_close_changes_nothing() {
 }
 
 #[test]
-fn after_a_failed_write_nothing_more_is_taken() {
+fn after_a_failed_write_all_commands_are_rejected() {
     let disk = disk();
     let metadata = open(&disk);
     disk.fail_sync(true);
@@ -204,7 +204,7 @@ fn create(number: u32) -> Command {
 }
 
 #[test]
-fn a_command_that_found_no_space_has_not_happened_and_the_next_is_taken_once_there_is_some() {
+fn a_command_fails_on_a_full_disk_and_the_next_succeeds_when_there_is_space() {
     let disk = disk();
     let metadata = open(&disk);
     propose(&metadata, &create(0)).expect("there is space");

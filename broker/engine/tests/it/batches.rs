@@ -1,4 +1,4 @@
-//! Batches that come built.
+//! Batches that the client has built.
 
 use bytes::BytesMut;
 use levada_engine::{
@@ -37,7 +37,7 @@ async fn refused(engine: &Engine, bytes: BytesMut) -> (usize, String) {
 }
 
 #[tokio::test]
-async fn batches_are_stored_as_they_are_in_one_piece() {
+async fn batches_are_stored_unchanged_and_atomically() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -49,7 +49,7 @@ async fn batches_are_stored_as_they_are_in_one_piece() {
     assert_eq!(produced.records[2].as_ref().expect("stored").timestamp, START);
     let fetched = fetch(&engine, "t", 0, StartPosition::Earliest).await.expect("a read");
     let stored: Vec<u8> = fetched.batches.iter().flat_map(|batch| batch.bytes().to_vec()).collect();
-    // All but base offset and leader epoch.
+    // Everything except the base offset and the leader epoch.
     assert_eq!(stored.len(), sent.len());
     assert_eq!(stored[16..61], sent[16..61]);
     assert_eq!(all(&engine, "t", 0, 0).await.len(), 3);
@@ -116,7 +116,7 @@ async fn a_wrong_batch_is_named_and_nothing_is_stored() {
 }
 
 #[tokio::test]
-async fn sequences_in_the_head_are_honoured() {
+async fn sequences_in_the_batch_header_are_checked() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -147,7 +147,7 @@ async fn sequences_in_the_head_are_honoured() {
 }
 
 #[tokio::test]
-async fn an_expected_offset_holds_for_the_first_batch() {
+async fn an_expected_offset_applies_to_the_first_batch() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -171,7 +171,7 @@ async fn produce_expecting(engine: &Engine, offset: u64) -> Produced {
 }
 
 #[tokio::test]
-async fn a_body_that_unpacks_to_more_than_its_records_may_hold_is_refused() {
+async fn a_body_that_decompresses_beyond_the_limit_of_its_records_is_rejected() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("max.message.bytes", json!(1_000))]).await;
@@ -184,7 +184,7 @@ async fn a_body_that_unpacks_to_more_than_its_records_may_hold_is_refused() {
 }
 
 #[tokio::test]
-async fn a_batch_that_readers_would_have_to_unpack_for_long_is_refused_by_the_name_of_the_limit() {
+async fn a_batch_that_is_too_large_to_decompress_is_rejected_with_the_name_of_the_limit() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("max.message.bytes", json!(limits::UNPACKED_BYTES_MAX + 100))]).await;

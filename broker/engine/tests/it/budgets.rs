@@ -1,4 +1,4 @@
-//! What reads cost: as much as they bring, and all of them together no more than there is for them.
+//! The memory of reads: each is charged for the bytes that it returns, and all share one budget.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn size_bytes(fetched: &Fetched) -> usize {
 }
 
 #[tokio::test]
-async fn reads_that_are_kept_bring_less_and_less_and_never_nothing() {
+async fn reads_shrink_while_results_are_kept_but_are_never_empty() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -49,7 +49,7 @@ async fn reads_that_are_kept_bring_less_and_less_and_never_nothing() {
 }
 
 #[tokio::test]
-async fn a_small_read_costs_what_it_brings_and_not_what_it_might() {
+async fn a_small_read_is_charged_for_its_result_and_not_for_its_limit() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -67,7 +67,7 @@ async fn a_small_read_costs_what_it_brings_and_not_what_it_might() {
 }
 
 #[tokio::test]
-async fn a_read_of_a_thinned_log_brings_as_many_records_as_are_wanted() {
+async fn a_read_of_a_compacted_log_returns_the_requested_number_of_records() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     let settings = [("cleanup.policy", json!("compact")), ("segment.bytes", json!(4096))];
@@ -83,7 +83,7 @@ async fn a_read_of_a_thinned_log_brings_as_many_records_as_are_wanted() {
     assert_eq!(values(&fetched).len(), 30);
 }
 
-/// A batch of 60 records of one MiB each that is packed to a few KiB.
+/// A batch of 60 records of one MiB each, compressed to a few KiB.
 async fn produce_dense(engine: &Engine) {
     create(engine, "t", 1, &[("max.message.bytes", json!(2 << 20))]).await;
     let value = Some(Bytes::from(vec![b'a'; 1 << 20]));
@@ -105,14 +105,14 @@ async fn produce_dense(engine: &Engine) {
 }
 
 #[tokio::test]
-async fn a_record_in_the_middle_of_a_packed_batch_is_found_bit_by_bit() {
+async fn a_record_in_the_middle_of_a_compressed_batch_is_found_incrementally() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     produce_dense(&engine).await;
     for offset in [0, 5, 59] {
         let one = FetchRequest { max_records: 1, max_bytes: 1, ..read_from(StartPosition::Offset(Offset(offset))) };
         let mut fetched = read(&engine, one).await;
-        // A copy has to unpack it again, and finds the same.
+        // A copy decompresses the batch again, with the same result.
         let copied = fetched.records().next().expect("a record").expect("it is sound");
         let found = fetched.take_records().next().expect("a record").expect("it is sound");
         assert_eq!((found.offset, found.record.value.as_ref().map(Bytes::len)), (Offset(offset), Some(1 << 20)));
@@ -121,7 +121,7 @@ async fn a_record_in_the_middle_of_a_packed_batch_is_found_bit_by_bit() {
 }
 
 #[tokio::test]
-async fn what_a_reader_keeps_unpacked_counts_until_it_is_gone() {
+async fn decompressed_records_are_charged_until_the_reader_drops_them() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     produce_dense(&engine).await;

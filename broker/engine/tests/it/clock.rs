@@ -1,4 +1,4 @@
-//! A clock that is wrong makes nothing older than it is: at the start, and while the broker runs.
+//! A wrong clock makes no data expire early, at the start or while the broker runs.
 
 use levada_engine::{Engine, Idempotence, OffsetCommit, ProduceRequest, StartPosition};
 use levada_model::{Clock as _, GroupName, Timestamp};
@@ -20,7 +20,7 @@ fn group() -> GroupName {
     GroupName::new("g").expect("a group")
 }
 
-/// Records, an idempotency key, the offset of a group and a tombstone that a pass has met.
+/// Records, an idempotency key, the offset of a group, and a tombstone that a compaction has seen.
 async fn fill(engine: &Engine) {
     create(engine, "t", 1, &[]).await;
     create(engine, "c", 1, &[("cleanup.policy", json!("compact"))]).await;
@@ -33,7 +33,7 @@ async fn fill(engine: &Engine) {
     engine.compact_topic(&me(), &name("c"), crate::support::LONG, false).await.expect("compacted");
 }
 
-/// Housekeeping until nothing changes: the first round rolls, the second removes.
+/// Runs maintenance until nothing changes: the first round rolls segments, the second removes them.
 async fn clean(engine: &Engine) {
     for _ in 0..3 {
         engine.run_maintenance();
@@ -65,7 +65,7 @@ async fn a_start_with_a_wrong_clock_deletes_nothing_until_half_a_day_has_passed(
         }
         drop(engine);
         bench.clock.set(Timestamp(bench.clock.now().0 + MONTH_MS));
-        // A restart on the way changes nothing.
+        // A restart in between changes nothing.
         for _ in 0..2 {
             let engine = bench.open();
             clean(&engine).await;
@@ -101,7 +101,7 @@ async fn a_clock_that_jumps_while_the_broker_runs_deletes_nothing() {
 }
 
 #[tokio::test]
-async fn what_comes_while_the_clock_is_set_back_is_not_old_when_it_is_right_again() {
+async fn records_stored_while_the_clock_is_set_back_do_not_expire_when_it_is_corrected() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     fill(&engine).await;

@@ -12,7 +12,7 @@ const BATCHES: u64 = 110;
 const BATCH_RECORDS: u64 = 10;
 const RECORDS: u64 = BATCHES * BATCH_RECORDS;
 
-/// A topic of 1,100 acknowledged records in batches of ten, of which a closed segment holds the most, after a kill.
+/// A topic after a kill, with 1,100 acknowledged records in batches of ten. Most are in a closed segment.
 async fn killed() -> (Bench, SimStorage) {
     let (bench, disk) = Bench::sim();
     let engine = bench.open();
@@ -31,7 +31,7 @@ fn files(disk: &SimStorage, ending: &str) -> Vec<String> {
     paths
 }
 
-/// All offsets that are read from the start on, with the gaps on the way.
+/// The offsets and gaps that a reader gets from the start of the log.
 async fn read(engine: &Engine) -> (Vec<u64>, Vec<(u64, u64)>) {
     let (mut next, mut seen, mut gaps) = (Offset(0), Vec::new(), Vec::new());
     loop {
@@ -78,7 +78,7 @@ async fn a_lost_tail_or_index_leaves_the_rest_readable_and_the_next_offset_where
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_a_closed_segment_costs_one_batch_and_is_told() {
+async fn a_flipped_bit_in_a_closed_segment_loses_one_batch_and_is_reported() {
     let (bench, disk) = killed().await;
     let closed = files(&disk, ".log").remove(0);
     disk.corrupt(&closed, disk.contents(&closed).len() as u64 / 2, 0x10);

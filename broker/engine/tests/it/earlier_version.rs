@@ -180,13 +180,13 @@ async fn check(bench: &Bench) {
 }
 
 #[tokio::test]
-async fn a_directory_that_an_earlier_version_closed_opens_with_all_that_it_held() {
+async fn a_directory_that_an_earlier_version_closed_opens_with_all_its_data() {
     let (bench, _) = unpack();
     check(&bench).await;
 }
 
 #[tokio::test]
-async fn a_directory_that_an_earlier_version_did_not_close_opens_with_all_that_it_held() {
+async fn a_directory_that_an_earlier_version_did_not_close_opens_with_all_its_data() {
     let (bench, disk) = unpack();
     disk.remove("data-directory/clean-shutdown");
     check(&bench).await;

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::support::{Bench, all, create, fetch, me, name, offsets, p, produce, record, request, until};
 
-/// The fault that a produce to a topic meets, and whether its records may be stored all the same.
+/// The error of a produce request, and whether its records may be stored anyway.
 async fn fenced(engine: &Engine, topic: &str) -> bool {
     let produced = engine.produce(&me(), &name(topic), request(vec![record("", "lost")])).await.expect("taken");
     let fault = produced.records[0].as_ref().expect_err("the disk fails").clone();
@@ -25,7 +25,7 @@ async fn two_topics(bench: &Bench, disk: &SimStorage) -> Engine {
     create(&engine, "t", 1, &[]).await;
     create(&engine, "u", 1, &[("durability", json!("page-cache"))]).await;
     for topic in ["t", "u"] {
-        // The second comes after the zeros that are written ahead behind the first, so these meet no failing disk.
+        // The second append waits for the zeros that are written after the first, so the disk fails only after them.
         for value in ["kept", "kept too"] {
             produce(&engine, topic, vec![record("", value)]).await;
         }
@@ -56,7 +56,7 @@ async fn a_failed_sync_fences_the_directory_until_a_restart() {
     let engine = two_topics(&bench, &disk).await;
     disk.fail_sync(true);
     assert!(fenced(&engine, "t").await, "it was handed to the disk");
-    // The sync is never tried again, though it would work now.
+    // The sync is never retried, though it would work now.
     disk.fail_sync(false);
     only_reads_go_on(&engine).await;
 
@@ -69,7 +69,7 @@ async fn a_failed_sync_fences_the_directory_until_a_restart() {
 }
 
 #[tokio::test]
-async fn writes_that_found_no_space_are_taken_without_a_restart_once_there_is_some() {
+async fn writes_succeed_without_a_restart_when_a_full_disk_has_space_again() {
     let (bench, disk) = Bench::sim();
     let engine = two_topics(&bench, &disk).await;
     let once = Idempotence::Key { key: "k".to_owned(), body_digest: [1; 32] };
@@ -84,7 +84,7 @@ async fn writes_that_found_no_space_are_taken_without_a_restart_once_there_is_so
         assert!(matches!(engine.health(), Health::Fenced { .. }), "it is full still");
         let refused = engine.produce(&me(), &name(topic), keyed()).await.expect("taken");
         assert!(refused.records[0].is_err());
-        assert_eq!(all(&engine, topic, 0, 0).await.len(), 2, "reads go on");
+        assert_eq!(all(&engine, topic, 0, 0).await.len(), 2, "reads continue");
 
         disk.set_free_bytes(8 << 20);
         engine.run_maintenance();
@@ -103,7 +103,7 @@ async fn writes_that_found_no_space_are_taken_without_a_restart_once_there_is_so
 }
 
 #[tokio::test]
-async fn a_topic_can_be_deleted_on_a_full_disk_also_after_a_restart_and_that_gives_room() {
+async fn deleting_a_topic_frees_space_on_a_full_disk_also_after_a_restart() {
     for restarts in [false, true] {
         let (bench, mut disk) = Bench::sim();
         let mut engine = two_topics(&bench, &disk).await;
@@ -147,7 +147,7 @@ async fn retention_continues_while_the_disk_is_full() {
 }
 
 #[tokio::test]
-async fn a_disk_that_fails_in_housekeeping_fences_the_directory() {
+async fn a_disk_that_fails_in_maintenance_fences_the_directory() {
     let (bench, disk) = Bench::sim();
     let engine = two_topics(&bench, &disk).await;
     disk.fail_sync(true);
@@ -169,7 +169,7 @@ async fn metadata_that_cannot_be_written_change_nothing_and_fence() {
 }
 
 #[tokio::test]
-async fn a_bug_in_an_owner_fences_the_directory_and_leaves_nobody_waiting() {
+async fn a_panic_in_an_owner_fences_the_directory_and_fails_waiting_requests() {
     let (bench, disk) = Bench::sim();
     let gate = crate::gate::Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
@@ -178,7 +178,7 @@ async fn a_bug_in_an_owner_fences_the_directory_and_leaves_nobody_waiting() {
     produce(&engine, "t", vec![record("", "kept")]).await;
     gate.break_writes();
     let produced = engine.produce(&me(), &name("t"), request(vec![record("", "lost")])).await.expect("taken");
-    let fault = produced.records[0].as_ref().expect_err("nobody knows what it did before it panicked");
+    let fault = produced.records[0].as_ref().expect_err("its effect before the panic is unknown");
     assert!(matches!(**fault, StoreError::Partition(PartitionError::Fenced { possible: true, .. })), "{fault}");
     until("it is fenced", async || engine.health() != Health::Serving).await;
     for topic in ["t", "u"] {
@@ -189,7 +189,7 @@ async fn a_bug_in_an_owner_fences_the_directory_and_leaves_nobody_waiting() {
 }
 
 #[tokio::test]
-async fn without_file_descriptors_a_produce_is_refused_and_nothing_is_fenced() {
+async fn without_file_descriptors_a_produce_is_rejected_and_nothing_is_fenced() {
     let (bench, disk) = Bench::sim();
     let engine = bench.open();
     create(&engine, "old", 1, &[]).await;

@@ -1,5 +1,5 @@
-//! A storage whose syncs and reads of log files and swaps of segments can be held back, so that tests stand in the middle
-//! of one; and that knows which threads have synced anything, and how often log files were read.
+//! A storage that can block syncs, reads and segment swaps, so that a test can act in the middle of one. It also
+//! records which threads have synced, and counts the reads of log files.
 
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
@@ -13,15 +13,15 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::support::LONG;
 
-/// Holds syncs, reads or swaps of segments while it is shut for them, and panics in their writes once it is broken.
+/// Blocks syncs, reads or segment swaps while it is shut for them. Once it is broken, writes of segments panic.
 #[derive(Clone)]
 pub(crate) struct Gate {
     inner: Arc<dyn Storage>,
-    door: Arc<Door>,
+    shared: Arc<GateShared>,
 }
 
 #[derive(Default)]
-struct Door {
+struct GateShared {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -29,12 +29,12 @@ struct Door {
 #[derive(Default)]
 struct State {
     shut: bool,
-    /// Of which folder alone, if so.
+    /// If set, only syncs in this folder are blocked.
     shut_within: Option<String>,
     shut_for_copies: bool,
     shut_for_swaps: bool,
     shut_for_reads: bool,
-    /// Swaps that go on though it is shut for them.
+    /// Number of swaps that may pass the shut gate.
     swaps_let: usize,
     waiting: usize,
     broken: bool,
@@ -44,23 +44,23 @@ struct State {
 
 struct GatedFile {
     inner: Arc<dyn File>,
-    door: Arc<Door>,
+    shared: Arc<GateShared>,
     path: String,
     is_log: bool,
-    /// What a compaction writes.
+    /// Whether a compaction writes this file.
     is_copy: bool,
-    /// Whether more than zeros was written since the last sync: what a log prepares ahead of its records is not held.
+    /// Whether records were written since the last sync. A sync of only zeros is not blocked.
     has_news: AtomicBool,
 }
 
-impl Door {
-    /// Waits while it is held; then does what is to be done in the same moment.
+impl GateShared {
+    /// Waits while the operation is blocked, then updates the state under the same lock.
     fn pass(&self, is_held: impl Fn(&State) -> bool, then: impl FnOnce(&mut State)) {
         let mut state = self.state.lock();
         if is_held(&state) {
             state.waiting += 1;
             self.changed.notify_all();
-            // A test that fails leaves the gate shut; it shall not hang as well.
+            // A failed test leaves the gate shut, and must not hang.
             let give_up = std::time::Instant::now() + LONG;
             while is_held(&state) && !self.changed.wait_until(&mut state, give_up).timed_out() {}
             state.waiting -= 1;
@@ -77,80 +77,80 @@ impl Door {
 
 impl Gate {
     pub(crate) fn before(inner: impl Storage) -> Self {
-        Self { inner: Arc::new(inner), door: Arc::default() }
+        Self { inner: Arc::new(inner), shared: Arc::default() }
     }
 
     /// From now on syncs of records wait.
     pub(crate) fn shut(&self) {
-        self.door.state.lock().shut = true;
+        self.shared.state.lock().shut = true;
     }
 
-    /// From now on syncs of records wait in logs of which the path has a folder of this name, and in no others.
+    /// From now on syncs of records wait, but only in logs below a folder of this name.
     pub(crate) fn shut_within(&self, folder: &str) {
-        let mut state = self.door.state.lock();
+        let mut state = self.shared.state.lock();
         (state.shut, state.shut_within) = (true, Some(folder.to_owned()));
-        self.door.changed.notify_all();
+        self.shared.changed.notify_all();
     }
 
-    /// From now on syncs of what a compaction writes wait.
+    /// From now on syncs of a compaction's new segments wait.
     pub(crate) fn shut_for_copies(&self) {
-        self.door.state.lock().shut_for_copies = true;
+        self.shared.state.lock().shut_for_copies = true;
     }
 
-    /// From now on it waits with each segment that a compaction puts in place.
+    /// From now on each segment swap of a compaction waits.
     pub(crate) fn shut_for_swaps(&self) {
-        self.door.state.lock().shut_for_swaps = true;
+        self.shared.state.lock().shut_for_swaps = true;
     }
 
     /// From now on reads of log files wait.
     pub(crate) fn shut_for_reads(&self) {
-        self.door.state.lock().shut_for_reads = true;
+        self.shared.state.lock().shut_for_reads = true;
     }
 
-    /// How often log files were read since this was last asked.
+    /// Number of reads of log files since the last call.
     pub(crate) fn take_log_reads(&self) -> usize {
-        std::mem::take(&mut self.door.state.lock().log_reads)
+        std::mem::take(&mut self.shared.state.lock().log_reads)
     }
 
-    /// Lets one segment be put in place, and comes back when that has begun.
+    /// Allows one segment swap, and returns when it has begun.
     pub(crate) async fn let_one_swap_go(&self) {
         self.until_waiting(1).await;
-        self.door.state.lock().swaps_let = 1;
-        self.door.changed.notify_all();
+        self.shared.state.lock().swaps_let = 1;
+        self.shared.changed.notify_all();
         self.until("no swap came", |state| state.swaps_let == 0).await;
     }
 
-    /// Lets all go on.
+    /// Unblocks all operations.
     pub(crate) fn open(&self) {
-        let mut state = self.door.state.lock();
+        let mut state = self.shared.state.lock();
         (state.shut, state.shut_for_copies) = (false, false);
         state.shut_within = None;
         (state.shut_for_swaps, state.shut_for_reads) = (false, false);
         drop(state);
-        self.door.changed.notify_all();
+        self.shared.changed.notify_all();
     }
 
-    /// From now on writes of segments panic, as only a bug of our own does.
+    /// From now on writes of segments panic, like a bug in the broker.
     pub(crate) fn break_writes(&self) {
-        self.door.state.lock().broken = true;
+        self.shared.state.lock().broken = true;
     }
 
-    /// Names of the threads that have synced files or directories since this was last asked.
+    /// Names of the threads that have synced files or directories since the last call.
     pub(crate) fn take_sync_threads(&self) -> BTreeSet<String> {
-        std::mem::take(&mut self.door.state.lock().sync_threads)
+        std::mem::take(&mut self.shared.state.lock().sync_threads)
     }
 
-    /// Comes back when so many syncs, reads or swaps wait.
+    /// Returns when this number of syncs, reads or swaps is waiting.
     pub(crate) async fn until_waiting(&self, count: usize) {
         self.until("nothing came to wait", move |state| state.waiting >= count).await;
     }
 
     async fn until(&self, or: &'static str, holds: impl Fn(&State) -> bool + Send + 'static) {
-        let door = self.door.clone();
+        let shared = self.shared.clone();
         let waited = tokio::task::spawn_blocking(move || {
-            let mut state = door.state.lock();
+            let mut state = shared.state.lock();
             while !holds(&state) {
-                assert!(!door.changed.wait_for(&mut state, LONG).timed_out(), "{or}");
+                assert!(!shared.changed.wait_for(&mut state, LONG).timed_out(), "{or}");
             }
         });
         waited.await.expect("it comes");
@@ -177,7 +177,7 @@ impl Storage for Gate {
         // `<offset>.swap-<offset>`, whose index follows it.
         let kind = to.extension().and_then(|kind| kind.to_str()).unwrap_or_default();
         if kind.starts_with("swap-") && kind != "swap-index" {
-            self.door.pass(
+            self.shared.pass(
                 |state: &State| state.shut_for_swaps && state.swaps_let == 0,
                 |state| state.swaps_let = state.swaps_let.saturating_sub(1),
             );
@@ -191,7 +191,7 @@ impl Storage for Gate {
         self.inner.remove_dir_all(path)
     }
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.door.note_sync();
+        self.shared.note_sync();
         self.inner.sync_dir(dir)
     }
 }
@@ -203,7 +203,7 @@ impl Gate {
         let path = path.to_string_lossy().into_owned();
         Arc::new(GatedFile {
             inner,
-            door: self.door.clone(),
+            shared: self.shared.clone(),
             path,
             is_log: is("log"),
             is_copy: is("cleaned"),
@@ -215,12 +215,12 @@ impl Gate {
 impl File for GatedFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         if self.is_log {
-            self.door.pass(|state| state.shut_for_reads, |state| state.log_reads += 1);
+            self.shared.pass(|state| state.shut_for_reads, |state| state.log_reads += 1);
         }
         self.inner.read_at(buf, position)
     }
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
-        let broken = self.door.state.lock().broken;
+        let broken = self.shared.state.lock().broken;
         assert!(!(broken && self.is_log), "a planted bug");
         if parts.iter().any(|part| part.iter().any(|byte| *byte != 0)) {
             self.has_news.store(true, Ordering::Release);
@@ -234,7 +234,7 @@ impl File for GatedFile {
         self.inner.set_len(len)
     }
     fn sync_data(&self) -> io::Result<()> {
-        self.door.note_sync();
+        self.shared.note_sync();
         let is_record = self.is_log && self.has_news.swap(false, Ordering::AcqRel);
         let is_shut = |state: &State| {
             state.shut
@@ -243,7 +243,7 @@ impl File for GatedFile {
                     .as_ref()
                     .is_none_or(|folder: &String| self.path.split('/').any(|part| part == folder))
         };
-        self.door
+        self.shared
             .pass(|state: &State| (is_record && is_shut(state)) || (self.is_copy && state.shut_for_copies), |_| ());
         self.inner.sync_data()
     }

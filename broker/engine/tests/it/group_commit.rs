@@ -1,4 +1,4 @@
-//! Groups, syncs and the high watermark: what many producers cost, what readers see and when.
+//! Group commit and the high watermark: how producers share syncs, and when readers see records.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn spawn(engine: &Engine, value: &str) -> JoinHandle<Vec<u64>> {
     tokio::spawn(async move { offsets(&produce(&engine, "t", vec![record("", &value)]).await) })
 }
 
-/// Comes back when so many appends wait for an owner.
+/// Returns when this number of appends is waiting for an owner.
 async fn until_waiting(engine: &Engine, count: usize) {
     until("the appends wait", async || engine.stats().waiting_appends >= count as u64).await;
 }
@@ -96,7 +96,7 @@ async fn a_reader_wakes_without_a_timer_when_a_record_comes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_waits_in_vain_gets_an_empty_answer_in_time() {
+async fn a_wait_without_records_returns_an_empty_result_in_time() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -106,7 +106,7 @@ async fn a_reader_that_waits_in_vain_gets_an_empty_answer_in_time() {
 }
 
 #[tokio::test]
-async fn a_produce_whose_future_is_dropped_is_stored_all_the_same() {
+async fn a_produce_whose_future_is_dropped_is_still_stored() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
@@ -127,7 +127,7 @@ async fn a_produce_whose_future_is_dropped_is_stored_all_the_same() {
 }
 
 #[tokio::test]
-async fn closing_answers_what_was_accepted_and_refuses_the_rest() {
+async fn closing_completes_accepted_appends_and_rejects_the_rest() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
@@ -153,7 +153,7 @@ async fn closing_answers_what_was_accepted_and_refuses_the_rest() {
 }
 
 #[tokio::test]
-async fn too_much_waiting_is_refused_and_comes_to_no_harm() {
+async fn a_full_queue_rejects_appends_without_other_effects() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
@@ -200,7 +200,7 @@ async fn linger_lets_a_group_grow_until_it_is_over_or_the_engine_closes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn page_cache_appends_of_many_threads_are_dense() {
+async fn page_cache_appends_of_many_threads_get_contiguous_offsets() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("durability", json!("page-cache"))]).await;

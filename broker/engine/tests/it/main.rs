@@ -1,4 +1,4 @@
-//! The engine from outside, over the simulated disk and the real one.
+//! Tests of the engine's public interface, on simulated and real disks.
 
 mod batches;
 mod budgets;

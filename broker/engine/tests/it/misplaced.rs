@@ -8,7 +8,7 @@ use levada_model::TopicId;
 
 use crate::support::{Bench, START, all, create, me, name, offsets, produce, to, try_all};
 
-/// Three partitions in `t`, one in `u`, each with records of its own, after a clean end.
+/// Three partitions in `t` and one in `u`, each with different records, after a clean shutdown.
 async fn written(bench: &Bench) -> [TopicId; 2] {
     let engine = bench.open();
     let ids = [create(&engine, "t", 3, &[]).await.id, create(&engine, "u", 1, &[]).await.id];

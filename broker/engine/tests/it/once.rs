@@ -65,7 +65,7 @@ async fn a_key_stores_once_also_after_a_restart_and_after_its_records_are_gone()
 }
 
 #[tokio::test]
-async fn a_key_with_another_body_is_refused_wherever_that_body_would_go() {
+async fn a_key_with_another_body_is_rejected_wherever_that_body_would_go() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 3, &[]).await;
@@ -101,7 +101,7 @@ async fn a_key_belongs_to_its_principal_and_topic() {
 }
 
 #[tokio::test]
-async fn a_retry_completes_what_only_some_partitions_have() {
+async fn a_retry_completes_a_request_that_only_some_partitions_stored() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
@@ -187,7 +187,7 @@ async fn producer_ids_are_given_once_and_others_are_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn of_many_that_expect_the_same_offset_exactly_one_is_stored() {
+async fn exactly_one_of_many_requests_that_expect_the_same_offset_is_stored() {
     for durability in ["fsync", "page-cache"] {
         let (bench, _) = Bench::sim();
         let engine = bench.open();

@@ -1,4 +1,4 @@
-//! Records in and out again: the main way, and what is refused on it.
+//! Producing and fetching records, and the errors of both.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::support::{
 };
 
 #[tokio::test]
-async fn what_is_produced_comes_back_also_after_a_restart() {
+async fn produced_records_are_read_also_after_a_restart() {
     let (sim, _) = Bench::sim();
     let dir = tempfile::tempdir().expect("a directory");
     for bench in [sim, Bench::on(DiskStorage, dir.path().join("data"))] {
@@ -34,7 +34,7 @@ async fn what_is_produced_comes_back_also_after_a_restart() {
 }
 
 #[tokio::test]
-async fn key_value_headers_and_time_come_back_as_they_were() {
+async fn key_value_headers_and_time_are_read_unchanged() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -60,7 +60,7 @@ async fn key_value_headers_and_time_come_back_as_they_were() {
 }
 
 #[tokio::test]
-async fn keys_go_where_kafka_puts_them_and_keyless_requests_take_turns() {
+async fn keys_have_the_same_partitions_as_in_kafka_and_keyless_requests_rotate() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "ten", 10, &[]).await;
@@ -115,7 +115,7 @@ fn record_at(time: i64) -> levada_engine::ProduceRecord {
 }
 
 #[tokio::test]
-async fn requests_that_cannot_be_stored_at_all_are_refused_as_a_whole() {
+async fn requests_that_cannot_be_stored_at_all_are_rejected_as_a_whole() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
@@ -139,19 +139,19 @@ async fn produce_error(engine: &levada_engine::Engine, topic: &str, request: Pro
 }
 
 #[tokio::test]
-async fn without_acks_the_answer_has_no_offset_and_the_record_is_stored() {
+async fn without_acks_the_response_has_no_offset_and_the_record_is_stored() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
     let unasked = ProduceRequest { acks: Acks::None, ..request(vec![record("", "1")]) };
     let produced = engine.produce(&me(), &name("t"), unasked).await.expect("taken");
     assert_eq!(produced.records[0].as_ref().expect("accepted").offset, None);
-    // The next append of the partition is answered after it.
+    // The next append to the partition completes after it.
     assert_eq!(offsets(&produce(&engine, "t", vec![record("", "2")]).await), [1]);
 }
 
 #[tokio::test]
-async fn a_read_says_where_it_begins_and_where_to_go_on() {
+async fn a_read_returns_its_start_and_the_next_offset() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -199,7 +199,7 @@ async fn the_tail_is_read_from_memory_and_the_rest_from_files() {
 }
 
 #[tokio::test]
-async fn much_that_is_compressed_or_large_is_stored_in_order_too() {
+async fn many_compressed_or_large_requests_are_stored_in_order_too() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     for (topic, compression, size_bytes) in [("packed", "zstd", 2 << 10), ("large", "uncompressed", 32 << 10)] {

@@ -46,7 +46,7 @@ async fn every_partition_has_its_turn() {
 }
 
 #[tokio::test]
-async fn a_reader_goes_on_where_another_stopped() {
+async fn a_reader_continues_where_another_stopped() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
@@ -104,7 +104,7 @@ fn spawn_read(mut reader: TopicReader) -> tokio::task::JoinHandle<(Vec<(u32, Str
 }
 
 #[tokio::test]
-async fn waiting_readers_are_told_of_deletion_and_closing() {
+async fn waiting_readers_are_notified_of_deletion_and_closing() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     for closes in [false, true] {
@@ -194,7 +194,7 @@ async fn offsets_at(engine: &Engine, time: i64) -> Vec<(u64, Option<i64>)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn beside_retention_every_offset_is_read_or_told_as_a_gap() {
+async fn during_retention_every_offset_is_read_or_reported_as_a_gap() {
     const RECORDS: u64 = 600;
     let (bench, _) = Bench::sim();
     let engine = bench.open();

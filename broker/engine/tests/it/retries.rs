@@ -1,4 +1,5 @@
-//! Retries after their topic changed: a stored request gets its first answer, even if a new request would be refused.
+//! Retries after their topic changed: a stored request gets its first response, even if a new request would be
+//! rejected.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 use crate::modules::{engine as engine_with_modules, module, put};
 use crate::support::{Bench, LONG, START, all, create, me, name, offsets, p, record, request, set, to};
 
-/// One change of a topic after which it refuses what it stored before.
+/// A change of a topic after which it rejects a request that it stored before.
 struct Change {
     what: &'static str,
     partitions: Option<u32>,
@@ -77,7 +78,7 @@ fn places(produced: &Produced) -> Vec<Placed> {
     produced.records.iter().map(|record| *record.as_ref().unwrap_or_else(|fault| panic!("{fault}"))).collect()
 }
 
-/// That the same request again gets the first answer after each change, and nothing is stored again.
+/// Asserts that a retry after each change gets the first response and stores nothing.
 async fn assert_repeats(once: impl AsyncFn(&Engine) -> Idempotence, records: fn() -> Vec<ProduceRecord>) {
     for change in CHANGES {
         let engine = open().await;
@@ -93,7 +94,7 @@ async fn assert_repeats(once: impl AsyncFn(&Engine) -> Idempotence, records: fn(
     }
 }
 
-/// How many records all partitions hold, also those of a transaction that is open.
+/// The number of records in all partitions, including those of an open transaction.
 async fn all_uncommitted(engine: &Engine) -> u64 {
     let described = engine.describe_topic(&me(), &name("t")).expect("it is there");
     described.partitions.iter().map(|partition| partition.high_watermark.0).sum()
@@ -104,12 +105,12 @@ fn key(text: &str) -> Idempotence {
 }
 
 #[tokio::test]
-async fn a_request_with_a_key_gets_its_first_answer_after_its_topic_changed() {
+async fn a_request_with_a_key_gets_its_first_response_after_its_topic_changed() {
     assert_repeats(async |_| key("k"), records).await;
 }
 
 #[tokio::test]
-async fn a_request_with_a_key_that_names_no_partition_gets_its_first_answer_too() {
+async fn a_request_with_a_key_that_names_no_partition_gets_its_first_response_too() {
     assert_repeats(async |_| key("k"), || vec![ProduceRecord { partition: None, ..records().remove(0) }]).await;
     assert_repeats(
         async |_| key("k"),
@@ -119,7 +120,7 @@ async fn a_request_with_a_key_that_names_no_partition_gets_its_first_answer_too(
 }
 
 #[tokio::test]
-async fn a_numbered_request_gets_its_first_answer_after_its_topic_changed() {
+async fn a_numbered_request_gets_its_first_response_after_its_topic_changed() {
     let numbered = async |engine: &Engine| {
         let (id, epoch) = engine.init_producer(&me()).await.expect("an id");
         Idempotence::Producer { id, epoch, sequence: Sequence(0) }
@@ -128,7 +129,7 @@ async fn a_numbered_request_gets_its_first_answer_after_its_topic_changed() {
 }
 
 #[tokio::test]
-async fn a_numbered_request_of_a_transaction_gets_its_first_answer_after_its_topic_changed() {
+async fn a_numbered_request_of_a_transaction_gets_its_first_response_after_its_topic_changed() {
     let in_transaction = async |engine: &Engine| {
         let id = TransactionalId::new("one").expect("an id");
         let producer = engine.init_transactional_producer(&me(), &id, 60_000).await.expect("it starts");
@@ -148,7 +149,7 @@ fn batch(producer: (ProducerId, ProducerEpoch, Sequence), records: &[ProduceReco
 }
 
 #[tokio::test]
-async fn built_batches_get_their_first_answer_after_their_topic_changed() {
+async fn built_batches_get_their_first_response_after_their_topic_changed() {
     for change in CHANGES {
         let engine = open().await;
         let (id, epoch) = engine.init_producer(&me()).await.expect("an id");
@@ -159,7 +160,7 @@ async fn built_batches_get_their_first_answer_after_their_topic_changed() {
         let again = send_batches(&engine, bytes.clone()).await.expect(change.what);
         assert_eq!((places(&again), again.duplicate), (places(&first), true), "{}", change.what);
         assert_eq!(all_uncommitted(&engine).await, 4, "{}", change.what);
-        // With more that is new and refused, the answer does not say that nothing is stored.
+        // If new batches in the request are rejected, the error does not claim that nothing is stored.
         if change.what == "smaller records" {
             bytes.extend_from_slice(&batch((id, epoch, Sequence(4)), &records()));
             let refused = send_batches(&engine, bytes).await;
@@ -174,7 +175,7 @@ async fn send_batches(engine: &Engine, bytes: BytesMut) -> Result<Produced, Prod
 }
 
 #[tokio::test]
-async fn a_transaction_of_one_request_gets_its_first_answer_after_its_topics_changed() {
+async fn a_transaction_of_one_request_gets_its_first_response_after_its_topics_changed() {
     for change in CHANGES {
         let engine = open().await;
         let first = engine.execute_transaction(&me(), execute_request(1)).await.expect("done");
@@ -202,7 +203,7 @@ fn execute_request(digest: u8) -> ExecuteRequest {
 }
 
 #[tokio::test]
-async fn what_has_no_key_gets_its_first_answer_from_a_topic_that_is_compacted_now() {
+async fn a_keyless_record_gets_its_first_response_from_a_topic_that_is_compacted_now() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -217,7 +218,7 @@ async fn what_has_no_key_gets_its_first_answer_from_a_topic_that_is_compacted_no
 }
 
 #[tokio::test]
-async fn an_expected_offset_needs_no_partition_for_what_is_stored_in_the_only_one() {
+async fn a_retry_with_an_expected_offset_needs_no_partition_if_the_topic_had_only_one() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -230,11 +231,11 @@ async fn an_expected_offset_needs_no_partition_for_what_is_stored_in_the_only_on
 }
 
 #[tokio::test]
-async fn the_rest_of_a_request_is_judged_as_new_and_its_refusal_says_that_a_part_is_stored() {
+async fn the_rest_of_a_request_is_checked_as_new_and_its_error_reports_the_stored_part() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
-    // As a crash between the partitions leaves it.
+    // The state after a crash between the appends to two partitions.
     send_with_key(&engine, vec![to(0, "long")]).await.expect("taken");
     let config = set(&[("max.message.bytes", json!(2))]).into_iter().map(|(name, value)| (name, Some(value)));
     let change = AlterTopic { config: config.collect(), ..AlterTopic::default() };
@@ -254,12 +255,12 @@ async fn send_with_key(engine: &Engine, records: Vec<ProduceRecord>) -> Result<P
 }
 
 #[tokio::test]
-async fn the_rest_of_a_request_is_refused_where_each_partition_left_holds_another_part() {
+async fn the_rest_of_a_request_is_rejected_if_each_remaining_partition_has_another_part() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
     let send = async |records| engine.produce(&me(), &name("t"), keyed_request(records)).await.expect("taken").records;
-    // As a crash between the partitions leaves it.
+    // The state after a crash between the appends to two partitions.
     send(vec![to(0, "b")]).await;
     let change = AlterTopic { partitions: Some(1), ..AlterTopic::default() };
     engine.alter_topic(&me(), &name("t"), change).await.expect("altered");
@@ -269,7 +270,7 @@ async fn the_rest_of_a_request_is_refused_where_each_partition_left_holds_anothe
         assert!(matches!(**refused, StoreError::Occupied(_)), "{refused}");
         assert_eq!(retried[1].as_ref().expect("it is stored").offset, Some(Offset(0)));
     }
-    // A try that was placed while the other was on its way.
+    // An attempt whose partitions were selected while the other one was running.
     let both = keyed_request(vec![record("", "a"), record("", "b")]);
     let crossed = engine.produce_unchecked(&me(), &name("t"), both).await.expect("taken").records;
     assert!(crossed.iter().all(|record| matches!(record, Err(fault) if matches!(**fault, StoreError::OtherTry(_)))));
@@ -281,7 +282,7 @@ fn keyed_request(records: Vec<ProduceRecord>) -> ProduceRequest {
 }
 
 #[tokio::test]
-async fn a_request_that_compaction_has_thinned_is_not_stored_again_in_partitions_that_are_new() {
+async fn a_partly_compacted_request_is_not_stored_again_in_new_partitions() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("cleanup.policy", json!("compact"))]).await;
@@ -308,10 +309,10 @@ async fn send_once(engine: &Engine, once: Idempotence, records: Vec<ProduceRecor
     engine.produce(&me(), &name("t"), ProduceRequest { once, ..request(records) }).await.expect("taken")
 }
 
-/// A clock that moves with each look at it.
-struct Ticking(AtomicI64);
+/// A clock that advances with each read.
+struct TickingClock(AtomicI64);
 
-impl Clock for Ticking {
+impl Clock for TickingClock {
     fn now(&self) -> Timestamp {
         Timestamp(self.0.fetch_add(1, Ordering::SeqCst))
     }
@@ -322,9 +323,9 @@ impl Clock for Ticking {
 }
 
 #[tokio::test]
-async fn a_repeat_has_the_times_of_the_first_answer_and_of_what_is_stored() {
+async fn a_retry_returns_the_timestamps_of_the_first_response_and_of_the_stored_records() {
     let (bench, _) = Bench::sim();
-    let clock = Arc::new(Ticking(AtomicI64::new(START.0)));
+    let clock = Arc::new(TickingClock(AtomicI64::new(START.0)));
     let engine = Engine::open(EngineOptions { clock, ..bench.options() }).expect("the engine opens");
     create(&engine, "t", 1, &[]).await;
     let cases = [
@@ -368,7 +369,7 @@ async fn an_epoch_that_was_never_assigned_fences_no_producer() {
         let produced = engine.produce(&me(), &name("t"), numbered(epoch, round)).await.expect("taken");
         let fault = produced.records[0].as_ref().err();
         assert!(fault.is_none(), "round {round}: {fault:?}");
-        // The partition forgets its producers, and then the broker is another.
+        // The partition forgets its producers, and then the broker restarts.
         if round == 1 {
             bench.clock.advance(i64::try_from(day.as_millis()).expect("small") + 1);
             engine.run_maintenance();

@@ -1,4 +1,4 @@
-//! Every setting of a topic and every option of the engine has an effect: here it is.
+//! The effect of every topic setting and every engine option.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,25 +17,25 @@ use crate::support::{
 /// Tests by the setting whose effect they show.
 const SHOWN: [(&str, &str); 20] = [
     ("cleanup.policy", "compaction::schedule::each_cleanup_policy_does_what_it_names"),
-    ("compression.type", "compression_packs_what_the_broker_builds"),
+    ("compression.type", "compression_applies_to_batches_that_the_broker_builds"),
     ("delete.retention.ms", "compaction::customers::a_tombstone_stays_for_its_time_and_its_customer_never_comes_back"),
     ("durability", "durability_decides_whether_an_append_syncs"),
     ("max.compaction.lag.ms", "compaction::schedule::a_quiet_topic_is_compacted_when_its_records_are_too_old"),
     ("max.idempotency.keys", "the_newest_keys_are_remembered"),
     ("max.message.bytes", "produce_and_fetch::every_wrong_record_is_named_and_nothing_is_stored"),
-    ("message.timestamp.after.max.ms", "timestamps_from_the_future_are_refused_beyond_the_setting"),
+    ("message.timestamp.after.max.ms", "timestamps_from_the_future_are_rejected_beyond_the_setting"),
     ("message.timestamp.type", "append_time_replaces_the_producers"),
     ("min.cleanable.dirty.ratio", "compaction::schedule::compaction_waits_until_enough_is_dirty"),
-    ("min.compaction.lag.ms", "compaction::schedule::young_records_are_left_alone_also_by_a_forced_pass"),
-    ("min.insync.replicas", "too_few_replicas_refuse_acks_all"),
-    ("partitioner", "produce_and_fetch::keys_go_where_kafka_puts_them_and_keyless_requests_take_turns"),
+    ("min.compaction.lag.ms", "compaction::schedule::young_records_are_kept_even_by_a_forced_pass"),
+    ("min.insync.replicas", "too_few_replicas_reject_acks_all"),
+    ("partitioner", "produce_and_fetch::keys_have_the_same_partitions_as_in_kafka_and_keyless_requests_rotate"),
     ("partitioner.config", "modules::producing::the_partitioner_places_records_without_a_partition"),
     ("retention.bytes", "retention_removes_segments_beyond_the_bytes"),
     ("retention.ms", "retention_removes_old_segments"),
     ("segment.bytes", "segments_roll_by_size_and_age"),
     ("segment.ms", "segments_roll_by_size_and_age"),
-    ("validator", "modules::producing::the_validator_refuses_records_at_their_places"),
-    ("validator.config", "modules::producing::the_validator_refuses_records_at_their_places"),
+    ("validator", "modules::producing::the_validator_rejects_records_with_their_indexes"),
+    ("validator.config", "modules::producing::the_validator_rejects_records_with_their_indexes"),
 ];
 
 #[test]
@@ -54,7 +54,7 @@ async fn alter(engine: &Engine, setting: &str, value: Value) {
 }
 
 #[tokio::test]
-async fn compression_packs_what_the_broker_builds() {
+async fn compression_applies_to_batches_that_the_broker_builds() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -118,7 +118,7 @@ async fn is_repeat(engine: &Engine, key: &str) -> bool {
 }
 
 #[tokio::test]
-async fn timestamps_from_the_future_are_refused_beyond_the_setting() {
+async fn timestamps_from_the_future_are_rejected_beyond_the_setting() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("message.timestamp.after.max.ms", json!(100))]).await;
@@ -156,7 +156,7 @@ async fn append_time_replaces_the_producers() {
 }
 
 #[tokio::test]
-async fn too_few_replicas_refuse_acks_all() {
+async fn too_few_replicas_reject_acks_all() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("min.insync.replicas", json!(2))]).await;
@@ -221,7 +221,7 @@ async fn segments_roll_by_size_and_age() {
 }
 
 #[tokio::test]
-async fn topics_are_created_by_producing_only_where_that_is_wished() {
+async fn producing_creates_topics_only_if_that_is_enabled() {
     let (bench, _) = Bench::sim();
     let engine = Engine::open(EngineOptions { auto_create_topics: true, ..bench.options() }).expect("opens");
     assert_eq!(offsets(&produce(&engine, "new", vec![record("", "x")]).await), [0]);
@@ -234,7 +234,7 @@ async fn topics_are_created_by_producing_only_where_that_is_wished() {
 }
 
 #[tokio::test]
-async fn a_produce_that_is_refused_creates_no_topic() {
+async fn a_produce_that_is_rejected_creates_no_topic() {
     let (bench, _) = Bench::sim();
     let engine = Engine::open(EngineOptions { auto_create_topics: true, ..bench.options() }).expect("opens");
     let topic = name("new");
@@ -312,7 +312,7 @@ async fn is_duplicate(engine: &Engine, request: ProduceRequest) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn housekeeping_comes_at_its_interval() {
+async fn maintenance_runs_at_its_interval() {
     let (bench, _) = Bench::sim();
     let options = EngineOptions { maintenance_interval: Duration::from_secs(10), ..bench.options() };
     let engine = Engine::open(options).expect("opens");

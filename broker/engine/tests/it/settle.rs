@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::gate::Gate;
 use crate::support::{Bench, START, create, offsets, produce, record, until};
 
-/// What the next start finds of partition 0 after a kill -9 now.
+/// The recovery of partition 0 after a kill -9 at this moment.
 fn killed(disk: &SimStorage, topic: TopicId) -> Recovery {
     let options = LogOptions {
         segment_bytes: 64 << 20,
@@ -48,7 +48,7 @@ async fn a_page_cache_producer_never_syncs_on_its_own_thread() {
 }
 
 #[tokio::test]
-async fn a_kill_after_many_appends_costs_a_short_scan_without_any_housekeeping() {
+async fn a_kill_after_many_appends_costs_a_short_scan_without_any_maintenance() {
     const APPENDS: u64 = 24;
     for durability in ["page-cache", "fsync"] {
         let (bench, disk) = Bench::sim();
@@ -59,7 +59,7 @@ async fn a_kill_after_many_appends_costs_a_short_scan_without_any_housekeeping()
         for _ in 0..APPENDS {
             produce(&engine, "t", vec![record("", &value)]).await;
         }
-        // A sixteenth of a segment, and what was appended while a log thread looked after it.
+        // A sixteenth of a segment, plus the appends while a log thread synced it.
         until("the recovery point follows", async || killed(&disk, topic.id).scanned_bytes < 5 << 20).await;
     }
 }

@@ -1,4 +1,4 @@
-//! What the tests share: an engine over a disk of their choice, and short forms of its calls.
+//! Shared by the tests: an engine on any disk, and short forms of its calls.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -19,7 +19,7 @@ use serde_json::Value;
 
 /// The time at which tests begin.
 pub(crate) const START: Timestamp = Timestamp(1_700_000_000_000);
-/// Long enough for anything that shall happen.
+/// Longest wait before a test fails.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
 
 /// A disk, a clock and the options of the engines that run on them.
@@ -95,7 +95,7 @@ pub(crate) async fn pause_between_checks() {
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
 
-/// Polls a future so many times at most; its answer, if it has come.
+/// Polls a future at most this number of times. Returns its output if it is ready.
 pub(crate) async fn poll_times<T>(future: impl Future<Output = T>, mut times: usize) -> Option<T> {
     let mut future = pin!(future);
     std::future::poll_fn(move |context| {
@@ -158,7 +158,7 @@ pub(crate) async fn produce(engine: &Engine, topic: &str, records: Vec<ProduceRe
     engine.produce(&me(), &name(topic), request(records)).await.expect("the request is taken")
 }
 
-/// The offsets that were given, all of them.
+/// The offsets of all stored records.
 pub(crate) fn offsets(produced: &Produced) -> Vec<u64> {
     let offset = |placed: &Result<levada_engine::Placed, _>| {
         placed.as_ref().unwrap_or_else(|fault: &Arc<levada_engine::StoreError>| panic!("{fault}")).offset
@@ -187,7 +187,7 @@ pub(crate) async fn fetch(
     engine.fetch(&me(), &name(topic), p(partition), read_from(from)).await
 }
 
-/// Offsets and values of what a read gave.
+/// The offsets and values of fetched records.
 pub(crate) fn values(fetched: &Fetched) -> Vec<(u64, String)> {
     let records = fetched.records().map(|record| record.expect("what was stored is sound"));
     records

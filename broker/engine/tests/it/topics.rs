@@ -40,7 +40,7 @@ async fn a_topic_is_described_as_it_was_created_also_after_a_restart() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_created_is_refused_by_its_reason() {
+async fn an_invalid_topic_is_rejected_with_the_reason() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -83,7 +83,7 @@ fn topic_names(page: &levada_engine::TopicPage) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_change_counts_a_version_and_is_refused_at_another_one() {
+async fn a_change_increments_the_version_and_is_rejected_at_another_one() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("retention.ms", json!(5))]).await;
@@ -131,7 +131,7 @@ async fn surplus_partitions_retire_are_dropped_when_empty_and_come_back_at_their
     engine = bench.open();
     assert_eq!(states(&engine.describe_topic(&me(), &name("t")).expect("there")), states(&altered));
 
-    // One comes back before it is emptied, with what it holds and a higher term.
+    // One partition is added again before it is empty. It has its records and a higher epoch.
     let altered = alter(&engine, 2).await;
     assert_eq!(states(&altered), [(0, Active), (1, Active), (2, Retiring), (3, Retiring)]);
     assert_eq!(altered.partitions[1].leader_epoch, LeaderEpoch(1));
@@ -169,7 +169,7 @@ async fn surplus_partitions_retire_are_dropped_when_empty_and_come_back_at_their
 }
 
 #[tokio::test]
-async fn what_was_accepted_before_a_partition_retires_is_stored() {
+async fn appends_accepted_before_a_partition_retires_are_stored() {
     let (bench, _) = Bench::sim();
     let linger = std::time::Duration::from_millis(20);
     let engine = Engine::open(EngineOptions { linger, ..bench.options() }).expect("the engine opens");
@@ -207,7 +207,7 @@ fn has_marker(disk: &SimStorage) -> bool {
 }
 
 #[tokio::test]
-async fn truncation_is_checked_whole_and_moves_log_starts_for_good() {
+async fn truncation_is_checked_whole_and_moves_log_starts_durably() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
@@ -252,7 +252,7 @@ async fn a_deleted_topic_is_gone_with_its_files_and_its_name_is_free() {
 }
 
 #[tokio::test]
-async fn appends_that_meet_a_deletion_are_answered() {
+async fn appends_during_a_deletion_get_a_response() {
     let (bench, disk) = Bench::sim();
     let gate = crate::gate::Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
@@ -277,7 +277,7 @@ async fn appends_that_meet_a_deletion_are_answered() {
 }
 
 #[tokio::test]
-async fn the_brokers_own_topics_cannot_be_touched() {
+async fn internal_topics_cannot_be_changed() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     let own = name("__consumer_offsets");
@@ -287,9 +287,9 @@ async fn the_brokers_own_topics_cannot_be_touched() {
 }
 
 /// Allows nothing but one kind of operation.
-struct Only(Operation);
+struct AllowOnly(Operation);
 
-impl Authorizer for Only {
+impl Authorizer for AllowOnly {
     fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         if operation == self.0 {
             return Ok(());
@@ -304,7 +304,7 @@ async fn every_call_asks_the_authorizer() {
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
     engine.close().await.expect("closed");
-    let only = Engine::open(EngineOptions { authorizer: Arc::new(Only(Operation::Create)), ..bench.options() });
+    let only = Engine::open(EngineOptions { authorizer: Arc::new(AllowOnly(Operation::Create)), ..bench.options() });
     let engine = only.expect("the engine opens");
     create(&engine, "u", 1, &[]).await;
     let t = name("t");
@@ -319,7 +319,7 @@ async fn every_call_asks_the_authorizer() {
     assert!(matches!(engine.init_producer(&me()).await, Err(ProduceError::Denied(_))));
 }
 
-/// What a change of topics leaves when the disk fails at any of its steps and the power goes with it.
+/// Checks a change of topics with a disk failure and a power cut at each of its steps.
 async fn cut_at_every_step(change: impl AsyncFn(&Engine) -> bool, check: impl AsyncFn(&Engine, bool)) {
     for plan in [levada_log::CrashPlan::all_lost(), levada_log::CrashPlan::all_kept()] {
         for steps in 0.. {
@@ -355,7 +355,7 @@ async fn cut_at_every_step(change: impl AsyncFn(&Engine) -> bool, check: impl As
 }
 
 #[tokio::test]
-async fn a_creation_cut_at_any_step_is_whole_or_not_there() {
+async fn a_creation_interrupted_at_any_step_is_atomic() {
     let create = async |engine: &Engine| {
         let new = CreateTopic { name: name("new"), partitions: 2, config: BTreeMap::new() };
         engine.create_topic(&me(), new).await.is_ok()
@@ -371,7 +371,7 @@ async fn a_creation_cut_at_any_step_is_whole_or_not_there() {
 }
 
 #[tokio::test]
-async fn a_deletion_cut_at_any_step_is_done_or_not_begun() {
+async fn a_deletion_interrupted_at_any_step_is_atomic() {
     let delete = async |engine: &Engine| engine.delete_topic(&me(), &name("t")).await.is_ok();
     cut_at_every_step(delete, async |engine, done| {
         if engine.describe_topic(&me(), &name("t")).is_ok() {
@@ -399,7 +399,7 @@ async fn a_change_of_partitions_cut_at_any_step_loses_and_repeats_no_offset() {
 }
 
 #[tokio::test]
-async fn directories_that_nobody_knows_are_left_alone() {
+async fn unknown_directories_are_not_changed() {
     let (bench, disk) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;

@@ -15,16 +15,16 @@ fn message(run: impl FnOnce()) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).expect("a text")
 }
 
-struct Judge<F>(F);
+struct FnTransform<F>(F);
 
-impl<F: Fn(&CallBatch) -> Result<Verdicts, ModuleCallError> + Send + Sync> Transform for Judge<F> {
+impl<F: Fn(&CallBatch) -> Result<Verdicts, ModuleCallError> + Send + Sync> Transform for FnTransform<F> {
     fn transform(&self, batch: &CallBatch) -> Result<Verdicts, ModuleCallError> {
         self.0(batch)
     }
 }
 
 fn judge(judge: &(dyn Fn(&CallBatch) -> Result<Verdicts, ModuleCallError> + Send + Sync)) -> String {
-    message(|| conformance::transform(&Judge(judge)))
+    message(|| conformance::transform(&FnTransform(judge)))
 }
 
 #[test]

@@ -42,7 +42,7 @@ enum Entry {
 type Committed = (Offset, Option<Name>);
 
 #[derive(Default)]
-struct Inside {
+struct BrokerState {
     epochs: HashMap<String, u32>,
     transactions: HashMap<Name, (State, bool)>,
     partitions: HashMap<Partition, Vec<Entry>>,
@@ -53,7 +53,7 @@ struct Inside {
 
 /// The broker.
 pub(crate) struct Memory {
-    inside: Mutex<Inside>,
+    inside: Mutex<BrokerState>,
     dice: Mutex<Dice>,
     bug: Bug,
 }
@@ -64,7 +64,7 @@ impl Memory {
     }
 
     /// Executes a request. The request or its response may get lost.
-    fn ask<T>(&self, work: impl FnOnce(&mut Inside) -> Result<T, Refusal>) -> Result<T, Refusal> {
+    fn ask<T>(&self, work: impl FnOnce(&mut BrokerState) -> Result<T, Refusal>) -> Result<T, Refusal> {
         let (lost, unheard) = {
             let mut dice = self.dice.lock();
             (dice.falls(3), dice.falls(3))
@@ -89,7 +89,7 @@ impl Memory {
     }
 }
 
-impl Inside {
+impl BrokerState {
     /// Checks whether a transaction accepts more.
     fn takes(&mut self, name: &Name, bug: Bug) -> Result<(), Refusal> {
         if bug == Bug::IgnoreEpoch {

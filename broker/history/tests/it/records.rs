@@ -194,7 +194,7 @@ fn watermarks_never_decrease() {
 }
 
 #[test]
-fn nobody_reads_beyond_a_watermark() {
+fn no_read_passes_a_watermark() {
     let history = HistoryBuilder::default();
     history.marked(Uncommitted, 0, 0, &[], (3, 2)).breaks(Rule::Bounds);
     let history = HistoryBuilder::default();

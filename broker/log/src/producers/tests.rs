@@ -79,7 +79,7 @@ fn appends() -> impl Strategy<Value = Vec<(i16, i64, usize, i64)>> {
 
 proptest! {
     #[test]
-    fn a_producer_is_judged_as_by_one_who_remembers_everything(start in any::<bool>(), appends in appends()) {
+    fn producer_checks_match_a_model_that_remembers_everything(start in any::<bool>(), appends in appends()) {
         let id = ProducerId(7);
         let (mut producers, mut naive) = (Producers::default(), Naive::default());
         let (mut now, mut next_offset) = (0, 0);
@@ -113,7 +113,7 @@ proptest! {
 }
 
 #[test]
-fn ids_derived_from_keys_are_told_from_ids_given_out() {
+fn ids_derived_from_keys_differ_from_assigned_ids() {
     for hash in [0, 1, u64::MAX, 1 << 62, 1 << 63] {
         let id = derived_producer_id(hash);
         assert!(is_derived(id) && id.0 > 0, "{id}");

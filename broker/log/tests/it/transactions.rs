@@ -102,7 +102,7 @@ fn put(log: &mut PartitionLog, append: Append, now: i64) -> Result<Appended, App
     Ok(appended)
 }
 
-/// What became of an append, in a word, and where.
+/// The result of an append as a word, with its offset.
 fn word(answer: &Result<Appended, AppendError>) -> String {
     match answer {
         Ok(Appended::Stored(batch)) => format!("stored at {}", batch.header().base_offset),

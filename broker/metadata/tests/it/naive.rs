@@ -10,7 +10,7 @@ use proptest::prelude::proptest;
 use serde_json::Value;
 use uuid::Uuid;
 
-/// What a topic is to someone who thinks of partitions as sets.
+/// A topic whose partitions are modelled as sets.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct NaiveTopic {
     id: u128,

@@ -1,5 +1,4 @@
-//! The bare servers that Levada is held against: axum handlers that do the least that the same answer needs, on the same
-//! runtime settings and the same hyper connection settings.
+//! The baseline servers: minimal axum handlers for the same responses, with the same runtime and hyper settings.
 
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -38,7 +37,7 @@ struct Sink {
     lock: Mutex<()>,
 }
 
-/// Deserializes the body into the records' struct with raw values, and answers.
+/// Deserializes the body into the records' struct with raw values, and responds.
 async fn json(body: Bytes) -> impl IntoResponse {
     match serde_json::from_slice::<Records<'_>>(&body) {
         Ok(parsed) => {
@@ -49,16 +48,16 @@ async fn json(body: Bytes) -> impl IntoResponse {
     }
 }
 
-/// Reads the body, takes its CRC-32C, writes it to the end of a file, and answers.
+/// Reads the body, takes its CRC-32C, writes it to the end of a file, and responds.
 async fn batches(State(sink): State<Arc<Sink>>, body: Bytes) -> impl IntoResponse {
     let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &body);
-    let _one = sink.lock.lock().expect("nobody panics here");
+    let _one = sink.lock.lock().expect("no panic");
     let end = sink.end.fetch_add(body.len() as u64, Ordering::Relaxed);
     sink.file.write_all_at(&body, end).expect("the disk takes it");
     format!("{{\"crc\":{crc}}}")
 }
 
-/// Sends the client's first message back to it, over and over.
+/// Sends the client's first message back to it, repeatedly.
 async fn repeat(upgrade: WebSocketUpgrade) -> impl IntoResponse {
     upgrade.on_upgrade(|mut socket| async move {
         let Some(Ok(message)) = socket.recv().await else { return };

@@ -1,4 +1,4 @@
-//! The measurements themselves: each runs Levada and what it is held against by turns in one run, and prints one row.
+//! The measurements. Each runs Levada and its baseline in turns, and prints one row.
 
 use std::ops::Range;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tokio::net::TcpStream;
 
-use crate::load::{self, Measured, request};
+use crate::load::{self, Measurement, request};
 use crate::process::Server;
 use crate::{disk, sockets, table};
 
@@ -36,7 +36,7 @@ impl Setting<'_> {
     }
 }
 
-/// A request's body with so many records.
+/// A request's body with this number of records.
 pub(crate) fn records_json(count: usize) -> Vec<u8> {
     let filler = "x".repeat(VALUE_BYTES - 40);
     format!(
@@ -91,7 +91,7 @@ fn exchange(server: &Server, bytes: &[u8]) -> (Vec<u8>, Range<usize>) {
     })
 }
 
-/// The value in the middle.
+/// The median.
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
@@ -100,12 +100,12 @@ pub(crate) fn median(mut values: Vec<f64>) -> f64 {
 /// Runs two loads by turns; the median of `figure` on each side, the median of their ratios, and processor time.
 pub(crate) fn by_turns(
     setting: &Setting<'_>,
-    mut ours: impl FnMut() -> Measured,
-    mut theirs: impl FnMut() -> Measured,
-    figure: impl Fn(&Measured) -> f64,
+    mut ours: impl FnMut() -> Measurement,
+    mut theirs: impl FnMut() -> Measurement,
+    figure: impl Fn(&Measurement) -> f64,
 ) -> (f64, f64, f64, [f64; 2]) {
     let turns: Vec<_> = (0..setting.turns).map(|_| (ours(), theirs())).collect();
-    let pick = |value: &dyn Fn(&(Measured, Measured)) -> f64| median(turns.iter().map(value).collect());
+    let pick = |value: &dyn Fn(&(Measurement, Measurement)) -> f64| median(turns.iter().map(value).collect());
     (
         pick(&|(a, _)| figure(a)),
         pick(&|(_, b)| figure(b)),
@@ -127,7 +127,7 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
             setting,
             || load::run(&levada, &ours, connections, setting.duration),
             || load::run(&bare, &theirs, connections, setting.duration),
-            Measured::rate,
+            Measurement::rate,
         );
         table::row(
             &format!("one 1 KiB JSON record a request, page-cache, {connections} connections"),
@@ -162,7 +162,7 @@ pub(crate) fn json_hundred(setting: &Setting<'_>) {
     let bytes = body.len() as f64;
     let ours = |topic: &str| [request("POST", &format!("/v1/topics/{topic}/records"), &[JSON], &body)];
     let theirs = [request("POST", "/json", &[JSON], &body)];
-    let rate = |measured: &Measured| measured.rate() * bytes / 1e6;
+    let rate = |measured: &Measurement| measured.rate() * bytes / 1e6;
     for connections in [1, 16] {
         let (a, b, ratio, cpu) = by_turns(
             setting,
@@ -356,7 +356,7 @@ pub(crate) fn footprint(setting: &Setting<'_>) {
     }
 }
 
-/// What readers cost that do not read, or have nothing to read.
+/// The cost of stalled and idle readers.
 pub(crate) fn readers(setting: &Setting<'_>) {
     let levada = Server::start("levada", &setting.fresh("levada"));
     create(&levada, "t", 4, "page-cache");
@@ -424,8 +424,9 @@ pub(crate) fn ws_push(setting: &Setting<'_>) {
                 (ours, sockets::push(&bare, "/ws", &message, subscribers, setting.duration))
             })
             .collect();
-        let pick =
-            |value: &dyn Fn(&(sockets::Pushed, sockets::Pushed)) -> f64| median(turns.iter().map(value).collect());
+        let pick = |value: &dyn Fn(&(sockets::PushMeasurement, sockets::PushMeasurement)) -> f64| {
+            median(turns.iter().map(value).collect())
+        };
         table::row(
             &format!("WebSocket push of 1 KiB records, {subscribers} subscribers"),
             &format!("{:.0} MB/s, {:.0} µs CPU a MB", pick(&|t| t.0.megabytes_a_second), pick(&|t| t.0.server_cpu_us)),
@@ -457,9 +458,9 @@ pub(crate) fn ws_latency(setting: &Setting<'_>) {
     }
 }
 
-/// What WebSockets cost that nothing happens on: as many as the limit of open files allows, 10,000 at most.
+/// The cost of idle WebSockets: as many as the limit of open files allows, at most 10,000.
 pub(crate) fn ws_idle(setting: &Setting<'_>) {
-    /// Files that either side needs besides.
+    /// Other files that each side needs.
     const SPARE: u64 = 100;
     let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum.unwrap_or(u64::MAX);
     // The server gives half of its files to connections.

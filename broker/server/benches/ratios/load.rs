@@ -1,7 +1,6 @@
-//! The load: connections that each send one prepared request after another and wait for each answer.
+//! The load: connections that each send one prepared request after another and wait for each response.
 //!
-//! It works on raw bytes, so that the client costs as little as it can on the processors that it shares with the server,
-//! and costs the same whichever server answers.
+//! The client uses raw bytes. So it needs little of the shared processors, and the same for every server.
 
 use std::borrow::Cow;
 use std::io;
@@ -14,7 +13,7 @@ use tokio::net::TcpStream;
 use crate::process::Server;
 
 /// What a load measured.
-pub(crate) struct Measured {
+pub(crate) struct Measurement {
     /// Requests answered with a 2xx.
     pub(crate) requests: u64,
     /// Wall time.
@@ -25,7 +24,7 @@ pub(crate) struct Measured {
     latencies_us: Vec<f64>,
 }
 
-impl Measured {
+impl Measurement {
     /// Requests a second.
     pub(crate) fn rate(&self) -> f64 {
         self.requests as f64 / self.seconds
@@ -51,19 +50,19 @@ pub(crate) fn request(method: &str, path: &str, headers: &[(&str, &str)], body: 
     [head.as_bytes(), body].concat()
 }
 
-/// What one connection asks, request by request.
+/// The requests of one connection.
 pub(crate) trait Script: Send {
     /// The next request.
     fn next(&mut self) -> Cow<'_, [u8]>;
 
-    /// Takes in the body of its answer. Says whether this is one of the requests that are measured.
+    /// Receives the body of a response. Returns whether this request is measured.
     fn answered(&mut self, body: &[u8]) -> bool;
 }
 
-/// The same request over and over.
-struct Same(Vec<u8>);
+/// The same request repeatedly.
+struct RepeatedRequest(Vec<u8>);
 
-impl Script for Same {
+impl Script for RepeatedRequest {
     fn next(&mut self) -> Cow<'_, [u8]> {
         Cow::Borrowed(&self.0)
     }
@@ -73,19 +72,19 @@ impl Script for Same {
     }
 }
 
-/// Sends `requests[i % len]` on connection `i`, over and over, for `duration` after a warm-up of a fifth of it.
-pub(crate) fn run(server: &Server, requests: &[Vec<u8>], connections: usize, duration: Duration) -> Measured {
+/// Sends `requests[i % len]` on connection `i`, repeatedly, for `duration` after a warm-up of a fifth of it.
+pub(crate) fn run(server: &Server, requests: &[Vec<u8>], connections: usize, duration: Duration) -> Measurement {
     run_scripts(
         server,
         (0..connections)
-            .map(|i: usize| Box::new(Same(requests[i % requests.len()].clone())) as Box<dyn Script>)
+            .map(|i: usize| Box::new(RepeatedRequest(requests[i % requests.len()].clone())) as Box<dyn Script>)
             .collect(),
         duration,
     )
 }
 
 /// Lets each script have a connection, for `duration` after a warm-up of a fifth of it.
-pub(crate) fn run_scripts(server: &Server, scripts: Vec<Box<dyn Script>>, duration: Duration) -> Measured {
+pub(crate) fn run_scripts(server: &Server, scripts: Vec<Box<dyn Script>>, duration: Duration) -> Measurement {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let go = |scripts: Vec<Box<dyn Script>>, until: Instant| async move {
@@ -105,7 +104,7 @@ pub(crate) fn run_scripts(server: &Server, scripts: Vec<Box<dyn Script>>, durati
         let (seconds, cpu) = (start.elapsed().as_secs_f64(), server.cpu_seconds() - cpu);
         latencies_us.sort_by(f64::total_cmp);
         let requests = latencies_us.len() as u64;
-        Measured { requests, seconds, server_cpu_us: cpu * 1e6 / requests as f64, latencies_us }
+        Measurement { requests, seconds, server_cpu_us: cpu * 1e6 / requests as f64, latencies_us }
     })
 }
 
@@ -132,7 +131,7 @@ async fn one_connection(
     Ok((script, latencies))
 }
 
-/// Reads one answer with a Content-Length; where its body is in the buffer, if it fits into that.
+/// Reads one response with a Content-Length. Returns the range of its body in the buffer, if it fits.
 ///
 /// # Errors
 /// When the connection ends, or the status is not 2xx.

@@ -1,4 +1,4 @@
-//! The servers under load, each a process of its own, so that its processor time and memory can be told from the client's.
+//! The servers under load. Each is a process, so its processor time and memory are separate from the client's.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! This program in the role of a server: says its port on standard output when it is ready, serves until it is ended.
+//! This program as a server. It prints its port when it is ready, and serves until it is stopped.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -13,7 +13,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout_at};
 use crate::process::Server;
 
 /// What a push measured.
-pub(crate) struct Pushed {
+pub(crate) struct PushMeasurement {
     /// Megabytes of messages a second, of all sockets together.
     pub(crate) megabytes_a_second: f64,
     /// Processor time of the server for a megabyte, in microseconds.
@@ -82,7 +82,7 @@ impl Socket {
         self.stream.write_all(&frame(text)).await
     }
 
-    /// The next message; pings are passed over.
+    /// The next message; pings are skipped.
     ///
     /// # Errors
     /// When the server is gone.
@@ -116,7 +116,7 @@ impl Socket {
         }
     }
 
-    /// Reads and counts until the time is over, or nothing more comes; when the last of it came.
+    /// Reads and counts until the time is over or no more data arrives. Returns the time of the last data.
     async fn drain(mut self, until: Instant, counted: Arc<AtomicU64>) -> Instant {
         let mut buffer = vec![0; 256 << 10];
         let mut last = Instant::now();
@@ -138,13 +138,13 @@ fn head(read: &[u8]) -> Option<(usize, usize)> {
     })
 }
 
-/// A `records` message of the server's, to be sent by the one that it is held against.
+/// A `records` message of Levada, for the baseline server to send.
 pub(crate) fn one_message(server: &Server, topic: &str) -> String {
     run(async {
         let mut socket = Socket::open(server, "/v1/ws").await.expect("it opens");
         subscribe(&mut socket, topic, "earliest").await;
         loop {
-            let message = String::from_utf8(socket.message().await.expect("it goes on")).expect("text");
+            let message = String::from_utf8(socket.message().await.expect("it continues")).expect("text");
             if message.contains("\"type\":\"records\"") {
                 return message;
             }
@@ -152,8 +152,14 @@ pub(crate) fn one_message(server: &Server, topic: &str) -> String {
     })
 }
 
-/// Pushes to so many sockets at once. `first` is what opens the flow on each.
-pub(crate) fn push(server: &Server, path: &str, first: &[String], sockets: usize, duration: Duration) -> Pushed {
+/// Pushes to this number of sockets at once. `first` is what opens the flow on each.
+pub(crate) fn push(
+    server: &Server,
+    path: &str,
+    first: &[String],
+    sockets: usize,
+    duration: Duration,
+) -> PushMeasurement {
     run(async {
         let counted = Arc::new(AtomicU64::new(0));
         let mut open = Vec::new();
@@ -179,7 +185,7 @@ pub(crate) fn push(server: &Server, path: &str, first: &[String], sockets: usize
         }
         let (seconds, cpu) = ((last - start).as_secs_f64(), server.cpu_seconds() - cpu);
         let megabytes = counted.load(Ordering::Relaxed) as f64 / 1e6;
-        Pushed { megabytes_a_second: megabytes / seconds, server_cpu_us: cpu * 1e6 / megabytes }
+        PushMeasurement { megabytes_a_second: megabytes / seconds, server_cpu_us: cpu * 1e6 / megabytes }
     })
 }
 
@@ -224,7 +230,7 @@ pub(crate) fn latencies_us(server: &Server, topic: &str, subscribers: usize, dur
 async fn receive(mut socket: Socket, start: Instant) -> Vec<f64> {
     let mut latencies = Vec::new();
     loop {
-        let message = socket.message().await.expect("it goes on");
+        let message = socket.message().await.expect("it continues");
         let now = start.elapsed().as_nanos() as f64;
         let text = std::str::from_utf8(&message).expect("text");
         for sent in text.split("\"sent\":").skip(1) {
@@ -237,7 +243,8 @@ async fn receive(mut socket: Socket, start: Instant) -> Vec<f64> {
     }
 }
 
-/// Opens so many sockets that do nothing, each with a subscription if a topic is given; they live as long as the value.
+/// Opens this number of sockets that do nothing, each with a subscription if a topic is given; they live as long as the
+/// value.
 pub(crate) fn idle(
     runtime: &tokio::runtime::Runtime,
     server: &Server,
@@ -272,7 +279,7 @@ async fn subscribe(socket: &mut Socket, topic: &str, from: &str) {
         socket.send(&text).await.expect("it reads");
     }
     loop {
-        let message = socket.message().await.expect("it goes on");
+        let message = socket.message().await.expect("it continues");
         if message.starts_with(b"{\"type\":\"subscribed\"") {
             return;
         }

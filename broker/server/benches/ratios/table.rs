@@ -18,7 +18,7 @@ pub(crate) fn row(what: &str, ours: &str, theirs: &str, ratio: f64, target: &str
     line(&format!("| {what} | {ours} | {theirs} | {ratio:.2} | {target} |"));
 }
 
-/// Prints a figure that stands for itself.
+/// Prints a figure without a baseline.
 pub(crate) fn figure(what: &str, ours: &str, target: &str) {
     line(&format!("| {what} | {ours} | | | {target} |"));
 }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde_json::{Value, json};
 
 use crate::cases::{JSON, Setting, ask, by_turns, create, median};
-use crate::load::{self, Measured, Script, request};
+use crate::load::{self, Measurement, Script, request};
 use crate::process::Server;
 use crate::{disk, table};
 
@@ -34,17 +34,17 @@ fn post(server: &Server, path: &str, body: &Value) -> Value {
     serde_json::from_slice(&ask(server, &request("POST", path, &[JSON], &body))).expect("it answers with JSON")
 }
 
-/// Where a transaction is.
+/// The stage of a transaction.
 enum Step {
     Begin,
     Produce,
     Commit,
 }
 
-/// A producer that begins, sends one request of records and commits, over and over. What is measured is the commit.
+/// A producer that begins, sends one request of records and commits, repeatedly. What is measured is the commit.
 struct Transactional {
     body: Vec<u8>,
-    /// As the last answer told it.
+    /// From the last response.
     producer: Vec<u8>,
     transaction: String,
     step: Step,
@@ -196,7 +196,7 @@ pub(crate) fn execute(setting: &Setting<'_>) {
             setting,
             || load::run(&levada, &ours, CONNECTIONS, setting.duration),
             || load::run(&levada, &theirs, CONNECTIONS, setting.duration),
-            Measured::rate,
+            Measurement::rate,
         );
         table::row(
             &format!("execute with {count} JSON records of 1 KiB, fsync, {CONNECTIONS} connections"),

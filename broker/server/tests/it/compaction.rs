@@ -113,20 +113,23 @@ async fn a_reader_of_a_compacted_topic_never_stops_in_a_compacted_range() {
         let answer = harness.get(&format!("/v1/topics/t/partitions/0/records/{offset}")).await.expect(status);
         assert!(status == 200 || answer.code() == "no-record");
     }
-    a_committed_place_in_a_hole_has_lag_and_loses_it(&harness).await;
-    an_event_stream_goes_on_from_a_hole(&harness).await;
+    a_commit_in_a_compacted_range_has_the_right_lag(&harness).await;
+    an_event_stream_continues_from_a_compacted_range(&harness).await;
 }
 
-async fn a_committed_place_in_a_hole_has_lag_and_loses_it(harness: &Harness) {
+async fn a_commit_in_a_compacted_range_has_the_right_lag(harness: &Harness) {
     for (offset, lag) in [(4, 7), (11, 0)] {
         let commit = json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": offset }] });
         harness.json(Method::PUT, "/v1/groups/g/offsets", &commit).await.expect(200);
-        let told = harness.get("/v1/groups/g/offsets").await.expect(200).json();
-        assert_eq!((&told["offsets"][0]["committed"], &told["offsets"][0]["lag"]), (&json!(offset), &json!(lag)));
+        let reported = harness.get("/v1/groups/g/offsets").await.expect(200).json();
+        assert_eq!(
+            (&reported["offsets"][0]["committed"], &reported["offsets"][0]["lag"]),
+            (&json!(offset), &json!(lag))
+        );
     }
 }
 
-async fn an_event_stream_goes_on_from_a_hole(harness: &Harness) {
+async fn an_event_stream_continues_from_a_compacted_range(harness: &Harness) {
     let before = harness.get("/v1/topics/t/records?from=earliest&max_records=1").await.expect(200).json();
     assert_eq!(offsets(&before), [3]);
     let cursor = before["cursor"].as_str().expect("a cursor");
@@ -137,7 +140,7 @@ async fn an_event_stream_goes_on_from_a_hole(harness: &Harness) {
     let mut text = String::new();
     while !text.contains("\"offset\":10") {
         let piece = tokio::time::timeout(PATIENCE, response.chunk()).await.expect("events in time");
-        text.push_str(std::str::from_utf8(&piece.expect("a stream").expect("it goes on")).expect("text"));
+        text.push_str(std::str::from_utf8(&piece.expect("a stream").expect("it continues")).expect("text"));
     }
     assert_eq!(event_names(&text), ["message"; 4], "a hole is no gap: {text}");
 }
@@ -285,7 +288,7 @@ async fn a_damaged_segment_fails_compaction_of_its_topic_until_it_is_repaired() 
     let detail = failed["detail"].as_str().expect("text");
     assert!(detail.contains("offsets 1 to 2 are damaged") && detail.contains("accept_loss=true"), "{failed}");
     let done = request_compaction_of(&harness, "other").await.expect(200).json();
-    assert_eq!(done["partitions"][0]["after_records"], 1, "the other topic goes on");
+    assert_eq!(done["partitions"][0]["after_records"], 1, "the other topic continues");
     let error = partition(&harness).await["compaction"]["error"].clone();
     assert!(error["reason"].as_str().is_some_and(|reason| reason.contains("damaged")), "{error}");
     assert_eq!(error["retry_at"].as_i64(), error["since"].as_i64().map(|since| since + 1_000), "{error}");

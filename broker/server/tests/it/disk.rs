@@ -84,7 +84,7 @@ async fn after_a_disk_error_writes_are_rejected_and_reads_continue() {
 
 /// What clients have acknowledgements for.
 #[derive(Clone, Default)]
-struct Answered {
+struct Acknowledgements {
     /// Values by partition and offset.
     records: BTreeMap<(u64, u64), Value>,
     /// Idempotency keys with the position of their first attempt.
@@ -105,7 +105,7 @@ async fn produce_once(harness: &Harness, key: &str) -> Value {
 }
 
 /// One round of a client. It records every response as soon as it arrives.
-async fn round(harness: &Harness, client: usize, i: u64, answered: &Mutex<Answered>) {
+async fn round(harness: &Harness, client: usize, i: u64, answered: &Mutex<Acknowledgements>) {
     let value = json!({ "client": client, "i": i, "text": "x".repeat(usize::try_from(i * 37 % 300).expect("small")) });
     let stored = produce(harness, json!({ "partition": i % PARTITIONS, "value": value })).await.expect(200).json();
     answered.lock().expect("no panic").records.insert(place(&stored), value);
@@ -129,13 +129,13 @@ async fn round(harness: &Harness, client: usize, i: u64, answered: &Mutex<Answer
 }
 
 /// Lets clients write, and takes snapshots of the disk after power cuts, each with the responses before it.
-async fn pictures(plant: impl Fn(&SimStorage)) -> Vec<(Answered, SimStorage)> {
+async fn crashed_disks(plant: impl Fn(&SimStorage)) -> Vec<(Acknowledgements, SimStorage)> {
     let disk = new_disk();
     plant(&disk);
     let harness = Arc::new(start_on(&disk).await.expect("it opens"));
     let topic = json!({ "name": "t", "partitions": PARTITIONS, "config": { "segment.bytes": 4096 } });
     harness.json(Method::POST, "/v1/topics", &topic).await.expect(201);
-    let (answered, stop) = (Arc::new(Mutex::new(Answered::default())), Arc::new(AtomicBool::new(false)));
+    let (answered, stop) = (Arc::new(Mutex::new(Acknowledgements::default())), Arc::new(AtomicBool::new(false)));
     let mut clients = JoinSet::new();
     for client in 0..CLIENTS {
         let (harness, answered, stop) = (Arc::clone(&harness), Arc::clone(&answered), Arc::clone(&stop));
@@ -145,7 +145,7 @@ async fn pictures(plant: impl Fn(&SimStorage)) -> Vec<(Answered, SimStorage)> {
             }
         });
     }
-    let mut pictures = Vec::new();
+    let mut crashed_disks = Vec::new();
     for cut in 0..CUTS {
         let goal = usize::try_from(cut + 1).expect("small") * 20;
         while answered.lock().expect("no panic").records.len() < goal {
@@ -153,15 +153,15 @@ async fn pictures(plant: impl Fn(&SimStorage)) -> Vec<(Answered, SimStorage)> {
         }
         let before = answered.lock().expect("no panic").clone();
         let plan = if cut == 0 { CrashPlan::all_lost() } else { CrashPlan::seeded(cut, 512) };
-        pictures.push((before, disk.crash(&plan)));
+        crashed_disks.push((before, disk.crash(&plan)));
     }
     stop.store(true, Ordering::Relaxed);
     clients.join_all().await;
-    pictures
+    crashed_disks
 }
 
 /// The acknowledged data that is missing on the disk after a power cut.
-async fn broken(answered: &Answered, disk: &SimStorage) -> Option<String> {
+async fn broken(answered: &Acknowledgements, disk: &SimStorage) -> Option<String> {
     let harness = match start_on(disk).await {
         Ok(harness) => harness,
         Err(error) => return Some(format!("no start: {error}")),
@@ -197,13 +197,13 @@ async fn broken(answered: &Answered, disk: &SimStorage) -> Option<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_power_cut_all_acknowledged_data_exists() {
-    for (answered, disk) in pictures(|_| {}).await {
+    for (answered, disk) in crashed_disks(|_| {}).await {
         assert_eq!(broken(&answered, &disk).await, None);
     }
 }
 
 async fn is_noticed(plant: impl Fn(&SimStorage)) -> bool {
-    for (answered, disk) in pictures(plant).await {
+    for (answered, disk) in crashed_disks(plant).await {
         if broken(&answered, &disk).await.is_some() {
             return true;
         }

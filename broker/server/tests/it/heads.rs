@@ -68,9 +68,9 @@ async fn unknown_paths_and_methods_are_problems() {
         (Method::from_bytes(b"BREW").expect("a method"), "/", vec!["GET", "HEAD"]),
     ] {
         let answer = harness.send(harness.request(method, path)).await.expect(405);
-        let mut told: Vec<_> = answer.header("allow").split(',').map(str::trim).collect();
-        told.sort_unstable();
-        assert_eq!((told, answer.code().as_str()), (allow, "method-not-allowed"), "{path}");
+        let mut reported: Vec<_> = answer.header("allow").split(',').map(str::trim).collect();
+        reported.sort_unstable();
+        assert_eq!((reported, answer.code().as_str()), (allow, "method-not-allowed"), "{path}");
     }
 }
 

@@ -133,21 +133,21 @@ impl Broker {
         self.client.put_processor(name, document.to_string()).await.expect("a right document");
     }
 
-    pub(crate) async fn standing(&self, name: &str) -> Processor {
+    pub(crate) async fn processor_info(&self, name: &str) -> Processor {
         self.client.processor(name).await.expect("it is there")
     }
 
     /// Waits until a processor has no lag, and readers see all its records.
-    pub(crate) async fn worked_off(&self, name: &str) -> Processor {
-        let standing = self
+    pub(crate) async fn wait_for_no_lag(&self, name: &str) -> Processor {
+        let processor_info = self
             .processor_that(name, |it: &Processor| !it.tasks.is_empty() && it.tasks.iter().all(|task| task.lag == 0))
             .await;
         // A new position can be visible shortly before the records of its transaction.
         let begun = Instant::now();
         while !self.client.transactions().await.expect("a list").is_empty() {
-            assert!(begun.elapsed() < PATIENCE, "a transaction stays open: {standing:?}");
+            assert!(begun.elapsed() < PATIENCE, "a transaction stays open: {processor_info:?}");
         }
-        standing
+        processor_info
     }
 
     /// Waits until a condition is true for a running processor.
@@ -156,7 +156,7 @@ impl Broker {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            let processor = self.standing(name).await;
+            let processor = self.processor_info(name).await;
             if is(&processor) {
                 return processor;
             }

@@ -42,9 +42,9 @@ async fn a_record_that_always_fails_follows_on_error_and_others_are_processed() 
     {
         broker.topic(name, 2, json!({})).await;
         broker.processor(name, &document("in", "cases", name, json!({ "on_error": rule }))).await;
-        let standing = broker.worked_off(name).await;
-        let positions: Vec<_> = standing.tasks.iter().map(|task| (task.partition, task.position)).collect();
-        assert_eq!(positions, [(0, 3), (1, 2)], "the offset moves: {standing:?}");
+        let processor_info = broker.wait_for_no_lag(name).await;
+        let positions: Vec<_> = processor_info.tasks.iter().map(|task| (task.partition, task.position)).collect();
+        assert_eq!(positions, [(0, 3), (1, 2)], "the offset moves: {processor_info:?}");
         let mut values = texts(&broker.all(name).await);
         values.sort_unstable();
         assert_eq!(values, ["ok1", "ok2", "ok3", "ok4"].map(|value| Some(value.to_owned())));
@@ -66,11 +66,11 @@ async fn with_pause_a_failing_record_stops_the_processor_and_is_named() {
     broker.processor("p", &document("in", "cases", "out", json!({ "on_error": { "then": "pause" } }))).await;
     let begun = std::time::Instant::now();
     let failed = loop {
-        let standing = broker.standing("p").await;
-        if standing.state.as_str() == "failed" {
-            break standing;
+        let processor_info = broker.processor_info("p").await;
+        if processor_info.state.as_str() == "failed" {
+            break processor_info;
         }
-        assert!(begun.elapsed() < PATIENCE, "{standing:?}");
+        assert!(begun.elapsed() < PATIENCE, "{processor_info:?}");
         pause_between_checks().await;
     };
     let failure = failed.failure.expect("it says why");
@@ -80,7 +80,7 @@ async fn with_pause_a_failing_record_stops_the_processor_and_is_named() {
     // Another version continues at the same position.
     broker.put("cases", stamp(1)).await;
     broker.client.resume_processor("p").await.expect("it continues");
-    broker.worked_off("p").await;
+    broker.wait_for_no_lag("p").await;
     assert_eq!(broker.all("out").await.len(), 5);
 }
 
@@ -204,7 +204,7 @@ async fn any_number_and_size_of_outputs_is_stored_with_right_record_counts() {
     for sink in ["small", "wide"] {
         let more = json!({ "on_error": { "attempts": 2, "topic": format!("{sink}.aside") } });
         broker.processor(sink, &document("in", "cases", sink, more)).await;
-        broker.worked_off(sink).await;
+        broker.wait_for_no_lag(sink).await;
     }
     let short = |sink: &'static str| {
         let broker = &broker;

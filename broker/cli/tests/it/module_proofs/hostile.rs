@@ -196,13 +196,13 @@ async fn a_processor_with_a_hostile_module_writes_dead_letters_and_others_contin
     }
     broker.topic("out.good", 1, json!({})).await;
     broker.processor("good", &document("in", "good", "out.good", json!({}))).await;
-    broker.worked_off("good").await;
+    broker.wait_for_no_lag("good").await;
     assert_eq!(broker.all("out.good").await.len(), 3);
     for name in names {
-        let standing = broker.worked_off(name).await;
-        assert_eq!(broker.all(&format!("out.{name}")).await.len(), 0, "{name}: {standing:?}");
+        let processor_info = broker.wait_for_no_lag(name).await;
+        assert_eq!(broker.all(&format!("out.{name}")).await.len(), 0, "{name}: {processor_info:?}");
         let letters = broker.all(&format!("aside.{name}")).await;
-        assert_eq!(letters.len(), 3, "{name}: {standing:?}");
+        assert_eq!(letters.len(), 3, "{name}: {processor_info:?}");
         let values = ["original_topic", "original_offset", "attempts"].map(|name| header(&letters[2], name));
         assert_eq!(values, ["in", "2", "2"]);
         assert!(header(&letters[2], "module").starts_with(name) && !header(&letters[2], "error").is_empty());

@@ -25,10 +25,10 @@ const FLAGS: &[&str] = &["--maintenance-interval-ms", "20"];
 const KINDS: [(&str, u64); 5] = [("fine", 1), ("none", 0), ("three", 3), ("bad", 0), ("null", 1)];
 
 /// The partition and offset of an input.
-type Place = (u32, u64);
+type InputPosition = (u32, u64);
 
 /// By key: the position of an input, and its expected numbers of outputs and dead letters.
-type Expected = HashMap<String, (Place, u64, u64)>;
+type Expected = HashMap<String, (InputPosition, u64, u64)>;
 
 /// Writes until the broker is killed. Each record has its own key, and its outputs keep it.
 async fn produce(client: Client, partition: u32, round: u64, requests: u64) {
@@ -127,7 +127,7 @@ async fn processors_lose_no_record_and_with_exactly_once_repeat_none_after_kill_
         at_most_once(&inputs, &sink, &aside, &format!("seed {seed}, kill {kill}"));
     }
     for name in ["exactly", "least"] {
-        broker.worked_off(name).await;
+        broker.wait_for_no_lag(name).await;
     }
     let inputs = expected(&broker.all("in").await);
     let context = format!("seed {seed}, at the end");

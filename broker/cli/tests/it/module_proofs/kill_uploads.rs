@@ -30,7 +30,7 @@ struct Upload {
 
 /// The acknowledged versions of a module with the stamps in their code, and the active version.
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct KnownVersions {
     stamps: BTreeMap<u32, u32>,
     active: u32,
 }
@@ -60,7 +60,7 @@ async fn after_kill_9_an_upload_is_stored_completely_or_not_at_all() {
     let begun = Instant::now();
     broker.put("m", stamp(0)).await;
     let mut longest = begun.elapsed();
-    modules.insert("m".to_owned(), Known { stamps: BTreeMap::from([(1, 0)]), active: 1 });
+    modules.insert("m".to_owned(), KnownVersions { stamps: BTreeMap::from([(1, 0)]), active: 1 });
     let (mut acknowledged, mut unknown, mut stored) = (0, 0, 0);
     for kill in 1..=KILLS * soak() {
         let number = u32::try_from(kill).expect("small");
@@ -158,7 +158,7 @@ async fn send(server: &Server, upload: &Upload, bytes: usize) -> TcpStream {
 /// Checks that all acknowledged versions are stored, and at most the last upload more. Returns whether the last upload is stored.
 async fn check(
     broker: &Broker,
-    modules: &BTreeMap<String, Known>,
+    modules: &BTreeMap<String, KnownVersions>,
     upload: &Upload,
     acknowledged: bool,
     context: &str,

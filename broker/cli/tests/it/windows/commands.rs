@@ -21,7 +21,7 @@ async fn counted() -> Broker {
     broker.topic("p", 1, json!({})).await;
     broker.store("in", &[at("a", &[1, 11]), at("b", &[12, 13]), at("a", &[2])].concat()).await;
     broker.server.pipe(&["processor", "put", "p", "-"], document(10, 0)).ok();
-    broker.worked_off("p").await;
+    broker.wait_for_no_lag("p").await;
     broker
 }
 
@@ -60,7 +60,7 @@ async fn state_reads_several_pages() {
     broker.topic("in", 2, json!({})).await;
     broker.store("in", &many_keys(1200)).await;
     broker.aggregate("p", 1, json!({})).await;
-    broker.worked_off("p").await;
+    broker.wait_for_no_lag("p").await;
     let printed = broker.server.levada(&["processor", "state", "p", "--max=1100", "--output=json"]);
     assert!(printed.err.contains("more than 1100 entries"), "{}", printed.err);
     let entries = printed.json();
@@ -113,11 +113,11 @@ async fn the_demo_aggregates_its_feed() {
     broker.server.levada(&["consume", "earthquakes", "--follow", "--from=earliest", "--max=101"]).ok();
     let quakes: Vec<Value> = FEED.lines().take(101).map(|line| serde_json::from_str(line).expect("JSON")).collect();
 
-    broker.worked_off("quakes-per-network").await;
+    broker.wait_for_no_lag("quakes-per-network").await;
     let counted: u64 = broker.last_values("quakes-per-network").await.values().filter_map(Value::as_u64).sum();
     assert_eq!(counted + broker.all("quakes-late").await.len() as u64, 101);
 
-    broker.worked_off("strongest-per-region").await;
+    broker.wait_for_no_lag("strongest-per-region").await;
     let query = StateQuery { key: Some("Alaska".to_owned()), ..StateQuery::default() };
     let state = broker.client.processor_state("strongest-per-region", &query).await.expect("it has state");
     let first_day: Value = serde_json::from_str(state.entries[0].value.get()).expect("JSON");
@@ -125,7 +125,7 @@ async fn the_demo_aggregates_its_feed() {
     let strongest = in_alaska.filter_map(|quake| quake["magnitude"].as_f64()).reduce(f64::max);
     assert_eq!(first_day["strongest"]["magnitude"].as_f64(), Some(strongest.expect("Alaska has earthquakes")));
 
-    broker.worked_off("energy-per-day").await;
+    broker.wait_for_no_lag("energy-per-day").await;
     let gigajoules: f64 = broker.last_values("energy-per-day").await.values().filter_map(Value::as_f64).sum();
     let magnitudes = quakes.iter().filter(|it| it["kind"] == "earthquake").filter_map(|it| it["magnitude"].as_f64());
     let expected: f64 = magnitudes.map(|magnitude| 10_f64.powf(1.5 * magnitude - 4.2)).sum();

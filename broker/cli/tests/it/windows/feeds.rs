@@ -45,7 +45,7 @@ impl Feed {
         script.args(document["aggregate"]["avg"]["json"].as_str().map(|pointer| &pointer[1..]));
         let Expected { late, mut windows } = serde_json::from_str(&run(&mut script, b"").ok()).expect("JSON");
 
-        let processor = self.broker.worked_off(name).await;
+        let processor = self.broker.wait_for_no_lag(name).await;
         if document["emit"] == "final" {
             let grace_ms = document["window"]["hopping"]["grace_ms"].as_i64().expect("hopping windows");
             windows.retain(|(_, _, end, _)| Some(end + grace_ms) <= processor.tasks[0].stream_time);

@@ -43,7 +43,7 @@ type Row = (u32, i64, Option<Bytes>, Option<Bytes>);
 
 /// The number of late records, and the rows.
 async fn output(broker: &Broker, name: &str) -> (u64, Vec<Row>) {
-    let late = dropped_late(&broker.worked_off(name).await);
+    let late = dropped_late(&broker.wait_for_no_lag(name).await);
     (late, broker.all(name).await.into_iter().map(|it| (it.partition, it.timestamp, it.key, it.value)).collect())
 }
 
@@ -64,7 +64,7 @@ async fn sinks_are_the_same_record_for_record_after_kill_9() {
         broker.store("in", part).await;
         // The kill comes a random number of requests after the next write to a sink: before, during or after a commit.
         while broker.sunk("killed-running").await == before {
-            assert!(begun.elapsed() < PATIENCE, "seed {seed}: {:?}", broker.standing("killed-running").await);
+            assert!(begun.elapsed() < PATIENCE, "seed {seed}: {:?}", broker.processor_info("killed-running").await);
         }
         for _ in 0..dice.below(100) {
             broker.sunk("killed-running").await;

@@ -33,7 +33,7 @@ async fn count_orders(broker: &Broker, partitions: u32, aggregate: Value) {
         broker.store("orders", &[NewRecord { timestamp: Some(second * 1000), ..order }]).await;
         assert_eq!(broker.rows(SINK, index + 1).await[index..], [expected], "each order gives one row");
     }
-    assert_eq!(dropped_late(&broker.worked_off(SINK).await), 0);
+    assert_eq!(dropped_late(&broker.wait_for_no_lag(SINK).await), 0);
     let rows = broker.all(SINK).await;
     assert_eq!(texts(&rows[6..]), [Some(r#"{"key":"A","window_start":0,"window_end":300000,"value":4}"#.to_owned())]);
     assert_eq!(rows[6].timestamp, 299_000, "the time of the window's latest record");

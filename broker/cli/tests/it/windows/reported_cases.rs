@@ -17,7 +17,7 @@ async fn a_late_record_is_in_the_status_the_metrics_and_the_log() {
     broker.topic("in", 1, json!({})).await;
     broker.store("in", &at("a", &[1000, 9999, 12_000, 9500, 10_000, 15_000, 9900])).await;
     broker.aggregate("p", 1, json!({ "window": { "tumbling": { "size_ms": 10_000, "grace_ms": 5000 } } })).await;
-    assert_eq!(dropped_late(&broker.worked_off("p").await), 1);
+    assert_eq!(dropped_late(&broker.wait_for_no_lag("p").await), 1);
     let expected = [0, 10_000].map(|start| (("a".to_owned(), start, start + 10_000), json!(3)));
     assert_eq!(broker.last_values("p").await, expected.into());
 
@@ -58,12 +58,12 @@ async fn a_window_that_is_open_at_kill_9_closes_once_by_records_of_another_key()
     broker.topic("in", 1, json!({})).await;
     broker.store("in", &at("a", &[0, 4000, 8000])).await;
     broker.aggregate("p", 1, json!({ "window": { "tumbling": { "size_ms": 10_000 } }, "emit": "final" })).await;
-    broker.worked_off("p").await;
+    broker.wait_for_no_lag("p").await;
     drop(broker);
 
     let broker = Broker::of(Server::on(dir.path(), &[]));
     broker.store("in", &at("b", &[12_000, 25_000])).await;
-    broker.worked_off("p").await;
+    broker.wait_for_no_lag("p").await;
     assert_eq!(broker.rows("p", 2).await, ["a [0,10000)=3", "b [10000,20000)=1"]);
 }
 
@@ -84,7 +84,7 @@ async fn a_dead_letter_is_the_original_record_and_a_rejected_one_stops_the_proce
         "on_error": { "attempts": 3, "topic": "p.aside" },
     });
     broker.aggregate("p", 1, document).await;
-    broker.worked_off("p").await;
+    broker.wait_for_no_lag("p").await;
     assert_eq!(broker.rows("p", 2).await, ["Fiji [0,10)=1", "Fiji [0,10)=2"]);
     let letters = broker.letters("p").await;
     assert_eq!(texts(&letters), [values[1], values[3]].map(|value| Some(value.to_owned())));
@@ -102,6 +102,6 @@ async fn a_dead_letter_is_the_original_record_and_a_rejected_one_stops_the_proce
     assert_eq!(failed.failure.expect("it has a reason").offset, Some(4));
     broker.server.levada(&["topic", "alter", "p.aside", "--config", "cleanup.policy=delete"]).ok();
     broker.client.resume_processor("p").await.expect("it resumes");
-    broker.worked_off("p").await;
+    broker.wait_for_no_lag("p").await;
     assert_eq!(broker.letters("p").await.len(), 3, "the record is not lost");
 }

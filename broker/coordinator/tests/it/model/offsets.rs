@@ -21,18 +21,18 @@ pub(super) struct Pending {
 
 impl Model {
     /// Offsets that would take effect if their transaction committed now.
-    pub(super) fn standing(&self) -> impl Iterator<Item = &Pending> {
+    pub(super) fn effective_pending(&self) -> impl Iterator<Item = &Pending> {
         let since = |partition| self.counts_since.get(partition).copied().unwrap_or_default();
         self.pending.iter().filter(move |pending| pending.at > since(&pending.partition))
     }
 
     pub(crate) fn has_pending(&self) -> bool {
-        self.standing().next().is_some()
+        self.effective_pending().next().is_some()
     }
 
     /// Whether an open transaction could still change the offset of a partition.
     pub(crate) fn is_undecided(&self, partition: &TopicPartition) -> bool {
-        self.standing().any(|pending| pending.partition == *partition)
+        self.effective_pending().any(|pending| pending.partition == *partition)
     }
 
     /// Partitions whose next offset is not decided, with their owners.

@@ -34,7 +34,7 @@ pub(super) enum Event {
         fetches: bool,
     },
     Answer {
-        how: How,
+        how: AssignorBehavior,
     },
     CommitStandalone {
         partition: usize,
@@ -74,11 +74,11 @@ pub(super) enum Epoch {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum How {
-    Well,
+pub(super) enum AssignorBehavior {
+    Valid,
     Fault,
     Twice,
-    Nobody,
+    Unassigned,
     Rotated,
     WrongToken,
 }
@@ -92,8 +92,8 @@ pub(super) enum Change {
 
 pub(super) fn events() -> impl Strategy<Value = Event> {
     let how = prop_oneof![
-        6 => Just(How::Well), 1 => Just(How::Fault), 1 => Just(How::Twice), 1 => Just(How::Nobody), 2 => Just(How::Rotated),
-        1 => Just(How::WrongToken),
+        6 => Just(AssignorBehavior::Valid), 1 => Just(AssignorBehavior::Fault), 1 => Just(AssignorBehavior::Twice), 1 => Just(AssignorBehavior::Unassigned), 2 => Just(AssignorBehavior::Rotated),
+        1 => Just(AssignorBehavior::WrongToken),
     ];
     let epoch =
         prop_oneof![1 => Just(Epoch::Explicit), 2 => Just(Epoch::Current), 1 => (0u32..9).prop_map(Epoch::Other)];

@@ -119,8 +119,8 @@ impl Both {
                 self.tick();
             }
             Event::Forged { who, by, commits } => {
-                let nobody = Producer { id: ProducerId(5), epoch: ProducerEpoch(0) };
-                self.forged(self.who(who).map_or(nobody, |producer| off(producer, by)), commits);
+                let unknown_producer = Producer { id: ProducerId(5), epoch: ProducerEpoch(0) };
+                self.forged(self.who(who).map_or(unknown_producer, |producer| off(producer, by)), commits);
             }
             Event::Write { which } | Event::WritePart { which } | Event::Fail { which } | Event::Lose { which } => {
                 if !self.real.sent.is_empty() {

@@ -141,10 +141,10 @@ fn an_invented_transaction_is_unknown() {
     let transaction = world.begin(producer).expect("it may begin");
     let mut elsewhere = transaction;
     elsewhere.coordinator.0 += 1;
-    let mut nobody = transaction;
-    nobody.producer_id.0 += 50;
+    let mut unknown_producer = transaction;
+    unknown_producer.producer_id.0 += 50;
     let later = handle(off(producer, 1));
-    for wrong in [elsewhere, nobody, later] {
+    for wrong in [elsewhere, unknown_producer, later] {
         assert_eq!(world.add(wrong, &[0]), Err(AddError::Transaction(UNKNOWN)), "{wrong}");
         assert_eq!(world.end(wrong, TransactionOutcome::Commit), Err(EndError::Transaction(UNKNOWN)), "{wrong}");
         assert_eq!(world.end(wrong, TransactionOutcome::Abort), Err(EndError::Transaction(UNKNOWN)), "{wrong}");

@@ -1,4 +1,4 @@
-//! What fails in a pass costs that partition its compaction for a while, and nothing else.
+//! A failed compaction delays the compaction of its partition, and has no other effect.
 
 use levada_engine::{Engine, EngineOptions, Health, OffsetCommit, StartPosition, TopicError};
 use levada_log::{Damage, SimStorage};
@@ -44,14 +44,14 @@ fn unfinished(disk: &SimStorage) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_damaged_segment_stops_only_its_own_topic_is_shown_and_recovers_when_it_is_mended() {
+async fn a_damaged_segment_stops_only_its_own_topic_is_reported_and_recovers_after_a_repair() {
     let (bench, disk) = Bench::sim();
     let engine = two_topics(&bench, &disk).await;
     let (segment, at) = a_segment(&disk);
     disk.corrupt(&segment, at, 0x20);
     engine.run_compaction();
     assert_eq!((engine.stats().compaction_failures, engine.stats().compaction_failing), (1, 1));
-    assert!(all(&engine, "u", 0, 0).await.len() < 20, "the other topic goes on");
+    assert!(all(&engine, "u", 0, 0).await.len() < 20, "the other topic continues");
     let failure = state(&engine, "t").await.failure.expect("it is shown");
     assert!(failure.reason.contains("offsets 3 to 4 are damaged"), "{failure:?}");
     assert_eq!((failure.since, failure.retry_at), (START, Timestamp(START.0 + 1_000)));
@@ -59,7 +59,7 @@ async fn a_damaged_segment_stops_only_its_own_topic_is_shown_and_recovers_when_i
     assert_eq!(engine.health(), Health::Serving);
     let asked = try_compact(&engine, "t", LONG).await.expect_err("nor when it is asked for");
     assert!(matches!(&asked, TopicError::Damaged { partition, .. } if *partition == p(0)), "{asked}");
-    // Tried again after pauses that double.
+    // The cleaner retries with exponential backoff.
     let mut failures = engine.stats().compaction_failures;
     for pause in [2_000, 4_000, 8_000] {
         bench.clock.advance(pause - 1);
@@ -83,7 +83,7 @@ async fn a_damaged_segment_stops_only_its_own_topic_is_shown_and_recovers_when_i
 }
 
 #[tokio::test]
-async fn a_loss_that_is_accepted_lets_compaction_go_on_and_readers_still_get_the_gap() {
+async fn after_an_accepted_loss_compaction_continues_and_readers_still_get_the_gap() {
     let (bench, disk) = Bench::sim();
     let engine = two_topics(&bench, &disk).await;
     engine.close().await.expect("closed");
@@ -93,11 +93,11 @@ async fn a_loss_that_is_accepted_lets_compaction_go_on_and_readers_still_get_the
     let error = try_compact(&engine, "t", LONG).await.expect_err("not unless it is accepted").to_string();
     assert!(error.contains("offsets 3 to 4 are damaged") && error.contains("accept_loss=true"), "{error}");
     let lost = Damage { from: Offset(3), to: Offset(4) };
-    let compacted = engine.compact_topic(&me(), &name("t"), LONG, true).await.expect("it goes on");
+    let compacted = engine.compact_topic(&me(), &name("t"), LONG, true).await.expect("it continues");
     assert_eq!(compacted.partitions[0].lost, [lost]);
     assert!(state(&engine, "t").await.failure.is_none());
     assert_eq!(engine.stats().damaged_ranges, 0);
-    // It was accepted once, and not for what may come.
+    // Accepting a loss does not cover later damage.
     let (segment, at) = a_segment_with(&disk, &format!("{VALUE} t 19"));
     disk.corrupt(&segment, at, 0x20);
     try_compact(&engine, "t", LONG).await.expect_err("another damage");
@@ -108,7 +108,7 @@ async fn a_loss_that_is_accepted_lets_compaction_go_on_and_readers_still_get_the
 }
 
 #[tokio::test]
-async fn the_brokers_own_topics_take_a_loss_too() {
+async fn a_loss_can_be_accepted_in_internal_topics_too() {
     let (bench, disk) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -130,7 +130,7 @@ async fn the_brokers_own_topics_take_a_loss_too() {
     let engine = bench.open();
     let refused = engine.compact_topic(&me(), &own, LONG, false).await.expect_err("the broker does that itself");
     assert!(matches!(refused, TopicError::Internal(_)), "{refused}");
-    let compacted = engine.compact_topic(&me(), &own, LONG, true).await.expect("it goes on");
+    let compacted = engine.compact_topic(&me(), &own, LONG, true).await.expect("it continues");
     assert_eq!(compacted.partitions.iter().map(|partition| partition.lost.len()).sum::<usize>(), 1);
     engine.run_compaction();
     assert_eq!(engine.stats().compaction_failing, 0);
@@ -166,7 +166,7 @@ async fn a_disk_that_fails_the_pass_fences_nothing_and_the_old_segments_stay() {
 }
 
 #[tokio::test]
-async fn a_log_that_cannot_be_judged_is_not_told_to_be_compacted() {
+async fn a_log_of_unknown_age_is_not_reported_as_compacted() {
     let (bench, disk) = Bench::sim();
     let engine = bench.with(disk.clone()).open();
     let lag = ("min.compaction.lag.ms", json!(1_000));
@@ -178,7 +178,7 @@ async fn a_log_that_cannot_be_judged_is_not_told_to_be_compacted() {
     let engine = bench.with(disk.clone()).open();
     bench.clock.advance(1_000);
     disk.fail_reads(true);
-    let refused = try_compact(&engine, "t", LONG).await.expect_err("nobody knows how old it is");
+    let refused = try_compact(&engine, "t", LONG).await.expect_err("its age is unknown");
     assert!(matches!(refused, TopicError::CompactionFailed { .. }), "{refused}");
     assert!(state(&engine, "t").await.failure.is_some());
     disk.fail_reads(false);
@@ -188,7 +188,7 @@ async fn a_log_that_cannot_be_judged_is_not_told_to_be_compacted() {
 }
 
 #[tokio::test]
-async fn no_free_file_fails_the_pass_and_nothing_else() {
+async fn without_file_descriptors_only_the_compaction_fails() {
     let (bench, disk) = Bench::sim();
     let engine = two_topics(&bench, &disk).await;
     let before = all(&engine, "t", 0, 0).await;

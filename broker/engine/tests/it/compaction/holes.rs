@@ -14,7 +14,7 @@ fn offsets(fetched: &levada_engine::Fetched) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn a_reader_in_a_hole_goes_on_at_the_first_survivor() {
+async fn a_reader_in_a_compacted_range_continues_at_the_next_record() {
     for in_one_batch in [false, true] {
         for compression in ["uncompressed", "zstd"] {
             let (bench, _) = Bench::sim();
@@ -32,7 +32,7 @@ async fn a_reader_in_a_hole_goes_on_at_the_first_survivor() {
                 let rest: Vec<_> = survivors.into_iter().filter(|at| *at >= from).collect();
                 let fetched = fetch(&engine, "t", 0, StartPosition::Offset(Offset(from))).await.expect("a read");
                 assert_eq!((offsets(&fetched), fetched.next_offset), (rest.clone(), Offset(11)), "from {from}");
-                // One record at a time, of as few bytes as can be.
+                // One record at a time, with the smallest byte limit.
                 let one =
                     FetchRequest { max_records: 1, max_bytes: 1, ..read_from(StartPosition::Offset(Offset(from))) };
                 let fetched = engine.fetch(&me(), &name("t"), p(0), one.clone()).await.expect("a read");
@@ -55,7 +55,7 @@ async fn a_reader_in_a_hole_goes_on_at_the_first_survivor() {
 }
 
 #[tokio::test]
-async fn every_step_gives_as_many_records_as_were_asked_for_and_none_twice() {
+async fn every_read_returns_the_requested_number_of_records_and_none_twice() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     compacted_topic(&engine, "t", 1, &[("segment.bytes", json!(2_048))]).await;
@@ -85,7 +85,7 @@ async fn every_step_gives_as_many_records_as_were_asked_for_and_none_twice() {
 }
 
 #[tokio::test]
-async fn a_whole_segment_that_was_emptied_and_a_hole_at_a_segments_end_hold_up_nobody() {
+async fn an_empty_segment_and_a_compacted_range_at_a_segments_end_block_no_reader() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     compacted_topic(&engine, "t", 2, &[("delete.retention.ms", json!(0)), ("segment.bytes", json!(1_024))]).await;
@@ -111,7 +111,7 @@ async fn a_whole_segment_that_was_emptied_and_a_hole_at_a_segments_end_hold_up_n
     assert_eq!(all(&engine, "t", 0, 0).await.len(), 1, "only the first is left");
     let fetched = fetch(&engine, "t", 0, StartPosition::Offset(Offset(1))).await.expect("a read");
     assert_eq!((offsets(&fetched), fetched.next_offset, fetched.gaps.len()), (Vec::new(), Offset(13), 0));
-    // A reader of the whole topic, and one that waits, reach the end and get what comes.
+    // A reader of the whole topic and a waiting reader both reach the end and get new records.
     let from = TopicStart::Positions(cursor);
     let mut reader = engine.topic_reader(&me(), &name("t"), from, Isolation::ReadCommitted).await.expect("a reader");
     assert!(reader.next(10, 1 << 20, std::time::Duration::ZERO).await.expect("nothing").is_empty());

@@ -30,7 +30,7 @@ fn batch(compression: Compression, keys: &[Option<&'static str>]) -> BytesMut {
 }
 
 #[tokio::test]
-async fn a_record_without_a_key_is_refused_at_its_place_and_nothing_is_stored() {
+async fn a_record_without_a_key_is_rejected_with_its_index_and_nothing_is_stored() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     compacted_topic(&engine, "t", 2, &[]).await;
@@ -58,7 +58,7 @@ async fn a_record_without_a_key_is_refused_at_its_place_and_nothing_is_stored() 
 }
 
 #[tokio::test]
-async fn a_topic_that_holds_records_without_a_key_is_not_switched_and_the_first_is_named() {
+async fn a_topic_with_keyless_records_cannot_become_compacted_and_the_first_is_named() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
@@ -91,7 +91,7 @@ fn keyed_record(key: &str) -> levada_engine::ProduceRecord {
 }
 
 #[tokio::test]
-async fn a_change_that_is_refused_for_another_reason_leaves_the_partitions_as_they_were() {
+async fn a_change_that_is_rejected_for_another_reason_leaves_the_partitions_as_they_were() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -105,9 +105,9 @@ async fn a_change_that_is_refused_for_another_reason_leaves_the_partitions_as_th
     offsets(&produce(&engine, "t", vec![to(0, "still taken")]).await);
 }
 
-/// Whoever is first wins: either the switch, or the record without a key; never both.
+/// Either the change of the policy or the record without a key succeeds, never both.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn producers_that_race_with_the_switch_never_leave_a_record_without_a_key_behind_it() {
+async fn producers_that_race_with_a_policy_change_never_store_a_keyless_record_after_it() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     let (mut switched, mut refused) = (0, 0);
@@ -165,7 +165,7 @@ async fn keyless(engine: &Engine, topic: &str) -> Option<Offset> {
 }
 
 #[tokio::test]
-async fn the_switch_waits_for_an_append_that_is_under_way() {
+async fn a_policy_change_waits_for_a_running_append() {
     use crate::gate::Gate;
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
@@ -187,7 +187,7 @@ async fn the_switch_waits_for_an_append_that_is_under_way() {
 }
 
 #[tokio::test]
-async fn a_topic_is_looked_through_once_however_many_ask_for_the_switch() {
+async fn concurrent_policy_changes_scan_the_topic_once() {
     use crate::gate::Gate;
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
@@ -208,7 +208,7 @@ async fn a_topic_is_looked_through_once_however_many_ask_for_the_switch() {
         switches.spawn(async move { switch(&engine, "many", "compact").await.map(|_| ()) });
     }
     gate.until_waiting(1).await;
-    // A change that asks for nothing of the kind has no turn to wait for.
+    // A change of other settings does not wait for the scan.
     let config = BTreeMap::from([("retention.ms".to_owned(), Some(json!(1_000_000)))]);
     let change = AlterTopic { config, ..AlterTopic::default() };
     engine.alter_topic(&me(), &name("many"), change).await.expect("altered meanwhile");

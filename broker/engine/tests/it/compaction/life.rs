@@ -1,4 +1,4 @@
-//! A pass among everything else that happens to a topic: others that ask, deletion, the end, what is stored once.
+//! Compaction together with other requests for it, topic deletion, shutdown and idempotent appends.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::{compact, compacted_topic, store, try_compact};
 use crate::gate::Gate;
 use crate::support::{Bench, LONG, all, create, me, name, offsets, p, produce, record, request, until};
 
-/// An engine whose cleaner stands in the middle of a pass over partition 0, before its copy is synced.
+/// An engine whose cleaner is blocked in a pass over partition 0, before its copy is synced.
 async fn in_a_pass(partitions: u32) -> (Gate, levada_log::SimStorage, Engine) {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk.clone());
@@ -29,7 +29,7 @@ async fn in_a_pass(partitions: u32) -> (Gate, levada_log::SimStorage, Engine) {
 }
 
 #[tokio::test]
-async fn who_asks_does_not_have_to_wait_and_several_share_a_pass() {
+async fn requests_for_compaction_need_not_wait_and_share_a_pass() {
     let (gate, _, engine) = in_a_pass(1).await;
     let before = engine.stats().compaction_passes;
     let mut asking = tokio::task::JoinSet::new();
@@ -46,7 +46,7 @@ async fn who_asks_does_not_have_to_wait_and_several_share_a_pass() {
     }
     vanished.abort();
     let short = try_compact(&engine, "t", Duration::from_millis(1)).await.expect("asked");
-    assert!(!short.is_done && short.partitions.is_empty(), "the pass goes on");
+    assert!(!short.is_done && short.partitions.is_empty(), "the pass continues");
     gate.open();
     assert!(asking.join_all().await.into_iter().all(|done| done));
     assert_eq!(engine.stats().compaction_passes - before, 2, "the one that ran, and one for all who asked meanwhile");
@@ -65,7 +65,7 @@ async fn appends_and_reads_do_not_wait_for_a_pass() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn appends_have_their_turn_between_the_segments_that_a_pass_puts_in_place() {
+async fn appends_run_between_the_segment_swaps_of_a_pass() {
     const SEGMENTS: usize = 16;
     for durability in ["fsync", "page-cache"] {
         let (bench, disk) = Bench::sim();
@@ -77,7 +77,7 @@ async fn appends_have_their_turn_between_the_segments_that_a_pass_puts_in_place(
             ("durability", json!(durability)),
         ];
         compacted_topic(&engine, "t", 1, &config).await;
-        // Each segment keeps one of its records, which alone fills the one that comes of it.
+        // Each segment keeps one record, which alone fills a new segment.
         let (long, short) = ("v".repeat(700), "v".repeat(200));
         for segment in 0..SEGMENTS {
             store(&engine, "t", &[(&format!("k{segment}"), &long), ("k", &short)]).await;
@@ -90,7 +90,7 @@ async fn appends_have_their_turn_between_the_segments_that_a_pass_puts_in_place(
             let engine = engine.clone();
             tokio::spawn(async move { store(&engine, "t", &[("new", "in between")]).await })
         };
-        // It has the first turn for which it is in time.
+        // The append runs in the first turn after it arrives.
         let mut turns = 0;
         while tokio::time::timeout(Duration::from_millis(20), &mut appending).await.is_err() {
             turns += 1;
@@ -109,7 +109,7 @@ async fn appends_have_their_turn_between_the_segments_that_a_pass_puts_in_place(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_is_deleted_and_an_engine_that_closes_end_the_pass_and_leave_nothing_of_it() {
+async fn topic_deletion_and_shutdown_end_the_pass_and_remove_its_files() {
     for closes in [false, true] {
         let (gate, disk, engine) = in_a_pass(1).await;
         let asked = {
@@ -137,7 +137,7 @@ async fn a_topic_that_is_deleted_and_an_engine_that_closes_end_the_pass_and_leav
         match asked.await.expect("no panic") {
             Err(TopicError::Closing) => assert!(closes),
             Err(TopicError::NotFound(_)) => assert!(!closes),
-            // The gate may have been faster than the end.
+            // The pass may have finished before the deletion or shutdown.
             Ok(compacted) => assert!(compacted.is_done),
             Err(other) => panic!("{other:?}"),
         }
@@ -149,7 +149,7 @@ async fn a_topic_that_is_deleted_and_an_engine_that_closes_end_the_pass_and_leav
 }
 
 #[tokio::test]
-async fn a_partition_that_is_dropped_meanwhile_is_left_out_and_the_others_are_told() {
+async fn a_partition_dropped_during_a_pass_is_omitted_and_the_others_are_reported() {
     let (gate, _, engine) = in_a_pass(2).await;
     let asked = {
         let engine = engine.clone();
@@ -166,7 +166,7 @@ async fn a_partition_that_is_dropped_meanwhile_is_left_out_and_the_others_are_to
 }
 
 #[tokio::test]
-async fn an_engine_that_is_given_up_puts_nothing_in_place_any_more() {
+async fn a_dropped_engine_swaps_no_more_segments() {
     let (gate, disk, engine) = in_a_pass(1).await;
     let before = segment_files(&disk);
     drop(engine);
@@ -181,7 +181,7 @@ fn segment_files(disk: &levada_log::SimStorage) -> Vec<(String, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn what_is_not_compacted_cannot_be_asked_for() {
+async fn compaction_of_a_topic_with_another_policy_is_rejected() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -200,7 +200,7 @@ async fn what_is_not_compacted_cannot_be_asked_for() {
 }
 
 #[tokio::test]
-async fn what_was_stored_once_is_recognised_after_compaction_and_a_restart() {
+async fn duplicates_are_recognised_after_compaction_and_a_restart() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     compacted_topic(&engine, "t", 1, &[("segment.bytes", json!(1_024))]).await;
@@ -234,7 +234,7 @@ async fn what_was_stored_once_is_recognised_after_compaction_and_a_restart() {
     drop(engine);
     let engine = bench.open();
     check(&engine).await;
-    assert!(!send(&engine, sequenced(10)).await.duplicate, "and goes on");
+    assert!(!send(&engine, sequenced(10)).await.duplicate, "and continues");
 }
 
 fn keyed_request(value: &str) -> ProduceRequest {

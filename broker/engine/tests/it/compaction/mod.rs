@@ -1,4 +1,4 @@
-//! Compaction as the engine does it: what stays, when, who waits, and what a failure costs.
+//! Compaction in the engine: the records that remain, the schedule, waiting requests, and failures.
 
 mod customers;
 mod failing;
@@ -20,7 +20,7 @@ async fn compacted_topic(engine: &Engine, topic: &str, partitions: u32, config: 
     create(engine, topic, partitions, &[&policy[..], config].concat()).await;
 }
 
-/// Compacts by force, to the end.
+/// Forces a compaction and waits for its end.
 async fn compact(engine: &Engine, topic: &str) -> CompactedTopic {
     let compacted = try_compact(engine, topic, LONG).await.expect("it is compacted");
     assert!(compacted.is_done, "within {LONG:?}");
@@ -33,7 +33,7 @@ async fn try_compact(engine: &Engine, topic: &str, wait: Duration) -> Result<Com
 
 /// How far partition 0 is compacted.
 async fn state(engine: &Engine, topic: &str) -> PartitionCompaction {
-    engine.topic_compaction(&me(), &name(topic)).await.expect("told").swap_remove(0).1
+    engine.topic_compaction(&me(), &name(topic)).await.expect("a result").swap_remove(0).1
 }
 
 /// A record without a value.

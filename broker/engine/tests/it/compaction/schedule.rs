@@ -1,4 +1,4 @@
-//! When the cleaner takes which part of which log.
+//! When the cleaner compacts which part of which log.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use super::{compact, compacted_topic, state, store};
 use crate::gate::Gate;
 use crate::support::{Bench, all, create, me, name, p, produce, record, spin_until};
 
-/// Rolls at every few records.
+/// Segments roll after a few records.
 fn small() -> (&'static str, Value) {
     ("segment.bytes", json!(1_024))
 }
 
-/// As many updates of one key, each of some 300 bytes.
+/// Stores this number of updates of one key, each of about 300 bytes.
 async fn updates(engine: &Engine, topic: &str, count: usize) {
     let value = "v".repeat(230);
     for _ in 0..count {
@@ -86,7 +86,7 @@ async fn compaction_waits_until_enough_is_dirty() {
 }
 
 #[tokio::test]
-async fn young_records_are_left_alone_also_by_a_forced_pass() {
+async fn young_records_are_kept_even_by_a_forced_pass() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     compacted_topic(&engine, "t", 1, &[("min.compaction.lag.ms", json!(1_000)), small()]).await;
@@ -184,7 +184,7 @@ async fn the_dirtiest_log_comes_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_cleaner_looks_by_itself_at_every_interval() {
+async fn the_cleaner_runs_at_every_interval() {
     let (bench, _) = Bench::sim();
     let interval = Duration::from_millis(1);
     let engine = Engine::open(EngineOptions { maintenance_interval: interval, ..bench.options() }).expect("opens");

@@ -45,7 +45,7 @@ fn with_headers(key: &str, value: &str, headers: &[(&str, &str)]) -> ProduceReco
 }
 
 #[tokio::test]
-async fn a_rejected_record_goes_to_the_dead_letters_as_it_was_with_its_origin() {
+async fn a_rejected_record_becomes_an_unchanged_dead_letter_with_its_origin() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -75,7 +75,7 @@ async fn a_rejected_record_goes_to_the_dead_letters_as_it_was_with_its_origin() 
 }
 
 #[tokio::test]
-async fn a_rejection_that_is_tried_again_stores_nothing_twice_also_after_a_restart() {
+async fn a_repeated_rejection_stores_nothing_twice_also_after_a_restart() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 3).await;
@@ -96,7 +96,7 @@ async fn a_rejection_that_is_tried_again_stores_nothing_twice_also_after_a_resta
 }
 
 #[tokio::test]
-async fn nothing_is_rejected_where_something_is_wrong() {
+async fn an_invalid_rejection_stores_nothing() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 3).await;
@@ -114,14 +114,17 @@ async fn nothing_is_rejected_where_something_is_wrong() {
         panic!("two are not held")
     };
     assert_eq!(refused(&none), [("u".to_owned(), 0), ("t".to_owned(), 5)]);
-    let nobody =
+    let unknown_member =
         Member { id: MemberId::new("nobody").expect("an id"), group: GroupName::new("g").expect("a group"), ..member };
-    assert!(matches!(reject(&nobody, rejecting(&[("t", 0, 1)], "bad", None)).await, Err(GroupError::UnknownMember(_))));
+    assert!(matches!(
+        reject(&unknown_member, rejecting(&[("t", 0, 1)], "bad", None)).await,
+        Err(GroupError::UnknownMember(_))
+    ));
     assert!(engine.describe_topic(&me(), &name("t.dead-letter")).is_err(), "no topic was made for it");
 }
 
 #[tokio::test]
-async fn a_dead_letter_of_a_dead_letter_has_its_words_of_origin_once() {
+async fn a_dead_letter_of_a_dead_letter_has_its_origin_headers_once() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     let old = [
@@ -159,7 +162,7 @@ async fn a_dead_letter_of_a_dead_letter_has_its_words_of_origin_once() {
 }
 
 #[tokio::test]
-async fn topics_that_can_have_no_dead_letters_say_why() {
+async fn a_topic_that_cannot_have_dead_letters_reports_the_reason() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     let long = "x".repeat(240);
@@ -178,7 +181,7 @@ async fn topics_that_can_have_no_dead_letters_say_why() {
 }
 
 #[tokio::test]
-async fn compacted_dead_letters_take_none_without_a_key() {
+async fn a_compacted_dead_letter_topic_rejects_records_without_a_key() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 1).await;
@@ -192,7 +195,7 @@ async fn compacted_dead_letters_take_none_without_a_key() {
 }
 
 #[tokio::test]
-async fn a_record_of_the_largest_size_can_be_set_aside() {
+async fn a_record_of_the_largest_size_can_become_a_dead_letter() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -204,7 +207,7 @@ async fn a_record_of_the_largest_size_can_be_set_aside() {
 }
 
 #[tokio::test]
-async fn letters_with_keys_keep_their_order_in_a_topic_of_several_partitions() {
+async fn dead_letters_with_keys_keep_their_order_in_a_topic_of_several_partitions() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -228,7 +231,7 @@ async fn letters_with_keys_keep_their_order_in_a_topic_of_several_partitions() {
 }
 
 #[tokio::test]
-async fn a_rejection_of_too_much_is_refused_whole_but_one_record_never_is() {
+async fn a_too_large_rejection_fails_whole_but_a_single_record_always_fits() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 5).await;
@@ -240,7 +243,7 @@ async fn a_rejection_of_too_much_is_refused_whole_but_one_record_never_is() {
     assert!(engine.describe_topic(&me(), &name("t.dead-letter")).is_err(), "nothing was done for it");
     let alone = reject(&member, rejecting(&[("t", 0, 0)], &"x".repeat(40 << 20), None)).await;
     assert_eq!(alone.expect("rejected"), [dead_letter_at(0)]);
-    // More than is stored at once.
+    // More than one append stores.
     let much = "x".repeat(3 << 20);
     let records = [("t", 0, 4), ("t", 0, 0), ("t", 0, 2), ("t", 0, 3), ("t", 0, 1)];
     let places = reject(&member, rejecting(&records, &much, None)).await.expect("rejected");
@@ -256,7 +259,7 @@ fn dead_letter_at(offset: u64) -> (String, u32, u64) {
 }
 
 #[tokio::test]
-async fn nothing_is_stored_where_one_topic_is_known_to_take_none() {
+async fn nothing_is_stored_if_one_topic_is_known_to_accept_no_dead_letters() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "a", 1, 1).await;
@@ -271,7 +274,7 @@ async fn nothing_is_stored_where_one_topic_is_known_to_take_none() {
 }
 
 #[tokio::test]
-async fn a_rejection_that_ends_half_way_says_so_and_can_be_asked_again() {
+async fn a_partly_stored_rejection_is_reported_and_can_be_retried() {
     let (bench, disk) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "a", 1, 2).await;

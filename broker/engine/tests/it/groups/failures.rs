@@ -1,4 +1,4 @@
-//! A disk that fails, a queue that is full, requests that vanish: nobody is shown what is not there.
+//! Failing disks, full queues and dropped requests: clients never see state that is not stored.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::gate::Gate;
 use crate::support::{Bench, LONG, create, me, name, p, poll_times, until};
 
 #[tokio::test]
-async fn a_failed_sync_refuses_what_was_under_way_and_shows_nothing_of_it() {
+async fn a_failed_sync_fails_running_requests_and_hides_their_changes() {
     let (bench, disk) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 2).await;
@@ -31,7 +31,7 @@ async fn a_failed_sync_refuses_what_was_under_way_and_shows_nothing_of_it() {
     ] {
         assert!(matches!(refused, Err(GroupError::Fenced { possible: false, .. })), "{refused:?}");
     }
-    assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 1)], "looks go on, at what was synced");
+    assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 1)], "reads continue, at what was synced");
     assert_eq!(engine.describe_group(&me(), &group("g")).await.expect("a group").members.len(), 1);
     let kept = super::kill(engine, vec![member]).remove(0);
     let engine = open(&bench.with(disk.restart()));
@@ -42,7 +42,7 @@ async fn a_failed_sync_refuses_what_was_under_way_and_shows_nothing_of_it() {
 }
 
 #[tokio::test]
-async fn nobody_is_answered_before_what_was_handed_over_before_is_durable() {
+async fn a_response_waits_until_earlier_changes_are_durable() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = open(&bench.with(gate.clone()));
@@ -67,7 +67,7 @@ async fn nobody_is_answered_before_what_was_handed_over_before_is_durable() {
 }
 
 #[tokio::test]
-async fn a_full_queue_refuses_and_changes_nothing() {
+async fn a_full_queue_rejects_requests_and_changes_nothing() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = open(&bench.with(gate.clone()));
@@ -76,7 +76,7 @@ async fn a_full_queue_refuses_and_changes_nothing() {
     gate.shut();
     let mut commits = JoinSet::new();
     let read_before = engine.stats().read_bytes;
-    // One group may be on its way to the disk, and another one waits.
+    // One group of appends may be in a write, and another one waits.
     for number in 0..2 * limits::PARTITION_QUEUE_APPENDS_MAX as u64 + 100 {
         let (engine, commit) = (engine.clone(), commits_at(number % 3));
         commits.spawn(async move { engine.commit_group_offsets(&me(), &group("g"), commit, false).await });
@@ -89,7 +89,7 @@ async fn a_full_queue_refuses_and_changes_nothing() {
     while let Some(done) = commits.join_next().await {
         assert!(matches!(done.expect("no panic"), Ok(_) | Err(GroupError::Overloaded)));
     }
-    assert_eq!(engine.stats().read_bytes, read_before, "nothing had to be loaded anew for it");
+    assert_eq!(engine.stats().read_bytes, read_before, "nothing had to be loaded again for it");
     let live = committed(&engine, "g").await;
     drop(engine);
     assert_eq!(committed(&open(&bench), "g").await, live);
@@ -100,7 +100,7 @@ fn commits_at(offset: u64) -> Vec<OffsetCommit> {
 }
 
 #[tokio::test]
-async fn without_file_descriptors_groups_are_refused_and_loaded_anew() {
+async fn without_file_descriptors_groups_are_rejected_and_loaded_again() {
     let (bench, disk) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 2).await;
@@ -129,7 +129,7 @@ async fn without_file_descriptors_groups_are_refused_and_loaded_anew() {
 }
 
 #[tokio::test]
-async fn nothing_is_stored_behind_what_was_not() {
+async fn nothing_is_stored_after_a_failed_append() {
     let (bench, disk) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 2).await;
@@ -144,7 +144,7 @@ async fn nothing_is_stored_behind_what_was_not() {
     for _ in 0..2 {
         engine.run_maintenance();
     }
-    // The first is refused by the owner, and the second handed over before the coordinator hears of it.
+    // The owner rejects the first append. The coordinator submits the second before it gets that error.
     disk.set_open_files_max(0);
     let (mut first, mut second) = (pin!(commit(1)), pin!(commit(2)));
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
@@ -159,12 +159,12 @@ async fn nothing_is_stored_behind_what_was_not() {
     assert!(matches!(first, Err(GroupError::Overloaded)), "{first:?}");
     assert!(matches!(second, Err(GroupError::Overloaded)), "as the first fault says: {second:?}");
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 0)]);
-    commit(1).await.expect("it is loaded anew");
+    commit(1).await.expect("it is loaded again");
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 1)]);
 }
 
 #[tokio::test]
-async fn a_load_that_fails_is_tried_again_by_the_next_request() {
+async fn a_load_that_fails_is_retried_by_the_next_request() {
     let (bench, disk) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 2).await;
@@ -208,8 +208,8 @@ async fn a_waiting_fetch_ends_when_the_engine_closes() {
     assert!(matches!(engine.heartbeat(&me(), &group("j"), &other.member_id).await, Err(GroupError::Closing)));
 }
 
-/// Shows the same as a copy of the disk from which all is lost that was not synced. Where a rebalance is due the copy goes
-/// on with it, so who holds what is only compared when the group is settled; answers whether it is.
+/// Compares the group with that on a copy of the disk without unsynced data. The copy continues a pending rebalance, so
+/// assignments are compared only for a stable group. Returns whether the group is stable.
 async fn is_in_the_log(bench: &Bench, disk: &SimStorage, engine: &Engine) -> bool {
     let live = engine.describe_group(&me(), &group("g")).await.expect("a group");
     let copy = open(&bench.with(disk.crash(&CrashPlan::all_lost())));
@@ -225,7 +225,7 @@ async fn is_in_the_log(bench: &Bench, disk: &SimStorage, engine: &Engine) -> boo
 }
 
 #[tokio::test]
-async fn a_request_that_vanishes_at_any_await_leaves_the_log_and_the_memory_alike() {
+async fn a_request_dropped_at_any_await_leaves_log_and_memory_consistent() {
     let mut complete = [false; 5];
     for times in 1..12 {
         for (number, complete) in complete.iter_mut().enumerate() {
@@ -251,7 +251,7 @@ async fn a_request_that_vanishes_at_any_await_leaves_the_log_and_the_memory_alik
             };
             *complete |= done == Some(true);
             assert_ne!(done, Some(false), "request {number} after {times} polls");
-            // Whatever it did goes on by itself; a join is assigned meanwhile, once the first member gives something up.
+            // Accepted work continues. A new member gets partitions when the first member gives some up.
             is_in_the_log(&bench, &disk, &engine).await;
             until("the group is settled", async || {
                 drop(member.try_fetch(member.fetching(Duration::ZERO)).await);

@@ -13,11 +13,11 @@ use super::{Member, SESSION_MS, committed, fill, filled, flat, group, joining, n
 use crate::support::{Bench, LONG, START, create, me, name, p, until};
 
 #[tokio::test]
-async fn of_who_a_member_says_that_it_is_the_beginning_is_kept_whatever_its_length() {
+async fn a_long_description_of_a_client_is_truncated() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
-    // Characters of one, two and three bytes, and one that lies across the cut.
+    // Characters of one, two and three bytes, and one that crosses the limit.
     for (client, kept) in [
         ("a".repeat(5_000), "a".repeat(256)),
         ("é".repeat(200), "é".repeat(128)),
@@ -66,7 +66,7 @@ async fn a_member_joins_fetches_commits_and_leaves() {
 }
 
 #[tokio::test]
-async fn the_same_cursor_gives_the_same_records_also_when_the_answer_was_lost() {
+async fn the_same_cursor_gives_the_same_records_also_when_the_response_was_lost() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 3, 4).await;
@@ -124,7 +124,7 @@ async fn a_waiting_fetch_ends_with_the_first_record_of_any_partition() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fetch_that_waits_in_vain_answers_in_time_and_keeps_the_member_alive() {
+async fn a_fetch_without_records_returns_in_time_and_keeps_the_member_alive() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -176,7 +176,7 @@ async fn heartbeats_alone_do_not_keep_a_member_for_ever() {
 }
 
 #[tokio::test]
-async fn commits_are_judged_by_partition() {
+async fn commits_are_checked_for_each_partition() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 2, 3).await;
@@ -200,10 +200,10 @@ async fn commits_are_judged_by_partition() {
     let Err(GroupError::Offsets(faults)) = wrong else { panic!("beyond the end") };
     assert_eq!(faults.iter().map(|(place, _)| *place).collect::<Vec<_>>(), [1, 2]);
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 1, 2)]);
-    // Of a member that is none that is said first.
-    let nobody = MemberId::new("nobody").expect("an id");
+    // The error for an unknown member has priority.
+    let unknown_member = MemberId::new("nobody").expect("an id");
     let wrong = vec![(name("t"), p(0), Offset(4))];
-    let refused = engine.commit_member(&me(), &group("g"), &nobody, CommitWhat::Offsets(wrong)).await;
+    let refused = engine.commit_member(&me(), &group("g"), &unknown_member, CommitWhat::Offsets(wrong)).await;
     assert!(matches!(refused, Err(GroupError::UnknownMember(_))));
 }
 
@@ -230,7 +230,7 @@ async fn cursors_never_commit_back_and_explicit_offsets_may() {
 }
 
 #[tokio::test]
-async fn a_cursor_of_another_group_is_refused() {
+async fn a_cursor_of_another_group_is_rejected() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 1).await;
@@ -243,7 +243,7 @@ async fn a_cursor_of_another_group_is_refused() {
 }
 
 #[tokio::test]
-async fn unknown_topics_are_named_and_no_group_is_left_behind() {
+async fn unknown_topics_are_named_and_no_group_is_created() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -252,12 +252,12 @@ async fn unknown_topics_are_named_and_no_group_is_left_behind() {
     assert_eq!(unknown, [(0, name("x")), (2, name("y"))]);
     assert!(engine.list_groups(&me()).await.expect("a list").is_empty());
     assert!(engine.describe_topic(&me(), &name("__consumer_offsets")).is_err());
-    let nobody = MemberId::new("nobody").expect("an id");
-    assert!(matches!(engine.heartbeat(&me(), &group("g"), &nobody).await, Err(GroupError::UnknownMember(_))));
+    let unknown_member = MemberId::new("nobody").expect("an id");
+    assert!(matches!(engine.heartbeat(&me(), &group("g"), &unknown_member).await, Err(GroupError::UnknownMember(_))));
 }
 
 #[tokio::test]
-async fn a_member_begins_where_its_join_said() {
+async fn a_member_begins_at_the_position_in_its_join_request() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 2).await;
@@ -278,7 +278,7 @@ async fn a_member_begins_where_its_join_said() {
 }
 
 #[tokio::test]
-async fn of_two_with_one_instance_id_the_newer_wins_and_nothing_is_rebalanced() {
+async fn the_newer_member_with_an_instance_id_replaces_the_older_without_a_rebalance() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 2, 1).await;
@@ -296,7 +296,7 @@ async fn of_two_with_one_instance_id_the_newer_wins_and_nothing_is_rebalanced() 
 }
 
 #[tokio::test]
-async fn two_fetches_of_one_member_at_once_both_get_their_answers() {
+async fn two_concurrent_fetches_of_one_member_both_succeed() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -342,7 +342,7 @@ async fn thousands_of_joins_at_once_make_one_group() {
     }
 }
 
-/// Refuses everything about what is called `secret`.
+/// Denies all operations on resources with the name `secret`.
 struct NoSecrets;
 
 impl Authorizer for NoSecrets {
@@ -362,7 +362,7 @@ impl Authorizer for NoSecrets {
 }
 
 #[tokio::test]
-async fn every_call_asks_whether_it_is_allowed() {
+async fn every_call_is_authorized() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 1).await;
@@ -397,7 +397,7 @@ async fn every_call_asks_whether_it_is_allowed() {
 }
 
 #[tokio::test]
-async fn a_cursor_of_a_group_that_was_deleted_says_nothing_in_the_one_that_begins_anew() {
+async fn a_cursor_of_a_deleted_group_has_no_effect_in_a_new_group_of_that_name() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 3).await;

@@ -1,4 +1,4 @@
-//! Consumer groups: members, their offsets and what survives.
+//! Consumer groups: members, offsets and restarts.
 
 mod dead_letters;
 mod failures;
@@ -25,7 +25,7 @@ use crate::support::{Bench, LONG, me, name, spin_until, until, values};
 pub(crate) const SESSION_MS: i64 = 45_000;
 /// The first generation of a group that begins at `START`: the seconds since 2020.
 const FIRST_GENERATION: u32 = 122_163_200;
-/// How long they may take to give up partitions.
+/// How long members may take to give up partitions.
 const REBALANCE_MS: i64 = 60_000;
 
 pub(crate) fn group(text: &str) -> GroupName {
@@ -55,12 +55,12 @@ pub(crate) fn joining(topics: &[&str]) -> JoinGroup {
     }
 }
 
-/// A member that says very seldom of itself that it lives, so that only news end its waits.
+/// A member with rare heartbeats, so that only a notification ends its waits.
 pub(crate) fn quiet(topics: &[&str]) -> JoinGroup {
     JoinGroup { session_timeout_ms: 1_800_000, ..joining(topics) }
 }
 
-/// A member, its cursor, and what it has got.
+/// A member, its cursor, and the records that it has received.
 pub(crate) struct Member {
     engine: Engine,
     group: GroupName,
@@ -94,7 +94,7 @@ impl Member {
         self.try_fetch(self.fetching(wait)).await.expect("a fetch")
     }
 
-    /// A fetch whose wait must end by itself.
+    /// A fetch that must return before its time-out.
     pub(crate) async fn fetch_waiting(&mut self) -> GroupFetched {
         let fetched = tokio::time::timeout(LONG, self.fetch_for(Duration::from_secs(3_600))).await;
         fetched.expect("there is something to tell")
@@ -108,7 +108,7 @@ impl Member {
         self.engine.heartbeat(&me(), &self.group, &self.id).await
     }
 
-    /// What it holds and keeps.
+    /// The partitions that it owns and keeps.
     pub(crate) async fn holds(&self) -> Vec<(String, u32)> {
         names(&self.heartbeat().await.expect("it is a member").assignment)
     }
@@ -128,7 +128,7 @@ impl Member {
         self.engine.commit_member(&me(), &self.group, &self.id, CommitWhat::Offsets(offsets)).await
     }
 
-    /// Comes back when the member has its share.
+    /// Returns when the member has its partitions.
     async fn settled(&self) {
         spin_until("the member is settled", async || {
             matches!(self.heartbeat().await.expect("it is a member").state, MemberState::Stable | MemberState::Idle)
@@ -143,7 +143,7 @@ impl Member {
     }
 }
 
-/// Fetches by all members until each is settled, as real ones do all the time.
+/// Lets all members fetch until each has its partitions.
 async fn settle(members: &mut [Member]) {
     until("the group is settled", async || {
         let mut settled = true;
@@ -173,7 +173,7 @@ fn flat(fetched: &GroupFetched) -> Vec<(String, u32, u64, String)> {
         .collect()
 }
 
-/// What a group has committed.
+/// The committed offsets of a group.
 pub(crate) async fn committed(engine: &Engine, of: &str) -> Vec<(String, u32, u64)> {
     let offsets = engine.group_offsets(&me(), &group(of)).await.expect("offsets");
     offsets.into_iter().map(|c| (c.topic.to_string(), c.partition.0, c.committed.0)).collect()
@@ -184,7 +184,7 @@ pub(crate) fn partition_of(group: &str) -> u32 {
     (levada_extension::murmur2(group.as_bytes()) & 0x7fff_ffff) % 50
 }
 
-/// Moves the clock on and does what is due.
+/// Advances the clock and runs the pending work.
 pub(crate) fn pass(bench: &Bench, engine: &Engine, millis: i64) {
     bench.clock.advance(millis);
     engine.run_maintenance();
@@ -209,22 +209,25 @@ pub(crate) async fn fill(engine: &Engine, topic: &str, partitions: u32, numbers:
     crate::support::produce(engine, topic, records).await;
 }
 
-/// The engine alone, so that dropping it ends it.
-pub(crate) fn kill(engine: Engine, members: Vec<Member>) -> Vec<Kept> {
-    let kept = members.into_iter().map(|m| Kept { group: m.group, id: m.id, cursor: m.cursor, got: m.got }).collect();
+/// Keeps no reference to the engine, so that a test can drop the engine.
+pub(crate) fn kill(engine: Engine, members: Vec<Member>) -> Vec<DetachedMember> {
+    let kept = members
+        .into_iter()
+        .map(|m| DetachedMember { group: m.group, id: m.id, cursor: m.cursor, got: m.got })
+        .collect();
     drop(engine);
     kept
 }
 
-/// What a member's client knows, without an engine.
-pub(crate) struct Kept {
+/// The state of a member's client, without an engine.
+pub(crate) struct DetachedMember {
     group: GroupName,
     id: MemberId,
     cursor: Option<GroupCursor>,
     got: Vec<(String, u32, u64, String)>,
 }
 
-impl Kept {
+impl DetachedMember {
     pub(crate) fn at(self, engine: &Engine) -> Member {
         Member { engine: engine.clone(), group: self.group, id: self.id, cursor: self.cursor, got: self.got }
     }

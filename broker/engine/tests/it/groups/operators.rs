@@ -41,7 +41,7 @@ async fn a_group_is_described_with_its_members_and_lags() {
     bench.clock.set(START);
     let described = engine.describe_group(&me(), &group("g")).await.expect("a group");
     assert_eq!(described.offsets[0].lag_ms, Some(0));
-    // Committed below the log start: what counts is what there is.
+    // The commit is below the log start: the lag counts only existing records.
     bench.clock.set(levada_model::Timestamp(START.0 + 2_000));
     engine.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(4))]).await.expect("truncated");
     let described = engine.describe_group(&me(), &group("g")).await.expect("a group");
@@ -82,7 +82,7 @@ async fn offsets_are_not_set_and_groups_not_deleted_while_members_are_active() {
     }
     assert!(matches!(engine.delete_group(&me(), &group("g")).await, Err(GroupError::Active(1))));
     engine.leave_group(&me(), &group("g"), &member.id).await.expect("it leaves");
-    engine.commit_group_offsets(&me(), &group("g"), reset(1), false).await.expect("nobody is there");
+    engine.commit_group_offsets(&me(), &group("g"), reset(1), false).await.expect("the group is empty");
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 1)]);
     engine.delete_group(&me(), &group("g")).await.expect("deleted");
     for _ in 0..2 {
@@ -94,7 +94,7 @@ async fn offsets_are_not_set_and_groups_not_deleted_while_members_are_active() {
 }
 
 #[tokio::test]
-async fn nothing_is_known_of_groups_before_the_first() {
+async fn a_new_broker_has_no_groups() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -126,7 +126,7 @@ async fn groups_their_rebalances_and_dead_letters_are_counted_without_a_wait() {
     }
     assert_eq!(engine.stats().dead_letters, 2, "the same again is none more");
     let other = Member::join(&engine, "g", &["t"]).await;
-    until("it is told to give up one", async || !member.heartbeat().await.expect("it is a member").revoked.is_empty())
+    until("a partition is revoked", async || !member.heartbeat().await.expect("it is a member").revoked.is_empty())
         .await;
     let stats = engine.stats();
     assert_eq!(stats.groups, GroupStats { empty: 1, reconciling: 1, members: 2, ..GroupStats::default() });

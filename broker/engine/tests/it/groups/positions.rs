@@ -1,4 +1,4 @@
-//! Positions that cannot go on where they stood, and say so.
+//! Positions that have become invalid: they are reset, and the reset is reported.
 
 use levada_engine::{GroupFetch, JoinGroup, OffsetReset, ResetCause};
 use levada_log::{CrashPlan, Damage};
@@ -16,7 +16,7 @@ fn reset(to: u64, cause: ResetCause) -> OffsetReset {
 }
 
 #[tokio::test]
-async fn a_position_below_the_log_start_moves_there_and_says_what_is_lost() {
+async fn a_position_below_the_log_start_moves_there_and_reports_the_gap() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 6).await;
@@ -34,8 +34,8 @@ async fn a_position_below_the_log_start_moves_there_and_says_what_is_lost() {
         assert_eq!(member.values(), ["t/0/4", "t/0/5"]);
     }
     let again = member.fetch().await;
-    assert!(again.resets.is_empty() && again.parts.is_empty(), "it is told once");
-    // All is gone: the position moves all the same.
+    assert!(again.resets.is_empty() && again.parts.is_empty(), "it is reported once");
+    // All records are deleted, and the position still moves.
     fill(&engine, "t", 1, 6..8).await;
     engine.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(8))]).await.expect("truncated");
     let fetched = member.fetch_waiting().await;
@@ -58,7 +58,7 @@ async fn a_log_start_that_passes_a_waiting_member_ends_its_wait() {
 }
 
 #[tokio::test]
-async fn a_committed_offset_beyond_the_end_begins_anew_and_says_so() {
+async fn a_committed_offset_beyond_the_end_is_reset_and_reported() {
     let (bench, disk) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[("durability", json!("page-cache"))]).await;
@@ -80,7 +80,7 @@ async fn a_committed_offset_beyond_the_end_begins_anew_and_says_so() {
 }
 
 #[tokio::test]
-async fn offsets_expire_once_the_group_was_empty_for_long_and_the_next_member_is_told() {
+async fn offsets_of_a_long_empty_group_expire_and_the_next_member_is_notified() {
     let (bench, _) = Bench::sim();
     let mut engine = open(&bench);
     create(&engine, "t", 1, &[("retention.ms", json!(-1))]).await;
@@ -98,7 +98,7 @@ async fn offsets_expire_once_the_group_was_empty_for_long_and_the_next_member_is
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 3)]);
     engine.leave_group(&me(), &group("g"), &member.id).await.expect("it leaves");
     pass(&bench, &engine, WEEK_MS / 2);
-    // The rest of the week counts on after a restart.
+    // The retention time continues after a restart.
     drop(super::kill(member.engine.clone(), vec![member]));
     engine.close().await.expect("closed");
     engine = open(&bench);
@@ -134,7 +134,7 @@ async fn a_clock_that_jumps_ends_no_session_and_expires_nothing() {
 }
 
 #[tokio::test]
-async fn a_committed_offset_in_a_hole_goes_on_at_the_first_survivor() {
+async fn a_committed_offset_in_a_compacted_range_continues_at_the_next_record() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[("cleanup.policy", json!("compact"))]).await;
@@ -161,7 +161,7 @@ async fn a_committed_offset_in_a_hole_goes_on_at_the_first_survivor() {
 }
 
 #[tokio::test]
-async fn a_position_moves_on_over_a_hole_without_a_record_behind_it() {
+async fn a_position_passes_a_compacted_range_without_a_record_after_it() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[("cleanup.policy", json!("compact")), ("delete.retention.ms", json!(0))]).await;
@@ -179,14 +179,14 @@ async fn a_position_moves_on_over_a_hole_without_a_record_behind_it() {
     member.settled().await;
     let fetched = member.fetch().await;
     assert!(fetched.parts.is_empty());
-    assert_eq!(fetched.cursor.positions[0].next, Offset(4), "nothing is left, and it says where to go on");
+    assert_eq!(fetched.cursor.positions[0].next, Offset(4), "nothing is left, and it says where to continue");
     member.commit().await.expect("committed");
     let described = engine.describe_group(&me(), &group("g")).await.expect("a group");
     assert_eq!((described.offsets[0].offset.lag, described.offsets[0].lag_ms), (0, Some(0)));
 }
 
 #[tokio::test]
-async fn what_was_removed_is_no_lag() {
+async fn removed_records_do_not_count_as_lag() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 5).await;
@@ -195,9 +195,9 @@ async fn what_was_removed_is_no_lag() {
     member.commit_offset("t", 0, 0).await.expect("committed");
     let lag = async || {
         let described = engine.describe_group(&me(), &group("g")).await.expect("a group");
-        let told = engine.group_offsets(&me(), &group("g")).await.expect("offsets");
-        assert_eq!(described.offsets[0].offset, told[0]);
-        (told[0].committed.0, told[0].lag, described.offsets[0].lag_ms)
+        let reported = engine.group_offsets(&me(), &group("g")).await.expect("offsets");
+        assert_eq!(described.offsets[0].offset, reported[0]);
+        (reported[0].committed.0, reported[0].lag, described.offsets[0].lag_ms)
     };
     assert_eq!(lag().await, (0, 5, Some(0)));
     for (before, left) in [(3, 2), (5, 0)] {

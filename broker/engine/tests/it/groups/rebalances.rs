@@ -9,7 +9,7 @@ use levada_model::Timestamp;
 use super::{Member, REBALANCE_MS, committed, fill, filled, group, names, open, pass, quiet, refused, settle};
 use crate::support::{Bench, START, create, me, spin_until, until};
 
-/// A member that holds all of a topic of two partitions, and another that has just joined.
+/// A member that owns both partitions of a topic, and another that has just joined.
 async fn torn(bench: &Bench) -> (levada_engine::Engine, Member, Member) {
     let engine = open(bench);
     filled(&engine, "t", 2, 3).await;
@@ -23,13 +23,13 @@ async fn torn(bench: &Bench) -> (levada_engine::Engine, Member, Member) {
 async fn a_partition_is_given_up_with_the_next_fetch_and_only_then_taken_over() {
     let (bench, _) = Bench::sim();
     let (engine, mut old, mut new) = torn(&bench).await;
-    // The wait ends with the word that one is to be given up.
-    let told = old.fetch_waiting().await.membership;
-    assert_eq!((told.assignment.len(), told.revoked.len()), (1, 1));
-    assert_eq!(told.revoke_deadline, Some(Timestamp(START.0 + REBALANCE_MS)));
-    assert_eq!(told.state, MemberState::Reconciling);
-    let lost = told.revoked[0].1.0;
-    // Its records stop, its place in the cursor stays, and commits for it count.
+    // The wait ends with the notification that a partition is revoked.
+    let reported = old.fetch_waiting().await.membership;
+    assert_eq!((reported.assignment.len(), reported.revoked.len()), (1, 1));
+    assert_eq!(reported.revoke_deadline, Some(Timestamp(START.0 + REBALANCE_MS)));
+    assert_eq!(reported.state, MemberState::Reconciling);
+    let lost = reported.revoked[0].1.0;
+    // The partition delivers no more records. Its position stays in the cursor, and can be committed.
     fill(&engine, "t", 2, 3..4).await;
     let waits = new.fetch().await;
     assert!(waits.parts.is_empty() && waits.membership.assignment.is_empty(), "it is not free yet");
@@ -40,13 +40,13 @@ async fn a_partition_is_given_up_with_the_next_fetch_and_only_then_taken_over() 
     assert!(given_up.membership.revoked.is_empty());
     assert_eq!(given_up.cursor.positions.len(), 1);
     new.fetch_waiting().await;
-    assert_eq!(new.got, [("t".to_owned(), lost, 3, format!("t/{lost}/3"))], "it goes on at what was committed");
+    assert_eq!(new.got, [("t".to_owned(), lost, 3, format!("t/{lost}/3"))], "it continues at what was committed");
     let stale = old.commit_offset("t", lost, 1).await;
     assert!(matches!(stale, Err(GroupError::IllegalGeneration(none)) if refused(&none) == [("t".to_owned(), lost)]));
 }
 
 #[tokio::test]
-async fn a_first_fetch_that_is_told_of_a_revocation_keeps_the_place() {
+async fn a_first_fetch_that_reports_a_revocation_keeps_the_position() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 2, &[]).await;
@@ -55,13 +55,13 @@ async fn a_first_fetch_that_is_told_of_a_revocation_keeps_the_place() {
     let waiting = tokio::spawn(async move { old.fetch_waiting().await });
     tokio::task::yield_now().await;
     let _new = Member::join(&engine, "g", &["t"]).await;
-    let told = waiting.await.expect("it ends");
-    assert_eq!(told.membership.revoked.len(), 1);
-    assert_eq!(told.cursor.positions.len(), 2);
+    let reported = waiting.await.expect("it ends");
+    assert_eq!(reported.membership.revoked.len(), 1);
+    assert_eq!(reported.cursor.positions.len(), 2);
 }
 
 #[tokio::test]
-async fn a_cursor_from_before_the_loss_commits_nothing_of_what_was_lost() {
+async fn an_old_cursor_commits_nothing_for_a_lost_partition() {
     let (bench, _) = Bench::sim();
     let (engine, mut old, mut new) = torn(&bench).await;
     let before = old.cursor.clone();
@@ -72,7 +72,7 @@ async fn a_cursor_from_before_the_loss_commits_nothing_of_what_was_lost() {
     let done = old.commit().await.expect("one was held all the time");
     assert_eq!((done.committed.len(), done.refused.len()), (1, 1));
     assert!(done.refused[0].2.contains("since"), "{}", done.refused[0].2);
-    // And reading with it begins the regained one anew, at what is committed.
+    // A read with that cursor starts the regained partition at the committed offset.
     old.got.clear();
     old.fetch().await;
     let lost = done.refused[0].1.0;
@@ -81,12 +81,12 @@ async fn a_cursor_from_before_the_loss_commits_nothing_of_what_was_lost() {
 }
 
 #[tokio::test]
-async fn whoever_misses_the_deadline_loses_the_partition_and_nothing_else() {
+async fn a_member_that_misses_the_deadline_loses_only_the_revoked_partition() {
     let (bench, _) = Bench::sim();
     let (engine, mut old, mut new) = torn(&bench).await;
-    let told = old.fetch_waiting().await.membership;
-    let lost = told.revoked[0].1.0;
-    // Heartbeats keep a member that works for long, and do not give up for it.
+    let reported = old.fetch_waiting().await.membership;
+    let lost = reported.revoked[0].1.0;
+    // Heartbeats keep a slow member alive, and do not give up its partitions.
     for _ in 0..3 {
         pass(&bench, &engine, REBALANCE_MS / 3 - 1);
         let beat = old.heartbeat().await.expect("it lives");
@@ -103,7 +103,7 @@ async fn whoever_misses_the_deadline_loses_the_partition_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_waiting_fetch_takes_up_what_another_member_gives_up() {
+async fn a_waiting_fetch_gets_the_partition_that_another_member_gives_up() {
     let (bench, _) = Bench::sim();
     let (_engine, mut old, mut new) = torn(&bench).await;
     let waiting = tokio::spawn(async move {
@@ -160,13 +160,13 @@ async fn a_waiting_member_learns_at_once_that_it_is_idle() {
     let waiting = tokio::spawn(async move { second.fetch_waiting().await.membership });
     spin_until("it waits", async || !waiting.is_finished() && engine.stats().waiting_appends == 0).await;
     pass(&bench, &engine, 500);
-    let told = waiting.await.expect("it ends");
-    assert_eq!(told.state, MemberState::Idle);
-    assert!(told.assignment.is_empty());
+    let reported = waiting.await.expect("it ends");
+    assert_eq!(reported.state, MemberState::Idle);
+    assert!(reported.assignment.is_empty());
 }
 
 #[tokio::test]
-async fn a_fetch_whose_cursor_knows_less_than_the_member_has_answers_at_once() {
+async fn a_fetch_whose_cursor_lacks_an_assigned_partition_returns_at_once() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -178,9 +178,9 @@ async fn a_fetch_whose_cursor_knows_less_than_the_member_has_answers_at_once() {
     settle_both(&mut first, &mut second).await;
     engine.leave_group(&me(), &group("g"), &second.id).await.expect("it leaves");
     until("all is back", async || first.holds().await.len() == 2).await;
-    let told = first.fetch_waiting().await;
-    assert_eq!(told.membership.assignment.len(), 2);
-    assert_eq!(told.cursor.positions.len(), 2, "so the next one waits");
+    let reported = first.fetch_waiting().await;
+    assert_eq!(reported.membership.assignment.len(), 2);
+    assert_eq!(reported.cursor.positions.len(), 2, "so the next one waits");
 }
 
 #[tokio::test]
@@ -208,7 +208,7 @@ async fn settle_both(old: &mut Member, new: &mut Member) {
     .await;
 }
 
-/// How many partitions each holds, fewest first.
+/// The number of partitions of each member, in ascending order.
 async fn shares(members: &[Member]) -> Vec<usize> {
     let mut shares = Vec::new();
     for member in members {

@@ -1,4 +1,4 @@
-//! Groups that go on where they were: after a stop, a kill and a power cut, in whatever state.
+//! Groups continue in any state after a stop, a kill or a power cut.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::{Member, SESSION_MS, committed, fill, filled, flat, group, joining, k
 use crate::support::{Bench, create, me, name, until};
 
 #[tokio::test]
-async fn a_settled_group_goes_on_after_stops_and_kills() {
+async fn a_settled_group_continues_after_stops_and_kills() {
     let (bench, _) = Bench::sim();
     let mut engine = open(&bench);
     filled(&engine, "t", 4, 2).await;
@@ -43,7 +43,7 @@ async fn a_settled_group_goes_on_after_stops_and_kills() {
     for member in &members {
         assert_eq!(member.values().len(), 12, "each record once");
     }
-    // Sessions began anew; whoever does not come back is removed as ever.
+    // The sessions have started again. A member that does not return is removed as usual.
     pass(&bench, &engine, SESSION_MS - 1);
     members[0].fetch().await;
     pass(&bench, &engine, 1);
@@ -52,14 +52,14 @@ async fn a_settled_group_goes_on_after_stops_and_kills() {
 }
 
 #[tokio::test]
-async fn sessions_run_out_in_groups_that_nobody_asks_for() {
+async fn sessions_expire_in_groups_without_requests() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 1).await;
     Member::join(&engine, "g", &["t"]).await.settled().await;
     drop(engine);
     let engine = open(&bench);
-    // Loaded in the background, without a request: that the member is gone is written down.
+    // The group is loaded without a request, and the removal of the member is stored.
     until("its session is over", async || {
         pass(&bench, &engine, SESSION_MS);
         engine.stats().appended_records > 0
@@ -84,7 +84,7 @@ async fn a_join_that_was_not_assigned_yet_is_assigned_after_a_kill() {
 }
 
 #[tokio::test]
-async fn a_revocation_goes_on_after_a_kill_wherever_it_stood() {
+async fn a_revocation_continues_after_a_kill_at_any_stage() {
     for told_before in [false, true] {
         let (bench, _) = Bench::sim();
         let engine = open(&bench);
@@ -105,9 +105,9 @@ async fn a_revocation_goes_on_after_a_kill_wherever_it_stood() {
         let mut next = || kept.next().expect("two").at(&engine);
         let (mut old, mut new) = (next(), next());
         assert!(new.fetch().await.membership.assignment.is_empty(), "it is not given up yet");
-        // It is told again, and what it got before counts.
-        let told = old.fetch().await;
-        assert_eq!(told.membership.revoked.len(), 1);
+        // The member is notified again, and can commit the records that it got before.
+        let reported = old.fetch().await;
+        assert_eq!(reported.membership.revoked.len(), 1);
         assert_eq!(old.commit().await.expect("it counts").committed.len(), 2);
         old.fetch().await;
         until("the new one has it", async || new.fetch().await.membership.assignment.len() == 1).await;
@@ -116,7 +116,7 @@ async fn a_revocation_goes_on_after_a_kill_wherever_it_stood() {
 }
 
 #[tokio::test]
-async fn a_lost_holding_stays_lost_over_a_kill() {
+async fn a_lost_partition_stays_lost_after_a_kill() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 3).await;
@@ -137,20 +137,20 @@ const PARTITIONS: u32 = 4;
 const CONSUMERS: usize = 4;
 const CUTS: u64 = 10;
 
-/// What clients hold answers for.
+/// The changes that were acknowledged to clients.
 #[derive(Clone, Default)]
-struct Answered {
+struct Acknowledgements {
     count: usize,
     /// The newest commit of each partition.
     commits: BTreeMap<u32, u64>,
-    /// The newest holding of each partition that anyone was told of, and whose.
+    /// The newest reported assignment of each partition, and its member.
     owned_partitions: BTreeMap<u32, (u32, MemberId)>,
-    /// Whether a member is (or was removed with its own word).
+    /// Whether a member is in the group or has left it.
     members: BTreeMap<MemberId, bool>,
 }
 
-impl Answered {
-    fn told(&mut self, member: &Member) {
+impl Acknowledgements {
+    fn reported(&mut self, member: &Member) {
         for at in member.cursor.iter().flat_map(|cursor| &cursor.positions) {
             let holding = (at.epoch.0, member.id.clone());
             let newest = self.owned_partitions.entry(at.partition.0).or_insert_with(|| holding.clone());
@@ -163,52 +163,52 @@ impl Answered {
     }
 }
 
-/// The life of a consumer: it reads, commits, and now and then leaves and comes back.
-async fn consume(engine: Engine, number: usize, answered: Arc<Mutex<Answered>>, stop: Arc<AtomicBool>) {
+/// A consumer that reads and commits. Sometimes it leaves and joins again.
+async fn consume(engine: Engine, number: usize, acknowledged: Arc<Mutex<Acknowledgements>>, stop: Arc<AtomicBool>) {
     while !stop.load(Ordering::Relaxed) {
         let mut member = Member::join(&engine, "g", &["t"]).await;
-        answered.lock().members.insert(member.id.clone(), true);
+        acknowledged.lock().members.insert(member.id.clone(), true);
         for _ in 0..20 + number * 7 {
             let fetch = GroupFetch { max_records: 3, ..member.fetching(Duration::from_millis(1)) };
             member.try_fetch(fetch).await.expect("a fetch");
-            answered.lock().told(&member);
+            acknowledged.lock().reported(&member);
             let done = match member.commit().await {
                 Ok(done) => done.committed,
                 Err(GroupError::IllegalGeneration(_)) => Vec::new(),
                 Err(error) => panic!("{error}"),
             };
-            let mut answered = answered.lock();
-            answered.count += 1;
+            let mut acknowledged = acknowledged.lock();
+            acknowledged.count += 1;
             for (_, partition, offset) in done {
-                let newest = answered.commits.entry(partition.0).or_default();
+                let newest = acknowledged.commits.entry(partition.0).or_default();
                 *newest = offset.0.max(*newest);
             }
             if stop.load(Ordering::Relaxed) {
                 return;
             }
         }
-        // Between the request and its answer nobody knows.
-        answered.lock().members.remove(&member.id);
+        // Between the request and its response, the membership is unknown.
+        acknowledged.lock().members.remove(&member.id);
         engine.leave_group(&me(), &group("g"), &member.id).await.expect("it leaves");
-        answered.lock().members.insert(member.id.clone(), false);
+        acknowledged.lock().members.insert(member.id.clone(), false);
     }
 }
 
-/// What of the answers does not hold on the disk that a power cut left.
-async fn broken(bench: &Bench, answered: &Answered, disk: SimStorage) -> Option<String> {
+/// The acknowledged changes that are missing on the disk after a power cut.
+async fn broken(bench: &Bench, acknowledged: &Acknowledgements, disk: SimStorage) -> Option<String> {
     let engine = open(&bench.with(disk));
     let offsets: BTreeMap<_, _> = match engine.group_offsets(&me(), &group("g")).await {
         Ok(offsets) => offsets.into_iter().map(|offset| (offset.partition.0, offset.committed.0)).collect(),
         Err(error) => return Some(error.to_string()),
     };
-    for (partition, least) in &answered.commits {
+    for (partition, least) in &acknowledged.commits {
         let found = offsets.get(partition).copied().unwrap_or_default();
         if found < *least {
             return Some(format!("partition {partition} fell back from {least} to {found}"));
         }
     }
     let mut holders: BTreeMap<u32, (u32, MemberId)> = BTreeMap::new();
-    for (id, is_member) in &answered.members {
+    for (id, is_member) in &acknowledged.members {
         let mut member =
             Member { engine: engine.clone(), group: group("g"), id: id.clone(), cursor: None, got: Vec::new() };
         let fetched = member.try_fetch(GroupFetch { max_records: 1, ..member.fetching(Duration::ZERO) }).await;
@@ -229,7 +229,7 @@ async fn broken(bench: &Bench, answered: &Answered, disk: SimStorage) -> Option<
             (other, _) => return Some(format!("{id} is a member: {is_member}; found {:?}", other.map(drop))),
         }
     }
-    for (partition, (epoch, of)) in &answered.owned_partitions {
+    for (partition, (epoch, of)) in &acknowledged.owned_partitions {
         if let Some((now, holder)) = holders.get(partition)
             && (now < epoch || (now == epoch && holder != of))
         {
@@ -245,45 +245,45 @@ fn flat_first(parts: &[levada_engine::GroupPart]) -> Option<(u32, u64)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_answered_commit_join_and_holding_outlives_a_power_cut() {
+async fn every_acknowledged_commit_join_and_assignment_survives_a_power_cut() {
     let seeds = std::env::var("LEVADA_POWER_CUT_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(3);
     for seed in 0..seeds {
         let (bench, disk) = Bench::sim();
         let engine = open(&bench);
         filled(&engine, "t", PARTITIONS, 500).await;
-        let answered: Arc<Mutex<Answered>> = Arc::default();
+        let acknowledged: Arc<Mutex<Acknowledgements>> = Arc::default();
         let stop = Arc::new(AtomicBool::new(false));
         let mut consumers = JoinSet::new();
         for number in 0..CONSUMERS {
-            consumers.spawn(consume(engine.clone(), number, answered.clone(), stop.clone()));
+            consumers.spawn(consume(engine.clone(), number, acknowledged.clone(), stop.clone()));
         }
-        let mut pictures = Vec::new();
+        let mut crashed_disks = Vec::new();
         for cut in 0..CUTS {
             let goal = (cut as usize + 1) * 40;
-            until("enough is answered", async || answered.lock().count >= goal).await;
-            let before = answered.lock().clone();
+            until("enough is answered", async || acknowledged.lock().count >= goal).await;
+            let before = acknowledged.lock().clone();
             let plan = if cut == 0 { CrashPlan::all_lost() } else { CrashPlan::seeded(seed * CUTS + cut, 512) };
-            pictures.push((before, disk.crash(&plan)));
+            crashed_disks.push((before, disk.crash(&plan)));
         }
         stop.store(true, Ordering::Relaxed);
         consumers.join_all().await;
-        for (cut, (mut answered, disk)) in pictures.into_iter().enumerate() {
-            // Requests that were on their way when the picture was taken may be in it: members that left then.
+        for (cut, (mut acknowledged, disk)) in crashed_disks.into_iter().enumerate() {
+            // The copy of the disk may include requests that were still running, such as those of leaving members.
             let engine = open(&bench.with(disk.clone()));
             let described = engine.describe_group(&me(), &group("g")).await.expect("a group");
-            answered.members.retain(|id, is_member| {
+            acknowledged.members.retain(|id, is_member| {
                 !*is_member || described.members.iter().any(|member| member.member_id == *id) || {
                     panic!("seed {seed}, cut {cut}: {id} is gone")
                 }
             });
             drop(engine);
-            assert_eq!(broken(&bench, &answered, disk).await, None, "seed {seed}, cut {cut}");
+            assert_eq!(broken(&bench, &acknowledged, disk).await, None, "seed {seed}, cut {cut}");
         }
     }
 }
 
 #[tokio::test]
-async fn many_members_come_back_in_one_load() {
+async fn many_members_are_restored_in_one_load() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 100, &[]).await;

@@ -1,4 +1,4 @@
-//! Committed offsets of groups: records in the broker's own topic.
+//! Committed offsets of groups, which are records in an internal topic.
 
 use levada_engine::{CommittedOffset, Engine, GroupError, OffsetCommit, StartPosition};
 use levada_model::{Offset, Timestamp};
@@ -20,7 +20,7 @@ async fn filled(bench: &Bench) -> Engine {
 }
 
 #[tokio::test]
-async fn commits_come_back_with_their_lag_also_after_restarts() {
+async fn commits_are_returned_with_their_lag_also_after_restarts() {
     let (bench, _) = Bench::sim();
     let mut engine = filled(&bench).await;
     assert!(matches!(engine.group_offsets(&me(), &group("g")).await, Err(GroupError::NotFound(_))));
@@ -52,7 +52,7 @@ async fn commits_come_back_with_their_lag_also_after_restarts() {
 }
 
 #[tokio::test]
-async fn the_newest_commit_holds_and_places_are_resolved() {
+async fn the_newest_commit_wins_and_positions_are_resolved() {
     let (bench, _) = Bench::sim();
     let engine = filled(&bench).await;
     let places = [
@@ -70,7 +70,7 @@ async fn the_newest_commit_holds_and_places_are_resolved() {
 }
 
 #[tokio::test]
-async fn every_wrong_commit_is_named_and_none_is_done() {
+async fn every_invalid_commit_is_named_and_none_is_applied() {
     let (bench, _) = Bench::sim();
     let engine = filled(&bench).await;
     let commits = vec![
@@ -146,7 +146,7 @@ async fn a_commit_whose_future_is_dropped_is_in_the_view_when_it_is_in_the_log()
         let commits = vec![commit("t", 0, StartPosition::Offset(Offset(4)))];
         async move { engine.commit_group_offsets(&me(), &group("g"), commits, false).await }
     });
-    // The sync that waits may be one of the zeros ahead; the commit has to be on its way all the same.
+    // The waiting sync may be one of preallocated zeros, so let the commit start first.
     tokio::task::yield_now().await;
     gate.until_waiting(1).await;
     dropped.abort();

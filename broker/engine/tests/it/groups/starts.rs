@@ -1,4 +1,4 @@
-//! Where a group starts is fixed once: it misses no record after that place, whichever member reads it and when.
+//! The start of a group is fixed once. The group misses no record after it, whichever member reads and when.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ async fn grow(engine: &Engine, partitions: u32) {
     engine.alter_topic(&me(), &name("t"), change).await.expect("altered");
 }
 
-/// Fetches until so many records have come, one after the other commits or not.
+/// Fetches until this number of records has arrived.
 async fn take(member: &mut Member, count: usize) -> Vec<String> {
     until("all records come", async || {
         member.fetch().await;
@@ -30,7 +30,7 @@ async fn take(member: &mut Member, count: usize) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn what_is_stored_after_the_join_comes_however_late_the_first_fetch_is() {
+async fn records_stored_after_the_join_are_delivered_however_late_the_first_fetch_is() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 2, 3).await;
@@ -132,7 +132,7 @@ async fn a_topic_that_replaces_another_under_its_readers_is_read_from_its_start(
 }
 
 #[tokio::test]
-async fn a_group_whose_offsets_have_expired_starts_again_and_says_so() {
+async fn a_group_whose_offsets_have_expired_starts_again_and_reports_it() {
     const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
@@ -152,7 +152,7 @@ async fn a_group_whose_offsets_have_expired_starts_again_and_says_so() {
 }
 
 #[tokio::test]
-async fn commits_without_members_hold_and_the_other_partitions_start_when_the_first_was_made() {
+async fn commits_without_members_are_kept_and_other_partitions_start_at_the_first_commit() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 2, 3).await;
@@ -174,7 +174,7 @@ enum Event {
     Join(GroupStart),
     Leave(usize),
     Fetch(usize),
-    /// Commits what it was given.
+    /// Commits the records that it has received.
     Commit(usize),
     Restart,
 }
@@ -230,7 +230,7 @@ impl Group {
                 self.note(member);
             }
             Event::Fetch(who) if *who < self.members.len() => drop(self.members[*who].fetch().await),
-            // All may be refused: what it was given, it lost.
+            // The whole commit may be rejected, if the member has lost its partitions.
             Event::Commit(who) if self.members.get(*who).is_some_and(|member| member.cursor.is_some()) => {
                 drop(self.members[*who].commit().await);
             }

@@ -1,4 +1,4 @@
-//! Topics that come, grow, shrink and go under a subscription.
+//! Topics that are created, extended, shrunk and deleted during a subscription.
 
 use levada_engine::{AlterTopic, GroupError};
 use levada_model::Offset;
@@ -20,13 +20,13 @@ async fn partitions_that_are_added_are_assigned_to_a_member_that_waits() {
     let mut member = Member::join(&engine, "g", &["t"]).await;
     member.settled().await;
     let waiting = tokio::spawn(async move {
-        let told = member.fetch_waiting().await.membership;
-        (told, member)
+        let reported = member.fetch_waiting().await.membership;
+        (reported, member)
     });
     tokio::task::yield_now().await;
     alter(&engine, 3).await;
-    let (told, mut member) = waiting.await.expect("it ends");
-    assert_eq!(told.assignment.len(), 3);
+    let (reported, mut member) = waiting.await.expect("it ends");
+    assert_eq!(reported.assignment.len(), 3);
     fill(&engine, "t", 3, 0..1).await;
     until("records of all come", async || {
         member.fetch().await;
@@ -36,7 +36,7 @@ async fn partitions_that_are_added_are_assigned_to_a_member_that_waits() {
 }
 
 #[tokio::test]
-async fn a_topic_deleted_under_a_subscription_ends_the_wait_and_its_commits_are_refused() {
+async fn a_topic_deleted_under_a_subscription_ends_the_wait_and_its_commits_are_rejected() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 1).await;
@@ -46,14 +46,14 @@ async fn a_topic_deleted_under_a_subscription_ends_the_wait_and_its_commits_are_
     member.fetch().await;
     let before = member.cursor.clone();
     let waiting = tokio::spawn(async move {
-        let told = member.fetch_waiting().await;
-        (told, member)
+        let reported = member.fetch_waiting().await;
+        (reported, member)
     });
     tokio::task::yield_now().await;
     engine.delete_topic(&me(), &name("t")).await.expect("deleted");
-    let (told, mut member) = waiting.await.expect("it ends");
-    assert_eq!(super::names(&told.membership.assignment), [("u".to_owned(), 0)]);
-    assert_eq!(told.cursor.positions.len(), 1);
+    let (reported, mut member) = waiting.await.expect("it ends");
+    assert_eq!(super::names(&reported.membership.assignment), [("u".to_owned(), 0)]);
+    assert_eq!(reported.cursor.positions.len(), 1);
     member.cursor = before;
     let done = member.commit().await.expect("the other counts");
     assert_eq!(done.committed, [(name("u"), p(0), Offset(1))]);
@@ -74,7 +74,7 @@ async fn a_topic_deleted_under_a_subscription_ends_the_wait_and_its_commits_are_
 }
 
 #[tokio::test]
-async fn a_group_whose_only_topic_goes_is_idle_and_waits_on() {
+async fn a_group_whose_only_topic_is_deleted_is_idle_and_continues_to_wait() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 2, 1).await;

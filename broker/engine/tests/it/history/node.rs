@@ -1,4 +1,4 @@
-//! An engine under load that can be killed, closed and robbed of its power, and that is open again right after.
+//! An engine under load that restarts at once after a kill, a shutdown or a power cut.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,19 +18,19 @@ use tokio::time::Instant;
 
 use crate::support::{Bench, START, me, to};
 
-/// How long a reader waits for something new.
+/// How long a reader waits for new records.
 const READ_WAIT: Duration = Duration::from_millis(5);
-/// Most records of a read; few, so that reads end at many places.
+/// Most records in a read. It is small, so that reads end at many offsets.
 const READ_RECORDS_MAX: usize = 50;
 
-/// How an engine comes to its end.
+/// How an engine stops.
 #[derive(Clone, Debug)]
 pub(crate) enum End {
-    /// As by kill -9: what was written is there.
+    /// Like kill -9: written data remains.
     Kill,
-    /// The power goes: what was not synced is lost, or torn.
+    /// A power cut: unsynced data is lost or torn.
     PowerCut(CrashPlan),
-    /// It closes.
+    /// A clean shutdown.
     Close,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Node {
     faults: PlantedFaults,
     disk: Mutex<SimStorage>,
     since: Instant,
-    /// The engine, with its place among all that there were; none while it is down.
+    /// The running engine with its sequence number; none while it is down.
     running: WatchedValue<Option<(usize, Engine)>>,
     next: AtomicUsize,
 }
@@ -73,7 +73,7 @@ impl Node {
         self.running.modify(|running| *running = Some((number, engine)));
     }
 
-    /// The engine that runs now, once one does.
+    /// Waits for a running engine.
     pub(crate) async fn engine(&self) -> Engine {
         self.numbered().await.1
     }
@@ -82,7 +82,7 @@ impl Node {
         self.running.wait_for(Option::clone).await
     }
 
-    /// Lets the engine end, and another one open on what it leaves. Whoever is not answered by now never is.
+    /// Stops the engine and opens another one on its disk. Running requests get no response.
     pub(crate) async fn restart(&self, end: End, history: &History) {
         let (_, engine) = self.running.modify(Option::take).expect("it runs");
         history.note(Event::Down(match end {
@@ -96,7 +96,7 @@ impl Node {
             End::PowerCut(plan) => disk.crash(&plan),
             End::Close => {
                 engine.close().await.expect("the disk works");
-                // A copy, which nobody can reach who still holds the engine.
+                // A copy, so that clients of the old engine cannot change it.
                 disk.restart()
             }
         };
@@ -105,13 +105,13 @@ impl Node {
         history.note(Event::Up);
     }
 
-    /// Lets the engine's clock go on as that on the wall does.
+    /// Advances the engine's clock by the elapsed time.
     pub(crate) fn keep_time(&self) {
         let passed = i64::try_from(self.since.elapsed().as_millis()).expect("a short test");
         self.bench.clock.set(Timestamp(START.0 + passed));
     }
 
-    /// Asks the engine that runs. An answer that comes when it runs no more counts for nothing.
+    /// Calls the running engine. A result that arrives after the engine has stopped is discarded.
     async fn ask<T, F>(&self, work: impl FnOnce(Engine) -> F + Send) -> Result<T, Refusal>
     where
         T: Send,
@@ -120,7 +120,7 @@ impl Node {
         let (number, engine) = self.numbered().await;
         let answer = work(engine).await;
         if answer.is_err() {
-            // The client tries again at once. Others have their turn before that, also on one thread.
+            // The client retries at once. Other tasks run before that, also on one thread.
             tokio::task::yield_now().await;
         }
         let is_running = self.running.read(|running| running.as_ref().is_some_and(|(running, _)| *running == number));
@@ -177,7 +177,7 @@ fn of_group(error: &GroupError) -> Refusal {
 
 fn of_fetch(error: FetchError) -> Refusal {
     match error {
-        // What was there is there no more; whoever reads from the beginning finds out what.
+        // Records were lost. A reader that starts at the beginning finds out which.
         FetchError::Closing | FetchError::BeyondEnd { .. } => Refusal::Unknown,
         other => wrong(other),
     }
@@ -261,7 +261,7 @@ impl Broker for Node {
     }
 
     async fn send_outside(&self, producer: &Producer, partition: &Partition, value: Value) -> Result<Offset, Refusal> {
-        // The engine refuses it by its id alone; the partition must, too.
+        // The engine rejects it by its id alone; the partition must, too.
         let once = Idempotence::Producer { id: producer.id, epoch: producer.epoch, sequence: Sequence(0) };
         Ok(self
             .ask(|engine: Engine| async move {

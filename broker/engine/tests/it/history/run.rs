@@ -1,4 +1,4 @@
-//! One run: a load on an engine that ends and comes back again and again, and what the judge says of it.
+//! One run: a load on an engine that restarts several times, and the check of its history.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use super::node::{End, Node};
 use crate::support::{create, name, p, produce, to};
 
 const PRODUCERS: u32 = 6;
-/// Some transactions hang until then; now and then it hits others, too.
+/// Some transactions hang until this time-out. Sometimes others reach it, too.
 const TIMEOUT_MS: u64 = 300;
-/// Ends of the engine in a run.
+/// Restarts of the engine in a run.
 const ENDS: u64 = 6;
-/// Transactions between two of them.
+/// Transactions between two restarts.
 const PACE: u64 = 30;
 /// Offsets of the topic that groups read.
 const SOURCE_END: u64 = 4_000;
@@ -33,25 +33,25 @@ pub(crate) enum Ends {
     NoPowerCuts,
 }
 
-/// What a run is made of.
+/// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Run {
     pub(crate) seed: u64,
     pub(crate) ends: Ends,
     pub(crate) faults: PlantedFaults,
-    /// How long it may take; only something broken takes so long.
+    /// The time-out of the run; only a bug reaches it.
     pub(crate) patience: Duration,
 }
 
 impl Run {
-    /// The judge finds nothing.
+    /// Asserts that the history has no violation.
     pub(crate) async fn holds(self) {
         let found = self.violations().await;
         let shown: String = found.iter().take(5).map(|violation| format!("\n{violation}")).collect();
         assert!(found.is_empty(), "seed {}, {:?}: {} violations{shown}", self.seed, self.ends, found.len());
     }
 
-    /// What the judge finds.
+    /// The violations in the history.
     pub(crate) async fn violations(self) -> Vec<Violation> {
         let load = self.load().await;
         self.run(&load).await;
@@ -78,7 +78,7 @@ impl Run {
         }
     }
 
-    /// Lets the load work over all ends of the engine, and come to its own.
+    /// Runs the load through all restarts of the engine, then stops it.
     async fn work(self, load: &Arc<Workload<Node>>) {
         let tasks = self.tasks(load);
         let mut dice = Dice::new(self.seed);
@@ -146,7 +146,7 @@ fn partition_of(topic: &str, index: u32) -> Partition {
     Partition { topic: name(topic), index: p(index) }
 }
 
-/// Keeps the engine's clock, for so long.
+/// Advances the engine's clock for this duration.
 async fn time_passes(load: &Workload<Node>, duration: Duration) {
     let begun = Instant::now();
     while begun.elapsed() < duration {

@@ -43,7 +43,7 @@ fn group() -> GroupName {
     GroupName::new("g").expect("a group")
 }
 
-/// Joins, waits for the assignment, and answers how many partitions it has.
+/// Joins, waits for the assignment, and returns the number of assigned partitions.
 async fn joined(engine: &Engine, assignor: &str) -> usize {
     let member = engine.join_group(&me(), &group(), joining(assignor)).await.expect("it joins").member_id;
     let membership = async || engine.heartbeat(&me(), &group(), &member).await.expect("it is a member");
@@ -52,7 +52,7 @@ async fn joined(engine: &Engine, assignor: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_module_shares_partitions_out() {
+async fn a_module_assigns_partitions() {
     let (engine, host) = open();
     put(&engine, "share", module(&["assignor"], json!({}))).await;
     create(&engine, "t", 3, &[]).await;
@@ -63,7 +63,7 @@ async fn a_module_shares_partitions_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_built_in_assignor_stands_in_for_one_that_fails_and_that_is_seen() {
+async fn the_built_in_assignor_replaces_a_failed_one_and_this_is_reported() {
     let (engine, _) = open();
     put(&engine, "share", module(&["assignor"], json!({"traps": true}))).await;
     create(&engine, "t", 3, &[]).await;
@@ -88,7 +88,7 @@ async fn the_config_that_most_members_ask_for_reaches_the_module() {
         let joined = engine.join_group(&me(), &group(), configured(instance, config)).await.expect("it joins");
         members.push(joined.member_id);
     }
-    // Whoever has to give partitions up does so with its fetch.
+    // Members give up revoked partitions with a fetch.
     until("b has everything", async || {
         for member in &members {
             let fetch = GroupFetch { cursor: None, max_records: 1, max_bytes: 1, wait: Duration::ZERO };
@@ -105,7 +105,7 @@ async fn the_config_that_most_members_ask_for_reaches_the_module() {
 }
 
 #[tokio::test]
-async fn a_config_that_the_assignor_does_not_take_is_refused_at_the_join() {
+async fn a_config_that_the_assignor_rejects_fails_the_join() {
     let (engine, host) = open();
     put(&engine, "share", module(&["assignor"], json!({}))).await;
     put(&engine, "picky", module(&["assignor"], json!({"refuses": true}))).await;
@@ -115,7 +115,7 @@ async fn a_config_that_the_assignor_does_not_take_is_refused_at_the_join() {
         assert!(matches!(refused, Err(GroupError::AssignorConfig { .. })), "{refused:?}");
     }
     host.0.busy.store(true, Ordering::SeqCst);
-    engine.join_group(&me(), &group(), joining("picky")).await.expect("one that cannot be asked keeps nobody out");
+    engine.join_group(&me(), &group(), joining("picky")).await.expect("an unavailable assignor blocks no join");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -136,12 +136,12 @@ async fn an_assignor_is_in_use_while_members_ask_for_it() {
     assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
     engine.leave_group(&me(), &group(), &member).await.expect("it leaves");
     assert_eq!(engine.module(&me(), &named("share")).expect("there").used_by, []);
-    engine.activate_module(&me(), &named("share"), 2).await.expect("nobody asks for it");
-    engine.delete_module(&me(), &named("share")).await.expect("nobody asks for it");
+    engine.activate_module(&me(), &named("share"), 2).await.expect("it is unused");
+    engine.delete_module(&me(), &named("share")).await.expect("it is unused");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_joins_with_a_module_that_goes_while_it_is_asked() {
+async fn a_join_fails_if_its_assignor_is_deleted_during_the_check() {
     let (engine, host) = open();
     put(&engine, "share", module(&["assignor"], json!({"gated_init": true}))).await;
     create(&engine, "t", 3, &[]).await;
@@ -152,14 +152,14 @@ async fn nobody_joins_with_a_module_that_goes_while_it_is_asked() {
         tokio::spawn(async move { engine.join_group(&me(), &group(), joining("share")).await.map(drop) })
     };
     until("the module is asked", async || host.0.waiting.load(Ordering::SeqCst) > 0).await;
-    engine.delete_module(&me(), &named("share")).await.expect("nobody is a member yet");
+    engine.delete_module(&me(), &named("share")).await.expect("the group is still empty");
     host.hold(false);
     let refused = joins.await.expect("no panic");
     assert!(matches!(refused, Err(GroupError::NoAssignor(_))), "{refused:?}");
 }
 
 #[tokio::test]
-async fn an_assignor_that_is_not_there_is_refused() {
+async fn an_unknown_assignor_is_rejected() {
     let (engine, _) = open();
     put(&engine, "other", module(&["transform"], json!({}))).await;
     create(&engine, "t", 3, &[]).await;

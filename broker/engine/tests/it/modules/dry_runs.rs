@@ -1,4 +1,4 @@
-//! Trials: what a version would do, without any effect.
+//! Dry runs: the results of a version, without any effect.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +15,12 @@ fn given(records: &[(&str, &str)]) -> DryRunInput {
     DryRunInput::Records(records.iter().map(|(key, value)| (START, record(key, value).record)).collect())
 }
 
-fn trial(world: ModuleWorld, input: DryRunInput) -> DryRun {
+fn dry_run(world: ModuleWorld, input: DryRunInput) -> DryRun {
     let config = "{}".to_owned();
     DryRun { world, version: None, config, input, compare_with: None, partition_count: None }
 }
 
-/// An engine with two versions of a module that can be everything; the second shouts and is active.
+/// An engine with two versions of a module of all worlds. The second writes upper case and is active.
 async fn two_versions() -> (Engine, HostHandle) {
     let (engine, host) = engine();
     let worlds = ["transform", "partitioner", "aggregator", "assignor"];
@@ -30,10 +30,10 @@ async fn two_versions() -> (Engine, HostHandle) {
 }
 
 #[tokio::test]
-async fn a_transform_is_tried_and_compared_on_given_records() {
+async fn a_dry_run_compares_transforms_on_given_records() {
     let (engine, _) = two_versions().await;
     let input = given(&[("k", "a"), ("k", "drop"), ("k", "reject"), ("k", "B")]);
-    let asked = DryRun { version: Some(1), compare_with: Some(2), ..trial(ModuleWorld::Transform, input) };
+    let asked = DryRun { version: Some(1), compare_with: Some(2), ..dry_run(ModuleWorld::Transform, input) };
     let report = engine.dry_run_module(&me(), &named("m"), asked.clone()).await.expect("tried");
     let Ok(DryRunOutput::Verdicts(verdicts)) = &report.tried.output else { panic!("{report:?}") };
     let rejected = Verdict::Reject("reject is not for us".to_owned());
@@ -49,16 +49,16 @@ async fn a_transform_is_tried_and_compared_on_given_records() {
 }
 
 #[tokio::test]
-async fn a_module_is_tried_though_what_the_host_kept_of_it_is_lost() {
+async fn a_dry_run_works_after_the_host_has_lost_the_compiled_module() {
     let (engine, host) = two_versions().await;
     host.0.artifacts.lock().clear();
-    let asked = trial(ModuleWorld::Transform, given(&[("k", "a")]));
-    engine.dry_run_module(&me(), &named("m"), asked).await.expect("it is made anew of the bytes that were put");
+    let asked = dry_run(ModuleWorld::Transform, given(&[("k", "a")]));
+    engine.dry_run_module(&me(), &named("m"), asked).await.expect("it is compiled again from the upload");
     assert_eq!(host.0.artifacts.lock().len(), 1);
 }
 
 #[tokio::test]
-async fn stored_records_are_tried_with_their_places_and_nothing_is_stored() {
+async fn a_dry_run_on_stored_records_returns_their_positions_and_stores_nothing() {
     let (engine, _) = two_versions().await;
     create(&engine, "t", 2, &[]).await;
     for i in 0..10 {
@@ -66,7 +66,7 @@ async fn stored_records_are_tried_with_their_places_and_nothing_is_stored() {
     }
     let input = |from, max_records| DryRunInput::Topic { topic: name("t"), from, max_records };
     let tried = async |from, max_records| {
-        let asked = DryRun { version: Some(1), ..trial(ModuleWorld::Transform, input(from, max_records)) };
+        let asked = DryRun { version: Some(1), ..dry_run(ModuleWorld::Transform, input(from, max_records)) };
         let report = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
         report.records.iter().map(|record| record.place.expect("it is stored")).collect::<Vec<_>>()
     };
@@ -79,7 +79,7 @@ async fn stored_records_are_tried_with_their_places_and_nothing_is_stored() {
     assert_eq!(tried(StartPosition::Latest, 4).await, []);
     assert_eq!((all(&engine, "t", 0, 0).await.len(), engine.stats().topics), (5, 1));
     let missing = DryRunInput::Topic { topic: name("none"), from: StartPosition::Earliest, max_records: 1 };
-    let missing = engine.dry_run_module(&me(), &named("m"), trial(ModuleWorld::Transform, missing)).await;
+    let missing = engine.dry_run_module(&me(), &named("m"), dry_run(ModuleWorld::Transform, missing)).await;
     assert!(matches!(missing, Err(ModuleError::Fetch(_))), "{missing:?}");
 }
 
@@ -88,7 +88,7 @@ fn positions(places: &[(u32, u64)]) -> Vec<(PartitionIndex, Offset)> {
 }
 
 #[tokio::test]
-async fn a_module_is_told_the_places_of_stored_records() {
+async fn a_module_gets_the_positions_of_stored_records() {
     let (engine, _) = two_versions().await;
     create(&engine, "t", 1, &[("cleanup.policy", json!("compact"))]).await;
     for key in ["a", "b", "a", "c"] {
@@ -96,7 +96,8 @@ async fn a_module_is_told_the_places_of_stored_records() {
     }
     engine.compact_topic(&me(), &name("t"), LONG, false).await.expect("compacted");
     let input = DryRunInput::Topic { topic: name("t"), from: StartPosition::Earliest, max_records: 10 };
-    let report = engine.dry_run_module(&me(), &named("m"), trial(ModuleWorld::Transform, input)).await.expect("tried");
+    let report =
+        engine.dry_run_module(&me(), &named("m"), dry_run(ModuleWorld::Transform, input)).await.expect("tried");
     let Ok(DryRunOutput::Verdicts(verdicts)) = &report.tried.output else { panic!("{report:?}") };
     let shown = format!("{verdicts:?}");
     let offsets: Vec<_> = report.records.iter().map(|record| record.place.expect("it is stored").1).collect();
@@ -106,13 +107,13 @@ async fn a_module_is_told_the_places_of_stored_records() {
 }
 
 #[tokio::test]
-async fn partitioners_and_aggregators_are_tried_too() {
+async fn partitioners_and_aggregators_have_dry_runs() {
     let (engine, _) = two_versions().await;
     let keys = [("a", "v"), ("bb", "v"), ("a", "v")];
-    let asked = DryRun { partition_count: Some(2), ..trial(ModuleWorld::Partitioner, given(&keys)) };
+    let asked = DryRun { partition_count: Some(2), ..dry_run(ModuleWorld::Partitioner, given(&keys)) };
     let report = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
     assert_eq!(report.tried.output, Ok(DryRunOutput::Partitions([1, 0, 1].map(PartitionIndex).into())));
-    let asked = DryRun { compare_with: Some(1), ..trial(ModuleWorld::Aggregator, given(&keys)) };
+    let asked = DryRun { compare_with: Some(1), ..dry_run(ModuleWorld::Aggregator, given(&keys)) };
     let report = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
     let Ok(DryRunOutput::Values(values)) = &report.tried.output else { panic!("{report:?}") };
     let wanted = [("a", "2"), ("bb", "1")].map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -120,18 +121,18 @@ async fn partitioners_and_aggregators_are_tried_too() {
 }
 
 #[tokio::test]
-async fn an_assignor_is_tried_on_members_and_topics() {
+async fn a_dry_run_of_an_assignor_uses_members_and_topics() {
     let (engine, _) = two_versions().await;
-    // Static members come first in what an assignor is given, and the answer is in the order of the trial.
+    // Static members come first in the assignor's input. The result has the order of the request.
     let members = vec![dry_run_member("m1", None, Some(&["a"])), dry_run_member("m2", Some("i"), None)];
-    let asked = DryRun { compare_with: Some(1), ..trial(ModuleWorld::Assignor, group_input(members)) };
+    let asked = DryRun { compare_with: Some(1), ..dry_run(ModuleWorld::Assignor, group_input(members)) };
     let report = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
     let shares = vec![vec![(name("a"), p(1))], vec![(name("a"), p(0)), (name("b"), p(0))]];
     assert_eq!(report.tried.output, Ok(DryRunOutput::Assignment(shares)));
     assert_eq!((report.inputs, report.differences.len(), report.records.len()), (2, 0, 0));
     let only = DryRun {
         config: r#"{"only":"i"}"#.to_owned(),
-        ..trial(
+        ..dry_run(
             ModuleWorld::Assignor,
             group_input(vec![dry_run_member("m1", None, Some(&["a"])), dry_run_member("m2", Some("i"), Some(&["a"]))]),
         )
@@ -145,10 +146,10 @@ async fn an_assignor_is_tried_on_members_and_topics() {
         vec![dry_run_member("m1", None, Some(&["none"]))],
     ] {
         let refused =
-            engine.dry_run_module(&me(), &named("m"), trial(ModuleWorld::Assignor, group_input(members))).await;
+            engine.dry_run_module(&me(), &named("m"), dry_run(ModuleWorld::Assignor, group_input(members))).await;
         assert!(matches!(refused, Err(ModuleError::DryRun(_))), "{refused:?}");
     }
-    let other = trial(ModuleWorld::Transform, group_input(vec![dry_run_member("m1", None, None)]));
+    let other = dry_run(ModuleWorld::Transform, group_input(vec![dry_run_member("m1", None, None)]));
     assert!(matches!(engine.dry_run_module(&me(), &named("m"), other).await, Err(ModuleError::DryRun(_))));
 }
 
@@ -170,10 +171,10 @@ fn group_input(members: Vec<DryRunMember>) -> DryRunInput {
 }
 
 #[tokio::test]
-async fn records_on_which_a_module_fails_are_named_and_all_others_are_answered() {
+async fn records_on_which_a_module_fails_are_named_and_all_others_have_results() {
     let (engine, _) = two_versions().await;
     let try_out = async |world, records: &[(&str, &str)]| {
-        let asked = DryRun { compare_with: Some(1), ..trial(world, given(records)) };
+        let asked = DryRun { compare_with: Some(1), ..dry_run(world, given(records)) };
         let report = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
         let places: Vec<_> = report.tried.faults.iter().map(|(place, _)| *place).collect();
         assert!(report.tried.faults.iter().all(|(_, fault)| fault.to_string() == "it trapped"), "{report:?}");
@@ -198,28 +199,31 @@ async fn records_on_which_a_module_fails_are_named_and_all_others_are_answered()
 }
 
 #[tokio::test]
-async fn what_cannot_be_tried_is_refused() {
+async fn an_invalid_dry_run_is_rejected() {
     let (engine, _) = two_versions().await;
-    assert!(matches!(dry_run_error(&engine, trial(ModuleWorld::Assignor, one_record())).await, ModuleError::DryRun(_)));
-    let none = DryRun { partition_count: Some(0), ..trial(ModuleWorld::Partitioner, one_record()) };
+    assert!(matches!(
+        dry_run_error(&engine, dry_run(ModuleWorld::Assignor, one_record())).await,
+        ModuleError::DryRun(_)
+    ));
+    let none = DryRun { partition_count: Some(0), ..dry_run(ModuleWorld::Partitioner, one_record()) };
     assert!(matches!(dry_run_error(&engine, none).await, ModuleError::DryRun(_)));
-    let config = DryRun { config: "[".to_owned(), ..trial(ModuleWorld::Transform, one_record()) };
+    let config = DryRun { config: "[".to_owned(), ..dry_run(ModuleWorld::Transform, one_record()) };
     assert!(matches!(dry_run_error(&engine, config).await, ModuleError::Config { .. }));
-    let version = DryRun { compare_with: Some(3), ..trial(ModuleWorld::Transform, one_record()) };
+    let version = DryRun { compare_with: Some(3), ..dry_run(ModuleWorld::Transform, one_record()) };
     assert!(matches!(dry_run_error(&engine, version).await, ModuleError::NoVersion { version: 3, .. }));
     let many = given(&vec![("k", "v"); limits::DRY_RUN_RECORDS_MAX + 1]);
-    assert!(matches!(dry_run_error(&engine, trial(ModuleWorld::Transform, many)).await, ModuleError::DryRun(_)));
+    assert!(matches!(dry_run_error(&engine, dry_run(ModuleWorld::Transform, many)).await, ModuleError::DryRun(_)));
 }
 
-async fn dry_run_error(engine: &Engine, trial: DryRun) -> ModuleError {
-    engine.dry_run_module(&me(), &named("m"), trial).await.expect_err("refused")
+async fn dry_run_error(engine: &Engine, dry_run: DryRun) -> ModuleError {
+    engine.dry_run_module(&me(), &named("m"), dry_run).await.expect_err("refused")
 }
 
 fn one_record() -> DryRunInput {
     given(&[("k", "v")])
 }
 
-/// Values by key; what the counting of records by key gives, for instance.
+/// Values by key, for example the counts of records.
 fn by_key(values: &[(Option<Bytes>, Option<Bytes>)]) -> BTreeMap<String, String> {
     values.iter().map(|(key, value)| (text_of(key), text_of(value))).collect()
 }

@@ -41,7 +41,7 @@ fn at(found: &[(u64, &str)]) -> Vec<(u64, String)> {
 }
 
 #[tokio::test]
-async fn what_passes_keeps_its_offset_and_positions_move_over_the_rest() {
+async fn passed_records_keep_their_offsets_and_positions_skip_the_rest() {
     for compression in ["uncompressed", "zstd"] {
         let stored = ["a", "drop", "twice", "reject", "b", "drop"];
         let (engine, host) = holding(&stored, compression).await;
@@ -66,7 +66,7 @@ async fn what_passes_keeps_its_offset_and_positions_move_over_the_rest() {
 }
 
 #[tokio::test]
-async fn a_batch_is_entered_in_its_middle() {
+async fn a_read_can_start_in_the_middle_of_a_batch() {
     let (engine, host) = holding(&[], "zstd").await;
     produce(&engine, "t", ["a", "drop", "b", "c"].map(|value| record("k", value)).into()).await;
     let by = Some(filter(&engine, "{}").await);
@@ -77,7 +77,7 @@ async fn a_batch_is_entered_in_its_middle() {
 }
 
 #[tokio::test]
-async fn pages_of_any_size_bring_every_record_once() {
+async fn pages_of_any_size_return_every_record_once() {
     let mut stored = Vec::new();
     for i in 0..60_usize {
         stored.push(["a", "drop", "twice", "drop", "reject", "long-long-long-long"][i * 7 % 6]);
@@ -104,7 +104,7 @@ async fn pages_of_any_size_bring_every_record_once() {
                 };
                 let fetched = read(&engine, request).await.expect("read");
                 let page = values(&fetched);
-                // What is in the place of one record comes together.
+                // The records that replace one record are returned together.
                 assert!(page.len() <= max_records.max(2), "{max_records}");
                 assert!(fetched.next_offset > next);
                 next = fetched.next_offset;
@@ -127,7 +127,7 @@ async fn pages_of_any_size_bring_every_record_once() {
 }
 
 #[tokio::test]
-async fn a_read_that_does_not_wait_looks_at_a_bounded_part_and_says_how_far_it_came() {
+async fn a_read_without_a_wait_scans_a_bounded_range_and_returns_its_position() {
     let (engine, host) = holding(&[], "uncompressed").await;
     for _ in 0..8 {
         produce(&engine, "t", vec![record("k", "drop"); 10_000]).await;
@@ -148,7 +148,7 @@ async fn a_read_that_does_not_wait_looks_at_a_bounded_part_and_says_how_far_it_c
 }
 
 #[tokio::test]
-async fn who_waits_is_not_woken_by_what_does_not_pass() {
+async fn dropped_records_do_not_wake_a_waiting_reader() {
     let (engine, _) = holding(&["a"], "uncompressed").await;
     let by = Some(filter(&engine, "{}").await);
     let request = FetchRequest { filter: by, wait: LONG, ..read_from(StartPosition::Latest) };
@@ -184,7 +184,7 @@ async fn small_batches_of_all_partitions_make_one_call() {
 }
 
 #[tokio::test]
-async fn what_comes_before_a_record_over_which_the_filter_fails_is_delivered_and_then_that_record_is_named() {
+async fn records_before_a_filter_failure_are_delivered_and_then_the_failed_record_is_named() {
     for compression in ["uncompressed", "zstd"] {
         let (engine, host) = holding(&["a", "drop", "b"], compression).await;
         produce(&engine, "t", ["c", "trap", "d"].map(|value| record("k", value)).into()).await;
@@ -196,7 +196,7 @@ async fn what_comes_before_a_record_over_which_the_filter_fails_is_delivered_and
         assert_trapped_at_offset_4(read(&engine, there).await.expect_err("it is the first"));
         let behind = FetchRequest { from: StartPosition::Offset(Offset(5)), ..request.clone() };
         assert_eq!(values(&read(&engine, behind).await.expect("read")), at(&[(5, "d")]));
-        // What is dropped before it is passed over, and then it is told.
+        // Dropped records before it are skipped, and then the failure is reported.
         let dropped = FetchRequest { from: StartPosition::Offset(Offset(1)), max_records: 1, ..request.clone() };
         assert_eq!(values(&read(&engine, dropped).await.expect("read")), at(&[(2, "b")]));
 
@@ -223,7 +223,7 @@ fn assert_trapped_at_offset_4(fault: FetchError) {
 }
 
 #[tokio::test]
-async fn a_record_over_which_the_filter_fails_is_named_though_other_partitions_have_more() {
+async fn a_record_on_which_the_filter_fails_is_named_though_other_partitions_have_more() {
     let (engine, _) = engine();
     put(&engine, "f", module(&["transform"], json!({}))).await;
     create(&engine, "t", 3, &[]).await;
@@ -239,7 +239,7 @@ async fn a_record_over_which_the_filter_fails_is_named_though_other_partitions_h
 }
 
 #[tokio::test]
-async fn a_long_backlog_of_what_does_not_pass_keeps_no_other_partition_waiting() {
+async fn a_long_backlog_of_dropped_records_delays_no_other_partition() {
     let (engine, host) = engine();
     put(&engine, "f", module(&["transform"], json!({}))).await;
     create(&engine, "t", 3, &[]).await;
@@ -269,7 +269,7 @@ async fn filtered_reader(engine: &Engine) -> levada_engine::TopicReader {
 }
 
 #[tokio::test]
-async fn a_read_waits_for_a_filter_that_has_no_room_as_long_as_it_waits_and_a_stream_for_ever() {
+async fn a_read_waits_for_a_busy_filter_until_its_timeout_and_a_stream_without_limit() {
     let (engine, host) = holding(&["a"], "uncompressed").await;
     let by = filter(&engine, "{}").await;
     let start = TopicStart::From(StartPosition::Earliest);
@@ -279,7 +279,7 @@ async fn a_read_waits_for_a_filter_that_has_no_room_as_long_as_it_waits_and_a_st
     let fault = reader.next(500, 1 << 20, Duration::ZERO).await;
     assert!(matches!(fault, Err(FetchError::Filter { fault: ModuleCallError::Busy(_), .. })), "{fault:?}");
     let mut stream = reader.patient();
-    let nothing = stream.next(500, 1 << 20, Duration::ZERO).await.expect("it goes on");
+    let nothing = stream.next(500, 1 << 20, Duration::ZERO).await.expect("it continues");
     assert!(nothing.is_empty());
     let waiting = FetchRequest { filter: Some(by), wait: LONG, ..read_from(StartPosition::Earliest) };
     let mut one = pin!(read(&engine, waiting));
@@ -292,7 +292,7 @@ async fn a_read_waits_for_a_filter_that_has_no_room_as_long_as_it_waits_and_a_st
 }
 
 #[tokio::test]
-async fn few_reads_are_judged_at_once_and_the_others_wait_for_their_turn() {
+async fn concurrent_filtered_reads_are_limited_and_the_others_wait() {
     let (engine, host) = holding(&[], "uncompressed").await;
     put(&engine, "slow", module(&["transform"], json!({"gated": true}))).await;
     produce(&engine, "t", vec![record("k", "a")]).await;
@@ -336,7 +336,7 @@ async fn read_with_filter(engine: &Engine, by: &Option<RecordFilter>) -> Vec<(u6
 }
 
 #[tokio::test]
-async fn a_filter_that_cannot_be_is_refused_when_it_is_asked_for() {
+async fn an_invalid_filter_is_rejected_at_once() {
     let (engine, _) = engine();
     put(&engine, "f", module(&["transform"], json!({}))).await;
     put(&engine, "p", module(&["partitioner"], json!({}))).await;

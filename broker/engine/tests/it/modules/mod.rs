@@ -39,7 +39,7 @@ pub(crate) fn of(text: &str) -> ModuleRef {
     ModuleRef::new(text).expect("a module")
 }
 
-/// Puts a version that is active from then on.
+/// Uploads a version and activates it.
 pub(crate) async fn put(engine: &Engine, name: &str, wasm: Bytes) -> PutModule {
     engine.put_module(&me(), &named(name), wasm, true).await.expect("the module is taken")
 }

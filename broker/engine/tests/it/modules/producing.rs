@@ -1,4 +1,4 @@
-//! Modules on a record's way in: partitioners and validators.
+//! Modules in produce requests: partitioners and validators.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -54,7 +54,7 @@ async fn the_partitioner_places_records_without_a_partition() {
 }
 
 #[tokio::test]
-async fn the_version_that_is_active_places_from_the_next_request_on() {
+async fn an_activated_partitioner_applies_from_the_next_request_on() {
     let (engine, _) = engine();
     put(&engine, "m", module(&["partitioner"], json!({}))).await;
     create(&engine, "t", 4, &[("partitioner", json!("module:m")), ("validator", json!("none"))]).await;
@@ -71,7 +71,7 @@ async fn the_version_that_is_active_places_from_the_next_request_on() {
 }
 
 #[tokio::test]
-async fn murmur2_stands_in_for_a_partitioner_without_a_usable_answer_and_that_is_seen() {
+async fn murmur2_replaces_a_partitioner_without_a_valid_result_and_this_is_reported() {
     let (bench, disk) = Bench::sim();
     let host = HostHandle::default();
     let engine = open(&bench, &host);
@@ -101,7 +101,7 @@ fn fallbacks(engine: &Engine) -> (u64, String) {
 }
 
 #[tokio::test]
-async fn a_retry_with_a_key_meets_its_first_try_also_behind_a_partitioner() {
+async fn a_retry_with_a_key_finds_its_first_attempt_also_with_a_partitioner() {
     let (engine, _) = engine();
     put(&engine, "m", module(&["partitioner"], json!({}))).await;
     create(&engine, "t", 4, &[("partitioner", json!("module:m"))]).await;
@@ -125,7 +125,7 @@ fn placements(produced: &Produced) -> Vec<(u32, u64)> {
 }
 
 #[tokio::test]
-async fn a_retry_with_a_key_meets_its_first_try_also_where_the_partitioner_has_another_answer_by_now() {
+async fn a_retry_with_a_key_finds_its_first_attempt_even_if_the_partitioner_has_changed() {
     let (engine, host) = engine();
     put(&engine, "m", module(&["partitioner"], json!({}))).await;
     for (topic, records) in [
@@ -136,7 +136,7 @@ async fn a_retry_with_a_key_meets_its_first_try_also_where_the_partitioner_has_a
         let send = async || engine.produce(&me(), &name(topic), keyed(records.clone())).await.expect("taken");
         let first = send().await;
         assert!(!first.duplicate);
-        // Another partition, none that there is (murmur2 stands in), and murmur2.
+        // Another partition, an invalid one (murmur2 is the fallback), and murmur2.
         for (setting, value) in [
             ("partitioner.config", json!({"to": 0})),
             ("partitioner.config", json!({"to": 9})),
@@ -157,17 +157,18 @@ async fn a_retry_with_a_key_meets_its_first_try_also_where_the_partitioner_has_a
 }
 
 #[tokio::test]
-async fn what_a_first_try_did_not_store_is_stored_by_the_retry_beside_what_it_did() {
+async fn a_retry_stores_the_records_that_the_first_attempt_did_not() {
     let (engine, _) = engine();
     put(&engine, "m", module(&["partitioner", "transform"], json!({}))).await;
     create(&engine, "t", 3, &[("partitioner", json!("module:m"))]).await;
     let send = async |records| engine.produce(&me(), &name("t"), keyed(records)).await;
-    // As a crash between the partitions leaves it.
+    // The state after a crash between the appends to two partitions.
     let part = send(vec![record("a", "reject")]).await.expect("taken");
     assert_eq!(placements(&part), [(1, 0)]);
     alter(&engine, "partitioner.config", json!({"to": 1})).await;
     alter(&engine, "validator", json!("module:m")).await;
-    let done = send(vec![record("a", "reject"), record("bb", "v")]).await.expect("what is stored is not judged anew");
+    let done =
+        send(vec![record("a", "reject"), record("bb", "v")]).await.expect("stored records are not validated again");
     assert_eq!((placements(&done), done.duplicate), (vec![(1, 0), (2, 0)], false));
     let again = send(vec![record("a", "reject"), record("bb", "v")]).await.expect("taken");
     assert_eq!((placements(&again), again.duplicate), (vec![(1, 0), (2, 0)], true));
@@ -182,7 +183,7 @@ async fn record_count(engine: &Engine, partition: u32) -> usize {
 }
 
 #[tokio::test]
-async fn nothing_stands_in_for_the_partitioner_where_it_alone_knows_where_a_first_try_went() {
+async fn there_is_no_fallback_if_only_the_partitioner_can_locate_a_first_attempt() {
     let (engine, _) = engine();
     put(&engine, "m", module(&["partitioner"], json!({}))).await;
     create(&engine, "t", 3, &[("partitioner", json!("module:m"))]).await;
@@ -199,7 +200,7 @@ async fn nothing_stands_in_for_the_partitioner_where_it_alone_knows_where_a_firs
 }
 
 #[tokio::test]
-async fn a_produce_waits_for_its_module_for_a_stated_time_and_then_nothing_is_stored() {
+async fn a_produce_that_times_out_waiting_for_its_module_stores_nothing() {
     let (engine, host) = engine();
     put(&engine, "slow", module(&["partitioner", "transform"], json!({"gated": true}))).await;
     for setting in ["validator", "partitioner"] {
@@ -243,7 +244,7 @@ async fn produce_keyless_to(engine: &Engine, partition: u32) -> Vec<u32> {
 }
 
 #[tokio::test]
-async fn many_records_are_placed_and_judged_in_calls_that_are_not_too_large() {
+async fn many_records_are_partitioned_and_validated_in_bounded_calls() {
     let (engine, host) = engine();
     put(&engine, "m", module(&["partitioner", "transform"], json!({"records_max": 3_000}))).await;
     let modules = [("partitioner", json!("module:m")), ("validator", json!("module:m"))];
@@ -262,7 +263,7 @@ async fn judged(engine: &Engine, values: &[&str]) -> Result<Vec<u64>, ProduceErr
 }
 
 #[tokio::test]
-async fn the_validator_refuses_records_at_their_places() {
+async fn the_validator_rejects_records_with_their_indexes() {
     let (engine, _) = engine();
     put(&engine, "judge", module(&["transform"], json!({}))).await;
     create(&engine, "t", 3, &[("validator", json!("module:judge"))]).await;
@@ -294,11 +295,11 @@ async fn the_validator_refuses_records_at_their_places() {
     let executed = engine.execute_transaction(&me(), executed).await;
     assert!(matches!(executed, Err(TransactionError::Produce { .. })), "{executed:?}");
     alter(&engine, "validator", json!("none")).await;
-    judged(&engine, &["bad", "reject"]).await.expect("nobody judges any more");
+    judged(&engine, &["bad", "reject"]).await.expect("there is no validator");
 }
 
 #[tokio::test]
-async fn nothing_passes_a_validator_that_has_no_usable_answer() {
+async fn no_record_passes_a_validator_without_a_valid_result() {
     let (bench, disk) = Bench::sim();
     let host = HostHandle::default();
     let engine = open(&bench, &host);
@@ -335,7 +336,7 @@ fn batch(compression: Compression, values: &[&str]) -> BytesMut {
 }
 
 #[tokio::test]
-async fn a_validator_that_emits_records_is_asked_no_further() {
+async fn a_validator_that_emits_records_is_not_called_again() {
     let (engine, host) = engine();
     put(&engine, "m", module(&["transform"], json!({"us_a_record": 1_000}))).await;
     create(&engine, "t", 1, &[("validator", json!("module:m"))]).await;
@@ -346,7 +347,7 @@ async fn a_validator_that_emits_records_is_asked_no_further() {
 }
 
 #[tokio::test]
-async fn batches_with_a_record_that_the_validator_rejects_are_refused_whole() {
+async fn batches_with_a_record_that_the_validator_rejects_are_rejected_whole() {
     let (engine, _) = engine();
     put(&engine, "judge", module(&["transform"], json!({}))).await;
     create(&engine, "t", 1, &[("validator", json!("module:judge"))]).await;
@@ -373,7 +374,7 @@ async fn send_batches(engine: &Engine, parts: Vec<BytesMut>) -> Result<Produced,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_validator_holds_up_its_own_topic_alone() {
+async fn a_slow_validator_delays_only_its_own_topic() {
     let (engine, host) = engine();
     put(&engine, "slow", module(&["transform"], json!({"gated": true}))).await;
     create(&engine, "t", 1, &[("validator", json!("module:slow"))]).await;

@@ -1,4 +1,4 @@
-//! Versions, activation, uses, deletion, and what is left of them after a restart.
+//! Versions of modules: activation, uses, deletion and restarts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ async fn the_same_bytes_again_are_the_same_version() {
 }
 
 #[tokio::test]
-async fn what_is_no_usable_module_leaves_nothing_and_the_version_in_force_stays() {
+async fn an_invalid_module_leaves_no_files_and_the_active_version_remains() {
     let (bench, disk) = Bench::sim();
     let host = HostHandle::default();
     let engine = open(&bench, &host);
@@ -83,7 +83,7 @@ async fn what_is_no_usable_module_leaves_nothing_and_the_version_in_force_stays(
     assert_eq!(host.0.artifacts.lock().len(), 1);
 }
 
-/// The digests whose bytes lie on a disk.
+/// The digests of the modules that are stored on a disk.
 fn blobs(disk: &levada_log::SimStorage) -> Vec<String> {
     let paths = disk.paths();
     let names = paths.iter().filter_map(|path| path.split_once("data/modules/")).map(|(_, name)| name);
@@ -92,7 +92,7 @@ fn blobs(disk: &levada_log::SimStorage) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_module_in_use_is_not_deleted_and_says_by_whom() {
+async fn a_module_in_use_is_not_deleted_and_the_error_lists_the_uses() {
     let (bench, disk) = Bench::sim();
     let host = HostHandle::default();
     let engine = open(&bench, &host);
@@ -112,7 +112,7 @@ async fn a_module_in_use_is_not_deleted_and_says_by_whom() {
 }
 
 #[tokio::test]
-async fn bytes_that_two_modules_share_go_with_the_last() {
+async fn bytes_that_two_modules_share_are_deleted_with_the_last() {
     let (bench, disk) = Bench::sim();
     let engine = open(&bench, &HostHandle::default());
     let wasm = module(&TRANSFORM, json!({}));
@@ -162,7 +162,7 @@ async fn setting_error(engine: &Engine, setting: &str, value: Value) -> ModuleEr
 }
 
 #[tokio::test]
-async fn a_version_that_the_uses_cannot_follow_is_not_activated() {
+async fn a_version_that_does_not_suit_its_uses_is_not_activated() {
     let (engine, _) = engine();
     put(&engine, "m", module(&TRANSFORM, json!({}))).await;
     create(&engine, "follows", 1, &[("validator", json!("module:m"))]).await;
@@ -177,11 +177,11 @@ async fn a_version_that_the_uses_cannot_follow_is_not_activated() {
     let refused = engine.activate_module(&me(), &named("m"), 3).await;
     assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
     alter(&engine, "follows", "validator", json!("module:m@1")).await.expect("altered");
-    engine.activate_module(&me(), &named("m"), 2).await.expect("nobody follows any more");
+    engine.activate_module(&me(), &named("m"), 2).await.expect("it is no longer used");
 }
 
 #[tokio::test]
-async fn modules_outlive_a_restart_and_those_in_use_are_loaded_after_it() {
+async fn modules_survive_a_restart_and_those_in_use_are_loaded_after_it() {
     let (bench, disk) = Bench::sim();
     let engine = open(&bench, &HostHandle::default());
     put(&engine, "m", module(&TRANSFORM, json!({"rev": 1}))).await;
@@ -199,7 +199,7 @@ async fn modules_outlive_a_restart_and_those_in_use_are_loaded_after_it() {
 }
 
 #[tokio::test]
-async fn a_lost_or_damaged_module_stops_nothing_and_is_mended_by_its_bytes() {
+async fn a_lost_or_damaged_module_stops_nothing_and_an_upload_repairs_it() {
     let (bench, disk) = Bench::sim();
     let engine = open(&bench, &HostHandle::default());
     let wasm = module(&TRANSFORM, json!({}));
@@ -225,7 +225,7 @@ async fn a_lost_or_damaged_module_stops_nothing_and_is_mended_by_its_bytes() {
 }
 
 #[tokio::test]
-async fn a_module_that_could_not_be_loaded_is_tried_again_after_a_while() {
+async fn a_module_that_could_not_be_loaded_is_retried_after_a_while() {
     let (bench, disk) = Bench::sim();
     let engine = open(&bench, &HostHandle::default());
     let wasm = module(&TRANSFORM, json!({}));
@@ -261,7 +261,7 @@ async fn a_broker_without_a_host_keeps_modules_and_runs_none() {
 }
 
 #[tokio::test]
-async fn versions_beyond_the_cap_and_a_closed_engine_are_refused() {
+async fn versions_beyond_the_cap_and_a_closed_engine_are_rejected() {
     let (engine, _) = engine();
     for rev in 0..limits::MODULE_VERSIONS_MAX {
         put(&engine, "m", module(&TRANSFORM, json!({ "rev": rev }))).await;
@@ -274,9 +274,9 @@ async fn versions_beyond_the_cap_and_a_closed_engine_are_refused() {
     assert!(matches!(closed, Err(ModuleError::Closing)), "{closed:?}");
 }
 
-struct Nobody;
+struct DenyAll;
 
-impl Authorizer for Nobody {
+impl Authorizer for DenyAll {
     fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         match resource {
             Resource::Module(name) => Err(Denied { principal: who.clone(), operation, resource: name.to_string() }),
@@ -290,7 +290,7 @@ async fn every_call_asks_the_authorizer() {
     let (bench, _) = Bench::sim();
     let options = EngineOptions {
         modules: Some(Arc::new(HostHandle::default())),
-        authorizer: Arc::new(Nobody),
+        authorizer: Arc::new(DenyAll),
         ..bench.options()
     };
     let engine = Engine::open(options).expect("the engine opens");
@@ -310,7 +310,7 @@ fn assert_denied(error: ModuleError) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_module_that_takes_its_time_over_a_config_holds_up_nobody_else() {
+async fn a_slow_check_of_a_config_blocks_no_other_request() {
     let (engine, host) = engine();
     put(&engine, "m", module(&TRANSFORM, json!({}))).await;
     put(&engine, "other", module(&TRANSFORM, json!({"rev": 0}))).await;
@@ -334,7 +334,7 @@ async fn a_module_that_takes_its_time_over_a_config_holds_up_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_asked_of_one_version_does_not_count_for_another_that_became_active_meanwhile() {
+async fn a_check_of_one_version_does_not_count_for_another_that_became_active_meanwhile() {
     let (engine, host) = engine();
     put(&engine, "m", module(&TRANSFORM, json!({"gated_init": true}))).await;
     engine.put_module(&me(), &named("m"), module(&["partitioner"], json!({})), false).await.expect("taken");
@@ -351,7 +351,7 @@ async fn what_was_asked_of_one_version_does_not_count_for_another_that_became_ac
         tokio::spawn(async move { engine.create_topic(&me(), new).await.map(drop) })
     };
     until("both ask the first version", async || host.0.waiting.load(Ordering::SeqCst) >= 2).await;
-    engine.activate_module(&me(), &named("m"), 2).await.expect("nobody follows yet");
+    engine.activate_module(&me(), &named("m"), 2).await.expect("it is not used yet");
     host.hold(false);
     for refused in [alters.await.expect("no panic"), creates.await.expect("no panic")] {
         let Err(TopicError::Module { error, .. }) = refused else { panic!("it is no transform now: {refused:?}") };
@@ -360,7 +360,7 @@ async fn what_was_asked_of_one_version_does_not_count_for_another_that_became_ac
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_version_is_asked_again_where_another_use_came_while_it_was() {
+async fn a_version_is_checked_again_if_a_use_was_added_during_its_check() {
     let (engine, host) = engine();
     put(&engine, "m", module(&["transform", "partitioner"], json!({}))).await;
     let slow = module(&TRANSFORM, json!({"gated_init": true}));

@@ -11,12 +11,12 @@ use serde_json::json;
 use super::{HostHandle, engine, module, of, put};
 use crate::support::{all, create, me, name, p, produce, read_from, record, to, values};
 
-/// A module that says that it needs half a millisecond for each record.
+/// A module that reports half a millisecond for each record.
 fn slow() -> bytes::Bytes {
     module(&["transform"], json!({"us_a_record": 500}))
 }
 
-/// How many jobs there were for this work since the last look, each of which gave the module at most this many records.
+/// The number of jobs for this work since the last call. Asserts that none had more than this number of records.
 fn jobs(host: &HostHandle, work: ModuleWork) -> usize {
     let calls = std::mem::take(&mut *host.0.calls.lock());
     assert!(calls.iter().all(|records| *records <= MODULE_SLICE_RECORDS_FIRST), "{calls:?}");
@@ -24,7 +24,7 @@ fn jobs(host: &HostHandle, work: ModuleWork) -> usize {
 }
 
 #[tokio::test]
-async fn a_read_through_a_slow_filter_is_answered_after_one_short_job() {
+async fn a_read_through_a_slow_filter_returns_after_one_short_job() {
     let (engine, host) = engine();
     put(&engine, "slow", slow()).await;
     create(&engine, "t", 1, &[]).await;
@@ -74,7 +74,7 @@ async fn a_slow_filter_skips_no_partition() {
 }
 
 #[tokio::test]
-async fn a_slow_validator_judges_a_large_request_in_many_short_jobs() {
+async fn a_slow_validator_checks_a_large_request_in_many_short_jobs() {
     let (engine, host) = engine();
     put(&engine, "slow", slow()).await;
     create(&engine, "t", 1, &[("validator", json!("module:slow"))]).await;
@@ -83,7 +83,7 @@ async fn a_slow_validator_judges_a_large_request_in_many_short_jobs() {
     produce(&engine, "t", records).await;
     assert_eq!(jobs(&host, ModuleWork::Produce), 1_000_usize.div_ceil(MODULE_SLICE_RECORDS_FIRST));
     assert_eq!(all(&engine, "t", 0, 0).await.len(), 1_000);
-    // The places of what it rejects are those of the whole request.
+    // The indexes of rejected records refer to the whole request.
     let mut records: Vec<_> = (0..200).map(|i| record("k", &i.to_string())).collect();
     records[150] = record("k", "reject");
     let refused = engine.produce(&me(), &name("t"), crate::support::request(records)).await;

@@ -1,4 +1,4 @@
-//! A stop at any write of an upload, by kill or by power cut, leaves the version in force, or the new one whole.
+//! A kill or power cut at any write of an upload leaves the active version or the complete new one.
 
 use levada_engine::{Engine, ModuleInfo};
 use levada_log::{CrashPlan, SimStorage};
@@ -9,11 +9,11 @@ use crate::support::{Bench, me};
 
 const TRANSFORM: [&str; 1] = ["transform"];
 
-/// What a disk looks like after a stop.
+/// The possible states of a disk after a stop.
 type Stop = fn(&SimStorage, u64) -> SimStorage;
 
-/// Does `change` with a disk that fails at the `n`th change of it, for every `n` until it succeeds, and shows each disk that
-/// a stop then leaves to `judge`, with whether the change was answered.
+/// Runs `change` on a disk that fails at its `n`th operation, for every `n` until it succeeds. Calls `judge` with each
+/// disk that a stop then leaves, and with whether the change was acknowledged.
 async fn at_every_write(
     change: impl AsyncFn(&Engine) -> bool,
     stop: Stop,
@@ -47,7 +47,7 @@ fn second() -> bytes::Bytes {
     module(&TRANSFORM, json!({"rev": 2, "ballast": "x".repeat(20_000)}))
 }
 
-/// What the next start finds: every version that is known can be loaded, and nothing else lies there.
+/// Checks that after a restart every known version can be loaded, and that no other files exist.
 async fn found(bench: &Bench, disk: SimStorage) -> ModuleInfo {
     let engine = open(&bench.with(disk.clone()), &HostHandle::default());
     let modules = engine.modules(&me()).expect("listed");
@@ -64,7 +64,7 @@ async fn found(bench: &Bench, disk: SimStorage) -> ModuleInfo {
     let paths = disk.paths();
     let lying: Vec<_> = paths.iter().filter_map(|path| Some(path.split_once("data/modules/")?.1)).collect();
     assert_eq!(lying, blobs, "and nothing else");
-    engine.put_module(&me(), &named("more"), first(), true).await.expect("it goes on");
+    engine.put_module(&me(), &named("more"), first(), true).await.expect("it continues");
     modules.into_iter().find(|info| info.name == named("m")).expect("it was there before")
 }
 
@@ -77,7 +77,7 @@ const STOPS: [(&str, Stop); 2] = [
 ];
 
 #[tokio::test]
-async fn an_upload_is_there_whole_or_not_at_all() {
+async fn an_upload_is_atomic() {
     for (what, stop) in STOPS {
         let change = async |engine: &Engine| engine.put_module(&me(), &named("m"), second(), true).await.is_ok();
         at_every_write(change, stop, async |bench, disk, answered| {
@@ -90,7 +90,7 @@ async fn an_upload_is_there_whole_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn an_activation_holds_or_does_not() {
+async fn an_activation_is_atomic() {
     for (what, stop) in STOPS {
         let change = async |engine: &Engine| {
             engine.activate_module(&me(), &named("m"), 1).await.expect("that changes nothing");
@@ -108,7 +108,7 @@ async fn an_activation_holds_or_does_not() {
 }
 
 #[tokio::test]
-async fn a_disk_that_does_not_sync_names_is_found_out() {
+async fn a_disk_that_does_not_sync_names_is_detected() {
     let (bench, disk) = Bench::sim();
     let engine = open(&bench, &HostHandle::default());
     engine.put_module(&me(), &named("m"), first(), true).await.expect("taken");

@@ -1,4 +1,4 @@
-//! Changes whose caller goes away, changes of one processor at once, and what holds when a change is answered.
+//! Changes of processors: dropped requests, concurrent changes, and the state when a change returns.
 
 use levada_engine::StartPosition;
 use levada_log::CrashPlan;
@@ -21,7 +21,7 @@ async fn is_there(engine: &Engine) -> bool {
 }
 
 #[tokio::test]
-async fn a_deletion_whose_caller_goes_away_leaves_nothing() {
+async fn a_deletion_whose_request_is_dropped_leaves_nothing() {
     for polls in 1..3 {
         let engine = prepared().await;
         put(&engine, spec(vec![])).await;
@@ -39,7 +39,7 @@ async fn a_deletion_whose_caller_goes_away_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_deletion_given_up_while_a_batch_is_worked_on_is_done_to_its_end() {
+async fn a_deletion_dropped_during_a_batch_is_completed() {
     let (engine, host) = modules::engine();
     modules::put(&engine, "f", module(&["transform"], json!({"gated": true}))).await;
     create(&engine, "in", 1, &[]).await;
@@ -60,7 +60,7 @@ async fn a_deletion_given_up_while_a_batch_is_worked_on_is_done_to_its_end() {
 }
 
 #[tokio::test]
-async fn what_is_put_or_paused_by_one_who_goes_away_holds_as_a_whole_or_not_at_all() {
+async fn a_put_or_pause_whose_request_is_dropped_is_atomic() {
     for polls in 1..3 {
         let engine = prepared().await;
         produce(&engine, "in", vec![record("k", "a")]).await;
@@ -68,12 +68,12 @@ async fn what_is_put_or_paused_by_one_who_goes_away_holds_as_a_whole_or_not_at_a
         put(&engine, spec(vec![])).await;
         caught_up(&engine).await;
         assert_eq!(out(&engine, "out", 0).await, ["a"]);
-        // Another document, and nobody waits for it.
+        // Another document, whose request is dropped.
         create(&engine, "other", 1, &[]).await;
         let other = documented(json!("other"), ProcessorSpec { sink: name("other"), ..spec(vec![]) });
         drop(poll_times(engine.put_processor(&me(), &called(P), other), 1).await);
         until("it is put", async || info(&engine).await.version == 2).await;
-        // No pause or put behind it has to wake anybody.
+        // The change takes effect without a later pause or put.
         until("the other document is followed", async || {
             produce(&engine, "in", vec![record("k", "b")]).await;
             !out(&engine, "other", 0).await.is_empty()
@@ -85,7 +85,7 @@ async fn what_is_put_or_paused_by_one_who_goes_away_holds_as_a_whole_or_not_at_a
 }
 
 #[tokio::test]
-async fn latest_is_before_all_that_is_produced_after_the_answer_also_over_a_power_cut() {
+async fn latest_includes_all_records_produced_after_the_response_also_over_a_power_cut() {
     for guarantee in [Guarantee::ExactlyOnce, Guarantee::AtLeastOnce] {
         let (bench, disk) = Bench::sim();
         let host = HostHandle::default();
@@ -112,7 +112,7 @@ async fn latest_is_before_all_that_is_produced_after_the_answer_also_over_a_powe
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_that_is_deleted_and_put_at_once_runs_all_the_same() {
+async fn a_processor_that_is_deleted_and_put_at_once_runs() {
     let engine = prepared().await;
     put(&engine, spec(vec![])).await;
     for round in 0..30_u32 {

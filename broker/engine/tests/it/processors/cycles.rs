@@ -6,7 +6,7 @@ use super::*;
 use crate::modules;
 use crate::support::create;
 
-/// From one topic to another; what fails is skipped.
+/// A processor from one topic to another that skips failed records.
 fn between(source: &str, sink: &str) -> ProcessorSpec {
     let one = ProcessorSpec { sources: vec![from(source, StartPosition::Earliest)], sink: name(sink), ..spec(vec![]) };
     failing(Then::Skip, one)
@@ -20,7 +20,7 @@ async fn with_topics(topics: &[&str]) -> Engine {
     engine
 }
 
-/// The place in the document and the reason for which it is refused.
+/// The pointer into the document and the reason for its rejection.
 async fn refused(engine: &Engine, spec: ProcessorSpec) -> (String, String) {
     match engine.put_processor(&me(), &called(P), spec).await {
         Err(ProcessorError::Document(mut faults)) if faults.len() == 1 => faults.remove(0),
@@ -29,7 +29,7 @@ async fn refused(engine: &Engine, spec: ProcessorSpec) -> (String, String) {
 }
 
 #[tokio::test]
-async fn a_processor_that_closes_a_cycle_is_refused_and_the_cycle_is_named() {
+async fn a_processor_that_closes_a_cycle_is_rejected_and_the_cycle_is_named() {
     let engine = with_topics(&["a", "b", "c", "d"]).await;
     put_as(&engine, "q", between("a", "b")).await;
     let way = "the processors form a cycle: from b to a by processor p, from a to b by processor q";
@@ -43,7 +43,7 @@ async fn a_processor_that_closes_a_cycle_is_refused_and_the_cycle_is_named() {
         way.ends_with("from c to a by processor p, from a to b by processor q, from b to c by processor r"),
         "{way}"
     );
-    // Any of several sources, and another document of one that is there.
+    // A cycle through one of several sources, or through a change of an existing processor.
     let sources = ["d", "c"].map(|topic| from(topic, StartPosition::Earliest)).into();
     refused(&engine, ProcessorSpec { sources, ..between("d", "a") }).await;
     put(&engine, between("c", "d")).await;
@@ -56,7 +56,7 @@ async fn a_processor_that_closes_a_cycle_is_refused_and_the_cycle_is_named() {
 }
 
 #[tokio::test]
-async fn dead_letters_are_a_way_too() {
+async fn dead_letters_can_close_a_cycle() {
     let engine = with_topics(&["a", "b", "c", "a.dead-letter"]).await;
     put_as(&engine, "q", between("a", "b")).await;
     let (at, way) = refused(&engine, failing(Then::DeadLetter(Some(name("a"))), between("b", "c"))).await;
@@ -69,7 +69,7 @@ async fn dead_letters_are_a_way_too() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_of_two_processors_that_form_a_cycle_and_are_put_at_once_is_refused() {
+async fn one_of_two_processors_that_form_a_cycle_and_are_put_at_once_is_rejected() {
     for _ in 0..20 {
         let engine = with_topics(&["a", "b"]).await;
         let put = |name: &'static str, spec| {

@@ -1,4 +1,4 @@
-//! Trials of documents.
+//! Dry runs of processors.
 
 use levada_engine::{ProcessorDryRun, StartPosition};
 use levada_model::Offset;
@@ -16,7 +16,7 @@ fn rows(tried: &ProcessorDryRun) -> Vec<(u32, u64, String)> {
 }
 
 #[tokio::test]
-async fn a_trial_says_what_would_come_out_and_stores_nothing() {
+async fn a_dry_run_returns_the_output_and_stores_nothing() {
     let (engine, _) = modules::engine();
     modules::put(&engine, "f", module(&["transform"], json!({"upper": true}))).await;
     create(&engine, "in", 2, &[]).await;
@@ -45,7 +45,7 @@ async fn a_trial_says_what_would_come_out_and_stores_nothing() {
 }
 
 #[tokio::test]
-async fn a_trial_out_of_which_too_much_comes_ends_and_says_so() {
+async fn a_dry_run_with_too_much_output_stops_and_reports_it() {
     let (engine, _) = modules::engine();
     modules::put(&engine, "f", module(&["transform"], json!({}))).await;
     create(&engine, "in", 1, &[]).await;

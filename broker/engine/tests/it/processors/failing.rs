@@ -1,4 +1,4 @@
-//! Records that fail, and hosts that do.
+//! Failures of records and of the module host.
 
 use std::sync::atomic::Ordering;
 
@@ -69,7 +69,7 @@ async fn one_poison_record_goes_to_the_dead_letters_and_all_others_pass() {
 }
 
 #[tokio::test]
-async fn what_a_module_rejects_is_set_aside_without_a_second_try() {
+async fn a_rejected_record_becomes_a_dead_letter_without_a_retry() {
     let (engine, host) = holding(&["a", "reject", "b"]).await;
     put(&engine, failing(Then::DeadLetter(Some(name("letters"))), spec(vec![transform("f")]))).await;
     caught_up(&engine).await;
@@ -80,7 +80,7 @@ async fn what_a_module_rejects_is_set_aside_without_a_second_try() {
 }
 
 #[tokio::test]
-async fn what_the_sink_does_not_take_fails_too() {
+async fn a_record_that_the_sink_rejects_fails_too() {
     let (engine, _) = modules::engine();
     create(&engine, "in", 1, &[]).await;
     create(&engine, "out", 1, &[("max.message.bytes", json!(100))]).await;
@@ -106,7 +106,7 @@ async fn skipped_records_are_counted() {
 }
 
 #[tokio::test]
-async fn a_processor_that_pauses_stands_at_the_record_and_goes_on_from_there() {
+async fn a_processor_pauses_at_the_failed_record_and_resumes_there() {
     for poison in ["trap", "reject"] {
         let (engine, host) = holding(&["a", "b", poison, "c"]).await;
         put(&engine, failing(Then::Pause, spec(vec![transform("f")]))).await;
@@ -127,7 +127,7 @@ async fn a_processor_that_pauses_stands_at_the_record_and_goes_on_from_there() {
 }
 
 #[tokio::test]
-async fn a_record_that_fails_now_and_then_passes_in_the_end() {
+async fn a_record_with_a_transient_failure_passes_after_retries() {
     let (engine, host) = holding(&["a", "flaky", "b"]).await;
     host.0.trips.store(4, Ordering::SeqCst);
     let on_error = OnError { attempts: 9, then: Then::Pause };
@@ -138,7 +138,7 @@ async fn a_record_that_fails_now_and_then_passes_in_the_end() {
 }
 
 #[tokio::test]
-async fn a_host_without_room_is_waited_for_and_nothing_is_lost() {
+async fn a_processor_waits_for_a_busy_host_and_loses_nothing() {
     let (engine, host) = holding(&["a"]).await;
     host.0.busy.store(true, Ordering::SeqCst);
     let refused = engine.put_processor(&me(), &called(P), spec(vec![transform("f")])).await;
@@ -179,7 +179,7 @@ async fn without_a_host_a_processor_waits_for_the_next_start() {
 }
 
 #[tokio::test]
-async fn more_records_than_one_call_takes_come_out_in_order() {
+async fn records_of_several_calls_keep_their_order() {
     let (engine, _) = holding(&[]).await;
     let values: Vec<String> = (0..limits::MODULE_CALL_RECORDS_MAX * 2 + 5).map(|i| i.to_string()).collect();
     let records = values.iter().map(|value| record("k", value)).collect();
@@ -190,7 +190,7 @@ async fn more_records_than_one_call_takes_come_out_in_order() {
 }
 
 #[tokio::test]
-async fn a_dead_letter_that_cannot_be_stored_is_told_with_its_record() {
+async fn a_dead_letter_that_cannot_be_stored_is_reported_with_its_record() {
     let (engine, _) = holding(&[]).await;
     create(&engine, "letters", 1, &[("cleanup.policy", json!("compact"))]).await;
     produce(&engine, "in", vec![record("k", "a"), record("", "reject")]).await;
@@ -204,7 +204,7 @@ async fn a_dead_letter_that_cannot_be_stored_is_told_with_its_record() {
 }
 
 #[tokio::test]
-async fn a_dead_letter_tells_the_stored_time_where_the_document_asks_for_another() {
+async fn a_dead_letter_has_the_stored_time_even_if_the_document_selects_another() {
     let (engine, _) = holding(&[r#"{"at": 5, "why": "trap"}"#]).await;
     put(&engine, ProcessorSpec { timestamp: Some("/at".to_owned()), ..spec(vec![transform("f")]) }).await;
     caught_up(&engine).await;
@@ -213,7 +213,7 @@ async fn a_dead_letter_tells_the_stored_time_where_the_document_asks_for_another
 }
 
 #[tokio::test]
-async fn a_slow_module_is_asked_in_short_jobs_and_its_poison_record_is_found() {
+async fn a_slow_module_runs_in_short_jobs_and_its_poison_record_is_found() {
     for guarantee in [Guarantee::ExactlyOnce, Guarantee::AtLeastOnce] {
         let (engine, host) = holding(&[]).await;
         modules::put(&engine, "slow", module(&["transform"], json!({"us_a_record": 500}))).await;

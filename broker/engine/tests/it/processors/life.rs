@@ -1,4 +1,4 @@
-//! What a processor does from its first record to its end.
+//! The life cycle of a processor.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -71,7 +71,7 @@ async fn modules_and_filters_follow_one_another_in_one_call_for_many_small_batch
 }
 
 #[tokio::test]
-async fn the_time_of_a_record_may_be_in_its_value_and_what_has_none_is_passed_over() {
+async fn the_time_of_a_record_may_be_in_its_value_and_records_without_one_are_skipped() {
     let (engine, _) = modules::engine();
     create(&engine, "in", 1, &[]).await;
     create(&engine, "out", 1, &[]).await;
@@ -109,7 +109,7 @@ async fn a_processor_begins_where_its_document_says_and_new_partitions_at_their_
 }
 
 #[tokio::test]
-async fn who_is_deleted_leaves_no_positions_unless_they_are_kept() {
+async fn a_deleted_processor_leaves_no_positions_unless_they_are_kept() {
     let (engine, _) = modules::engine();
     create(&engine, "in", 1, &[]).await;
     create(&engine, "out", 1, &[]).await;
@@ -127,11 +127,11 @@ async fn who_is_deleted_leaves_no_positions_unless_they_are_kept() {
     assert!(engine.group_offsets(&me(), &group()).await.is_err(), "the group is gone");
     put(&engine, spec(vec![])).await;
     caught_up(&engine).await;
-    assert_eq!(out(&engine, "out", 0).await, ["a", "b", "a", "b"], "it began anew");
+    assert_eq!(out(&engine, "out", 0).await, ["a", "b", "a", "b"], "it began again");
 }
 
 #[tokio::test]
-async fn users_see_the_group_of_a_processor_and_change_nothing_of_it() {
+async fn users_can_read_the_group_of_a_processor_but_not_change_it() {
     let (engine, _) = modules::engine();
     create(&engine, "in", 1, &[]).await;
     create(&engine, "out", 1, &[]).await;
@@ -179,7 +179,7 @@ async fn positions_do_not_expire_with_time() {
 }
 
 #[tokio::test]
-async fn a_document_that_cannot_be_is_refused_with_pointers() {
+async fn an_invalid_document_is_rejected_with_pointers() {
     let (engine, _) = modules::engine();
     modules::put(&engine, "f", module(&["transform"], json!({}))).await;
     modules::put(&engine, "p", module(&["partitioner"], json!({}))).await;
@@ -232,7 +232,7 @@ fn valid_spec() -> ProcessorSpec {
 }
 
 #[tokio::test]
-async fn the_end_of_a_source_or_sink_is_told() {
+async fn the_deletion_of_a_source_or_sink_is_reported() {
     for (deleted, what) in [("in", "source"), ("out", "sink")] {
         let (engine, _) = modules::engine();
         create(&engine, "in", 1, &[]).await;
@@ -244,7 +244,7 @@ async fn the_end_of_a_source_or_sink_is_told() {
         assert_eq!(failed(&engine).await, (format!("the {what} topic {deleted} was deleted"), None));
         assert_eq!(engine.stats().processors_failed, 1);
         create(&engine, deleted, 1, &[]).await;
-        assert_eq!(pause(&engine, false).await.state, ProcessorState::Running, "it can go on with the new one");
+        assert_eq!(pause(&engine, false).await.state, ProcessorState::Running, "it can continue with the new one");
         produce(&engine, "in", vec![record("k", "b")]).await;
         caught_up(&engine).await;
         assert_eq!(out(&engine, "out", 0).await.last().map(String::as_str), Some("b"));
@@ -252,7 +252,7 @@ async fn the_end_of_a_source_or_sink_is_told() {
 }
 
 #[tokio::test]
-async fn records_of_a_sink_without_a_key_go_somewhere() {
+async fn records_without_a_key_get_a_partition_of_the_sink() {
     let (engine, _) = modules::engine();
     create(&engine, "in", 1, &[]).await;
     create(&engine, "out", 2, &[]).await;
@@ -264,7 +264,7 @@ async fn records_of_a_sink_without_a_key_go_somewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_asked_of_a_module_does_not_count_for_the_version_that_became_active_meanwhile() {
+async fn a_check_of_a_module_does_not_count_for_a_version_that_became_active_meanwhile() {
     let (engine, host) = modules::engine();
     modules::put(&engine, "m", module(&["transform"], json!({"gated_init": true}))).await;
     let other = module(&["partitioner"], json!({}));
@@ -278,7 +278,7 @@ async fn what_was_asked_of_a_module_does_not_count_for_the_version_that_became_a
         tokio::spawn(async move { engine.put_processor(&me(), &called(P), spec(vec![transform("m")])).await })
     };
     until("the module is asked", async || host.0.waiting.load(Ordering::SeqCst) > 0).await;
-    engine.activate_module(&me(), &modules::named("m"), 2).await.expect("nobody follows yet");
+    engine.activate_module(&me(), &modules::named("m"), 2).await.expect("it is not used yet");
     host.hold(false);
     match puts.await.expect("no panic") {
         Err(ProcessorError::Document(faults)) => assert_eq!(faults[0].0, "/steps/0/transform/module", "{faults:?}"),

@@ -1,4 +1,4 @@
-//! Processors: what comes out, what becomes of what fails, and that nothing is lost or doubled.
+//! Processors: their output, failed records, and that no record is lost or duplicated.
 
 mod changes;
 mod cycles;
@@ -69,7 +69,7 @@ async fn put(engine: &Engine, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
     put_as(engine, P, spec).await
 }
 
-/// The same of another processor.
+/// The same for another processor.
 async fn put_as(engine: &Engine, name: &str, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
     engine.put_processor(&me(), &called(name), spec).await.expect("the processor is taken")
 }
@@ -82,12 +82,12 @@ async fn pause(engine: &Engine, paused: bool) -> ProcessorInfo {
     engine.pause_processor(&me(), &called(P), paused).await.expect("it is there")
 }
 
-/// Waits until all that was there is processed and committed.
+/// Waits until all existing records are processed and committed.
 async fn caught_up(engine: &Engine) {
     caught_up_as(engine, P).await;
 }
 
-/// The same of another processor.
+/// The same for another processor.
 async fn caught_up_as(engine: &Engine, name: &str) {
     until("the processor has caught up", async || match engine.processor(&me(), &called(name)).await {
         Ok(info) => {
@@ -98,7 +98,7 @@ async fn caught_up_as(engine: &Engine, name: &str) {
         Err(error) => panic!("{error}"),
     })
     .await;
-    // Positions can count a moment before the outputs of the same transaction.
+    // Positions can become visible a moment before the outputs of the same transaction.
     until("its transactions have ended", async || {
         let open = engine.transactions(&me(), None, 100).await;
         open.is_ok_and(|open| open.transactions.iter().all(|open| !open.transactional_id.is_internal()))
@@ -106,16 +106,16 @@ async fn caught_up_as(engine: &Engine, name: &str) {
     .await;
 }
 
-/// The first task once so many of its records are processed and counted, which comes just behind their commit.
+/// Returns the first task when it has counted this number of records, which happens just after their commit.
 async fn counted(engine: &Engine, records_in: u64) -> ProcessorTask {
     until("the records are counted", async || info(engine).await.tasks[0].records_in == records_in).await;
     info(engine).await.tasks.remove(0)
 }
 
-/// Waits until it stands still; the reason and the offset.
+/// Waits until the processor has failed. Returns the reason and the offset.
 async fn failed(engine: &Engine) -> (String, Option<u64>) {
     let mut found = None;
-    until("the processor stands still", async || {
+    until("the processor has failed", async || {
         if let ProcessorState::Failed { reason, at } = info(engine).await.state {
             found = Some((reason, at.map(|record| record.offset.0)));
         }

@@ -1,4 +1,4 @@
-//! Pauses, resets, other documents and other versions, while records come.
+//! Pauses, resets, new documents and new versions, while records arrive.
 
 use levada_engine::{ModuleError, ProcessorReset, ProcessorState, StartPosition};
 use levada_model::Offset;
@@ -14,7 +14,7 @@ async fn reset(engine: &Engine, start: StartPosition, dry_run: bool) -> Result<V
 }
 
 #[tokio::test]
-async fn a_pause_holds_over_a_restart_and_a_resume_goes_on() {
+async fn a_pause_survives_a_restart_and_a_resumed_processor_continues() {
     let (bench, _) = Bench::sim();
     let engine = modules::open(&bench, &modules::HostHandle::default());
     create(&engine, "in", 1, &[]).await;
@@ -36,7 +36,7 @@ async fn a_pause_holds_over_a_restart_and_a_resume_goes_on() {
 }
 
 #[tokio::test]
-async fn only_who_stands_still_is_reset() {
+async fn only_a_stopped_processor_can_be_reset() {
     let (engine, _) = modules::engine();
     create(&engine, "in", 2, &[]).await;
     create(&engine, "out", 1, &[]).await;
@@ -64,7 +64,7 @@ async fn only_who_stands_still_is_reset() {
 }
 
 #[tokio::test]
-async fn who_failed_may_be_set_behind_the_record() {
+async fn a_failed_processor_can_be_reset_past_the_record() {
     let (engine, _) = modules::engine();
     modules::put(&engine, "f", module(&["transform"], json!({}))).await;
     create(&engine, "in", 1, &[]).await;
@@ -80,7 +80,7 @@ async fn who_failed_may_be_set_behind_the_record() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_document_takes_over_where_the_one_before_stands() {
+async fn a_new_document_continues_at_the_position_of_the_old_one() {
     let (engine, _) = modules::engine();
     create(&engine, "in", 2, &[]).await;
     create(&engine, "out", 1, &[]).await;

@@ -1,4 +1,4 @@
-//! Processors that wait, what they say of it, and those beside them.
+//! Waiting processors: what they report, and their effect on other processors.
 
 use std::sync::atomic::Ordering;
 
@@ -10,7 +10,7 @@ use super::*;
 use crate::modules::{self, HostHandle, module};
 use crate::support::{create, produce, record, spin_until, to};
 
-/// More partitions than there is room for batches.
+/// More partitions than batches may run at once.
 const MANY: u32 = 20;
 
 /// From topic `other` to topic `beside`, without steps.
@@ -32,7 +32,7 @@ async fn many(values: &str, more: serde_json::Value) -> (Engine, HostHandle) {
 }
 
 #[tokio::test]
-async fn poisoned_tasks_wait_without_holding_others_up_and_say_over_which_record() {
+async fn poisoned_tasks_report_their_record_and_block_no_others() {
     let (engine, _) = many("trap", json!({})).await;
     let on_error = OnError { attempts: 100, then: Then::Pause };
     put(&engine, ProcessorSpec { on_error, ..spec(vec![transform("f")]) }).await;
@@ -41,9 +41,9 @@ async fn poisoned_tasks_wait_without_holding_others_up_and_say_over_which_record
         tasks.len() == MANY as usize && tasks.iter().all(|task| task.waiting.is_some())
     })
     .await;
-    let told = info(&engine).await;
-    assert_eq!(told.state, ProcessorState::Running);
-    let waiting = told.tasks[7].waiting.clone().expect("it waits");
+    let reported = info(&engine).await;
+    assert_eq!(reported.state, ProcessorState::Running);
+    let waiting = reported.tasks[7].waiting.clone().expect("it waits");
     assert_eq!((&*waiting.reason, waiting.offset), ("it trapped", Some(Offset(0))));
     assert!(waiting.attempts.is_some_and(|attempts| (1..100).contains(&attempts)), "{waiting:?}");
     put_beside(&engine, 2).await;
@@ -51,11 +51,11 @@ async fn poisoned_tasks_wait_without_holding_others_up_and_say_over_which_record
     caught_up_as(&engine, "q").await;
     assert_eq!(out(&engine, "beside", 0).await, ["a"]);
     assert_eq!(pause(&engine, true).await.state, ProcessorState::Paused);
-    assert!(info(&engine).await.tasks.iter().all(|task| task.waiting.is_none()), "nobody waits any more");
+    assert!(info(&engine).await.tasks.iter().all(|task| task.waiting.is_none()), "no task is waiting");
 }
 
 #[tokio::test]
-async fn where_there_is_no_room_what_is_done_is_committed_and_a_pause_is_followed() {
+async fn at_the_limit_of_batches_finished_work_is_committed_and_a_pause_works() {
     let (engine, host) = many("slow", json!({"gated": true})).await;
     put_beside(&engine, 1_000).await;
     produce(&engine, "other", vec![record("k", "a")]).await;
@@ -76,7 +76,7 @@ async fn where_there_is_no_room_what_is_done_is_committed_and_a_pause_is_followe
 }
 
 #[tokio::test]
-async fn a_slow_processor_of_many_partitions_leaves_room_for_another_and_is_deleted_at_once() {
+async fn a_slow_processor_of_many_partitions_blocks_no_other_and_is_deleted_at_once() {
     let (engine, host) = many("slow", json!({"gated": true})).await;
     host.hold(true);
     put(&engine, spec(vec![transform("f")])).await;
@@ -86,13 +86,13 @@ async fn a_slow_processor_of_many_partitions_leaves_room_for_another_and_is_dele
     caught_up_as(&engine, "q").await;
     assert_eq!(out(&engine, "beside", 0).await, ["a"]);
     assert_eq!(host.0.calls.lock().len(), limits::PROCESSOR_BATCHES_EACH_MAX, "and no more");
-    // The module still has none of its calls answered.
+    // No call of the module has returned yet.
     engine.delete_processor(&me(), &called(P), false).await.expect("deleted");
     host.hold(false);
 }
 
 #[tokio::test]
-async fn a_processor_is_paused_though_the_validator_of_its_sink_does_not_answer() {
+async fn a_processor_is_paused_even_if_the_validator_of_its_sink_hangs() {
     for guarantee in [Guarantee::ExactlyOnce, Guarantee::AtLeastOnce] {
         let (engine, host) = modules::engine();
         modules::put(&engine, "v", module(&["transform"], json!({"gated": true}))).await;
@@ -112,7 +112,7 @@ async fn a_processor_is_paused_though_the_validator_of_its_sink_does_not_answer(
 }
 
 #[tokio::test]
-async fn a_host_without_room_is_told_and_counts_nothing_twice() {
+async fn a_busy_host_is_reported_and_nothing_is_counted_twice() {
     let (engine, host) = modules::engine();
     modules::put(&engine, "f", module(&["transform"], json!({}))).await;
     create(&engine, "in", 1, &[]).await;
@@ -135,7 +135,7 @@ async fn a_host_without_room_is_told_and_counts_nothing_twice() {
 }
 
 #[tokio::test]
-async fn a_validator_that_traps_over_a_record_is_a_fault_of_that_record() {
+async fn a_validator_that_traps_on_a_record_is_a_fault_of_that_record() {
     for guarantee in [Guarantee::ExactlyOnce, Guarantee::AtLeastOnce] {
         let (engine, _) = modules::engine();
         modules::put(&engine, "v", module(&["transform"], json!({}))).await;
@@ -157,7 +157,7 @@ async fn a_validator_that_traps_over_a_record_is_a_fault_of_that_record() {
 }
 
 #[tokio::test]
-async fn a_sink_deleted_under_a_batch_does_not_come_back() {
+async fn a_sink_deleted_during_a_batch_is_not_created_again() {
     let (bench, _) = crate::support::Bench::sim();
     let host = HostHandle::default();
     let options = levada_engine::EngineOptions {
@@ -183,7 +183,7 @@ async fn a_sink_deleted_under_a_batch_does_not_come_back() {
 }
 
 #[tokio::test]
-async fn what_was_made_of_a_partition_that_is_dropped_is_there() {
+async fn the_output_of_a_dropped_partition_is_committed() {
     let (engine, _) = modules::engine();
     create(&engine, "in", 2, &[]).await;
     create(&engine, "out", 1, &[]).await;

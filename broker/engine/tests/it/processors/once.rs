@@ -1,5 +1,5 @@
-//! The power goes, and brokers are closed, while a processor works: under `exactly-once` its sink and dead letters hold what
-//! a native computation over its sources gives, each once; under `at-least-once` each at least once.
+//! Power cuts and shutdowns while a processor works. Its sink and dead letters must match a native computation over its
+//! sources: each record once with `exactly-once`, and at least once with `at-least-once`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const GOAL: u64 = 60;
 /// Records that may wait for the processor.
 const WAITING_MAX: u64 = 120;
 
-/// Values with how often each is there.
+/// Values with their counts.
 type Counts = BTreeMap<String, u32>;
 
 /// The `n`th value of a partition: some are dropped, doubled, rejected, or trap.
@@ -37,7 +37,7 @@ fn value(partition: u32, n: u64) -> String {
     format!("{word}-{partition}-{n}")
 }
 
-/// What has to come out of a value, and whether it is set aside.
+/// The expected outputs for a value, and whether it becomes a dead letter.
 fn native(value: &str) -> (Vec<String>, bool) {
     match value.split('-').next() {
         Some("trap" | "reject") => (Vec::new(), true),
@@ -55,7 +55,7 @@ async fn prepare(engine: &Engine, guarantee: Guarantee) {
     put(engine, ProcessorSpec { guarantee, commit_interval_ms: 1, ..spec(steps) }).await;
 }
 
-/// Produces values until it is told to stop, not too many at once.
+/// Produces values until it is stopped, with a bounded backlog.
 async fn feed(engine: Engine, next: Arc<AtomicU64>, stop: Arc<AtomicBool>) {
     let (began, from) = (engine.stats(), next.load(Ordering::Relaxed));
     while !stop.load(Ordering::Relaxed) {
@@ -87,7 +87,7 @@ async fn counts(engine: &Engine, topic: &str, partitions: u32) -> Counts {
     counts
 }
 
-/// Waits until all is processed and compares; answers how many records the sources had.
+/// Waits until all records are processed, and checks the output. Returns the number of source records.
 async fn check(engine: &Engine, guarantee: Guarantee, at: &str) -> usize {
     caught_up(engine).await;
     let (mut wanted, mut wanted_letters) = (Counts::new(), Counts::new());
@@ -109,35 +109,35 @@ async fn check(engine: &Engine, guarantee: Guarantee, at: &str) -> usize {
     source.len()
 }
 
-/// What power cuts leave of the disk at several moments.
-async fn pictures(guarantee: Guarantee, seed: u64) -> (Bench, Vec<SimStorage>) {
+/// Copies of the disk after power cuts at several moments.
+async fn crashed_disks(guarantee: Guarantee, seed: u64) -> (Bench, Vec<SimStorage>) {
     let (bench, disk) = Bench::sim();
     let engine = modules::open(&bench, &HostHandle::default());
     prepare(&engine, guarantee).await;
     let (next, stop): (Arc<AtomicU64>, Arc<AtomicBool>) = Default::default();
     let mut feeders = JoinSet::new();
     feeders.spawn(feed(engine.clone(), next, stop.clone()));
-    let mut pictures = Vec::new();
+    let mut crashed_disks = Vec::new();
     for cut in 0..CUTS {
         let goal = (cut + 1) * GOAL;
         until("enough is processed", async || engine.stats().processor_records_in >= goal).await;
         let plan = if cut == 0 { CrashPlan::all_lost() } else { CrashPlan::seeded(seed * CUTS + cut, 512) };
-        pictures.push(disk.crash(&plan));
+        crashed_disks.push(disk.crash(&plan));
     }
     stop.store(true, Ordering::Relaxed);
     feeders.join_all().await;
     engine.close().await.expect("closed");
-    (bench, pictures)
+    (bench, crashed_disks)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_power_cut_nothing_is_lost_and_nothing_doubled_that_must_not_be() {
+async fn after_a_power_cut_records_are_neither_lost_nor_wrongly_duplicated() {
     // A longer soak: LEVADA_POWER_CUT_SEEDS=1000.
     let seeds = std::env::var("LEVADA_POWER_CUT_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1);
     for seed in 0..seeds {
         for guarantee in [Guarantee::ExactlyOnce, Guarantee::AtLeastOnce] {
-            let (bench, pictures) = pictures(guarantee, seed).await;
-            for (cut, disk) in pictures.into_iter().enumerate() {
+            let (bench, crashed_disks) = crashed_disks(guarantee, seed).await;
+            for (cut, disk) in crashed_disks.into_iter().enumerate() {
                 let engine = modules::open(&bench.with(disk), &HostHandle::default());
                 let count = check(&engine, guarantee, &format!("{guarantee:?}, seed {seed}, cut {cut}")).await;
                 assert!(count as u64 >= (cut as u64 + 1) * GOAL, "{count} records before cut {cut}");
@@ -148,7 +148,7 @@ async fn after_a_power_cut_nothing_is_lost_and_nothing_doubled_that_must_not_be(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_is_closed_at_any_moment_goes_on_where_it_was() {
+async fn a_broker_that_is_closed_at_any_moment_continues_where_it_was() {
     for guarantee in [Guarantee::ExactlyOnce, Guarantee::AtLeastOnce] {
         let (bench, _) = Bench::sim();
         let host = HostHandle::default();
@@ -173,7 +173,7 @@ async fn a_broker_that_is_closed_at_any_moment_goes_on_where_it_was() {
 }
 
 #[tokio::test]
-async fn a_task_that_comes_back_aborts_what_the_one_before_has_left_open() {
+async fn a_restarted_task_aborts_the_open_transaction_of_its_predecessor() {
     let (bench, disk) = Bench::sim();
     let host = HostHandle::default();
     let engine = modules::open(&bench, &host);

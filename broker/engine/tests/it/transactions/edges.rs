@@ -1,4 +1,4 @@
-//! What transactions keep apart: who may use one, whose producer ids they have, and what a request that is refused leaves.
+//! Isolation of transactions: authorization, their producer ids, and the effects of rejected requests.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use levada_engine::{
 use levada_log::{BatchBuilder, NewBatch};
 use levada_model::{GroupName, LeaderEpoch, Offset, Operation, ProducerEpoch, ProducerId, Record};
 
-use super::coordinator::operators::Only;
+use super::coordinator::operators::AllowOnly;
 use super::*;
 use crate::support::{Bench, START, create, record, to};
 
@@ -33,13 +33,13 @@ fn of(transaction: TransactionHandle) -> (ProducerId, ProducerEpoch, i32) {
     (transaction.producer_id, transaction.producer_epoch, 0)
 }
 
-/// A record of the transaction, in a request as it comes.
+/// A request with one record of the transaction.
 fn of_transaction(transaction: TransactionHandle) -> ProduceRequest {
     ProduceRequest { once: Idempotence::Transaction { transaction, sequence: None }, ..request(vec![record("", "v")]) }
 }
 
 #[tokio::test]
-async fn to_write_in_a_transaction_one_must_be_allowed_the_transaction_and_the_topic_or_group() {
+async fn writing_in_a_transaction_needs_permission_for_it_and_for_the_topic_or_group() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -54,7 +54,7 @@ async fn to_write_in_a_transaction_one_must_be_allowed_the_transaction_and_the_t
         (Operation::Read, "", [false; 3]),
         (Operation::Write, "", [true, true, false]),
     ] {
-        let authorizer = Arc::new(Only(operation, resource));
+        let authorizer = Arc::new(AllowOnly(operation, resource));
         let engine = Engine::open(EngineOptions { authorizer, ..bench.options() }).expect("it opens");
         let added = engine.add_transaction_offsets(&me(), transaction, offsets.clone()).await;
         let denied = [
@@ -84,7 +84,7 @@ async fn a_producer_of_transactions_writes_nothing_outside_of_them_and_others_be
         if is_open {
             one.send("t", vec![to(0, "a")]).await;
         }
-        // The next in sequence, and the last epoch that there is, which would fence it for ever.
+        // The next sequence, and the highest epoch, which would fence the producer for ever.
         for (epoch, sequence) in [(epoch, i32::from(is_open)), (ProducerEpoch(i16::MAX), 0)] {
             let once = Idempotence::Producer { id, epoch, sequence: Sequence(sequence) };
             let refused = engine.produce(&me(), &name("t"), ProduceRequest { once, ..request(vec![to(0, "x")]) }).await;
@@ -95,7 +95,7 @@ async fn a_producer_of_transactions_writes_nothing_outside_of_them_and_others_be
     }
     one.end(COMMIT).await;
     drop(one);
-    // It is no memory of this run.
+    // The rule also applies after a restart.
     engine.close().await.expect("closed");
     engine = bench.open();
     let refused = engine.produce_batches(&me(), &name("t"), built(None, (id, ProducerEpoch(i16::MAX), 0))).await;
@@ -113,7 +113,7 @@ async fn a_producer_of_transactions_writes_nothing_outside_of_them_and_others_be
 }
 
 #[tokio::test]
-async fn records_of_a_transaction_that_takes_none_create_no_topic() {
+async fn records_that_a_transaction_rejects_create_no_topic() {
     let (bench, _) = Bench::sim();
     let engine = Engine::open(EngineOptions { auto_create_topics: true, ..bench.options() }).expect("it opens");
     let mut one = Transactor::start(&engine, "one").await;

@@ -1,4 +1,4 @@
-//! Offsets of groups in transactions: what a group sees of them, and what survives.
+//! Offsets of groups in transactions: when they are visible, and restarts.
 
 use levada_engine::{
     AssignorName, GroupError, GroupStart, JoinGroup, OffsetCommit, TransactionError, TransactionOffset,
@@ -47,7 +47,7 @@ impl Transactor {
     }
 }
 
-/// Partition and offset of all that a group has committed; none if there is no such group.
+/// The committed partitions and offsets of a group; none if the group does not exist.
 pub(super) async fn stand(engine: &Engine, of: &str) -> Option<Vec<(u32, u64)>> {
     match engine.group_offsets(&me(), &group(of)).await {
         Ok(offsets) => Some(offsets.into_iter().map(|c| (c.partition.0, c.committed.0)).collect()),
@@ -104,7 +104,7 @@ async fn offsets_of_an_aborted_transaction_are_gone_and_the_next_transaction_is_
 }
 
 #[tokio::test]
-async fn what_is_written_later_wins_whichever_ends_first_also_after_a_restart() {
+async fn the_offset_written_later_wins_whichever_transaction_ends_first_also_after_a_restart() {
     let (bench, _) = Bench::sim();
     let mut engine = open(&bench);
     filled(&engine, "t", 1, 9).await;
@@ -126,7 +126,7 @@ async fn what_is_written_later_wins_whichever_ends_first_also_after_a_restart() 
 }
 
 #[tokio::test]
-async fn whatever_is_wrong_is_named_and_nothing_is_taken() {
+async fn invalid_offsets_are_named_and_none_is_stored() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 2, 3).await;
@@ -159,7 +159,7 @@ async fn joined(engine: &Engine) -> MemberId {
 }
 
 #[tokio::test]
-async fn a_member_commits_what_it_holds_and_a_zombie_is_fenced() {
+async fn a_member_commits_its_own_partitions_and_a_zombie_is_fenced() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 5).await;
@@ -181,7 +181,7 @@ async fn a_member_commits_what_it_holds_and_a_zombie_is_fenced() {
         panic!("it does not hold the partition: {refused:?}")
     };
     assert_eq!((refused.committed.len(), refused.refused.len()), (0, 1));
-    // Silent for its session, the zombie is removed.
+    // The zombie's session expires, so it is removed.
     pass(&bench, &engine, 10_000);
     let heir = joined(&engine).await;
     until("its heir holds the partition", async || {
@@ -197,7 +197,7 @@ async fn a_member_commits_what_it_holds_and_a_zombie_is_fenced() {
 
 /// A producer adds offsets and dies, and a producer with another transactional id starts.
 #[tokio::test]
-async fn a_group_is_not_held_up_by_a_transaction_that_was_left_half_finished() {
+async fn a_half_finished_transaction_does_not_block_a_group() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 9).await;
@@ -241,7 +241,7 @@ async fn a_group_that_was_deleted_does_not_come_back_with_the_commit() {
     assert_eq!(stand(&open(&bench), "g").await, None);
 }
 
-/// What a group sees after each step of a story, and what it comes to once whatever is open is aborted.
+/// The offsets of a group after each step, and after open transactions are aborted.
 #[tokio::test]
 async fn after_a_power_cut_at_any_stage_a_group_is_where_it_was() {
     let (bench, disk) = Bench::sim();
@@ -249,7 +249,7 @@ async fn after_a_power_cut_at_any_stage_a_group_is_where_it_was() {
     filled(&engine, "t", 2, 9).await;
     let mut one = Transactor::start(&engine, "one").await;
     let mut two = Transactor::start(&engine, "two").await;
-    let mut pictures = Vec::new();
+    let mut crashed_disks = Vec::new();
     for stage in 0..9 {
         match stage {
             0 => plain(&engine, "g", 1).await,
@@ -264,16 +264,16 @@ async fn after_a_power_cut_at_any_stage_a_group_is_where_it_was() {
         }
         let now = stand(&engine, "g").await.expect("it is there");
         for plan in [CrashPlan::all_lost(), CrashPlan::all_kept(), CrashPlan::seeded(stage, 512)] {
-            pictures.push((stage, now.clone(), disk.crash(&plan)));
+            crashed_disks.push((stage, now.clone(), disk.crash(&plan)));
         }
     }
     let expected = [(0, 1), (4, 4), (5, 5), (8, 6)];
-    for (stage, now, disk) in pictures {
+    for (stage, now, disk) in crashed_disks {
         let last = expected.iter().rfind(|(at, _)| *at <= stage).expect("from the first on").1;
         assert_eq!(now[0], (0, last), "stage {stage}");
         let engine = open(&bench.with(disk));
         assert_eq!(stand(&engine, "g").await, Some(now.clone()), "stage {stage}");
-        // The producers come back: what they left open is aborted, and they go on.
+        // The producers restart: their open transactions are aborted, and they continue.
         let mut one = Transactor::start(&engine, "one").await;
         let mut two = Transactor::start(&engine, "two").await;
         assert_eq!(stand(&engine, "g").await, Some(now), "stage {stage}");
@@ -295,7 +295,7 @@ async fn a_power_cut_in_the_middle_of_a_commit_leaves_all_groups_with_it_or_none
         plain(&engine, of, 0).await;
     }
     let mut one = Transactor::start(&engine, "one").await;
-    let mut pictures = Vec::new();
+    let mut crashed_disks = Vec::new();
     for round in 1..20 {
         for of in &groups {
             one.add(of, &[(0, round)]).await;
@@ -305,7 +305,7 @@ async fn a_power_cut_in_the_middle_of_a_commit_leaves_all_groups_with_it_or_none
             one
         });
         for cut in 0.. {
-            pictures.push((round, ending.is_finished(), disk.crash(&CrashPlan::seeded(round * 1_000 + cut, 512))));
+            crashed_disks.push((round, ending.is_finished(), disk.crash(&CrashPlan::seeded(round * 1_000 + cut, 512))));
             if ending.is_finished() || cut == 20 {
                 break;
             }
@@ -314,7 +314,7 @@ async fn a_power_cut_in_the_middle_of_a_commit_leaves_all_groups_with_it_or_none
         one = ending.await.expect("it ends");
     }
     let mut in_the_middle = 0;
-    for (round, is_answered, disk) in pictures {
+    for (round, is_answered, disk) in crashed_disks {
         let engine = open(&bench.with(disk));
         until("whatever was decided is written", async || {
             engine.run_maintenance();

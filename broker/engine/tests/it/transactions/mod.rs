@@ -1,4 +1,4 @@
-//! Transactions in partitions and groups: what is stored, who sees what of it, and how far readers come.
+//! Transactions in partitions and groups: what is stored, and what readers see.
 
 mod coordinator;
 mod edges;
@@ -69,7 +69,7 @@ async fn read(engine: &Engine, topic: &str, from: StartPosition, isolation: Isol
     engine.fetch(&me(), &name(topic), p(0), request).await.expect("a read")
 }
 
-/// Values of all that one read of partition 0 from its start gives, where to go on, and the marks.
+/// Reads partition 0 once from its start. Returns the values, the next offset and the marks.
 async fn seen(engine: &Engine, topic: &str, isolation: Isolation) -> (Vec<String>, u64) {
     let fetched = read(engine, topic, StartPosition::Earliest, isolation).await;
     (texts(&fetched), fetched.next_offset.0)

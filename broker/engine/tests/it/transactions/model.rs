@@ -22,16 +22,16 @@ enum Step {
     Restart { clean: bool },
 }
 
-/// What lies at an offset.
+/// The entry at an offset.
 #[derive(Clone, Debug)]
 struct Entry {
     /// None: a marker.
     value: Option<String>,
-    /// Of which transaction it is.
+    /// The number of its transaction.
     of: Option<usize>,
 }
 
-/// Everything, the naive way.
+/// A naive model of the log.
 #[derive(Default)]
 struct Model {
     partitions: Vec<Vec<Entry>>,
@@ -48,7 +48,7 @@ impl Model {
             .unwrap_or(entries.len())
     }
 
-    /// Offsets and values of what counts from an offset on, and the bound.
+    /// The offsets and values of visible records from an offset on, and the bound of the read.
     fn counting(&self, partition: u32, from: usize, isolation: Isolation) -> (Vec<(u64, String)>, u64) {
         let entries = &self.partitions[partition as usize];
         let bound = if isolation == ReadCommitted { self.stable(partition) } else { entries.len() };
@@ -60,14 +60,14 @@ impl Model {
     }
 }
 
-/// A producer as its program knows it.
+/// The state of a producer's client.
 struct Program {
     producer: Producer,
     /// The transaction, its number, and the records that it has in each partition.
     open: Option<(TransactionHandle, usize, Vec<i32>)>,
 }
 
-struct Life {
+struct Scenario {
     bench: Bench,
     disk: levada_log::SimStorage,
     engine: Option<Engine>,
@@ -76,7 +76,7 @@ struct Life {
     count: usize,
 }
 
-impl Life {
+impl Scenario {
     async fn new(durability: &str) -> Self {
         let (bench, disk) = Bench::sim();
         let engine = bench.open();
@@ -180,7 +180,7 @@ impl Life {
         engine.end_transaction(&me(), transaction, outcome).await.expect("it has ended so");
     }
 
-    /// Reads from an offset to the end, in answers of some size.
+    /// Reads from an offset to the end, in responses of some size.
     async fn read(&self, partition: u32, from: usize, max_records: usize, max_bytes: usize, isolation: Isolation) {
         let (expected, bound) = self.model.counting(partition, from, isolation);
         let (mut next, mut found) = (from as u64, Vec::new());
@@ -225,15 +225,15 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn readers_see_what_all_that_was_stored_says(steps in steps(), page_cache in any::<bool>()) {
+    fn readers_see_the_same_records_as_in_the_model(steps in steps(), page_cache in any::<bool>()) {
         let runtime = runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
-            let mut life = Life::new(if page_cache { "page-cache" } else { "fsync" }).await;
+            let mut scenario = Scenario::new(if page_cache { "page-cache" } else { "fsync" }).await;
             for step in &steps {
-                life.step(step).await;
+                scenario.step(step).await;
             }
             for (partition, isolation) in [(0, ReadCommitted), (1, ReadCommitted), (0, ReadUncommitted)] {
-                life.read(partition, 0, 500, 1 << 20, isolation).await;
+                scenario.read(partition, 0, 500, 1 << 20, isolation).await;
             }
         });
     }

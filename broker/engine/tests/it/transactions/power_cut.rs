@@ -1,5 +1,5 @@
-//! The power goes while transactions are under way: what was answered as committed is there whole, what was aborted never
-//! is, and of the rest all or nothing.
+//! Power cuts during transactions. Acknowledged commits are complete, aborted transactions are invisible, and all
+//! others are atomic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,17 +17,17 @@ const PARTITIONS: u32 = 3;
 const PRODUCERS: usize = 4;
 const CUTS: u64 = 8;
 
-/// What the programs know.
+/// The outcomes that the producers know.
 #[derive(Clone, Default)]
-struct Known {
-    /// Whose commit was answered.
+struct KnownOutcomes {
+    /// Transactions whose commit was acknowledged.
     committed: BTreeSet<String>,
-    /// That were aborted, or are about to be.
+    /// Transactions that were aborted, or are about to be.
     aborted: BTreeSet<String>,
 }
 
 /// Runs one transaction after another, each with a record in every partition.
-async fn transact(engine: Engine, producer: usize, known: Arc<Mutex<Known>>, stop: Arc<AtomicBool>) {
+async fn transact(engine: Engine, producer: usize, known: Arc<Mutex<KnownOutcomes>>, stop: Arc<AtomicBool>) {
     let mut one = Transactor::start(&engine, &format!("p{producer}")).await;
     for round in 0.. {
         if stop.load(Ordering::Relaxed) {
@@ -47,34 +47,34 @@ async fn transact(engine: Engine, producer: usize, known: Arc<Mutex<Known>>, sto
     }
 }
 
-/// What power cuts leave of the disk at several moments, each with what was known before it.
-async fn pictures(durability: &str, seed: u64) -> (Bench, Vec<(Known, SimStorage)>) {
+/// Copies of the disk after power cuts at several moments, each with the outcomes known before it.
+async fn crashed_disks(durability: &str, seed: u64) -> (Bench, Vec<(KnownOutcomes, SimStorage)>) {
     let (bench, disk) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", PARTITIONS, &[("durability", json!(durability)), ("segment.bytes", json!(4_096))]).await;
-    let (known, stop): (Arc<Mutex<Known>>, Arc<AtomicBool>) = Default::default();
+    let (known, stop): (Arc<Mutex<KnownOutcomes>>, Arc<AtomicBool>) = Default::default();
     let mut producers = JoinSet::new();
     for producer in 0..PRODUCERS {
         producers.spawn(transact(engine.clone(), producer, known.clone(), stop.clone()));
     }
-    let mut pictures = Vec::new();
+    let mut crashed_disks = Vec::new();
     for cut in 0..CUTS {
         let goal = (cut as usize + 1) * 6;
         until("enough is committed", async || known.lock().committed.len() >= goal).await;
         let before = known.lock().clone();
         let plan = if cut == 0 { CrashPlan::all_lost() } else { CrashPlan::seeded(seed * CUTS + cut, 512) };
-        pictures.push((before, disk.crash(&plan)));
+        crashed_disks.push((before, disk.crash(&plan)));
     }
     stop.store(true, Ordering::Relaxed);
     producers.join_all().await;
-    (bench, pictures)
+    (bench, crashed_disks)
 }
 
 /// How many partitions have each transaction's record, once everything is decided.
 async fn found(bench: &Bench, disk: SimStorage) -> BTreeMap<String, u32> {
     let bench = bench.with(disk);
     let engine = bench.open();
-    // What nobody ends is ended by its time.
+    // Abandoned transactions time out.
     bench.clock.advance(61_000);
     until("everything is decided", async || {
         engine.run_maintenance();
@@ -92,20 +92,20 @@ async fn found(bench: &Bench, disk: SimStorage) -> BTreeMap<String, u32> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn transactions_are_whole_or_not_there_after_a_power_cut() {
+async fn transactions_are_atomic_after_a_power_cut() {
     // A longer soak: LEVADA_POWER_CUT_SEEDS=1000.
     let seeds = std::env::var("LEVADA_POWER_CUT_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1);
     for seed in 0..seeds {
         for durability in ["fsync", "page-cache"] {
-            let (bench, pictures) = pictures(durability, seed).await;
-            for (cut, (known, disk)) in pictures.into_iter().enumerate() {
+            let (bench, crashed_disks) = crashed_disks(durability, seed).await;
+            for (cut, (known, disk)) in crashed_disks.into_iter().enumerate() {
                 let found = found(&bench, disk).await;
                 let at = format!("{durability}, seed {seed}, cut {cut}: {found:?}");
                 for name in &known.committed {
                     assert_eq!(found.get(name), Some(&PARTITIONS), "{name} was committed; {at}");
                 }
                 assert!(known.aborted.iter().all(|name| !found.contains_key(name)), "{:?}; {at}", known.aborted);
-                // What was stored and not yet ended is as safe as the topic promises, and here that is not at all.
+                // Records of open transactions have the durability of their topic, which here is none.
                 if durability == "fsync" {
                     assert!(found.values().all(|count| *count == PARTITIONS), "in part: {at}");
                 }

@@ -1,4 +1,4 @@
-//! Records on their way into a transaction, and its ends.
+//! Producing records in a transaction, and ending it.
 
 use bytes::BytesMut;
 use levada_engine::{
@@ -37,7 +37,7 @@ async fn send_built(
 }
 
 #[tokio::test]
-async fn what_is_committed_is_seen_whole_and_what_is_aborted_never() {
+async fn committed_records_are_all_visible_and_aborted_ones_never() {
     for durability in ["fsync", "page-cache"] {
         let (bench, _) = Bench::sim();
         let engine = bench.open();
@@ -67,7 +67,7 @@ async fn what_is_committed_is_seen_whole_and_what_is_aborted_never() {
 }
 
 #[tokio::test]
-async fn a_retry_with_its_sequence_is_recognised_and_sequences_begin_anew_with_each_transaction() {
+async fn a_retry_with_its_sequence_is_recognised_and_sequences_begin_again_with_each_transaction() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -75,7 +75,7 @@ async fn a_retry_with_its_sequence_is_recognised_and_sequences_begin_anew_with_e
     assert_eq!(offsets(&one.send_at("t", 0, vec![to(0, "a"), to(0, "b")]).await), [0, 1]);
     let again = one.send_at("t", 0, vec![to(0, "a"), to(0, "b")]).await;
     assert_eq!((offsets(&again), again.duplicate), (vec![0, 1], true));
-    // One that the partition numbers takes the next.
+    // A request without a sequence gets the next one.
     one.send("t", vec![to(0, "c")]).await;
     assert!(one.send_at("t", 2, vec![to(0, "c")]).await.duplicate);
     assert!(!one.send_at("t", 3, vec![to(0, "d")]).await.duplicate);
@@ -108,7 +108,7 @@ async fn a_request_may_go_to_any_partitions_and_counts_in_each() {
     assert_eq!(engine.stats().appended_records - appended_elsewhere(&engine), 60, "markers are no records");
 }
 
-/// Records in the broker's own topics.
+/// Records in internal topics.
 fn appended_elsewhere(engine: &Engine) -> u64 {
     let topics = engine.list_topics(&me(), None, 100).expect("a page").topics;
     let own = topics.iter().filter(|topic| topic.internal).flat_map(|topic| &topic.partitions);
@@ -116,7 +116,7 @@ fn appended_elsewhere(engine: &Engine) -> u64 {
 }
 
 #[tokio::test]
-async fn a_request_that_names_a_sequence_names_one_partition_and_none_goes_without_an_answer() {
+async fn a_request_with_a_sequence_needs_one_partition_and_all_requests_need_acks() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
@@ -146,7 +146,7 @@ async fn a_request_that_names_a_sequence_names_one_partition_and_none_goes_witho
 }
 
 #[tokio::test]
-async fn built_batches_are_taken_with_their_own_transaction_alone() {
+async fn built_batches_are_accepted_only_in_their_own_transaction() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -188,7 +188,7 @@ async fn built_batches_are_taken_with_their_own_transaction_alone() {
 }
 
 #[tokio::test]
-async fn what_comes_after_the_end_is_refused_and_the_next_transaction_is_not_touched() {
+async fn records_after_the_end_are_rejected_and_the_next_transaction_is_unchanged() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -212,7 +212,7 @@ async fn what_comes_after_the_end_is_refused_and_the_next_transaction_is_not_tou
 }
 
 #[tokio::test]
-async fn an_expected_offset_holds_in_a_transaction_too() {
+async fn an_expected_offset_is_checked_in_a_transaction_too() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -232,7 +232,7 @@ async fn an_expected_offset_holds_in_a_transaction_too() {
 }
 
 #[tokio::test]
-async fn the_brokers_time_is_that_of_records_and_markers_alike() {
+async fn records_and_markers_both_get_the_brokers_time() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     let config = [("message.timestamp.type", json!("LogAppendTime")), ("cleanup.policy", json!("compact"))];
@@ -256,7 +256,7 @@ async fn the_brokers_time_is_that_of_records_and_markers_alike() {
 }
 
 #[tokio::test]
-async fn a_partition_that_retires_takes_the_ends_of_its_transactions() {
+async fn a_retiring_partition_accepts_the_markers_of_its_transactions() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[("retention.ms", json!(1_000))]).await;
@@ -282,7 +282,7 @@ async fn a_partition_that_retires_takes_the_ends_of_its_transactions() {
         engine.run_maintenance();
     }
     assert_eq!(engine.describe_topic(&me(), &name("t")).expect("there").partitions.len(), 1, "it is empty and gone");
-    // One that has nowhere to go any more ends all the same.
+    // A transaction whose partition is gone still ends.
     engine
         .alter_topic(&me(), &name("t"), AlterTopic { partitions: Some(2), ..AlterTopic::default() })
         .await
@@ -315,7 +315,7 @@ async fn an_idempotent_producer_continues_after_it_was_idle_and_after_its_record
             (offsets(&produced), produced.duplicate)
         };
         assert_eq!(send(0..7).await, ((0..7).collect(), false));
-        // Idle for longer than producers are remembered; and then not so long, with all its records gone.
+        // The producer is idle beyond its expiration. Then it is idle for a shorter time, with all its records deleted.
         if is_deleted {
             bench.clock.advance(30_000);
             (0..2).for_each(|_| engine.run_maintenance());

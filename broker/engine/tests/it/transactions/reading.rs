@@ -1,4 +1,4 @@
-//! How far readers come, what they find on the way, and what they wait for.
+//! Reads of transactions: their bounds, their records, and their waits.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ async fn step(reader: &mut TopicReader, max_records: usize, wait: Duration) -> V
     reader.next(max_records, 1 << 20, wait).await.expect("a step").iter().flat_map(texts).collect()
 }
 
-/// All that a member of a new group gets, fetch by fetch until it is caught up, and where it stands then.
+/// The records that a member of a new group fetches until it has caught up, and its position then.
 async fn group_reads(engine: &Engine, group: &str, max_records: usize) -> (Vec<String>, u64) {
     let group = GroupName::new(group).expect("a group");
     let join = JoinGroup {
@@ -90,7 +90,7 @@ async fn every_reader_reaches_the_end_after_markers_and_aborted_records() {
 }
 
 #[tokio::test]
-async fn who_wants_batches_as_they_are_stored_gets_markers_that_stand_alone_too() {
+async fn a_reader_of_stored_batches_also_gets_markers_without_records() {
     let (bench, _) = Bench::sim();
     let mut engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -105,7 +105,7 @@ async fn who_wants_batches_as_they_are_stored_gets_markers_that_stand_alone_too(
             engine = open(&bench);
         }
         for (isolation, stored) in [(ReadUncommitted, vec![0, 1, 2, 3]), (ReadCommitted, vec![0, 1, 3])] {
-            // All in one read, or as little as comes at once, from each offset that there is.
+            // From each offset, in one read or in the smallest possible reads.
             for max_bytes in [1 << 20, 1] {
                 for first in 0..4 {
                     let (mut next, mut got) = (first, Vec::new());
@@ -126,7 +126,7 @@ async fn who_wants_batches_as_they_are_stored_gets_markers_that_stand_alone_too(
 }
 
 #[tokio::test]
-async fn readers_that_wait_behind_what_is_stable_wake_when_it_is_committed() {
+async fn readers_waiting_beyond_the_last_stable_offset_wake_with_the_commit() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -137,7 +137,7 @@ async fn readers_that_wait_behind_what_is_stable_wake_when_it_is_committed() {
     for isolation in [ReadCommitted, ReadUncommitted] {
         let mut topic = reader(&engine, StartPosition::Latest, isolation).await;
         let partition = engine.clone();
-        // Both are beyond what is committed, and neither is beyond the end.
+        // Both are beyond the last stable offset, and neither is beyond the end.
         let request = FetchRequest { wait: LONG, isolation, ..read_from(StartPosition::Offset(Offset(1))) };
         readers.push((
             tokio::spawn(async move {
@@ -150,7 +150,7 @@ async fn readers_that_wait_behind_what_is_stable_wake_when_it_is_committed() {
     for _ in 0..10 {
         tokio::task::yield_now().await;
     }
-    // What is aborted wakes nobody who would see it.
+    // An abort wakes no reader with aborted records.
     two.send("t", vec![to(0, "x")]).await;
     two.end(ABORT).await;
     one.send("t", vec![to(0, "b")]).await;
@@ -168,7 +168,7 @@ async fn readers_that_wait_behind_what_is_stable_wake_when_it_is_committed() {
 }
 
 #[tokio::test]
-async fn places_are_told_by_what_the_reader_may_see() {
+async fn positions_depend_on_the_isolation() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -209,7 +209,7 @@ async fn first_offset_and_texts(
 }
 
 #[tokio::test]
-async fn a_time_leads_to_a_record_that_counts() {
+async fn a_time_leads_to_a_visible_record() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -240,7 +240,7 @@ fn record_at(time: i64, value: &str) -> levada_engine::ProduceRecord {
 }
 
 #[tokio::test]
-async fn limits_count_only_what_counts() {
+async fn limits_count_only_visible_records() {
     let (bench, _) = Bench::sim();
     let mut engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -292,7 +292,7 @@ async fn limits_count_only_what_counts() {
 }
 
 #[tokio::test]
-async fn a_long_stretch_that_does_not_count_is_passed_in_bounded_steps_that_say_how_far_they_came() {
+async fn a_long_invisible_range_is_skipped_in_bounded_steps_that_return_their_position() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -331,7 +331,7 @@ async fn fetch_one_batch(engine: &levada_engine::Engine, from: u64, wait: Durati
 }
 
 #[tokio::test]
-async fn batches_come_without_aborted_ones_with_markers_and_with_what_was_aborted() {
+async fn stored_batches_omit_aborted_ones_and_include_markers_and_the_aborted_transactions() {
     let (bench, _) = Bench::sim();
     let mut engine = bench.open();
     create(&engine, "t", 1, &[]).await;

@@ -1,4 +1,4 @@
-//! How far a partition is stable, whatever happens to its log.
+//! The last stable offset of a partition after power cuts, retention, truncation and compaction.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use super::*;
 use crate::support::{Bench, LONG, all, create, produce, record, set, to};
 
 #[tokio::test]
-async fn what_was_committed_outlives_a_power_cut_in_every_topic_and_nothing_else_is_seen_after_it() {
+async fn committed_records_survive_a_power_cut_in_every_topic_and_no_others_become_visible() {
     for durability in ["fsync", "page-cache"] {
         for (plan, is_kept) in [(CrashPlan::all_lost(), false), (CrashPlan::all_kept(), true)] {
             let (bench, disk) = Bench::sim();
@@ -33,7 +33,7 @@ async fn what_was_committed_outlives_a_power_cut_in_every_topic_and_nothing_else
             let engine = bench.open();
             assert_eq!(seen(&engine, "t", ReadCommitted).await, (owned(&["a"]), 4), "{durability}, {plan:?}");
             assert_eq!(marks(&engine, "t"), (0, 4, if is_there { 5 } else { 4 }));
-            // And it ends.
+            // The transaction can still end.
             engine.end_transaction(&me(), open, COMMIT).await.expect("it ends");
             let found = if is_there { owned(&["a", "open"]) } else { owned(&["a"]) };
             assert_eq!(seen(&engine, "t", ReadCommitted).await.0, found);
@@ -42,7 +42,7 @@ async fn what_was_committed_outlives_a_power_cut_in_every_topic_and_nothing_else
 }
 
 #[tokio::test]
-async fn retention_leaves_what_is_not_decided_and_truncation_goes_beyond_it() {
+async fn retention_keeps_open_transactions_and_truncation_removes_them() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("retention.ms", json!(1_000)), ("segment.ms", json!(1))]).await;
@@ -88,7 +88,7 @@ async fn a_topic_that_is_compacted_shows_the_newest_committed_record_of_each_key
             good.end(COMMIT).await;
             bad.end(ABORT).await;
         }
-        // The readers stand in the middle, in memory, when it is taken from under them.
+        // The readers are in the middle of the cached records when these are compacted.
         let (stable, before) = (marks(&engine, "t").1, all(&engine, "t", 0, 0).await);
         open.send("t", vec![record("a", "open")]).await;
         engine.compact_topic(&me(), &name("t"), LONG, false).await.expect("compacted");
@@ -137,7 +137,7 @@ async fn a_topic_that_begins_to_sync_is_as_stable_as_before() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn whoever_looks_at_any_time_sees_marks_in_order_that_never_go_back_and_transactions_whole() {
+async fn concurrent_readers_see_ordered_monotonic_marks_and_whole_transactions() {
     const ROUNDS: usize = 60;
     for durability in ["fsync", "page-cache"] {
         let (bench, _) = Bench::sim();
@@ -153,7 +153,7 @@ async fn whoever_looks_at_any_time_sees_marks_in_order_that_never_go_back_and_tr
                     let now = marks(&engine, "t");
                     assert!(last.0 <= now.0 && last.1 <= now.1 && last.2 <= now.2, "{last:?}, then {now:?}");
                     last = now;
-                    // Each transaction has three records of one name, and what is stable has all three.
+                    // Each transaction has three records of one name, and a stable one has all three.
                     let mut counts = std::collections::BTreeMap::new();
                     let stable = Offset(now.1);
                     let found = all(&engine, "t", 0, 0).await;

@@ -1,5 +1,5 @@
-//! Members that take up partitions whose offsets lie in a transaction that is open (KIP-447): nothing is read that the
-//! transaction may have processed, until it has ended, and nobody waits longer than that.
+//! Members that get partitions whose offsets are in an open transaction (KIP-447). They wait until the transaction has
+//! ended, and no longer, so they read no record that it has processed.
 
 use levada_engine::{GroupFetch, JoinGroup};
 use levada_log::CrashPlan;
@@ -51,7 +51,7 @@ async fn scene(bench: &Bench, loss: Loss) -> Scene {
     let lost = match loss {
         Loss::Rebalance => {
             let mut revoked = Vec::new();
-            until("A is told what it loses", async || {
+            until("A is notified of the revocation", async || {
                 revoked = a.fetch().await.membership.revoked;
                 !revoked.is_empty()
             })
@@ -80,7 +80,7 @@ fn waiting(mut member: Member) -> JoinHandle<Member> {
     })
 }
 
-/// Lets everything run that can.
+/// Lets all ready tasks run.
 async fn idle() {
     for _ in 0..100 {
         tokio::task::yield_now().await;
@@ -88,7 +88,7 @@ async fn idle() {
 }
 
 impl Scene {
-    /// B is shown that it holds the partition, and no place in it.
+    /// Asserts that B owns the partition but has no position in it.
     async fn shut_out(&mut self) {
         for _ in 0..2 {
             let fetched = self.b.fetch().await;
@@ -97,7 +97,7 @@ impl Scene {
         }
     }
 
-    /// B processes what it has got in T2. What counts then is each record of the partition once.
+    /// B processes its records in T2. Then each record of the partition is committed once.
     async fn each_counts_once(mut self, first: u64) {
         let expected: Vec<_> = (0..5).map(|n| format!("t/{}/{n}", self.lost)).collect();
         assert_eq!(got(&self.b), expected[first as usize..], "B begins at what is committed");
@@ -110,7 +110,7 @@ impl Scene {
 }
 
 #[tokio::test]
-async fn what_a_transaction_has_processed_is_not_processed_again_by_the_next_holder() {
+async fn the_next_owner_does_not_repeat_the_records_of_a_transaction() {
     for loss in [Loss::Left, Loss::SessionEnded, Loss::Rebalance] {
         let (bench, _) = Bench::sim();
         let mut scene = scene(&bench, loss).await;
@@ -126,7 +126,7 @@ async fn what_a_transaction_has_processed_is_not_processed_again_by_the_next_hol
 }
 
 #[tokio::test]
-async fn after_an_abort_by_time_the_next_holder_begins_at_the_stable_offset() {
+async fn after_a_timeout_the_next_owner_begins_at_the_stable_offset() {
     for loss in [Loss::Left, Loss::Rebalance] {
         let (bench, _) = Bench::sim();
         let mut scene = scene(&bench, loss).await;
@@ -143,7 +143,7 @@ async fn after_an_abort_by_time_the_next_holder_begins_at_the_stable_offset() {
 }
 
 #[tokio::test]
-async fn an_end_between_two_fetches_is_told_at_once() {
+async fn an_end_between_two_fetches_is_reported_at_once() {
     for (outcome, first) in [(COMMIT, 3), (ABORT, 0)] {
         let (bench, _) = Bench::sim();
         let mut scene = scene(&bench, Loss::Left).await;
@@ -155,7 +155,7 @@ async fn an_end_between_two_fetches_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn the_wait_goes_on_over_a_restart_and_a_power_cut() {
+async fn the_wait_continues_over_a_restart_and_a_power_cut() {
     for (outcome, first) in [(COMMIT, 3), (ABORT, 0)] {
         for plan in [None, Some(CrashPlan::all_lost()), Some(CrashPlan::all_kept())] {
             let (bench, disk) = Bench::sim();
@@ -189,7 +189,7 @@ async fn the_wait_goes_on_over_a_restart_and_a_power_cut() {
 }
 
 #[tokio::test]
-async fn a_member_reads_on_behind_its_own_pending_offsets() {
+async fn a_member_continues_after_its_own_pending_offsets() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     filled(&engine, "t", 1, 5).await;
@@ -206,7 +206,7 @@ async fn a_member_reads_on_behind_its_own_pending_offsets() {
     fill(&engine, "t", 1, 5..6).await;
     let mut a = waits.await.expect("it ends");
     assert_eq!(got(&a), (0..6).map(|n| format!("t/0/{n}")).collect::<Vec<_>>());
-    // Without its cursor nothing says that it was this member.
+    // Without the cursor, the broker cannot know that the offsets are this member's.
     a.cursor = None;
     assert!(a.fetch().await.cursor.positions.is_empty());
     one.end(COMMIT).await;
@@ -245,7 +245,7 @@ async fn other_partitions_are_read_meanwhile() {
 }
 
 #[tokio::test]
-async fn a_partition_that_comes_undecided_during_a_wait_is_told() {
+async fn an_undecided_partition_assigned_during_a_wait_is_reported() {
     let (bench, _) = Bench::sim();
     let mut scene = scene(&bench, Loss::Rebalance).await;
     scene.b.fetch().await;
@@ -263,13 +263,13 @@ async fn a_partition_that_comes_undecided_during_a_wait_is_told() {
     idle().await;
     assert!(!waits.is_finished());
     scene.engine.leave_group(&me(), &group("g"), &scene.a.id).await.expect("it leaves");
-    let b = waits.await.expect("it is told");
+    let b = waits.await.expect("it is reported");
     assert_eq!(b.holds().await.len(), 2);
     assert_eq!(b.cursor.as_ref().expect("a cursor").positions.len(), 1, "it has no place there yet");
 }
 
 #[tokio::test]
-async fn a_topic_that_is_deleted_and_the_holders_own_word_end_the_wait() {
+async fn a_topic_deletion_and_a_commit_of_the_owner_end_the_wait() {
     let (bench, _) = Bench::sim();
     let mut scene = scene(&bench, Loss::Left).await;
     scene.shut_out().await;
@@ -293,7 +293,7 @@ async fn a_topic_that_is_deleted_and_the_holders_own_word_end_the_wait() {
         waits.is_finished()
     })
     .await;
-    let b = waits.await.expect("it is told");
+    let b = waits.await.expect("it is reported");
     assert!(b.holds().await.is_empty());
     scene.one.end(COMMIT).await;
     assert_eq!(stand(&scene.engine, "g").await, Some(vec![]));

@@ -19,9 +19,9 @@ fn all_native_assignors_pass_the_conformance_suite() {
 }
 
 /// The range assignor with an error in its result.
-struct Spoilt(fn(&AssignorInput, &mut Assignment));
+struct FaultyAssignor(fn(&AssignorInput, &mut Assignment));
 
-impl Assignor for Spoilt {
+impl Assignor for FaultyAssignor {
     fn name(&self) -> &str {
         "spoilt"
     }
@@ -45,7 +45,7 @@ fn the_suite_finds_wrong_assignors() {
         },
     ];
     for (i, spoil) in spoils.into_iter().enumerate() {
-        let suite = std::panic::catch_unwind(|| conformance::assignor(&Spoilt(spoil)));
+        let suite = std::panic::catch_unwind(|| conformance::assignor(&FaultyAssignor(spoil)));
         assert!(suite.is_err(), "spoil {i} was not found");
     }
 }

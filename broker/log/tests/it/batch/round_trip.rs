@@ -83,7 +83,7 @@ proptest! {
         let mut batch = build(NewBatch { compression, ..NewBatch::default() }, &records);
         batch.set_append_time(Timestamp(now));
         let batch = batch.stamp(Offset(3), LeaderEpoch(1));
-        prop_assert_eq!(&parse(batch.bytes()).expect("the CRC was computed anew"), &batch);
+        prop_assert_eq!(&parse(batch.bytes()).expect("the CRC was computed again"), &batch);
         prop_assert_eq!(batch.header().timestamp_type(), TimestampType::LogAppendTime);
         prop_assert_eq!(batch.header().compression(), compression);
         let read = read(&batch);

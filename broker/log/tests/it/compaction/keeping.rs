@@ -119,7 +119,7 @@ fn what_is_not_compacted_says_why() {
     let state = |log: &PartitionLog, now: i64, bound: u64| {
         log.reader().compaction_state(Timestamp(now), Offset(bound)).expect("reads").expect("is compacted")
     };
-    let told = |log: &PartitionLog, now: i64, bound: u64| -> Vec<(u64, u64, UncompactedReason)> {
+    let reported = |log: &PartitionLog, now: i64, bound: u64| -> Vec<(u64, u64, UncompactedReason)> {
         state(log, now, bound).uncompacted.iter().map(|part| (part.from.0, part.to.0, part.reason)).collect()
     };
     for now in [10, 20, 30] {
@@ -127,15 +127,15 @@ fn what_is_not_compacted_says_why() {
         roll(&mut log);
     }
     put(&mut log, "k", Some("value"), 40);
-    assert_eq!(told(&log, 40, 4), [(0, 3, UncompactedReason::Due), (3, 4, UncompactedReason::Active)]);
+    assert_eq!(reported(&log, 40, 4), [(0, 3, UncompactedReason::Due), (3, 4, UncompactedReason::Active)]);
     assert_eq!(
-        told(&log, 40, 2),
+        reported(&log, 40, 2),
         [(0, 2, UncompactedReason::Due), (2, 3, UncompactedReason::Bound), (3, 4, UncompactedReason::Active)]
     );
     let lazy = CompactionOptions { min_compaction_lag_ms: 15, min_cleanable_dirty_ratio: 1.0, ..compaction() };
     log.set_options(LogOptions { compaction: Some(lazy), ..options() });
     assert_eq!(
-        told(&log, 40, 4),
+        reported(&log, 40, 4),
         [(0, 2, UncompactedReason::Ratio), (2, 3, UncompactedReason::Lag), (3, 4, UncompactedReason::Active)]
     );
     assert!(log.plan_compaction(Timestamp(40), Offset(4), false).expect("plans").is_none());
@@ -148,7 +148,7 @@ fn what_is_not_compacted_says_why() {
     assert!(log.plan_compaction(Timestamp(141), Offset(4), true).expect("plans").is_none());
     let compacted = plan.run(&AtomicBool::new(false)).expect("runs");
     log.install_compacted(compacted).expect("installs").expect("is current");
-    assert_eq!((offsets(&log, 0), told(&log, 141, 4)), (vec![3], vec![]));
+    assert_eq!((offsets(&log, 0), reported(&log, 141, 4)), (vec![3], vec![]));
     log.set_options(LogOptions { compaction: None, ..options() });
     assert_eq!(log.reader().compaction_state(Timestamp(141), Offset(4)).expect("reads"), None);
     assert!(log.plan_compaction(Timestamp(141), Offset(4), true).expect("plans").is_none());

@@ -61,7 +61,7 @@ fn damage_below_the_log_start_stops_no_pass() {
 }
 
 #[test]
-fn an_accepted_loss_lets_the_pass_go_on_and_leaves_a_marked_gap() {
+fn an_accepted_loss_lets_the_pass_continue_and_leaves_a_marked_gap() {
     let disk = disk();
     let mut log = updated(&disk);
     let damaged = damage(&disk);

@@ -43,7 +43,7 @@ struct ModelBatch {
     horizon: Option<i64>,
 }
 
-struct Life {
+struct Scenario {
     disk: SimStorage,
     log: PartitionLog,
     model: Vec<ModelBatch>,
@@ -52,7 +52,7 @@ struct Life {
     now: i64,
 }
 
-impl Life {
+impl Scenario {
     fn new() -> Self {
         let disk = disk();
         let log = open(&disk, options());
@@ -227,7 +227,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #[test]
     fn of_each_key_the_newest_record_stays_where_it_was_and_nothing_else_changes(steps in steps()) {
-        let mut life = Life::new();
+        let mut life = Scenario::new();
         for step in &steps {
             life.step(step);
             life.agree(&life.log);

@@ -20,7 +20,7 @@ fn stored(appended: &Appended) -> Offset {
 }
 
 #[test]
-fn repeats_of_emptied_batches_are_known_without_a_snapshot_and_their_epoch_goes_on() {
+fn repeats_of_emptied_batches_are_known_without_a_snapshot_and_their_epoch_continues() {
     let disk = disk();
     let mut log = open(&disk, options());
     let (producer, key) = (ProducerId(3), derived_producer_id(99));

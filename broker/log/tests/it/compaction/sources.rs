@@ -46,7 +46,7 @@ fn a_flipped_bit_in_a_source_stops_the_pass_and_changes_nothing_until_it_is_mend
 }
 
 #[test]
-fn a_pass_that_is_told_to_stop_leaves_nothing_behind() {
+fn a_stopped_pass_leaves_no_files() {
     let disk = disk();
     let mut log = updated(&disk);
     let plan = log.plan_compaction(Timestamp(10), Offset(100), true).expect("plans").expect("there is something");
@@ -156,7 +156,7 @@ fn retention_removes_whole_segments_only_where_it_holds_and_by_the_time_of_their
 }
 
 #[test]
-fn a_reader_in_the_middle_of_a_segment_goes_on_over_the_swap() {
+fn a_reader_in_the_middle_of_a_segment_continues_over_the_swap() {
     let dir = tempfile::tempdir().expect("a directory");
     let open = || {
         PartitionLog::open(Arc::new(DiskStorage), dir.path(), crate::IDENTITY, options(), Timestamp(0), false)

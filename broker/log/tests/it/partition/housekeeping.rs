@@ -123,7 +123,7 @@ fn truncation_from_the_front_holds_at_once_within_a_segment_and_after_a_restart(
 }
 
 #[test]
-fn a_reader_goes_on_undisturbed_while_the_writer_appends_and_retention_removes() {
+fn a_reader_continues_undisturbed_while_the_writer_appends_and_retention_removes() {
     let dir = tempfile::tempdir().expect("a directory");
     let settings = LogOptions { segment_bytes: 4096, retention_bytes: Some(40_000), ..options() };
     let (mut log, _) = open(&dir.path().join("p"), settings);

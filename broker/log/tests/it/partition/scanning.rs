@@ -194,7 +194,7 @@ fn a_batch_in_the_value_of_a_damaged_record_is_none_of_the_log() {
 }
 
 #[test]
-fn zeros_are_told_from_damage_and_only_the_newest_segment_may_have_more_to_come() {
+fn zeros_are_distinguished_from_damage_and_only_the_newest_segment_may_grow() {
     let dir = TempDir::new().expect("a directory");
     let batches = stored(dir.path());
     let files = segment_files(dir.path()).expect("lists");

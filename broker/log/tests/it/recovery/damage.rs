@@ -26,10 +26,10 @@ pub(super) fn left(left: Left) -> (SimStorage, Model) {
     let disk = disk(512);
     let (log, _) = open(&disk, options(), false, PlantedFaults::default()).expect("opens");
     let mut runner = Runner::new(log);
-    let sources = [Source::Nobody, Source::Producer(1), Source::Key(5), Source::Producer(2), Source::Producer(1)];
+    let sources = [Source::NoProducer, Source::Producer(1), Source::Key(5), Source::Producer(2), Source::Producer(1)];
     for (number, source) in sources.iter().cycle().take(15).enumerate() {
         // A key is used once.
-        let source = if number > 5 && *source == Source::Key(5) { Source::Nobody } else { *source };
+        let source = if number > 5 && *source == Source::Key(5) { Source::NoProducer } else { *source };
         runner.run(&[Stage { source, records: 1 + number % 3, value_bytes: 70 }, Write, Sync, PrepareAhead]);
         match number {
             4 => runner.run(&[NextEpoch]),
@@ -251,7 +251,7 @@ fn damage_that_a_reader_met_is_remembered_once_and_forgotten_with_its_records() 
 }
 
 #[test]
-fn a_flipped_bit_beyond_the_recovery_point_ends_the_log_there_and_it_goes_on() {
+fn a_flipped_bit_beyond_the_recovery_point_ends_the_log_there_and_it_continues() {
     let disk = disk(512);
     let (log, _) = open(&disk, options(), false, PlantedFaults::default()).expect("opens");
     let mut runner = Runner::new(log);

@@ -26,7 +26,7 @@ pub(super) struct Plant {
 
 /// How much was tried.
 #[derive(Debug, Default)]
-pub(super) struct Tried {
+pub(super) struct CrashCounts {
     cuts: u64,
     crashes: u64,
     pending_most: usize,
@@ -71,8 +71,8 @@ pub(super) fn every_cut(
     plant: Plant,
     block_bytes: usize,
     exhaustive_max: usize,
-) -> Result<Tried, String> {
-    let mut tried = Tried::default();
+) -> Result<CrashCounts, String> {
+    let mut tried = CrashCounts::default();
     for changes in 0.. {
         let (disk, model) = cut_after(changes, trace, plant, block_bytes);
         tried.cuts += 1;
@@ -186,7 +186,7 @@ fn a_recovery_that_is_cut_itself_loses_nothing() {
 
 #[test]
 fn a_tail_that_was_cut_off_never_comes_back() {
-    let one = |value_bytes| Operation::Stage { source: Source::Nobody, records: 1, value_bytes };
+    let one = |value_bytes| Operation::Stage { source: Source::NoProducer, records: 1, value_bytes };
     let probe = disk(512);
     let mut runner = Runner::new(open(&probe, options(), false, PlantedFaults::default()).expect("opens").0);
     runner.run(&[one(40)]);

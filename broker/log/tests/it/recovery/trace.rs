@@ -12,7 +12,7 @@ use super::options;
 /// The producer of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
-    Nobody,
+    NoProducer,
     /// An idempotent producer with this id; its sequences continue by themselves.
     Producer(i64),
     /// An idempotency key.
@@ -153,7 +153,7 @@ impl Runner {
 
     fn build(&self, source: Source, records: usize, value_bytes: usize) -> BatchBuf {
         let producer = match source {
-            Source::Nobody => None,
+            Source::NoProducer => None,
             Source::Producer(id) => {
                 let id = ProducerId(id);
                 Some((id, ProducerEpoch(0), self.model.next_sequence(id)))
@@ -186,7 +186,7 @@ pub(super) fn build(
 pub(super) fn full() -> Vec<Operation> {
     use Operation::{Maintain, NextEpoch, PrepareAhead, Retain, Stage, Sync, Truncate, Write};
     let of = |source, records| Stage { source, records, value_bytes: 60 };
-    let (nobody, one, two, key) = (Source::Nobody, Source::Producer(1), Source::Producer(2), Source::Key(9));
+    let (nobody, one, two, key) = (Source::NoProducer, Source::Producer(1), Source::Producer(2), Source::Key(9));
     let mut trace = Vec::new();
     // One by one, as a lone client: zeros are written ahead of the third.
     for source in [nobody, one, key, one] {
@@ -220,7 +220,7 @@ pub(super) fn random(seed: u64, length: usize) -> Vec<Operation> {
         let value_bytes = usize::try_from(below(200)).expect("small");
         trace.push(match below(24) {
             0..=6 => Stage { source: Source::Producer(i64::try_from(below(3)).expect("small")), records, value_bytes },
-            7..=8 => Stage { source: Source::Nobody, records, value_bytes },
+            7..=8 => Stage { source: Source::NoProducer, records, value_bytes },
             9 => {
                 keys += 1;
                 Stage { source: Source::Key(keys), records, value_bytes }

@@ -118,7 +118,7 @@ fn a_cover_that_begins_before_the_end_of_the_log_is_stored_from_there_on() {
 }
 
 #[test]
-fn the_end_of_each_epoch_is_known_also_of_those_that_only_the_batches_tell() {
+fn the_end_of_each_epoch_is_known_even_if_only_batches_record_it() {
     let disk = disk();
     let mut log = open(&disk);
     assert_eq!(
@@ -163,7 +163,7 @@ fn the_high_watermark_is_known_after_a_restart_and_what_is_stable_below_the_end_
 }
 
 #[test]
-fn a_compaction_keeps_tombstones_from_a_limit_on_and_tells_which_it_has_removed() {
+fn a_compaction_keeps_tombstones_from_a_limit_on_and_reports_the_removed_ones() {
     let disk = disk();
     let mut log = open(&disk);
     for key in ["a", "b", "c"] {

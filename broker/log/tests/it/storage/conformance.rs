@@ -120,7 +120,7 @@ fn a_rename_replaces_its_target() {
 }
 
 #[test]
-fn a_removed_file_is_still_readable_by_who_has_it_open() {
+fn a_removed_file_is_still_readable_through_an_open_handle() {
     each(|storage, dir| {
         let path = dir.join("f");
         let file = storage.open(&path).expect("created");

@@ -20,7 +20,7 @@ fn write(file: &dyn File, bytes: &[u8], position: u64) -> std::io::Result<()> {
 }
 
 #[test]
-fn after_so_many_changes_every_change_fails_and_reads_go_on() {
+fn after_this_number_of_changes_every_change_fails_and_reads_continue() {
     let (disk, file) = disk();
     disk.fail_after(2);
     write(&*file, b"a", 0).expect("the first");
@@ -66,7 +66,7 @@ fn a_sync_that_is_retried_after_a_failure_returns_ok_and_loses_the_bytes() {
 }
 
 #[test]
-fn reads_fail_when_told_to() {
+fn reads_fail_on_request() {
     let (disk, file) = disk();
     disk.fail_reads(true);
     assert_eq!(file.read_at(&mut [0], 0).expect_err("failing").raw_os_error(), EIO);

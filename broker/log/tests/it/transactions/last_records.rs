@@ -28,14 +28,14 @@ fn events() -> impl Strategy<Value = Event> {
 }
 
 /// Three producers of transactions, and others.
-struct Life {
+struct Scenario {
     log: PartitionLog,
     epochs: [i16; 3],
     sequences: [i32; 3],
     next_key: u32,
 }
 
-impl Life {
+impl Scenario {
     fn apply(&mut self, event: &Event) {
         // Few keys, so that a compaction takes some of a batch, all of it, or nothing.
         let mut keys = |count: usize| -> Vec<String> {
@@ -97,7 +97,7 @@ proptest! {
 
     #[test]
     fn the_last_records_are_counted_as_readers_get_them(events in prop::collection::vec(events(), 1..50)) {
-        let mut life = Life { log: open(&disk()), epochs: [0; 3], sequences: [0; 3], next_key: 0 };
+        let mut life = Scenario { log: open(&disk()), epochs: [0; 3], sequences: [0; 3], next_key: 0 };
         events.iter().for_each(|event| life.apply(event));
         let marks = life.log.marks();
         for (is_committed, bound) in [(true, marks.last_stable), (false, marks.log_end)] {

@@ -48,7 +48,7 @@ enum Step {
     },
 }
 
-struct Life {
+struct Scenario {
     disk: SimStorage,
     log: PartitionLog,
     history: History,
@@ -57,7 +57,7 @@ struct Life {
     is_bare: bool,
 }
 
-impl Life {
+impl Scenario {
     fn new() -> Self {
         let disk = disk();
         let log = open(&disk);
@@ -262,7 +262,7 @@ fn all(log: &PartitionLog) -> Vec<Batch> {
 proptest! {
     #[test]
     fn a_log_with_transactions_is_what_all_its_batches_say(steps in steps()) {
-        let mut life = Life::new();
+        let mut life = Scenario::new();
         let mut stable = Offset(0);
         for (place, step) in steps.iter().enumerate() {
             let done = life.step(step).and_then(|()| life.agrees());

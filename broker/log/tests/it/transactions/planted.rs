@@ -5,7 +5,7 @@ use super::history::History;
 use super::*;
 
 #[test]
-fn that_aborted_transactions_are_forgotten_after_a_restart_is_found() {
+fn aborted_transactions_forgotten_after_a_restart_are_detected() {
     let faults = PlantedFaults { forget_aborted: true, ..PlantedFaults::default() };
     let disk = disk();
     let (mut log, mut history) = (open_with(&disk, faults), History::default());
@@ -23,7 +23,7 @@ fn that_aborted_transactions_are_forgotten_after_a_restart_is_found() {
 }
 
 #[test]
-fn that_epochs_are_ignored_is_found() {
+fn ignored_epochs_are_detected() {
     let faults = PlantedFaults { ignore_epoch: true, ..PlantedFaults::default() };
     let mut log = open_with(&disk(), faults);
     put(&mut log, data(1, 0, 0, &["a"]), 0).expect("is accepted");

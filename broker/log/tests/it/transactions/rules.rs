@@ -202,7 +202,7 @@ fn a_list_is_read_from_where_the_range_lies_and_not_from_the_whole_log() {
 }
 
 #[test]
-fn a_batch_without_a_sequence_gets_the_next_and_those_that_have_one_go_on_behind_it() {
+fn a_batch_without_a_sequence_gets_the_next_and_numbered_batches_continue_after_it() {
     let disk = disk();
     let mut log = open(&disk);
     assert_eq!(assigned_sequence(put(&mut log, without_sequence(0, &["a", "b"]), 0)), 0);
@@ -214,7 +214,7 @@ fn a_batch_without_a_sequence_gets_the_next_and_those_that_have_one_go_on_behind
     assert_eq!(assigned_sequence(put(&mut log, without_sequence(0, &["d"]), 0)), 5);
     put(&mut log, end(1, 1, COMMIT, 0), 0).expect("is accepted");
     assert_eq!(word(&put(&mut log, without_sequence(0, &["e"]), 0)), "ProducerFenced");
-    assert_eq!(assigned_sequence(put(&mut log, without_sequence(1, &["e"]), 0)), 0, "each transaction begins anew");
+    assert_eq!(assigned_sequence(put(&mut log, without_sequence(1, &["e"]), 0)), 0, "each transaction begins again");
     assert_eq!(word(&put(&mut log, without_sequence(2, &["f"]), 0)), "TransactionOpen");
     let chunk = log.reader().read(Offset(0), 1 << 20, log.marks().log_end).expect("sound");
     assert_eq!((chunk.gaps, chunk.batches.len()), (vec![], 6));
@@ -240,12 +240,12 @@ fn a_time_is_found_at_a_record_that_counts_and_at_no_marker() {
     put(&mut log, with_append_time(end(2, 1, COMMIT, 0), 8), 0).expect("is accepted");
     put(&mut log, with_append_time(plain(&["c"]), 9), 0).expect("is accepted");
     let (reader, end) = (log.reader(), log.marks().last_stable);
-    let told = |found: Result<Option<(Offset, Timestamp)>, _>| found.expect("reads").map(|(offset, _)| offset.0);
+    let reported = |found: Result<Option<(Offset, Timestamp)>, _>| found.expect("reads").map(|(offset, _)| offset.0);
     for (time, any, committed) in [(5, 0, 1), (6, 1, 1), (7, 4, 4), (8, 4, 4), (9, 4, 4)] {
-        assert_eq!(told(reader.offset_for_time(Timestamp(time), end)), Some(any), "{time}");
-        assert_eq!(told(reader.committed_offset_for_time(Timestamp(time), end)), Some(committed), "{time}");
+        assert_eq!(reported(reader.offset_for_time(Timestamp(time), end)), Some(any), "{time}");
+        assert_eq!(reported(reader.committed_offset_for_time(Timestamp(time), end)), Some(committed), "{time}");
     }
-    assert_eq!(told(reader.committed_offset_for_time(Timestamp(10), end)), None);
+    assert_eq!(reported(reader.committed_offset_for_time(Timestamp(10), end)), None);
 }
 
 fn with_append_time(mut append: Append, time: i64) -> Append {

@@ -3,7 +3,7 @@
 use levada_model::limits::GROUP_OFFSETS_MAX;
 use serde_json::{Value, json};
 
-use super::member::{Member, Seen, places, settle, store_in};
+use super::member::{Member, ReadCounts, places, settle, store_in};
 use super::timed::Timed;
 use crate::harness::Harness;
 use crate::produce::topic;
@@ -60,7 +60,7 @@ async fn one_member_of_three_partitions_sees_all_of_each() {
         store_in(&harness, "t", partition, count).await;
     }
     let mut member = Member::join(&harness, "g", &["t"]).await;
-    let seen = Seen::default();
+    let seen = ReadCounts::default();
     while seen.count() < 20 {
         let records = member.fetch("max_records=2&wait_ms=1000").await;
         assert!(records.len() <= 2);
@@ -90,7 +90,7 @@ async fn the_same_cursor_gives_the_same_records_until_they_are_committed_and_aft
         assert_eq!(again, records);
         all.extend(records);
     }
-    let seen = Seen::default();
+    let seen = ReadCounts::default();
     seen.take(&all);
     assert_eq!((seen.count(), seen.doubled()), (30, vec![]));
     member.commit().await.expect(200);
@@ -112,7 +112,7 @@ async fn cursors_never_move_commits_back_but_offsets_may() {
     member.fetch("max_records=3").await;
     member.commit().await.expect(200);
     let answer = member.commit_as(json!({ "cursor": early })).await.expect(200).json();
-    assert_eq!(answer["committed"][0]["offset"], 6, "what stands is told");
+    assert_eq!(answer["committed"][0]["offset"], 6, "the current commit is returned");
     assert_eq!(committed(&harness, "g").await[0]["committed"], 6);
     let back = json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": 1 }] });
     assert_eq!(member.commit_as(back).await.expect(200).json()["committed"][0]["offset"], 1);
@@ -187,7 +187,7 @@ async fn foreign_changed_and_old_cursors_have_different_errors() {
     // A partition that was lost and returned is a new assignment, so records delivered before do not count.
     let old = member.cursor.clone();
     let mut members = vec![member.clone(), Member::join(&harness, "g", &["t"]).await];
-    settle(&mut members, 2, &Seen::default()).await;
+    settle(&mut members, 2, &ReadCounts::default()).await;
     members.pop().expect("the second").leave().await.expect(204);
     let refused = loop {
         members[0].fetch("wait_ms=50").await;

@@ -93,7 +93,7 @@ async fn only_existing_records_of_owned_partitions_can_be_rejected() {
 }
 
 #[tokio::test]
-async fn dead_letters_that_cannot_be_stored_now_can_be_tried_again() {
+async fn dead_letters_that_cannot_be_stored_now_can_be_retried() {
     let harness = Harness::start(|options| options.engine.group_initial_rebalance_delay = Default::default()).await;
     let member = member(&harness).await;
     let config = json!({ "name": "orders.dead-letter", "partitions": 1, "config": { "min.insync.replicas": 2 } });

@@ -29,7 +29,7 @@ async fn a_restart_within_the_session_gets_the_same_partitions_in_the_same_gener
     let mut after = Member::join_as(harness, "g", words()).await;
     assert_ne!(after.id, before.id);
     assert_eq!(after.last["generation"], before.last["generation"]);
-    assert_eq!(after.last["assignment"], before.last["assignment"], "the join itself tells it");
+    assert_eq!(after.last["assignment"], before.last["assignment"], "the join returns it");
     after.fetch("").await;
     assert_eq!((&after.last["generation"], after.assignment()), (&before.last["generation"], before.assignment()));
     assert_eq!(other.heartbeat().await.expect(200).json()["generation"], before.last["generation"]);

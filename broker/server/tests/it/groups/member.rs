@@ -119,9 +119,9 @@ fn number_field(record: &Value, name: &str) -> u64 {
 
 /// The records that the members of a group have read, each with a count.
 #[derive(Default)]
-pub(crate) struct Seen(Mutex<BTreeMap<(u64, u64), usize>>);
+pub(crate) struct ReadCounts(Mutex<BTreeMap<(u64, u64), usize>>);
 
-impl Seen {
+impl ReadCounts {
     pub(crate) fn take(&self, records: &[Value]) {
         let mut seen = self.0.lock().expect("no panic");
         places(records).into_iter().for_each(|place| *seen.entry(place).or_default() += 1);
@@ -146,7 +146,7 @@ impl Seen {
 
 /// Lets all members work at the same time (fetch, record, commit, repeat) until each has its partitions and all
 /// partitions are assigned.
-pub(crate) async fn settle(members: &mut [Member<'_>], partitions: usize, seen: &Seen) {
+pub(crate) async fn settle(members: &mut [Member<'_>], partitions: usize, seen: &ReadCounts) {
     loop {
         work(members, seen).await;
         let shared: usize = members.iter().map(|member| member.assignment().len()).sum();
@@ -159,12 +159,12 @@ pub(crate) async fn settle(members: &mut [Member<'_>], partitions: usize, seen: 
 }
 
 /// One step of every member, at the same time.
-pub(crate) async fn work(members: &mut [Member<'_>], seen: &Seen) {
+pub(crate) async fn work(members: &mut [Member<'_>], seen: &ReadCounts) {
     let turns = members.iter_mut().map(|member| turn(member, seen));
     futures_util::future::join_all(turns).await;
 }
 
-async fn turn(member: &mut Member<'_>, seen: &Seen) {
+async fn turn(member: &mut Member<'_>, seen: &ReadCounts) {
     let records = member.fetch("wait_ms=50&max_records=7").await;
     seen.take(&records);
     if !records.is_empty() {

@@ -56,9 +56,9 @@ async fn a_waiting_fetch_ends_when_partitions_are_revoked_and_when_its_member_le
         second
     };
     let giving_up = async {
-        let told = waiting.try_fetch("wait_ms=60000").await.expect(200).json();
-        assert_eq!(told["revoked"].as_array().map(Vec::len), Some(1), "{told}");
-        assert!(told["revoke_deadline_ms"].as_i64().is_some_and(|at| at > 1_700_000_000_000));
+        let reported = waiting.try_fetch("wait_ms=60000").await.expect(200).json();
+        assert_eq!(reported["revoked"].as_array().map(Vec::len), Some(1), "{reported}");
+        assert!(reported["revoke_deadline_ms"].as_i64().is_some_and(|at| at > 1_700_000_000_000));
         waiting.try_fetch("").await.expect(200)
     };
     let (second, _) = tokio::join!(joining, giving_up);

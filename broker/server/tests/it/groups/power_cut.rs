@@ -13,7 +13,7 @@ use levada_model::SystemClock;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::member::{Member, Seen, store, work};
+use super::member::{Member, ReadCounts, store, work};
 use crate::contract::Contract;
 use crate::harness::{Harness, pause_between_checks};
 
@@ -38,22 +38,22 @@ async fn start_on(disk: &SimStorage) -> Harness {
 
 /// A member's knowledge about itself.
 #[derive(Clone)]
-struct Known {
+struct SavedMember {
     id: String,
     cursor: String,
 }
 
 /// What members have acknowledgements for.
 #[derive(Clone, Default)]
-struct Answered {
+struct Acknowledgements {
     commits: usize,
     /// Committed offsets by partition.
     committed: BTreeMap<u64, u64>,
     /// The members that have joined and not tried to leave, by worker.
-    members: BTreeMap<usize, Known>,
+    members: BTreeMap<usize, SavedMember>,
 }
 
-impl Answered {
+impl Acknowledgements {
     fn commit(&mut self, answer: &serde_json::Value) {
         self.commits += 1;
         for place in answer["committed"].as_array().expect("a list") {
@@ -65,9 +65,9 @@ impl Answered {
 }
 
 /// Joins, works for a while, leaves, and repeats this, so the group is always in a rebalance.
-async fn worker(harness: &Harness, number: usize, answered: &Mutex<Answered>, stop: &AtomicBool) {
+async fn worker(harness: &Harness, number: usize, answered: &Mutex<Acknowledgements>, stop: &AtomicBool) {
     let note = |member: &Member<'_>| {
-        let known = Known { id: member.id.clone(), cursor: member.cursor.clone() };
+        let known = SavedMember { id: member.id.clone(), cursor: member.cursor.clone() };
         answered.lock().expect("no panic").members.insert(number, known);
     };
     for life in 0.. {
@@ -95,11 +95,11 @@ async fn worker(harness: &Harness, number: usize, answered: &Mutex<Answered>, st
 }
 
 /// Lets members work while records are stored, and takes snapshots of the disk after power cuts.
-async fn pictures() -> Vec<(Answered, SimStorage)> {
+async fn crashed_disks() -> Vec<(Acknowledgements, SimStorage)> {
     let disk = SimStorage::new(Arc::new(SystemClock));
     let harness = Arc::new(start_on(&disk).await);
     harness.json(Method::POST, "/v1/topics", &json!({ "name": "t", "partitions": PARTITIONS })).await.expect(201);
-    let (answered, stop) = (Arc::new(Mutex::new(Answered::default())), Arc::new(AtomicBool::new(false)));
+    let (answered, stop) = (Arc::new(Mutex::new(Acknowledgements::default())), Arc::new(AtomicBool::new(false)));
     let mut tasks = JoinSet::new();
     for number in 0..WORKERS {
         let (harness, answered, stop) = (Arc::clone(&harness), Arc::clone(&answered), Arc::clone(&stop));
@@ -118,7 +118,7 @@ async fn pictures() -> Vec<(Answered, SimStorage)> {
             }
         }
     });
-    let mut pictures = Vec::new();
+    let mut crashed_disks = Vec::new();
     for cut in 0..CUTS {
         let goal = usize::try_from(cut + 1).expect("small") * PACE;
         while answered.lock().expect("no panic").commits < goal {
@@ -126,11 +126,11 @@ async fn pictures() -> Vec<(Answered, SimStorage)> {
         }
         let before = answered.lock().expect("no panic").clone();
         let plan = if cut == 0 { CrashPlan::all_lost() } else { CrashPlan::seeded(cut, 512) };
-        pictures.push((before, disk.crash(&plan)));
+        crashed_disks.push((before, disk.crash(&plan)));
     }
     stop.store(true, Ordering::Relaxed);
     tasks.join_all().await;
-    pictures
+    crashed_disks
 }
 
 async fn ends(harness: &Harness) -> Vec<u64> {
@@ -152,7 +152,7 @@ fn number_field(offset: &serde_json::Value, name: &str) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_power_cut_in_a_rebalance_nothing_is_lost_repeated_or_reset() {
-    for (answered, disk) in pictures().await {
+    for (answered, disk) in crashed_disks().await {
         let harness = start_on(&disk).await;
         let begun = committed(&harness).await;
         for (partition, offset) in &answered.committed {
@@ -163,7 +163,7 @@ async fn after_a_power_cut_in_a_rebalance_nothing_is_lost_repeated_or_reset() {
         let there: Vec<_> =
             described["members"].as_array().expect("members").iter().map(|m| m["member_id"].clone()).collect();
         let mut members: Vec<Member<'_>> = Vec::new();
-        for Known { id, cursor } in answered.members.values() {
+        for SavedMember { id, cursor } in answered.members.values() {
             let last = json!({ "state": "assigning" });
             let (id, cursor) = (id.clone(), cursor.clone());
             let member = Member { harness: &harness, group: "g".to_owned(), id, cursor, last };
@@ -194,7 +194,7 @@ async fn read_to_the_end(harness: &Harness, mut members: Vec<Member<'_>>, begun:
     let from = committed(harness).await;
     assert!(begun.iter().all(|(partition, offset)| from.get(partition) >= Some(offset)), "{begun:?} {from:?}");
     let ends = ends(harness).await;
-    let seen = Seen::default();
+    let seen = ReadCounts::default();
     while (0..).zip(&ends).any(|(partition, end)| committed_in(&from, &seen, partition) < *end) {
         work(&mut members, &seen).await;
     }
@@ -207,7 +207,7 @@ async fn read_to_the_end(harness: &Harness, mut members: Vec<Member<'_>>, begun:
 }
 
 /// Up to which offset a partition was read without gaps.
-fn committed_in(from: &BTreeMap<u64, u64>, seen: &Seen, partition: u64) -> u64 {
+fn committed_in(from: &BTreeMap<u64, u64>, seen: &ReadCounts, partition: u64) -> u64 {
     let first = *from.get(&partition).unwrap_or(&0);
     let got = seen.places().into_iter().filter(|(of, offset)| *of == partition && *offset >= first).count();
     first + got as u64

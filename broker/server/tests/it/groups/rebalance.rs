@@ -40,11 +40,11 @@ async fn begin(timed: &Timed) -> [Member<'_>; 3] {
 }
 
 /// A sends heartbeats until it has to give up a partition.
-async fn told(a: &Member<'_>) -> Value {
+async fn reported(a: &Member<'_>) -> Value {
     loop {
-        let told = a.heartbeat().await.expect(200).json();
-        if told["revoked"] != json!([]) {
-            return told;
+        let reported = a.heartbeat().await.expect(200).json();
+        if reported["revoked"] != json!([]) {
+            return reported;
         }
     }
 }
@@ -53,7 +53,7 @@ async fn told(a: &Member<'_>) -> Value {
 async fn heartbeats_keep_members_alive_and_report_the_deadline_of_a_rebalance() {
     let timed = Timed::start(|_| {}).await;
     let [mut a, mut b, c] = begin(&timed).await;
-    let first = told(&a).await;
+    let first = reported(&a).await;
     let now = 1_700_000_000_000_i64 + 500 + 5_000 + 200;
     let deadline = first["revoke_deadline_ms"].as_i64().expect("a deadline");
     assert!((now..=now + 30_000).contains(&deadline), "{deadline}");
@@ -95,7 +95,7 @@ async fn heartbeats_keep_members_alive_and_report_the_deadline_of_a_rebalance() 
 async fn a_member_that_misses_the_deadline_loses_only_the_revoked_partition() {
     let timed = Timed::start(|_| {}).await;
     let [mut a, b, c] = begin(&timed).await;
-    let revoked = told(&a).await["revoked"][0]["partition"].clone();
+    let revoked = reported(&a).await["revoked"][0]["partition"].clone();
     for _ in 0..16 {
         timed.advance(2_000).await;
         alive(&[&a, &b, &c]).await;

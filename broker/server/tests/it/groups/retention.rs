@@ -56,7 +56,7 @@ async fn offsets_expire_only_in_empty_groups_and_the_next_fetch_reports_it() {
     silence(2).await;
     member.leave().await.expect(204);
     store_in(harness, "t", 0, 1).await;
-    assert_eq!(visit(&timed, "g").await, [(0, 3)], "it goes on at its commit");
+    assert_eq!(visit(&timed, "g").await, [(0, 3)], "it continues at its commit");
 }
 
 #[tokio::test]

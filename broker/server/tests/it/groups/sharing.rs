@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::member::{Member, Seen, places, settle, store, work};
+use super::member::{Member, ReadCounts, places, settle, store, work};
 use crate::harness::Harness;
 use crate::produce::topic;
 
@@ -22,7 +22,7 @@ async fn two_to_five_members_share_four_partitions_and_no_record_is_lost_or_repe
         members.push(Member::join(&harness, "billing", &["orders"]).await);
     }
     store(&harness, "orders", 100).await;
-    let seen = Seen::default();
+    let seen = ReadCounts::default();
     settle(&mut members, 4, &seen).await;
     assert_eq!(counts(&members), [2, 2]);
 

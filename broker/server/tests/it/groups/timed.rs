@@ -30,7 +30,7 @@ impl Timed {
         Self { harness, clock, engine }
     }
 
-    /// Advances the clock, and lets the coordinators process what is due.
+    /// Advances the clock, and lets the coordinators run their pending work.
     pub(crate) async fn advance(&self, millis: i64) {
         self.clock.advance(millis);
         let engine = self.engine.get().expect("it is open").clone();

@@ -26,8 +26,8 @@ async fn the_first_version_is_active_at_once_and_later_ones_when_they_are_activa
     assert_eq!((&third["version"], &third["active_version"]), (&json!(3), &json!(3)));
 
     let back = harness.request(Method::POST, "/v1/modules/m/versions/2/activate");
-    let told: Module = serde_json::from_value(harness.send(back).await.expect(200).json()).expect("a module");
-    assert_eq!((told.active_version, told.versions.len(), told.used_by.len()), (2, 3, 0));
+    let reported: Module = serde_json::from_value(harness.send(back).await.expect(200).json()).expect("a module");
+    assert_eq!((reported.active_version, reported.versions.len(), reported.used_by.len()), (2, 3, 0));
     assert_eq!(harness.get("/v1/modules/m").await.expect(200).json()["active_version"], 2);
     let bytes = harness.get("/v1/modules/m/versions/1/wasm").await.expect(200);
     assert_eq!((bytes.header("content-type"), &bytes.body), ("application/wasm", &wasm));

@@ -88,8 +88,8 @@ async fn a_validators_timeout_has_its_own_code_in_every_kind_of_produce_request(
             socket(&mut client, &[value]).await["problem"].clone(),
             lines(&harness, &[value]).await[0]["problem"].clone(),
         ] {
-            let told = (&problem["code"], &problem["retryable"], &problem["effect"], &problem["status"]);
-            assert_eq!(told, (&json!(code), &json!(retryable), &json!("none"), &json!(503)), "{problem}");
+            let reported = (&problem["code"], &problem["retryable"], &problem["effect"], &problem["status"]);
+            assert_eq!(reported, (&json!(code), &json!(retryable), &json!("none"), &json!(503)), "{problem}");
             assert!(problem["detail"].as_str().is_some_and(|it| it.contains("validator v failed")), "{problem}");
         }
     }
@@ -140,10 +140,10 @@ async fn a_topic_shows_how_often_murmur2_replaced_its_partitioner() {
     assert!(metrics.lines().any(|line| line == "levada_partitioner_fallbacks_total 2"), "{metrics}");
 }
 
-fn assert_two_fallbacks(told: &Value) {
-    assert_eq!(told["count"], 2, "requests, not records: {told}");
-    let reason = told["reason"].as_str().expect("a reason");
-    assert!(reason.starts_with("module p: ") && reason.contains('3'), "{told}");
+fn assert_two_fallbacks(reported: &Value) {
+    assert_eq!(reported["count"], 2, "requests, not records: {reported}");
+    let reason = reported["reason"].as_str().expect("a reason");
+    assert!(reason.starts_with("module p: ") && reason.contains('3'), "{reported}");
 }
 
 /// Checks that the problem names the record on which a filter failed.
@@ -165,7 +165,7 @@ async fn a_filters_failed_record_is_reported_in_every_kind_of_read() {
     assert_eq!(failed["next_offset"], 3);
     names(&read_filtered(&harness, "partitions/0/records?offset=3").await.expect(503).json(), "module-timeout", 3);
     let behind = read_filtered(&harness, "partitions/0/records?offset=4").await.expect(200).json();
-    assert_eq!(texts(&behind["records"]), ["last"], "who knows where it is goes on behind it");
+    assert_eq!(texts(&behind["records"]), ["last"], "a client can continue after the record");
 
     let front = read_filtered(&harness, "records?from=earliest").await.expect(200).json();
     assert_eq!(texts(&front["records"]), ["one"]);
@@ -182,7 +182,7 @@ async fn a_filters_failed_record_is_reported_in_every_kind_of_read() {
     let mut stream = harness.stream(request.header("accept", "text/event-stream")).await;
     let mut text = String::new();
     while !text.contains("\"last\"") {
-        text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it goes on")));
+        text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it continues")));
     }
     let events: Vec<_> = text.split("\n\n").filter(|event| event.contains("data: ")).collect();
     assert_eq!((events.len(), &event_data(events[0])["value_text"]), (4, &json!("one")), "{text}");
@@ -296,14 +296,14 @@ async fn streams_wait_if_too_many_filters_are_running() {
     harness.modules.0.busy.store(true, Ordering::SeqCst);
     store(&harness, "t", &["one"]).await;
     let refused = harness.get("/v1/topics/t/partitions/0/records?filter=module:f").await.expect(503);
-    assert_eq!(refused.code(), "overloaded", "who does not wait is told");
+    assert_eq!(refused.code(), "overloaded", "a read without a wait fails");
     let mut text = String::new();
     while text.matches("heartbeat").count() < 3 {
-        text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it goes on")));
+        text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it continues")));
     }
     harness.modules.0.busy.store(false, Ordering::SeqCst);
     while !text.contains("\"one\"") {
-        text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it goes on")));
+        text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it continues")));
     }
     assert!(!text.contains("event: problem"), "{text}");
     assert_eq!(texts(&client.until("records").await["records"]), ["one"]);

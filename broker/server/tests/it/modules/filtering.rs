@@ -43,7 +43,7 @@ async fn a_topic_is_read_and_streamed_through_a_filter() {
     let mut stream = harness.stream(request.header("accept", "text/event-stream")).await;
     let mut text = String::new();
     while !text.contains("twice/2") {
-        text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it goes on")));
+        text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it continues")));
     }
     assert!(text.contains("\"one\"") && !text.contains("drop me"), "{text}");
 }

@@ -37,18 +37,18 @@ async fn a_log_stream_continues_with_the_next_version_and_after_a_reconnect() {
     let read = "/v1/topics/t/partitions/0/records?filter=module:m";
     harness.get(read).await.expect(200);
     while !text.contains("id: 1.0") {
-        text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it goes on")));
+        text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it continues")));
     }
     put(&harness, "m?activate=true", module(&["transform"], json!({ "n": 2 }))).await.expect(201);
     harness.get(read).await.expect(200);
     while !(text.contains("id: 2.0") && text.contains("event: heartbeat")) {
-        text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it goes on")));
+        text.push_str(&String::from_utf8_lossy(&stream.chunk().await.expect("a piece").expect("it continues")));
     }
     harness.get(read).await.expect(200);
     let mut resumed = harness.stream(follow_request(&harness).header("last-event-id", "2.0")).await;
     let mut text = String::new();
     while !text.contains("data: {\"") {
-        text.push_str(&String::from_utf8_lossy(&resumed.chunk().await.expect("a piece").expect("it goes on")));
+        text.push_str(&String::from_utf8_lossy(&resumed.chunk().await.expect("a piece").expect("it continues")));
     }
     assert!(text.contains("id: 2.1") && !text.contains("id: 2.0"), "{text}");
 
@@ -57,7 +57,7 @@ async fn a_log_stream_continues_with_the_next_version_and_after_a_reconnect() {
     let mut behind = harness.stream(follow_request(&harness).header("last-event-id", "1.0")).await;
     let mut rest = String::new();
     while !rest.contains("id: 2.0") {
-        rest.push_str(&String::from_utf8_lossy(&behind.chunk().await.expect("a piece").expect("it goes on")));
+        rest.push_str(&String::from_utf8_lossy(&behind.chunk().await.expect("a piece").expect("it continues")));
     }
     assert!(rest.find("id: 1.1") < rest.find("id: 2.0") && rest.contains("id: 1.1"), "{rest}");
     drop(behind);

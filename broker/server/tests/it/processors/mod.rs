@@ -52,9 +52,12 @@ async fn records_pass_all_steps_and_the_position_is_shown() {
     store(&harness, "in", &["a", "drop", "b"]).await;
     let steps = json!([{ "transform": { "module": "shout", "config": {} } }]);
     let document = document("in", "out", steps);
-    let told = put(&harness, "p", &document).await.expect(201).json();
-    assert_eq!((&told["name"], &told["version"], &told["state"]), (&json!("p"), &json!(1), &json!("running")));
-    assert_eq!(told["document"], document);
+    let reported = put(&harness, "p", &document).await.expect(201).json();
+    assert_eq!(
+        (&reported["name"], &reported["version"], &reported["state"]),
+        (&json!("p"), &json!(1), &json!("running"))
+    );
+    assert_eq!(reported["document"], document);
     assert_eq!(output(&harness, "out", 2).await, ["A", "B"]);
     loop {
         let task = harness.get("/v1/processors/p").await.expect(200).json()["tasks"][0].clone();
@@ -84,8 +87,8 @@ async fn a_paused_processor_can_be_reset_and_resumed() {
     assert_eq!(output(&harness, "out", 1).await, ["a"]);
     assert_eq!(post(&harness, "p/pause").await.expect(200).json()["state"], "paused");
     let reset = json!({ "start": "earliest", "dry_run": true });
-    let told = harness.json(Method::POST, "/v1/processors/p/reset", &reset).await.expect(200).json();
-    assert_eq!((&told["dry_run"], &told["tasks"][0]["position"]), (&json!(true), &json!(0)));
+    let reported = harness.json(Method::POST, "/v1/processors/p/reset", &reset).await.expect(200).json();
+    assert_eq!((&reported["dry_run"], &reported["tasks"][0]["position"]), (&json!(true), &json!(0)));
     assert_eq!(harness.get("/v1/processors/p").await.expect(200).json()["tasks"][0]["position"], 1);
     let reset = json!({ "start": "earliest" });
     harness.json(Method::POST, "/v1/processors/p/reset", &reset).await.expect(200);
@@ -104,17 +107,17 @@ async fn a_failed_processor_shows_the_record() {
     wanted["on_error"] = json!({ "attempts": 1, "then": "pause" });
     put(&harness, "p", &wanted).await.expect(201);
     let failure = loop {
-        let told = harness.get("/v1/processors/p").await.expect(200).json();
-        if told["state"] == "failed" {
-            break told["failure"].clone();
+        let reported = harness.get("/v1/processors/p").await.expect(200).json();
+        if reported["state"] == "failed" {
+            break reported["failure"].clone();
         }
     };
     assert_eq!((&failure["topic"], &failure["partition"], &failure["offset"]), (&json!("in"), &json!(0), &json!(1)));
     assert!(failure["reason"].as_str().is_some_and(|reason| reason.contains("reject me")), "{failure}");
     assert_eq!((&failure["record"]["value_text"], &failure["record"]["offset"]), (&json!("reject me"), &json!(1)));
     let behind = json!({ "start": "offset:2" });
-    let told = harness.json(Method::POST, "/v1/processors/p/reset", &behind).await.expect(200).json();
-    assert_eq!(told["tasks"][0]["position"], 2);
+    let reported = harness.json(Method::POST, "/v1/processors/p/reset", &behind).await.expect(200).json();
+    assert_eq!(reported["tasks"][0]["position"], 2);
     store(&harness, "in", &["more"]).await;
     assert_eq!(post(&harness, "p/resume").await.expect(200).json()["state"], "running");
     assert_eq!(output(&harness, "out", 2).await, ["FINE", "MORE"]);
@@ -131,15 +134,15 @@ async fn a_processor_that_retries_a_record_shows_it_and_is_running() {
     wanted["on_error"] = json!({ "attempts": 100, "then": "pause" });
     put(&harness, "p", &wanted).await.expect(201);
     let (state, waiting) = loop {
-        let told = harness.get("/v1/processors/p").await.expect(200).json();
-        if told["tasks"][0]["waiting"].is_object() {
-            break (told["state"].clone(), told["tasks"][0]["waiting"].clone());
+        let reported = harness.get("/v1/processors/p").await.expect(200).json();
+        if reported["tasks"][0]["waiting"].is_object() {
+            break (reported["state"].clone(), reported["tasks"][0]["waiting"].clone());
         }
     };
     assert_eq!((state, &waiting["offset"], &waiting["reason"]), (json!("running"), &json!(1), &json!("it trapped")));
     assert!(waiting["attempts"].as_u64().is_some_and(|attempts| attempts > 0), "{waiting}");
-    let told = post(&harness, "p/pause").await.expect(200).json();
-    assert_eq!(told["tasks"][0].get("waiting"), Some(&Value::Null), "{told}");
+    let reported = post(&harness, "p/pause").await.expect(200).json();
+    assert_eq!(reported["tasks"][0].get("waiting"), Some(&Value::Null), "{reported}");
 }
 
 #[tokio::test]
@@ -151,8 +154,8 @@ async fn a_document_is_returned_unchanged_with_exact_numbers() {
     let raw = r#"{"steps":[ {"filter":{"json":"","greater":1e1,"equals":95.95808077299189}} ],
         "sink":{"topic":"out"}, "sources":[{"topic":"in"}], "commit_interval_ms":2}"#;
     harness.body(Method::PUT, "/v1/processors/p", "application/json", format!(" {raw}\n")).await.expect(201);
-    let told = harness.get("/v1/processors/p").await.expect(200);
-    assert!(String::from_utf8_lossy(&told.body).contains(raw), "{}", String::from_utf8_lossy(&told.body));
+    let reported = harness.get("/v1/processors/p").await.expect(200);
+    assert!(String::from_utf8_lossy(&reported.body).contains(raw), "{}", String::from_utf8_lossy(&reported.body));
     let read = harness.get("/v1/topics/out/partitions/0/records?wait_ms=10000").await.expect(200);
     assert!(String::from_utf8_lossy(&read.body).contains(r#""value":95.95808077299189"#), "{:?}", read.json());
 }
@@ -181,9 +184,9 @@ async fn a_dry_run_of_a_document_stores_nothing() {
     store(&harness, "in", &["a", "b", "reject"]).await;
     let mut trial = document("in", "out", json!([{ "transform": { "module": "shout" } }]));
     trial["from"] = json!("tail:2");
-    let told = harness.json(Method::POST, "/v1/processors/p/dry-run", &trial).await.expect(200).json();
-    assert_eq!((&told["records_in"], texts(&told["rows"])), (&json!(2), vec!["B".to_owned()]));
-    assert_eq!((&told["rows"][0]["offset"], &told["failed"][0]["offset"]), (&json!(1), &json!(2)));
+    let reported = harness.json(Method::POST, "/v1/processors/p/dry-run", &trial).await.expect(200).json();
+    assert_eq!((&reported["records_in"], texts(&reported["rows"])), (&json!(2), vec!["B".to_owned()]));
+    assert_eq!((&reported["rows"][0]["offset"], &reported["failed"][0]["offset"]), (&json!(1), &json!(2)));
     let end = harness.get("/v1/topics/out").await.expect(200).json()["partitions"][0]["high_watermark"].clone();
     assert_eq!(end, 0);
     harness.get("/v1/processors/p").await.expect(404);

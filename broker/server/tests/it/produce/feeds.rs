@@ -12,7 +12,7 @@ const FLIGHTS: &str = include_str!("../../data/flights.ndjson");
 
 /// A record of a response, with the text of its value.
 #[derive(Deserialize)]
-struct Spelt<'a> {
+struct RawRecord<'a> {
     #[serde(borrow)]
     value: &'a RawValue,
 }
@@ -54,7 +54,7 @@ async fn read_back(harness: &Harness, topic: &str) -> String {
         offset = response.headers()["levada-next-offset"].to_str().expect("text").to_owned();
         let end = response.headers()["levada-high-watermark"].clone();
         for line in response.text().await.expect("a whole body").lines() {
-            text.push_str(serde_json::from_str::<Spelt>(line).expect("a record").value.get());
+            text.push_str(serde_json::from_str::<RawRecord>(line).expect("a record").value.get());
             text.push('\n');
         }
         if end.to_str().expect("text") == offset {

@@ -30,12 +30,12 @@ fn body(mut pieces: mpsc::Receiver<Bytes>) -> reqwest::Body {
 }
 
 /// Reads the lines of a response as they arrive.
-struct Answers {
+struct ResponseLines {
     response: reqwest::Response,
     read: Vec<u8>,
 }
 
-impl Answers {
+impl ResponseLines {
     async fn next(&mut self) -> Option<Value> {
         loop {
             if let Some(end) = self.read.iter().position(|byte| *byte == b'\n') {
@@ -96,11 +96,11 @@ async fn an_invalid_line_is_rejected_with_its_number_and_the_others_are_stored()
 async fn results_depend_on_the_parameter() {
     let harness = Harness::start(|_| {}).await;
     harness.topic("t").await;
-    for (query, told) in [("", 3), ("?results=all", 3), ("?results=refused", 2), ("?results=none", 1)] {
+    for (query, reported) in [("", 3), ("?results=all", 3), ("?results=refused", 2), ("?results=none", 1)] {
         let answer =
             harness.body(Method::POST, &format!("{PATH}{query}"), MEDIA, "{\"value\":1}\nx\n").await.expect(200);
         let answers = lines(&answer.body);
-        assert_eq!(answers.len(), told, "{query}");
+        assert_eq!(answers.len(), reported, "{query}");
         assert_eq!(answers.last(), Some(&json!({ "done": true, "accepted": 1, "refused": 1 })));
     }
     harness.body(Method::POST, &format!("{PATH}?results=some"), MEDIA, "").await.expect(400);
@@ -115,7 +115,7 @@ async fn results_are_sent_while_the_stream_continues() {
     let (send, pieces) = mpsc::channel(1);
     let request = harness.request(Method::POST, PATH).header("content-type", MEDIA).body(body(pieces));
     let response = timeout(PATIENCE, harness.stream(request)).await.expect("an answer before any line is sent");
-    let mut answers = Answers { response, read: Vec::new() };
+    let mut answers = ResponseLines { response, read: Vec::new() };
     for n in 0..5 {
         send.send(Bytes::from("{\"value\":1}\n{\"val")).await.expect("taken");
         assert_eq!(answers.next().await, Some(json!({ "line": 2 * n + 1, "partition": 0, "offset": 2 * n })));
@@ -142,7 +142,7 @@ async fn a_sender_that_reads_late_loses_nothing() {
             send.send(Bytes::from(lines)).await.expect("taken");
         }
     });
-    let mut answers = Answers { response, read: Vec::new() };
+    let mut answers = ResponseLines { response, read: Vec::new() };
     for line in 1..=total {
         let answer = answers.next().await.expect("an answer a line");
         assert_eq!((answer["line"].as_u64(), answer["offset"].as_u64()), (Some(line), Some(line - 1)));
@@ -170,8 +170,8 @@ async fn a_line_that_is_too_long_is_rejected_and_the_others_are_stored() {
     let long = "x".repeat(100_000);
     let sent = format!("{{\"value\":1}}\n{long}\n{{\"value\":2}}\n{long}");
     let answers = lines(&harness.body(Method::POST, PATH, MEDIA, sent).await.expect(200).body);
-    let told: Vec<_> = answers.iter().map(|answer| answer["problem"]["limit"].clone()).collect();
-    assert_eq!(told, [json!(null), json!("--max-body-bytes"), json!(null), json!("--max-body-bytes"), json!(null)]);
+    let reported: Vec<_> = answers.iter().map(|answer| answer["problem"]["limit"].clone()).collect();
+    assert_eq!(reported, [json!(null), json!("--max-body-bytes"), json!(null), json!("--max-body-bytes"), json!(null)]);
     assert_eq!(answers[4], json!({ "done": true, "accepted": 2, "refused": 2 }));
 }
 
@@ -202,7 +202,7 @@ async fn a_stream_that_ends_early_has_the_reason_in_its_last_line() {
     let request = harness.request(Method::POST, PATH).header("content-type", MEDIA).body(body(pieces));
     let response = harness.stream(request).await;
     send.send(Bytes::from("{\"value\":1}\n{\"value\":")).await.expect("taken");
-    let mut answers = Answers { response, read: Vec::new() };
+    let mut answers = ResponseLines { response, read: Vec::new() };
     assert_eq!(answers.next().await, Some(json!({ "line": 1, "partition": 0, "offset": 0 })));
     let last = answers.next().await.expect("the sum");
     assert_eq!((&last["done"], &last["accepted"], &last["refused"]), (&json!(false), &json!(1), &json!(0)));
@@ -264,7 +264,7 @@ async fn a_shutdown_finishes_received_lines_and_ends_the_stream() {
     let (send, pieces) = mpsc::channel(1);
     let request = harness.request(Method::POST, PATH).header("content-type", MEDIA).body(body(pieces));
     let response = harness.stream(request).await;
-    let mut answers = Answers { response, read: Vec::new() };
+    let mut answers = ResponseLines { response, read: Vec::new() };
     let feeder = tokio::spawn(async move {
         // Sends until the server accepts nothing more.
         while send.send(Bytes::from("{\"value\":1}\n")).await.is_ok() {}
@@ -307,7 +307,7 @@ async fn a_shutdown_ends_a_stream_that_sends_nothing() {
     harness.topic("t").await;
     let (send, pieces) = mpsc::channel(1);
     let request = harness.request(Method::POST, PATH).header("content-type", MEDIA).body(body(pieces));
-    let mut answers = Answers { response: harness.stream(request).await, read: Vec::new() };
+    let mut answers = ResponseLines { response: harness.stream(request).await, read: Vec::new() };
     send.send(Bytes::from("{\"value\":1}\n")).await.expect("taken");
     assert_eq!(answers.next().await, Some(json!({ "line": 1, "partition": 0, "offset": 0 })));
     let dir = harness.dir();

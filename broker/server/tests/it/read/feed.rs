@@ -66,15 +66,15 @@ impl Feed {
 
     /// The next event that is not a heartbeat.
     async fn next(&mut self) -> Event {
-        let told = async {
+        let reported = async {
             loop {
-                let event = self.event().await.expect("the stream goes on");
+                let event = self.event().await.expect("the stream continues");
                 if event.name != "heartbeat" {
                     return event;
                 }
             }
         };
-        timeout(PATIENCE, told).await.expect("an event in time")
+        timeout(PATIENCE, reported).await.expect("an event in time")
     }
 }
 
@@ -157,7 +157,7 @@ async fn records_deleted_before_they_were_read_are_a_gap() {
     let record = feed.next().await;
     assert_eq!((record.name.as_str(), &record.data["offset"]), ("message", &json!(2)));
     let mut behind = Feed::open(&harness, "", Some(&gap.id)).await;
-    assert_eq!(behind.next().await.data["offset"], 2, "a gap is told once");
+    assert_eq!(behind.next().await.data["offset"], 2, "a gap is reported once");
 }
 
 #[tokio::test]

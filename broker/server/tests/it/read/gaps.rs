@@ -66,8 +66,8 @@ async fn a_damaged_batch_is_a_gap_in_every_kind_of_read() {
     for media in ["application/x-ndjson", "application/vnd.levada.record-batch"] {
         let request = harness.request(Method::GET, "/v1/topics/t/partitions/0/records").header("accept", media);
         let answer = harness.send(request).await.expect(200);
-        let told: Value = serde_json::from_str(answer.header("levada-gaps")).expect("JSON");
-        assert_eq!((told, answer.header("levada-next-offset")), (json!([gap]), "3"));
+        let reported: Value = serde_json::from_str(answer.header("levada-gaps")).expect("JSON");
+        assert_eq!((reported, answer.header("levada-next-offset")), (json!([gap]), "3"));
     }
     let topic = harness.get(&format!("/v1/topics/t/records?from={cursor}")).await.expect(200).json();
     assert_eq!(topic["gaps"], json!([gap]));
@@ -77,7 +77,7 @@ async fn a_damaged_batch_is_a_gap_in_every_kind_of_read() {
     let mut text = String::new();
     while !text.contains("\"last\"") {
         let piece = tokio::time::timeout(PATIENCE, response.chunk()).await.expect("events in time");
-        text.push_str(std::str::from_utf8(&piece.expect("a stream").expect("it goes on")).expect("text"));
+        text.push_str(std::str::from_utf8(&piece.expect("a stream").expect("it continues")).expect("text"));
     }
     assert_eq!(event_names(&text), ["message", "gap", "message"], "{text}");
     assert!(text.contains(&format!("data: {}\n", r#"{"partition":0,"from":1,"to":2,"cause":"damaged"}"#)), "{text}");

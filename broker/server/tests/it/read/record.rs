@@ -36,7 +36,7 @@ async fn a_record_has_a_link_of_its_own() {
 async fn a_raw_value_is_never_executed_by_a_browser() {
     let harness = Harness::start(|_| {}).await;
     harness.topic("t").await;
-    for (offset, sent, told, disposition) in [
+    for (offset, sent, reported, disposition) in [
         (0, Some("text/html"), "text/html", "attachment"),
         (1, Some("image/svg+xml"), "image/svg+xml", "attachment"),
         (2, Some("Text/Plain; charset=utf-8"), "Text/Plain; charset=utf-8", ""),
@@ -48,7 +48,7 @@ async fn a_raw_value_is_never_executed_by_a_browser() {
         let request = sent.into_iter().fold(request, |request, media| request.header("content-type", media));
         harness.send(request).await.expect(200);
         let answer = harness.get(&format!("{PATH}/{offset}?raw")).await.expect(200);
-        assert_eq!((answer.header("content-type"), answer.header("content-disposition")), (told, disposition));
+        assert_eq!((answer.header("content-type"), answer.header("content-disposition")), (reported, disposition));
         assert_eq!(answer.header("x-content-type-options"), "nosniff");
         assert!(answer.header("content-security-policy").contains("sandbox"));
         assert_eq!(answer.body, "<script>");

@@ -21,7 +21,7 @@ pub(crate) async fn run(harness: &Harness) {
             assert_eq!(harness.send(request).await.expect(406).code(), "not-acceptable");
         }
         if let Some(media) = media_of(operation) {
-            refused_for_its_encoding(harness, &method, &path, media).await;
+            rejected_for_its_encoding(harness, &method, &path, media).await;
         }
     }
     while_it_starts(harness).await;
@@ -46,7 +46,7 @@ async fn refused_for_its_query(harness: &Harness, method: &Method, path: &str) {
     assert!(answer.json()["detail"].as_str().expect("text").contains("no_such"));
 }
 
-async fn refused_for_its_encoding(harness: &Harness, method: &Method, path: &str, media: &str) {
+async fn rejected_for_its_encoding(harness: &Harness, method: &Method, path: &str, media: &str) {
     let request = harness.request(method.clone(), path).header("content-type", media);
     let answer = harness.send(request.header("content-encoding", "br").body("{}")).await.expect(415);
     assert_eq!(answer.json()["accepted"], serde_json::json!(["gzip", "zstd"]));
@@ -94,8 +94,8 @@ async fn with_small_limits(harness: &Harness) {
         let (Some(media), method, path) = (media_of(operation), method_of(method), filled(path)) else { continue };
         let answer = small.body(method.clone(), &path, media, " ".repeat(65)).await.expect(413);
         let setting = if operation["operationId"] == "put_module" { "--max-module-bytes" } else { "--max-body-bytes" };
-        let told = answer.json();
-        assert_eq!((told["limit"].as_str(), told["limit_value"].as_u64()), (Some(setting), Some(64)));
+        let reported = answer.json();
+        assert_eq!((reported["limit"].as_str(), reported["limit_value"].as_u64()), (Some(setting), Some(64)));
         let head = format!(
             "{method} {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: {media}\r\ncontent-length: 60\r\n\r\n{{"
         );

@@ -14,7 +14,7 @@ pub(crate) async fn run(harness: &Harness) {
     assert_eq!(harness.get(PATH).await.expect(404).code(), "group-not-found");
     a_dry_run_changes_nothing(harness).await;
     what_is_set_is_told(harness).await;
-    wrong_places_are_all_named(harness).await;
+    invalid_positions_are_all_named(harness).await;
     members_come_and_go(harness).await;
     a_name_is_any_text_and_is_escaped_in_addresses(harness).await;
     assert_eq!(harness.get("/v1/groups/a%0Ab/offsets").await.expect(400).code(), "invalid-group-name");
@@ -39,16 +39,16 @@ async fn what_is_set_is_told(harness: &Harness) {
     ]);
     let answer = set(harness, offsets, false).await.expect(200).json();
     assert_eq!((answer["dry_run"].clone(), answer["offsets"].as_array().map(Vec::len)), (json!(false), Some(3)));
-    let told = harness.get(PATH).await.expect(200).json();
-    assert_eq!(told["group"], "billing");
+    let reported = harness.get(PATH).await.expect(200).json();
+    assert_eq!(reported["group"], "billing");
     let partitions: Vec<_> =
-        told["offsets"].as_array().expect("offsets").iter().map(|o| o["partition"].clone()).collect();
+        reported["offsets"].as_array().expect("offsets").iter().map(|o| o["partition"].clone()).collect();
     assert_eq!(json!(partitions), json!([0, 1, 2]));
-    assert!(told["offsets"][0]["committed_at"].as_i64().is_some_and(|at| at > 1_700_000_000_000));
-    assert_eq!(told["offsets"][0]["lag"], 0);
+    assert!(reported["offsets"][0]["committed_at"].as_i64().is_some_and(|at| at > 1_700_000_000_000));
+    assert_eq!(reported["offsets"][0]["lag"], 0);
 }
 
-async fn wrong_places_are_all_named(harness: &Harness) {
+async fn invalid_positions_are_all_named(harness: &Harness) {
     let before = harness.get(PATH).await.expect(200).json();
     let offsets = json!([
         { "topic": "invoices", "partition": 0, "offset": 0 },
@@ -90,7 +90,7 @@ async fn members_come_and_go(harness: &Harness) {
     }
     assert_eq!((&fetched["records"][0]["topic"], &fetched["state"]), (&json!("invoices"), &json!("stable")));
     let again = harness.json(Method::POST, &format!("{member}/records"), &json!({ "cursor": fetched["cursor"] })).await;
-    assert_eq!(again.expect(200).json()["records"], json!([]), "it goes on behind them");
+    assert_eq!(again.expect(200).json()["records"], json!([]), "it continues after them");
     let standing = harness.send(harness.request(Method::POST, &format!("{member}/heartbeat"))).await.expect(200).json();
     assert_eq!(standing["assignment"], fetched["assignment"]);
 

@@ -37,7 +37,7 @@ pub(crate) async fn run(harness: &Harness) {
     harness.delete("/v1/processors/none").await.expect(404);
     assert_eq!(harness.get("/v1/processors/a%20b").await.expect(400).code(), "invalid-processor-name");
     with_state(harness).await;
-    as_many_as_there_may_be(harness).await;
+    the_number_of_processors_is_limited(harness).await;
     harness.delete("/v1/processors/copy").await.expect(204);
 }
 
@@ -76,7 +76,7 @@ async fn with_state(harness: &Harness) {
     harness.delete("/v1/modules/counter").await.expect(204);
 }
 
-async fn as_many_as_there_may_be(harness: &Harness) {
+async fn the_number_of_processors_is_limited(harness: &Harness) {
     let plain = document("raw", "done", json!([]));
     for number in 1..PROCESSORS_MAX {
         put(harness, &format!("many-{number}"), &plain).await.expect(201);

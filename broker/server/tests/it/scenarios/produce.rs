@@ -19,11 +19,11 @@ pub(crate) async fn run(harness: &Harness) {
     harness.json(Method::POST, "/v1/topics", &topic).await.expect(201);
     every_form_is_stored(harness).await;
     some_records_fail(harness).await;
-    a_reused_key_is_refused(harness).await;
-    what_is_wrong_is_refused(harness).await;
+    a_reused_key_is_rejected(harness).await;
+    invalid_requests_are_rejected(harness).await;
     sequences_are_judged(harness).await;
     retiring_partitions_take_nothing(harness).await;
-    unknown_topics_are_refused(harness).await;
+    unknown_topics_are_rejected(harness).await;
 }
 
 async fn records(harness: &Harness, query: &str, records: Value) -> Answer {
@@ -57,7 +57,7 @@ async fn some_records_fail(harness: &Harness) {
 }
 
 /// A body of the other type is rejected, also for a part of the path.
-async fn a_reused_key_is_refused(harness: &Harness) {
+async fn a_reused_key_is_rejected(harness: &Harness) {
     send_with_key(harness, json!([{ "value": 1, "partition": 0 }])).await.expect(200);
     for other in [
         json!([{ "value": 3, "partition": 0 }]),
@@ -73,7 +73,7 @@ async fn send_with_key(harness: &Harness, records: Value) -> Answer {
     harness.send(request.json(&json!({ "records": records }))).await
 }
 
-async fn what_is_wrong_is_refused(harness: &Harness) {
+async fn invalid_requests_are_rejected(harness: &Harness) {
     let long = "x".repeat(101);
     assert_eq!(records(harness, "", json!([{ "value_text": long }])).await.expect(413).code(), "record-too-large");
     harness.body(Method::POST, RAW, "text/plain", long).await.expect(413);
@@ -121,7 +121,7 @@ async fn retiring_partitions_take_nothing(harness: &Harness) {
     harness.get("/v1/topics/produced/partitions/2/records").await.expect(200);
 }
 
-async fn unknown_topics_are_refused(harness: &Harness) {
+async fn unknown_topics_are_rejected(harness: &Harness) {
     let strict = Harness::start_under(Arc::clone(&harness.contract), |options| {
         options.engine.auto_create_topics = Some(false);
     })

@@ -187,7 +187,7 @@ async fn deleted(harness: &Harness) {
     harness.delete("/v1/topics/plain").await.expect(404);
     harness.topic("plain").await;
     let after = harness.get("/v1/topics/plain").await.expect(200).json();
-    assert_ne!(before["id"], after["id"], "a topic created anew is another");
+    assert_ne!(before["id"], after["id"], "a topic created again is another");
 }
 
 async fn internal_topics_are_left_alone(harness: &Harness) {

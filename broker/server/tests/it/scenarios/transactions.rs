@@ -15,9 +15,9 @@ const EXECUTE: &str = "/v1/transactions/execute";
 /// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     harness.topic("ledger").await;
-    ends_are_answered_and_refused(harness).await;
-    offsets_are_taken_and_refused(harness).await;
-    whole_ones_are_done_and_refused(harness).await;
+    ends_succeed_and_are_rejected(harness).await;
+    offsets_are_accepted_and_rejected(harness).await;
+    whole_transactions_succeed_and_are_rejected(harness).await;
     zombies_are_refused(harness).await;
     while_one_is_being_ended(harness).await;
     assert_eq!(harness.get("/v1/transactions?cursor=%3F").await.expect(400).code(), "invalid-cursor");
@@ -25,7 +25,7 @@ pub(crate) async fn run(harness: &Harness) {
     assert_eq!(try_begin(harness, &unknown).await.expect(422).code(), "unknown-producer");
 }
 
-async fn ends_are_answered_and_refused(harness: &Harness) {
+async fn ends_succeed_and_are_rejected(harness: &Harness) {
     for (how, other) in [("commit", "abort"), ("abort", "commit")] {
         let open = transaction(harness, "clerk").await;
         store_in(harness, &open, "ledger", &[json!(how)]).await;
@@ -38,7 +38,7 @@ async fn ends_are_answered_and_refused(harness: &Harness) {
     }
 }
 
-async fn offsets_are_taken_and_refused(harness: &Harness) {
+async fn offsets_are_accepted_and_rejected(harness: &Harness) {
     let open = transaction(harness, "clerk").await;
     add_offsets(harness, &open, &group_offsets("readers", "ledger", 1)).await.expect(200);
     let beyond = add_offsets(harness, &open, &group_offsets("readers", "ledger", 99)).await.expect(422);
@@ -50,7 +50,7 @@ async fn offsets_are_taken_and_refused(harness: &Harness) {
     assert_eq!(late.code(), "transaction-ended");
 }
 
-async fn whole_ones_are_done_and_refused(harness: &Harness) {
+async fn whole_transactions_succeed_and_are_rejected(harness: &Harness) {
     let body = execute_body("ledger", group_offsets("readers", "ledger", 1));
     for replayed in ["", "true"] {
         let request = harness.request(Method::POST, EXECUTE).header("idempotency-key", "whole").json(&body);

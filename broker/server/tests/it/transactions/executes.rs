@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{committed, group_offsets, standing, values};
+use super::{committed, committed_offset, group_offsets, values};
 use crate::groups::member::Member;
 use crate::harness::{Answer, Harness};
 use crate::produce::{read, store, topic};
@@ -50,7 +50,7 @@ async fn records_and_offsets_are_stored_together_and_returned_in_order() {
     assert_eq!(committed(&harness, "b").await, [0, 1, 3].map(Value::from));
     assert_eq!(values(&read(&harness, "a", 1, "").await), [json!(2)]);
     assert_eq!(read(&harness, "b", 0, "offset=1").await["records"][0]["headers"], json!([["trace", "abc"]]));
-    assert_eq!(standing(&harness, "g").await, Some(1));
+    assert_eq!(committed_offset(&harness, "g").await, Some(1));
     assert_eq!(harness.get("/v1/transactions").await.expect(200).json()["transactions"], json!([]));
 }
 
@@ -60,7 +60,7 @@ async fn records_and_offsets_are_both_optional() {
     harness.topic("t").await;
     execute(&harness, &json!({ "records": [{ "topic": "t", "value": 1 }], "group_offsets": null })).await.expect(200);
     let answer = execute(&harness, &json!({ "group_offsets": group_offsets("g", "t", 1) })).await.expect(200).json();
-    assert_eq!((answer["records"].as_array().map(Vec::len), standing(&harness, "g").await), (Some(0), Some(1)));
+    assert_eq!((answer["records"].as_array().map(Vec::len), committed_offset(&harness, "g").await), (Some(0), Some(1)));
     for nothing in [json!({}), json!({ "records": [] })] {
         let refused = execute(&harness, &nothing).await.expect(422);
         assert_eq!(
@@ -170,7 +170,7 @@ async fn an_error_rejects_the_whole_request_and_has_a_pointer() {
     let own = records_body(json!([well, { "topic": "__transaction_state", "value": 1 }]));
     assert_eq!(execute(&harness, &own).await.expect(403).code(), "internal-topic");
     assert_eq!(committed(&harness, "a").await, [] as [Value; 0]);
-    assert_eq!(standing(&harness, "g").await, None);
+    assert_eq!(committed_offset(&harness, "g").await, None);
     execute(&harness, &records_body(json!([well]))).await.expect(200);
     assert_eq!(committed(&harness, "a").await, [json!(1)], "nothing holds readers up");
 }
@@ -193,9 +193,9 @@ async fn a_member_commits_offsets_and_results_atomically() {
         ("unknown-member", &json!("/group_offsets/member_id"))
     );
     assert_eq!(execute(&harness, &member_body(Value::Null, 2)).await.expect(409).code(), "group-not-empty");
-    assert_eq!((committed(&harness, "out").await, standing(&harness, "g").await), (vec![], None));
+    assert_eq!((committed(&harness, "out").await, committed_offset(&harness, "g").await), (vec![], None));
     execute(&harness, &member_body(json!(member.id), 3)).await.expect(200);
-    assert_eq!((committed(&harness, "out").await, standing(&harness, "g").await), (vec![json!(3)], Some(2)));
+    assert_eq!((committed(&harness, "out").await, committed_offset(&harness, "g").await), (vec![json!(3)], Some(2)));
 }
 
 fn member_body(member: Value, value: u64) -> Value {

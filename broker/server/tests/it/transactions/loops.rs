@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{add_offsets, begin, committed, end, init, producing, standing};
+use super::{add_offsets, begin, committed, committed_offset, end, init, producing};
 use crate::groups::member::store;
 use crate::harness::Harness;
 
@@ -22,7 +22,7 @@ enum Death {
 /// One turn of a worker. It begins with the committed offset of the group, and returns whether there were records.
 async fn turn(harness: &Harness, death: Death) -> bool {
     let producer = init(harness, "doubler").await;
-    let from = standing(harness, "g").await.unwrap_or_default();
+    let from = committed_offset(harness, "g").await.unwrap_or_default();
     let path = format!("/v1/topics/in/partitions/0/records?offset={from}&max_records=7");
     let page = harness.get(&path).await.expect(200).json();
     let records = page["records"].as_array().expect("records");
@@ -71,7 +71,7 @@ async fn every_record_is_processed_once_despite_crashes_and_restarts() {
             harness = harness.restart(|_| {}).await;
         }
         let done = committed(&harness, "out").await;
-        assert_eq!(standing(&harness, "g").await.unwrap_or_default(), done.len() as u64, "both or neither");
+        assert_eq!(committed_offset(&harness, "g").await.unwrap_or_default(), done.len() as u64, "both or neither");
     }
     let expected: Vec<_> =
         read_values(&harness, "in").await.iter().map(|value| json!(value.as_u64().expect("a number") * 2)).collect();
@@ -98,10 +98,13 @@ async fn a_fenced_producer_and_its_successor_never_both_store_records() {
     let successor = begin(&harness, &init(&harness, "doubler").await).await;
     harness.send(producing(&harness, &successor, "out", one_record("successor"))).await.expect(200);
     assert_eq!(end(&harness, &zombie, "commit").await.expect(403).code(), "producer-fenced");
-    assert_eq!((standing(&harness, "g").await, committed(&harness, "out").await), (None, vec![] as Vec<Value>));
+    assert_eq!((committed_offset(&harness, "g").await, committed(&harness, "out").await), (None, vec![] as Vec<Value>));
     add_offsets(&harness, &successor, &offsets).await.expect(200);
     end(&harness, &successor, "commit").await.expect(200);
-    assert_eq!((standing(&harness, "g").await, committed(&harness, "out").await), (Some(1), vec![json!("successor")]));
+    assert_eq!(
+        (committed_offset(&harness, "g").await, committed(&harness, "out").await),
+        (Some(1), vec![json!("successor")])
+    );
     let all = harness.get("/v1/topics/out/partitions/0/records?isolation=read_uncommitted").await.expect(200).json();
     assert_eq!(super::values(&all), ["zombie", "successor"].map(Value::from));
 }
@@ -117,7 +120,7 @@ async fn a_whole_transaction_in_one_request_does_the_same() {
     harness.topic("out").await;
     store(&harness, "in", 20).await;
     loop {
-        let from = standing(&harness, "g").await.unwrap_or_default();
+        let from = committed_offset(&harness, "g").await.unwrap_or_default();
         let page = harness.get(&format!("/v1/topics/in/partitions/0/records?offset={from}&max_records=3")).await;
         let page = page.expect(200).json();
         let read = page["records"].as_array().expect("records");

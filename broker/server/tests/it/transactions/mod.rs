@@ -74,7 +74,7 @@ pub(crate) fn group_offsets(group: &str, topic: &str, offset: u64) -> Value {
 }
 
 /// The committed offset of a group in its only partition; none if it has committed nothing.
-pub(crate) async fn standing(harness: &Harness, group: &str) -> Option<u64> {
+pub(crate) async fn committed_offset(harness: &Harness, group: &str) -> Option<u64> {
     let answer = harness.get(&format!("/v1/groups/{group}/offsets")).await;
     if answer.status == 404 {
         return None;

@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{add_offsets, begin, end, group_offsets, init, standing, transaction};
+use super::{add_offsets, begin, committed_offset, end, group_offsets, init, transaction};
 use crate::groups::member::{Member, store};
 use crate::harness::Harness;
 use crate::produce::topic;
@@ -22,24 +22,24 @@ async fn offsets_are_pending_until_the_transaction_is_committed() {
     let offsets = group_offsets("g", "in", 3);
     let answer = add_offsets(&harness, &aborted, &offsets).await.expect(200).json();
     assert_eq!(answer["pending"], offsets["offsets"]);
-    assert_eq!(standing(&harness, "g").await, None);
+    assert_eq!(committed_offset(&harness, "g").await, None);
     let producer = end(&harness, &aborted, "abort").await.expect(200).json();
-    assert_eq!(standing(&harness, "g").await, None);
+    assert_eq!(committed_offset(&harness, "g").await, None);
 
     let committed = begin(&harness, &producer).await;
     add_offsets(&harness, &committed, &offsets).await.expect(200);
     add_offsets(&harness, &committed, &group_offsets("g", "in", 5)).await.expect(200);
-    assert_eq!(standing(&harness, "g").await, None);
+    assert_eq!(committed_offset(&harness, "g").await, None);
     let producer = end(&harness, &committed, "commit").await.expect(200).json();
-    assert_eq!(standing(&harness, "g").await, Some(5), "the later offset of the two");
+    assert_eq!(committed_offset(&harness, "g").await, Some(5), "the later offset of the two");
 
     let open = begin(&harness, &producer).await;
     add_offsets(&harness, &open, &group_offsets("g", "in", 9)).await.expect(200);
-    assert_eq!(standing(&harness, "g").await, Some(5), "the last stable one meanwhile");
+    assert_eq!(committed_offset(&harness, "g").await, Some(5), "the last stable one meanwhile");
     let harness = harness.restart(|_| {}).await;
-    assert_eq!(standing(&harness, "g").await, Some(5));
+    assert_eq!(committed_offset(&harness, "g").await, Some(5));
     end(&harness, &open, "commit").await.expect(200);
-    assert_eq!(standing(&harness, "g").await, Some(9));
+    assert_eq!(committed_offset(&harness, "g").await, Some(9));
 }
 
 #[tokio::test]
@@ -73,9 +73,9 @@ async fn a_members_offsets_in_a_transaction_are_checked_as_in_a_commit() {
         (refused.code().as_str(), &refused.json()["refused"][0]["topic"]),
         ("illegal-generation", &json!("other"))
     );
-    assert_eq!(standing(&harness, "g").await, None);
+    assert_eq!(committed_offset(&harness, "g").await, None);
     end(&harness, &transaction, "commit").await.expect(200);
-    assert_eq!(standing(&harness, "g").await, Some(1));
+    assert_eq!(committed_offset(&harness, "g").await, Some(1));
 }
 
 #[tokio::test]
@@ -133,7 +133,7 @@ async fn an_invalid_request_is_rejected_with_a_pointer_and_changes_nothing() {
     harness.body(Method::POST, &path, "application/json", "{").await.expect(400);
     harness.body(Method::POST, &path, "text/plain", "{}").await.expect(415);
     end(&harness, &transaction, "commit").await.expect(200);
-    assert_eq!(standing(&harness, "g").await, None);
+    assert_eq!(committed_offset(&harness, "g").await, None);
 }
 
 fn position(topic: &str, partition: u64, offset: u64) -> Value {
@@ -156,6 +156,6 @@ async fn several_groups_are_committed_with_one_transaction() {
     assert_eq!(list["transactions"][0]["groups"], json!(["a", "b", "c"]));
     end(&harness, &transaction, "commit").await.expect(200);
     for (group, offset) in [("a", 1), ("b", 2), ("c", 3)] {
-        assert_eq!(standing(&harness, group).await, Some(offset));
+        assert_eq!(committed_offset(&harness, group).await, Some(offset));
     }
 }

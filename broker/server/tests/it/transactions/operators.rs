@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{add_offsets, begin, committed, end, group_offsets, standing, store_in, transaction, try_begin};
+use super::{add_offsets, begin, committed, committed_offset, end, group_offsets, store_in, transaction, try_begin};
 use crate::groups::timed::Timed;
 use crate::harness::Harness;
 use crate::produce::{store, topic};
@@ -29,15 +29,15 @@ async fn open_transactions_are_listed_by_transactional_id() {
         (&empty["transactional_id"], &empty["transaction"], &empty["partitions"]),
         (&json!("a"), &json!(other), &json!([]))
     );
-    let mut told = list["transactions"][1].clone();
-    assert!(told["started_at"].as_i64().is_some_and(|at| at > 1_700_000_000_000));
-    told["started_at"] = json!(0);
+    let mut reported = list["transactions"][1].clone();
+    assert!(reported["started_at"].as_i64().is_some_and(|at| at > 1_700_000_000_000));
+    reported["started_at"] = json!(0);
     let expected = json!({
         "transactional_id": "b/1 é", "transaction": open, "producer_id": producer["producer_id"],
         "producer_epoch": producer["producer_epoch"], "state": "ongoing", "started_at": 0, "timeout_ms": 45_000,
         "partitions": [{ "topic": "t", "partition": 0 }], "groups": ["g"], "unfinished": null,
     });
-    assert_eq!(told, expected);
+    assert_eq!(reported, expected);
     end(&harness, &open, "commit").await.expect(200);
     end(&harness, &other, "abort").await.expect(200);
     assert_eq!(harness.get("/v1/transactions").await.expect(200).json()["transactions"], json!([]));
@@ -123,7 +123,7 @@ async fn metrics_count_transactions() {
 
 async fn has_metric_line(harness: &Harness, line: &str) -> bool {
     let page = harness.get("/metrics").await.expect(200);
-    String::from_utf8_lossy(&page.body).lines().any(|told| told == line)
+    String::from_utf8_lossy(&page.body).lines().any(|reported| reported == line)
 }
 
 /// The producer gets an error, too.
@@ -148,7 +148,7 @@ async fn a_transaction_without_an_end_is_aborted_after_its_timeout() {
     // Another producer and the group do not wait for it.
     let other = transaction(harness, "q").await;
     end(harness, &other, "commit").await.expect(200);
-    assert_eq!(standing(harness, "g").await, Some(1));
+    assert_eq!(committed_offset(harness, "g").await, Some(1));
 
     timed.advance(6_000).await;
     crate::ws::client::eventually(async || {
@@ -156,7 +156,7 @@ async fn a_transaction_without_an_end_is_aborted_after_its_timeout() {
     })
     .await;
     assert_eq!(committed(harness, "t").await, [json!(1), json!(2)]);
-    assert_eq!(standing(harness, "g").await, Some(1));
+    assert_eq!(committed_offset(harness, "g").await, Some(1));
     assert_eq!(end(harness, &open, "commit").await.expect(409).code(), "transaction-ended");
     let late = super::producing(harness, &open, "t", json!([{ "value": "late", "partition": 0 }]));
     assert_eq!(harness.send(late).await.expect(409).code(), "transaction-ended");

@@ -101,7 +101,7 @@ async fn a_retry_with_a_sequence_is_stored_once_and_needs_no_other_header() {
     let fresh = producing(&harness, &transaction, "t", json!([{ "value": 6, "partition": 0 }]));
     harness.send(fresh.header("producer-sequence", "0")).await.expect(200);
     end(&harness, &transaction, "commit").await.expect(200);
-    assert_eq!(committed(&harness, "t").await.len(), 6, "sequences begin anew in each transaction");
+    assert_eq!(committed(&harness, "t").await.len(), 6, "sequences begin again in each transaction");
 }
 
 fn first_two_offsets(answer: &Value) -> [Value; 2] {

@@ -76,7 +76,7 @@ async fn feed(harness: &Harness, from: &str, isolation: &str, count: usize) -> V
     let mut response = harness.stream(request).await;
     let (mut text, mut values) = (String::new(), Vec::new());
     while values.len() < count {
-        let piece = response.chunk().await.expect("a whole stream").expect("it goes on for ever");
+        let piece = response.chunk().await.expect("a whole stream").expect("it continues for ever");
         text.push_str(std::str::from_utf8(&piece).expect("ASCII"));
         let data = text.lines().filter_map(|line| line.strip_prefix("data: "));
         values = data.map(|line| serde_json::from_str::<Value>(line).expect("JSON")["value"].clone()).collect();
@@ -114,9 +114,9 @@ async fn positions_and_ends_depend_on_the_isolation() {
         values(&read(&harness, "t", 0, "offset=tail:2&isolation=read_uncommitted").await),
         ["open", "behind"].map(Value::from)
     );
-    let told = harness.get("/v1/topics/t").await.expect(200).json();
+    let reported = harness.get("/v1/topics/t").await.expect(200).json();
     assert_eq!(
-        (&told["partitions"][0]["last_stable_offset"], &told["partitions"][0]["high_watermark"]),
+        (&reported["partitions"][0]["last_stable_offset"], &reported["partitions"][0]["high_watermark"]),
         (&json!(5), &json!(7))
     );
     end(&harness, &open, "abort").await.expect(200);

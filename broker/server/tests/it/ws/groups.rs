@@ -15,7 +15,7 @@ struct Peer {
     client: Client,
     subscribed: Value,
     /// Its last `rebalance`, or its `subscribed`.
-    standing: Value,
+    membership: Value,
     cursor: String,
 }
 
@@ -27,7 +27,7 @@ impl Peer {
         client.send(frame).await;
         let subscribed = client.expect("subscribed").await;
         let cursor = subscribed["cursor"].as_str().expect("a cursor").to_owned();
-        Self { client, standing: subscribed.clone(), subscribed, cursor }
+        Self { client, membership: subscribed.clone(), subscribed, cursor }
     }
 
     /// The next frame. Stores the state of the member, and returns the records.
@@ -39,7 +39,7 @@ impl Peer {
                 let Value::Array(records) = frame["records"].take() else { panic!("{frame}") };
                 return records;
             }
-            Some("rebalance") => self.standing = frame,
+            Some("rebalance") => self.membership = frame,
             Some("caught_up" | "pong") => {}
             _ => panic!("{frame}"),
         }
@@ -65,11 +65,11 @@ impl Peer {
     }
 
     fn assignment(&self) -> Vec<u64> {
-        partitions(&self.standing["assignment"])
+        partitions(&self.membership["assignment"])
     }
 
     fn revoked(&self) -> Vec<u64> {
-        partitions(&self.standing["revoked"])
+        partitions(&self.membership["revoked"])
     }
 
     async fn send_commit(&mut self) {
@@ -89,7 +89,7 @@ impl Peer {
                     let Value::Array(more) = frame["records"].take() else { panic!("{frame}") };
                     records.extend(more);
                 }
-                Some("rebalance") => self.standing = frame,
+                Some("rebalance") => self.membership = frame,
                 Some("caught_up") => {}
                 _ => panic!("{frame}"),
             }
@@ -126,7 +126,7 @@ async fn a_new_member_continues_after_the_commit_of_another() {
     assert!(one.subscribed["member_id"].is_string() && one.subscribed["generation"].is_u64());
     one.client.credit(6).await;
     let first = one.take(6).await;
-    assert_eq!(one.assignment(), [0, 1], "without credit for more it was told what it holds");
+    assert_eq!(one.assignment(), [0, 1], "it got its assignment without credit");
     assert!(first.iter().all(|record| record["topic"] == "orders"));
     let (answer, more) = one.commit().await;
     assert_eq!((answer["committed"].as_array().map(Vec::len), &answer["refused"]), (Some(2), &json!([])));
@@ -180,11 +180,11 @@ async fn no_record_is_lost_or_repeated_while_members_join_and_leave() {
     let mut peers = [one, two, three, four, five];
     for peer in &mut peers {
         peer.until(|peer| {
-            peer.standing["state"] == "idle" || (peer.assignment().len() == 1 && peer.revoked().is_empty())
+            peer.membership["state"] == "idle" || (peer.assignment().len() == 1 && peer.revoked().is_empty())
         })
         .await;
     }
-    let idle = peers.iter().filter(|peer| peer.standing["state"] == "idle").count();
+    let idle = peers.iter().filter(|peer| peer.membership["state"] == "idle").count();
     assert_eq!(idle, 1);
     store(&harness, "orders", 100).await;
     for peer in &mut peers {
@@ -251,7 +251,7 @@ async fn a_revoked_partition_is_given_up_after_delivered_records_are_committed()
     two.client.credit(1_000).await;
     one.until(|peer| peer.revoked().len() == 1).await;
     let lost = one.revoked()[0];
-    assert!(one.standing["revoke_deadline_ms"].is_i64());
+    assert!(one.membership["revoke_deadline_ms"].is_i64());
     store_in(&harness, "orders", u32::try_from(lost).expect("small"), 1).await;
     two.client.is_quiet().await;
     assert_eq!(members(&harness).await, 2);
@@ -302,11 +302,11 @@ async fn an_instance_keeps_its_partitions_when_its_socket_disconnects() {
     let mut one = Peer::join(&harness, json!({ "instance_id": "pod-0" })).await;
     one.client.credit(10).await;
     one.until(|peer| peer.assignment().len() == 2).await;
-    let generation = one.standing["generation"].clone();
-    let cursor = one.standing["cursor"].clone();
+    let generation = one.membership["generation"].clone();
+    let cursor = one.membership["cursor"].clone();
     drop(one);
     let resumed = Peer::join(&harness, json!({ "instance_id": "pod-0", "cursor": cursor })).await;
-    assert_eq!(resumed.subscribed["resumed"], true, "it goes on exactly there");
+    assert_eq!(resumed.subscribed["resumed"], true, "it continues exactly there");
     drop(resumed);
     let again = Peer::join(&harness, json!({ "instance_id": "pod-0" })).await;
     assert_eq!(again.subscribed["resumed"], false, "it did not say where it stood");
@@ -370,7 +370,7 @@ async fn errors_of_a_member_are_reported() {
         client.send(frame).await;
         assert_eq!(client.refusal().await, (json!(1), code.to_owned()), "{more}");
     }
-    assert_eq!(harness.get("/v1/groups/billing").await.status.as_u16(), 404, "nobody has joined");
+    assert_eq!(harness.get("/v1/groups/billing").await.status.as_u16(), 404, "no member has joined");
     for (cursor, code) in
         [("nonsense", "invalid-cursor"), (one_topic_cursor(&harness).await.as_str(), "invalid-cursor")]
     {

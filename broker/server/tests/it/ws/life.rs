@@ -19,7 +19,7 @@ use crate::raw::{PATIENCE, Raw};
 /// The value of a metric.
 async fn gauge(harness: &Harness, name: &str) -> u64 {
     let text = harness.request(Method::GET, "/metrics").send().await.expect("an answer").text().await.expect("text");
-    let line = text.lines().find_map(|line| line.strip_prefix(name)).expect("it is told");
+    let line = text.lines().find_map(|line| line.strip_prefix(name)).expect("it is reported");
     line.trim().parse().expect("a number")
 }
 
@@ -119,7 +119,7 @@ async fn a_client_that_never_reads_is_closed_with_a_reason_and_does_not_slow_oth
     let subscribed = again.subscribe(json!({ "cursor": cursor })).await;
     assert_eq!(subscribed["resumed"], true);
     again.credit(1).await;
-    assert_eq!(offsets(&again.records(1).await), [count], "it goes on where it was");
+    assert_eq!(offsets(&again.records(1).await), [count], "it continues where it was");
 }
 
 #[tokio::test]
@@ -216,7 +216,7 @@ async fn an_open_socket_counts_as_a_connection() {
         .await
         .expect("the system takes it");
     let mut answer = [0; 15];
-    assert!(waiting.try_read(&mut answer).is_err(), "nobody has accepted it");
+    assert!(waiting.try_read(&mut answer).is_err(), "it is not accepted");
     drop(client);
     timeout(PATIENCE, waiting.read_exact(&mut answer)).await.expect("in time").expect("an answer");
     assert_eq!(&answer, b"HTTP/1.1 200 OK");

@@ -54,7 +54,7 @@ async fn exactly_the_granted_number_of_records_is_sent() {
     assert_eq!(offsets(&client.records(2).await), [3, 4]);
     client.expect("caught_up").await;
     numbers(&harness, 5..6).await;
-    assert_eq!(offsets(&client.records(1).await), [5], "a huge sum goes on");
+    assert_eq!(offsets(&client.records(1).await), [5], "a huge sum continues");
 }
 
 #[tokio::test]
@@ -128,9 +128,9 @@ async fn a_client_continues_without_gaps_or_repetitions_after_a_disconnect() {
     let subscribed = client.subscribe(json!({ "from": 5 })).await;
     assert_eq!((&subscribed["resumed"], &subscribed["positions"][0]["offset"]), (&json!(false), &json!(5)));
     let gap = client.expect("gap").await;
-    let told =
+    let reported =
         json!({ "type": "gap", "id": "s", "topic": "t", "partition": 0, "from": 5, "to": 7, "cause": "removed" });
-    assert_eq!(gap, told, "before any credit");
+    assert_eq!(gap, reported, "before any credit");
     client.is_quiet().await;
     client.credit(100).await;
     assert_eq!(offsets(&client.records(6).await), [7, 8, 9, 10, 11, 12]);

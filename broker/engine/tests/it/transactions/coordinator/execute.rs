@@ -45,7 +45,7 @@ fn places(executed: &Executed) -> Vec<(String, u32, u64)> {
 }
 
 #[tokio::test]
-async fn all_of_it_counts_at_once() {
+async fn all_parts_of_the_request_are_committed_together() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
@@ -78,7 +78,7 @@ fn position(topic: &str, partition: u32, offset: u64) -> (String, u32, u64) {
 }
 
 #[tokio::test]
-async fn what_can_be_refused_is_refused_before_anything_is_stored() {
+async fn an_invalid_request_is_rejected_before_anything_is_stored() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -97,7 +97,7 @@ async fn what_can_be_refused_is_refused_before_anything_is_stored() {
         },
         other => panic!("{other:?}"),
     };
-    // At their places in the request.
+    // The errors have the indexes of the records in the request.
     assert_eq!(fault(between_valid_records(to_topic("compacted", record("", "x")))).await, [(1, RecordFault::NoKey)]);
     assert_eq!(fault(between_valid_records(to_topic("t", to(7, "x")))).await, [(1, RecordFault::NoPartition(p(7)))]);
     let large = to_topic("t", to(0, &"x".repeat(2 << 20)));
@@ -133,7 +133,7 @@ fn between_valid_records(record: ExecuteRecord) -> ExecuteRequest {
 }
 
 #[tokio::test]
-async fn a_key_executes_once_and_answers_the_same_also_after_a_restart() {
+async fn a_key_executes_once_and_has_the_same_response_also_after_a_restart() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 3, &[]).await;
@@ -153,7 +153,7 @@ async fn a_key_executes_once_and_answers_the_same_also_after_a_restart() {
         found += all(&engine, "t", partition, 0).await.len();
     }
     assert_eq!(found, 12);
-    // The ids are nobody's to begin with.
+    // No client can begin a transaction with these ids.
     bench.clock.advance(limits::EXECUTE_ANSWER_MS.cast_signed());
     engine.run_maintenance();
     until("they are forgotten", async || {
@@ -168,7 +168,7 @@ fn six_records() -> Vec<ExecuteRecord> {
 }
 
 #[tokio::test]
-async fn a_repeat_and_a_refused_one_leave_no_topic() {
+async fn repeated_and_rejected_requests_create_no_topic() {
     let (bench, _) = Bench::sim();
     let engine = Engine::open(EngineOptions { auto_create_topics: true, ..bench.options() }).expect("it opens");
     let first = execute(&engine, keyed("k", 1, one_record_to("new"))).await;
@@ -187,7 +187,7 @@ fn one_record_to(topic: &str) -> Vec<ExecuteRecord> {
 }
 
 #[tokio::test]
-async fn of_many_with_one_key_one_is_done() {
+async fn one_of_many_requests_with_the_same_key_is_executed() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -203,7 +203,7 @@ async fn of_many_with_one_key_one_is_done() {
 }
 
 #[tokio::test]
-async fn one_that_fails_half_way_is_aborted_whole_and_says_what_failed() {
+async fn a_request_that_fails_half_way_is_aborted_whole_and_reports_the_cause() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
@@ -220,7 +220,7 @@ async fn one_that_fails_half_way_is_aborted_whole_and_says_what_failed() {
         async move { try_execute(&engine, keyed("k", 1, records)).await }
     });
     gate.until_waiting(1).await;
-    // It was judged, and then its partition retires.
+    // The request is validated, and then its partition retires.
     let fewer = AlterTopic { partitions: Some(1), ..AlterTopic::default() };
     engine.alter_topic(&me(), &name("u"), fewer).await.expect("altered");
     gate.open();
@@ -243,7 +243,7 @@ async fn one_that_fails_half_way_is_aborted_whole_and_says_what_failed() {
 }
 
 #[tokio::test]
-async fn a_client_that_goes_away_leaves_nothing_open() {
+async fn a_dropped_request_leaves_no_open_transaction() {
     for times in 0..3 {
         let (bench, disk) = Bench::sim();
         let gate = Gate::before(disk);
@@ -285,7 +285,7 @@ async fn batch_in(engine: &Engine, transaction: TransactionHandle) -> Result<(),
 }
 
 #[tokio::test]
-async fn the_ids_of_the_broker_are_nobodys_to_begin_with() {
+async fn clients_cannot_use_the_transaction_ids_of_the_broker() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
@@ -301,7 +301,7 @@ async fn the_ids_of_the_broker_are_nobodys_to_begin_with() {
     let producer = Producer { id: view.transaction.producer_id, epoch: view.transaction.producer_epoch };
     let refused = try_begin(&engine, producer).await;
     assert!(matches!(refused, Err(TransactionError::UnknownProducer(..))), "{refused:?}");
-    // Whoever has seen its id can neither end it as its request does, nor add to it.
+    // A client that knows the id can neither end the transaction nor add to it.
     for refused in [
         end(&engine, view.transaction, COMMIT).await.map(drop),
         engine.add_transaction_offsets(&me(), view.transaction, offsets_of("g", "t", 0)).await,
@@ -310,12 +310,12 @@ async fn the_ids_of_the_broker_are_nobodys_to_begin_with() {
     ] {
         assert!(matches!(refused, Err(TransactionError::NotFound)), "{refused:?}");
     }
-    // An operator may end it, and its client hears so.
+    // An operator may end it, and its client gets an error.
     let aborting = tokio::spawn({
         let engine = engine.clone();
         async move { end(&engine, view.transaction, ABORT).await }
     });
-    until("it stands", async || engine.stats().transactions_aborted == 1).await;
+    until("the abort is durable", async || engine.stats().transactions_aborted == 1).await;
     gate.open();
     aborting.await.expect("no panic").expect("aborted");
     let ended = running.await.expect("no panic");
@@ -324,7 +324,7 @@ async fn the_ids_of_the_broker_are_nobodys_to_begin_with() {
 }
 
 #[tokio::test]
-async fn many_at_once_have_their_own_ids_and_leave_few() {
+async fn concurrent_requests_have_their_own_ids_and_few_ids_remain() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 4, &[]).await;

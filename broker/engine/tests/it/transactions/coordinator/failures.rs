@@ -1,4 +1,4 @@
-//! A disk that fails, a queue that is full, requests that vanish: what was answered holds, and nothing hangs.
+//! Failing disks, full queues and dropped requests: acknowledged results remain, and no request hangs.
 
 use levada_engine::{OffsetCommit, StartPosition};
 use levada_log::CrashPlan;
@@ -11,8 +11,8 @@ use crate::gate::Gate;
 use crate::support::{LONG, create, poll_times, produce, until};
 
 #[tokio::test]
-async fn a_failed_disk_answers_all_who_wait_and_takes_nothing_more() {
-    // Of the coordinator's log, and of a partition that is to have a marker.
+async fn a_failed_disk_fails_all_waiting_requests_and_rejects_new_ones() {
+    // The failure is in the coordinator's log, or in a partition that needs a marker.
     for of in ["__transaction_state", "t"] {
         let (bench, disk) = Bench::sim();
         let gate = Gate::before(disk.clone());
@@ -31,7 +31,7 @@ async fn a_failed_disk_answers_all_who_wait_and_takes_nothing_more() {
         gate.until_waiting(1).await;
         disk.fail_sync(true);
         gate.open();
-        while let Some(ended) = timeout(LONG, ending.join_next()).await.expect("nobody waits for ever") {
+        while let Some(ended) = timeout(LONG, ending.join_next()).await.expect("no request hangs") {
             let refused = ended.expect("no panic");
             let may_stand = match &refused {
                 Err(TransactionError::Fenced { possible, .. }) => *possible && of != "t",
@@ -51,7 +51,7 @@ async fn a_failed_disk_answers_all_who_wait_and_takes_nothing_more() {
 }
 
 #[tokio::test]
-async fn no_marker_goes_out_before_the_outcome_is_durable() {
+async fn no_marker_is_sent_before_the_outcome_is_durable() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
@@ -92,7 +92,7 @@ async fn no_record_is_stored_before_its_partition_is_in_the_transaction() {
     for _ in 0..1_000 {
         tokio::task::yield_now().await;
     }
-    // Whatever is with the partition's owner by now is stored before this.
+    // Appends that the partition's owner already has are stored before this one.
     produce(&engine, "t", vec![to(0, "plain")]).await;
     let partition = engine.describe_topic(&me(), &name("t")).expect("a topic").partitions.remove(0);
     assert_eq!(partition.high_watermark, Offset(1), "nothing of the transaction");
@@ -103,13 +103,13 @@ async fn no_record_is_stored_before_its_partition_is_in_the_transaction() {
 }
 
 #[tokio::test]
-async fn nobody_waits_for_more_syncs_than_an_outcome_needs() {
+async fn no_request_waits_for_more_syncs_than_its_outcome_needs() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
     let mut producer = start(&engine, "a").await;
     let mut fewest = [u64::MAX; 4];
-    // What is deferred is stored now and then, so not every round shows the least.
+    // Deferred records are sometimes stored, so not every round has the minimum.
     for _ in 0..10 {
         let mut syncs = engine.stats().syncs;
         let mut note = |number: usize| {
@@ -130,14 +130,14 @@ async fn nobody_waits_for_more_syncs_than_an_outcome_needs() {
 }
 
 #[tokio::test]
-async fn a_full_queue_refuses_and_changes_nothing() {
+async fn a_full_queue_rejects_requests_and_changes_nothing() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
     let first = start(&engine, "a").await;
     gate.shut();
     let mut starts = JoinSet::new();
-    // One group may be on its way to the disk, and another one waits.
+    // One group of appends may be in a write, and another one waits.
     for _ in 0..2 * limits::PARTITION_QUEUE_APPENDS_MAX + 100 {
         let engine = engine.clone();
         starts.spawn(async move { try_start(&engine, "a").await });
@@ -159,7 +159,7 @@ async fn a_full_queue_refuses_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn whoever_waits_is_answered_when_the_engine_closes_and_the_end_stands() {
+async fn waiting_requests_return_when_the_engine_closes_and_the_outcome_remains() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
@@ -174,7 +174,7 @@ async fn whoever_waits_is_answered_when_the_engine_closes_and_the_end_stands() {
         let engine = engine.clone();
         ending.spawn(async move { end(&engine, transaction, COMMIT).await });
     }
-    until("its outcome stands", async || engine.stats().transactions_committed == 1).await;
+    until("its outcome is durable", async || engine.stats().transactions_committed == 1).await;
     let starting = tokio::spawn({
         let engine = engine.clone();
         async move { try_start(&engine, "a").await }
@@ -221,7 +221,7 @@ fn is_interrupted_by_close(refused: &Result<Producer, TransactionError>) -> bool
 }
 
 #[tokio::test]
-async fn whoever_waits_for_a_marker_is_answered_when_the_coordinators_own_log_fails() {
+async fn a_request_that_waits_for_a_marker_returns_when_the_coordinators_log_fails() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk.clone());
     let engine = bench.with(gate.clone()).open();
@@ -248,8 +248,8 @@ async fn whoever_waits_for_a_marker_is_answered_when_the_coordinators_own_log_fa
     disk.fail_sync(true);
     let failed = try_send(&engine, neighbour, "u", &["y"]).await;
     assert!(matches!(failed, Err(TransactionError::Fenced { .. })), "{failed:?}");
-    // The marker is still on its way, so nothing but the loss of the coordinator can tell.
-    let ended = timeout(LONG, ending).await.expect("it is told").expect("no panic");
+    // The marker is still being written, so only the loss of the coordinator can end the wait.
+    let ended = timeout(LONG, ending).await.expect("it is reported").expect("no panic");
     assert!(
         matches!(&ended, Err(TransactionError::Unanswered(why)) if matches!(**why, TransactionError::Fenced { .. })),
         "{ended:?}"
@@ -284,7 +284,7 @@ async fn no_offsets_are_stored_before_their_group_is_in_the_transaction() {
     for _ in 0..1_000 {
         tokio::task::yield_now().await;
     }
-    // Whatever the group's coordinator has handed over by now is stored before this.
+    // Records that the group's coordinator has already submitted are stored before this one.
     engine.commit_group_offsets(&me(), &group("g"), vec![plain], false).await.expect("committed");
     assert_eq!(group_log_length(&engine), before + 1, "nothing of the transaction");
     gate.open();
@@ -299,7 +299,7 @@ fn group_log_length(engine: &levada_engine::Engine) -> u64 {
 }
 
 #[tokio::test]
-async fn however_many_ends_are_noted_later_one_task_a_coordinator_looks_after_them() {
+async fn one_task_for_each_coordinator_stores_all_deferred_ends() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -319,7 +319,7 @@ fn task_count() -> usize {
 }
 
 #[tokio::test]
-async fn the_id_behind_the_last_epoch_is_told_only_when_it_is_durable() {
+async fn the_id_after_the_last_epoch_is_returned_only_when_it_is_durable() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk.clone());
     let engine = bench.with(gate.clone()).open();
@@ -344,7 +344,7 @@ async fn the_id_behind_the_last_epoch_is_told_only_when_it_is_durable() {
     });
     gate.until_waiting(1).await;
     let own = engine.describe_topic(&me(), &name("__transaction_state")).expect("a topic");
-    // The marker is written, and what becomes of the id is not stored yet.
+    // The marker is written, but the new state of the id is not stored yet.
     gate.shut_within(&own.id.to_string());
     until("the marker is written", async || read(&engine, "t").await == ["x"]).await;
     gate.until_waiting(1).await;
@@ -361,7 +361,7 @@ async fn the_id_behind_the_last_epoch_is_told_only_when_it_is_durable() {
 }
 
 #[tokio::test]
-async fn without_file_descriptors_transactions_are_refused_and_go_on_when_there_are_some() {
+async fn without_file_descriptors_transactions_are_rejected_and_continue_when_there_are_some() {
     let (bench, disk) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -385,7 +385,7 @@ async fn without_file_descriptors_transactions_are_refused_and_go_on_when_there_
 }
 
 #[tokio::test]
-async fn a_marker_that_a_partition_could_not_take_is_written_later() {
+async fn a_marker_that_a_partition_rejected_is_written_later() {
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
@@ -398,7 +398,7 @@ async fn a_marker_that_a_partition_could_not_take_is_written_later() {
         let engine = engine.clone();
         produces.spawn(async move { engine.produce(&me(), &name("t"), request(vec![to(0, "plain")])).await });
     }
-    // One that is refused means that the queue is full.
+    // A rejected append means that the queue is full.
     let refused = produces.join_next().await.expect("many").expect("no panic").expect("taken");
     assert!(matches!(
         refused.records[0].as_ref().expect_err("full").as_ref(),
@@ -408,7 +408,7 @@ async fn a_marker_that_a_partition_could_not_take_is_written_later() {
         let engine = engine.clone();
         async move { end(&engine, transaction, COMMIT).await }
     });
-    until("its outcome stands", async || engine.stats().transactions_committed == 1).await;
+    until("its outcome is durable", async || engine.stats().transactions_committed == 1).await;
     until("the marker is refused", async || {
         let views = engine.transactions(&me(), None, 10).await.expect("a list").transactions;
         views.first().is_some_and(|view| view.markers_missing == Some(1))
@@ -431,7 +431,7 @@ async fn a_marker_that_a_partition_could_not_take_is_written_later() {
 }
 
 #[tokio::test]
-async fn a_request_that_vanishes_at_any_await_leaves_nothing_half_done() {
+async fn a_request_dropped_at_any_await_leaves_nothing_half_done() {
     let mut complete = [false; 5];
     for times in 1..16 {
         for (number, complete) in complete.iter_mut().enumerate() {
@@ -452,7 +452,7 @@ async fn a_request_that_vanishes_at_any_await_leaves_nothing_half_done() {
                     poll_times(added, times).await.is_some_and(|done| done.is_ok())
                 }
             };
-            // Whatever it did goes on by itself, here and on a disk from which all is lost that was not synced.
+            // Accepted work continues, here and on a copy of the disk without unsynced data.
             let copy = bench.with(disk.crash(&CrashPlan::all_lost())).open();
             for engine in [&engine, &copy] {
                 let again = begin(engine, start(engine, "a").await).await;

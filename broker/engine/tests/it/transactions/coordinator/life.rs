@@ -6,7 +6,7 @@ use super::*;
 use crate::support::{create, until};
 
 #[tokio::test]
-async fn each_transaction_has_an_epoch_and_its_end_answers_the_next_one() {
+async fn each_transaction_has_an_epoch_and_its_end_returns_the_next_one() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -37,7 +37,7 @@ async fn each_transaction_has_an_epoch_and_its_end_answers_the_next_one() {
 }
 
 #[tokio::test]
-async fn the_same_end_again_answers_the_same_and_the_other_is_refused() {
+async fn a_repeated_end_has_the_same_result_and_the_opposite_is_rejected() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -69,7 +69,7 @@ async fn the_same_end_again_answers_the_same_and_the_other_is_refused() {
 }
 
 #[tokio::test]
-async fn a_start_fences_those_before_and_aborts_what_they_left_open() {
+async fn a_new_producer_fences_older_ones_and_aborts_their_open_transaction() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -92,7 +92,7 @@ async fn a_start_fences_those_before_and_aborts_what_they_left_open() {
 }
 
 #[tokio::test]
-async fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_may_go_on() {
+async fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_may_continue() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -117,7 +117,7 @@ async fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_may_go_on
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_refused_and_leaves_no_topic() {
+async fn invalid_requests_are_rejected_and_create_no_topic() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     let reserved = engine.init_transactional_producer(&me(), &id("__mine"), 1_000).await;
@@ -153,7 +153,7 @@ async fn what_cannot_be_is_refused_and_leaves_no_topic() {
 }
 
 #[tokio::test]
-async fn a_deleted_topic_keeps_no_transaction_from_its_end() {
+async fn a_transaction_can_end_after_its_topic_was_deleted() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;

@@ -1,4 +1,4 @@
-//! Transactions as their coordinators keep them: whose turn it is, how they end, and what survives.
+//! Coordinators of transactions: epochs, outcomes and restarts.
 
 mod execute;
 mod failures;
@@ -104,7 +104,7 @@ async fn read(engine: &Engine, topic: &str) -> Vec<String> {
     all(engine, topic, 0, 0).await.into_iter().map(|(_, value)| value).collect()
 }
 
-/// Moves the clock on and does what is due.
+/// Advances the clock and runs the pending work.
 fn pass(bench: &Bench, engine: &Engine, millis: i64) {
     bench.clock.advance(millis);
     engine.run_maintenance();

@@ -1,4 +1,4 @@
-//! Transactions as an operator sees and ends them, and who may do what.
+//! How operators list and abort transactions, and authorization.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::*;
 use crate::support::{START, create, produce, until};
 
 #[tokio::test]
-async fn an_operator_sees_what_is_open_and_may_abort_it() {
+async fn an_operator_lists_open_transactions_and_may_abort_them() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -50,7 +50,7 @@ async fn an_operator_sees_what_is_open_and_may_abort_it() {
     }
     end(&engine, open["p0"], ABORT).await.expect("aborted, though nothing is in it");
     assert_eq!(open_ids(&engine).await, ["p1", "p3", "p4", "p5", "p6"]);
-    // Its producer is the same still, and may go on.
+    // Its producer is not fenced, and may continue.
     let refused = end(&engine, open["p2"], COMMIT).await;
     assert!(matches!(refused, Err(TransactionError::Ended { outcome: ABORT })), "{refused:?}");
     let next = abort(&engine, open["p2"]).await;
@@ -64,7 +64,7 @@ async fn an_operator_sees_what_is_open_and_may_abort_it() {
 }
 
 #[tokio::test]
-async fn of_a_transaction_with_many_partitions_the_first_are_listed_and_how_many_there_are() {
+async fn a_transaction_with_many_partitions_lists_the_first_ones_and_their_count() {
     const MANY: u32 = 130;
     let (bench, _) = Bench::sim();
     let engine = bench.open();
@@ -75,16 +75,16 @@ async fn of_a_transaction_with_many_partitions_the_first_are_listed_and_how_many
     let request = ProduceRequest { once, ..request(records) };
     engine.produce(&me(), &name("t"), request).await.expect("stored");
     let view = engine.transactions(&me(), None, 10).await.expect("a list").transactions.remove(0);
-    let told = view.participants.partitions.iter().map(|place| place.partition.0);
-    assert!(told.eq(0..u32::try_from(limits::TRANSACTION_PARTITIONS_TOLD_MAX).expect("a few")));
+    let reported = view.participants.partitions.iter().map(|place| place.partition.0);
+    assert!(reported.eq(0..u32::try_from(limits::TRANSACTION_PARTITIONS_TOLD_MAX).expect("a few")));
     assert_eq!(view.partition_count, MANY as usize);
     commit(&engine, transaction).await;
 }
 
 /// Allows one kind of operation on one kind of resource.
-pub(crate) struct Only(pub(crate) Operation, pub(crate) &'static str);
+pub(crate) struct AllowOnly(pub(crate) Operation, pub(crate) &'static str);
 
-impl Authorizer for Only {
+impl Authorizer for AllowOnly {
     fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         let resource = format!("{resource:?}");
         if operation == self.0 && resource.starts_with(self.1) {
@@ -109,7 +109,7 @@ async fn every_call_asks_the_authorizer() {
         (Operation::Write, "Topic", [false, false, false, false, true, false]),
         (Operation::Write, "", [true, true, true, false, true, false]),
     ] {
-        let authorizer = Arc::new(Only(operation, resource));
+        let authorizer = Arc::new(AllowOnly(operation, resource));
         let engine = Engine::open(EngineOptions { authorizer, ..bench.options() }).expect("it opens");
         let records = vec![ExecuteRecord { topic: name("t"), record: to(0, "x") }];
         let both = ExecuteRequest { records, group_offsets: Some(offsets_of("g", "t", 0)), key: None };
@@ -152,7 +152,7 @@ async fn a_group_gets_its_last_stable_offset_soon_after_a_producer_died_with_its
     pass(&bench, &engine, TIMEOUT_MS);
     until("it is over", async || open_ids(&engine).await.is_empty()).await;
     assert_eq!(committed(&engine, "g").await, Some(4));
-    // The next one commits for the group, and nothing of the dead one comes back.
+    // The next producer commits for the group, and the offsets of the dead one never apply.
     let transaction = begin(&engine, other).await;
     engine.add_transaction_offsets(&me(), transaction, offsets_of("g", "t", 6)).await.expect("added");
     commit(&engine, transaction).await;

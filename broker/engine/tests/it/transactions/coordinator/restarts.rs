@@ -1,4 +1,4 @@
-//! Transactions that go on where they were: after a stop, a kill and a power cut, in whatever state.
+//! Transactions continue in any state after a stop, a kill or a power cut.
 
 use levada_engine::{StartPosition, TransactionState};
 use levada_log::CrashPlan;
@@ -8,7 +8,7 @@ use crate::gate::Gate;
 use crate::support::{create, fetch, until};
 
 #[tokio::test]
-async fn a_transaction_goes_on_after_a_restart() {
+async fn a_transaction_continues_after_a_restart() {
     for is_clean in [true, false] {
         let (bench, _) = Bench::sim();
         let engine = bench.open();
@@ -53,14 +53,14 @@ async fn after_a_clean_stop_no_marker_is_sent_again() {
     engine.close().await.expect("closed");
     drop(engine);
     let engine = bench.open();
-    // Looks at every coordinator, so all are loaded then.
+    // This reads every coordinator, so all are loaded afterwards.
     assert!(open_ids(&engine).await.is_empty());
     assert_eq!((engine.stats().transactions_open, engine.stats().duplicates), (0, 0));
     assert_eq!(engine.stats().groups_written, 0);
 }
 
 #[tokio::test]
-async fn a_transaction_that_nobody_asks_for_is_aborted_when_what_is_left_of_its_time_is_over() {
+async fn a_transaction_without_requests_is_aborted_after_its_remaining_time() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -81,7 +81,7 @@ async fn a_transaction_that_nobody_asks_for_is_aborted_when_what_is_left_of_its_
 }
 
 #[tokio::test]
-async fn a_producer_goes_on_after_a_power_cut_right_behind_its_commit() {
+async fn a_producer_continues_after_a_power_cut_right_after_its_commit() {
     for begins_before in [false, true] {
         let (bench, disk) = Bench::sim();
         let engine = bench.open();
@@ -120,7 +120,7 @@ async fn a_coordinator_that_dies_between_prepare_and_markers_finishes_by_itself_
             async move { end(&engine, transaction, outcome).await }
         });
         gate.until_waiting(1).await;
-        assert!(!ending.is_finished(), "nobody is answered before the outcome can be read");
+        assert!(!ending.is_finished(), "no response before the outcome can be read");
         let state = TransactionState::Prepared(outcome);
         let views = engine.transactions(&me(), None, 10).await.expect("a list").transactions;
         assert_eq!(views.iter().map(|view| (view.state, view.markers_missing)).collect::<Vec<_>>(), [(state, Some(1))]);
@@ -136,7 +136,7 @@ async fn a_coordinator_that_dies_between_prepare_and_markers_finishes_by_itself_
         drop(engine);
 
         let engine = bench.with(dead).open();
-        until("it has ended, though nobody asks for it", async || at_end(&engine).await).await;
+        until("it has ended without a request", async || at_end(&engine).await).await;
         assert_eq!(read(&engine, "t").await == ["x"], outcome == COMMIT);
         let again = begin(&engine, start(&engine, "a").await).await;
         send(&engine, again, "t", &["again"]).await;
@@ -145,9 +145,9 @@ async fn a_coordinator_that_dies_between_prepare_and_markers_finishes_by_itself_
     }
 }
 
-/// The power goes at each step of an end.
+/// A power cut at each step of ending a transaction.
 #[tokio::test]
-async fn an_end_that_is_cut_at_any_step_is_whole_or_not_begun() {
+async fn an_end_interrupted_at_any_step_is_atomic() {
     for outcome in [COMMIT, ABORT] {
         let (mut is_undone, mut finished_by_itself) = (false, false);
         for changes in 0.. {
@@ -192,7 +192,7 @@ async fn an_end_that_is_cut_at_any_step_is_whole_or_not_begun() {
     }
 }
 
-/// Whether a reader of what is committed gets to the end of the topic.
+/// Whether a reader of committed records reaches the end of the topic.
 async fn at_end(engine: &Engine) -> bool {
     let fetched = fetch(engine, "t", 0, StartPosition::Latest).await.expect("a read");
     fetched.last_stable_offset == fetched.high_watermark
