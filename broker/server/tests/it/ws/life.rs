@@ -63,7 +63,9 @@ async fn a_client_without_pongs_is_disconnected_and_its_resources_are_freed() {
     let frame = br#"{"type":"subscribe","id":1,"topics":["t"]}"#;
     let head = [0x81, 0x80 | u8::try_from(frame.len()).expect("short"), 0, 0, 0, 0];
     assert!(raw.send([&head[..], frame].concat()).await);
-    eventually(async || gauge(&harness, "levada_websocket_subscriptions").await == 1).await;
+    // The subscription exists only for a few ping intervals, so there is no pause between the checks.
+    let subscribed = async { while gauge(&harness, "levada_websocket_subscriptions").await != 1 {} };
+    timeout(PATIENCE, subscribed).await.expect("it subscribes");
     assert!(raw.ends().await, "the connection is closed");
     eventually(async || gauge(&harness, "levada_websockets").await == 0).await;
     eventually(async || gauge(&harness, "levada_websocket_subscriptions").await == 0).await;
