@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_unacceptable_is_named_by_its_place() {
+    fn invalid_fields_are_named_with_a_pointer() {
         for (body, pointer) in [
             ("[]", ""),
             (r#"{"records":{}}"#, "/records"),

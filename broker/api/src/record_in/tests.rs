@@ -94,7 +94,7 @@ fn headers_keep_order_repeats_null_and_bytes() {
 }
 
 #[test]
-fn what_is_unacceptable_is_named_by_its_place() {
+fn invalid_fields_are_named_with_a_pointer() {
     for (body, pointer) in [
         ("null", ""),
         ("{}", ""),
@@ -133,7 +133,7 @@ fn what_is_unacceptable_is_named_by_its_place() {
 }
 
 #[test]
-fn what_is_not_json_is_malformed_with_line_and_column() {
+fn invalid_json_is_malformed_with_line_and_column() {
     for (body, line, column) in [
         ("", 1, 1),
         ("  \n", 1, 1),

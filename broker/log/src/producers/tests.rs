@@ -155,7 +155,7 @@ fn only_the_newest_keys_are_remembered() {
 }
 
 #[test]
-fn a_producer_too_many_takes_the_place_of_the_one_whose_last_append_is_oldest() {
+fn a_producer_beyond_the_limit_evicts_the_one_whose_last_append_is_oldest() {
     let mut producers = Producers::default();
     let most = limits::PRODUCERS_MAX as i64;
     let one = header(ProducerId(0), 0, 0, 1);
@@ -286,7 +286,7 @@ fn measured(count: usize, remember: impl Fn(&mut Producers, u64)) -> usize {
 }
 
 #[test]
-fn what_is_remembered_takes_no_more_memory_than_is_counted() {
+fn producer_state_uses_no_more_memory_than_is_counted() {
     // Just after and before both tables grow.
     for count in [10_000, 14_337, 28_673, 50_000, 57_345] {
         let key = measured(count, |producers, n| producers.insert_key(derived_producer_id(n), keyed_append(n)));

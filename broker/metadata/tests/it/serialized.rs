@@ -151,7 +151,7 @@ fn the_bytes_of_results_stay_as_they_are() {
 }
 
 #[test]
-fn what_this_version_does_not_know_is_an_error() {
+fn an_unknown_form_is_an_error() {
     let newer = Command::from_bytes(br#"{"format":3,"anything":[]}"#);
     assert_eq!(newer, Err(SerializedError::NewerFormat { format: 3 }));
     for unknown in [

@@ -85,7 +85,7 @@ async fn a_join_that_was_not_assigned_yet_is_assigned_after_a_kill() {
 
 #[tokio::test]
 async fn a_revocation_continues_after_a_kill_at_any_stage() {
-    for told_before in [false, true] {
+    for notified_before in [false, true] {
         let (bench, _) = Bench::sim();
         let engine = open(&bench);
         filled(&engine, "t", 2, 3).await;
@@ -97,7 +97,7 @@ async fn a_revocation_continues_after_a_kill_at_any_stage() {
             described.members.iter().any(|member| !member.revoked.is_empty())
         })
         .await;
-        if told_before {
+        if notified_before {
             assert_eq!(old.fetch().await.membership.revoked.len(), 1);
         }
         let mut kept = kill(engine, vec![old, new]).into_iter();

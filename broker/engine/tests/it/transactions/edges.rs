@@ -125,12 +125,12 @@ async fn records_that_a_transaction_rejects_create_no_topic() {
         let stored = engine.produce_batches(&me(), &name("t"), built(Some(transaction), of(transaction))).await;
         for result in [produced, stored] {
             let Err(ProduceError::Transaction(error)) = result else { panic!("{result:?}") };
-            let is_told = match *error {
+            let is_reported = match *error {
                 TransactionError::Ended { outcome } => outcome == ABORT && transaction == ended,
                 TransactionError::NotFound => transaction == never,
                 _ => false,
             };
-            assert!(is_told, "{error}");
+            assert!(is_reported, "{error}");
         }
         assert!(engine.describe_topic(&me(), &name("t")).is_err(), "it was created");
     }

@@ -19,7 +19,7 @@ fn verdict(bytes: &[u8]) -> Result<(), String> {
 }
 
 #[test]
-fn every_file_of_the_corpus_is_survived_and_judged_as_its_name_says() {
+fn every_file_of_the_corpus_has_the_result_in_its_name() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus/batch_decode");
     let mut files = 0;
     for entry in fs::read_dir(corpus).expect("the corpus") {

@@ -71,7 +71,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn what_we_write_the_other_codec_reads(compression in select(&SHARED), records in some_plain_records()) {
+    fn the_other_codec_reads_our_batches(compression in select(&SHARED), records in some_plain_records()) {
         let batch = build(NewBatch { compression, ..NewBatch::default() }, &records).stamp(Offset(9), LeaderEpoch(4));
         let theirs = other::RecordBatchDecoder::decode(&mut batch.bytes().clone()).expect("a batch");
         prop_assert_eq!(theirs.compression, their_compression(compression));
@@ -80,7 +80,7 @@ proptest! {
     }
 
     #[test]
-    fn what_the_other_codec_writes_we_read(compression in select(&SHARED), records in some_plain_records()) {
+    fn we_read_the_batches_of_the_other_codec(compression in select(&SHARED), records in some_plain_records()) {
         let theirs: Vec<_> = records.iter().zip(0..).map(|((time, record), offset)| to_theirs(offset, *time, record)).collect();
         let options = other::RecordEncodeOptions { version: 2, compression: their_compression(compression) };
         let mut bytes = BytesMut::new();

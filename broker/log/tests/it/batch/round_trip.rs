@@ -29,7 +29,7 @@ fn read(batch: &Batch) -> Vec<RecordRef> {
 
 proptest! {
     #[test]
-    fn any_records_come_back_as_they_were(
+    fn any_records_are_decoded_unchanged(
         new in some_new_batch(),
         records in some_records(),
         base_offset in 0..=i64::MAX as u64 - 100,
@@ -143,7 +143,7 @@ fn a_batch_is_taken_stamped_and_read_without_copying_its_bytes() {
 }
 
 #[test]
-fn a_builder_with_room_writes_into_it_once() {
+fn a_builder_with_enough_capacity_writes_once() {
     let record = text(&"x".repeat(1024));
     let records: Vec<_> = (0..100).map(|n| (Timestamp(n), record.clone())).collect();
     let mut builder = levada_log::BatchBuilder::new(NewBatch::default(), 100 * 1040);

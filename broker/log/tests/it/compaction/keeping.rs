@@ -113,7 +113,7 @@ fn ten_updates_of_ten_customers_leave_ten_records_and_a_deleted_one_is_gone() {
 }
 
 #[test]
-fn what_is_not_compacted_says_why() {
+fn uncompacted_ranges_have_a_reason() {
     let disk = disk();
     let mut log = open(&disk, options());
     let state = |log: &PartitionLog, now: i64, bound: u64| {

@@ -77,7 +77,7 @@ fn a_full_disk_and_a_failed_sync_end_the_pass_and_not_the_log() {
 }
 
 #[test]
-fn what_was_written_from_segments_that_are_gone_is_thrown_away() {
+fn the_output_from_removed_segments_is_discarded() {
     let disk = disk();
     let mut log = updated(&disk);
     let compacted = run(&mut log, 10).expect("runs");
@@ -136,7 +136,7 @@ fn running_out_of_files_at_the_swap_costs_the_pass_alone() {
 }
 
 #[test]
-fn retention_removes_whole_segments_only_where_it_holds_and_by_the_time_of_their_sources() {
+fn retention_removes_whole_segments_only_if_enabled_and_by_the_time_of_their_sources() {
     for retains in [false, true] {
         let disk = disk();
         let mut log = updated(&disk);

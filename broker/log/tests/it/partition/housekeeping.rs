@@ -98,7 +98,7 @@ fn retention_by_time_counts_from_the_later_of_largest_timestamp_and_last_append(
 }
 
 #[test]
-fn truncation_from_the_front_holds_at_once_within_a_segment_and_after_a_restart() {
+fn truncation_from_the_front_applies_at_once_within_a_segment_and_after_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("p");
     let (mut log, _) = open(&path, options());

@@ -135,7 +135,7 @@ fn leader_epochs_never_fall_and_batches_of_old_ones_are_rejected() {
 }
 
 #[test]
-fn all_logs_together_remember_no_more_than_they_may_and_quiet_ones_make_room() {
+fn all_logs_share_one_memory_limit_and_idle_ones_free_memory() {
     const LIMIT_BYTES: usize = 256 << 10;
     // What each log may always remember.
     const LOG_BYTES: usize = 16 << 10;

@@ -8,7 +8,7 @@ use levada_model::{Offset, Timestamp};
 use super::{append, batch_at, batch_of, open, options, read_all, stage};
 
 #[test]
-fn what_was_appended_is_read_back_byte_for_byte_also_after_a_restart() {
+fn appended_batches_are_read_back_byte_for_byte_also_after_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("p");
     let (mut log, recovery) = open(&path, small_segments());

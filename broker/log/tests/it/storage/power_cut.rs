@@ -42,7 +42,7 @@ fn set(outcomes: &[&[u8]]) -> BTreeSet<Vec<u8>> {
 }
 
 #[test]
-fn what_was_synced_survives_and_what_was_not_is_lost() {
+fn synced_data_survives_and_unsynced_data_is_lost() {
     let (disk, file) = durable(b"synced");
     write(&*file, b"written", 0);
     assert_eq!(disk.contents("f"), b"written");
@@ -118,7 +118,7 @@ fn a_name_is_durable_only_after_its_directory_was_synced() {
 }
 
 #[test]
-fn what_lies_in_a_directory_without_a_durable_name_is_gone() {
+fn files_in_a_directory_without_a_durable_name_are_lost() {
     let disk = disk();
     disk.create_dir(Path::new("d")).expect("created");
     create(&disk, "d/f").sync_data().expect("synced");

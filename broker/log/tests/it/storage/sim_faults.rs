@@ -34,7 +34,7 @@ fn after_this_number_of_changes_every_change_fails_and_reads_continue() {
 }
 
 #[test]
-fn a_full_disk_takes_what_fits_and_says_so_until_space_is_given_back() {
+fn a_full_disk_stores_the_bytes_that_fit_and_fails_until_space_is_freed() {
     let (disk, file) = disk();
     write(&*file, b"aaaa", 0).expect("unbounded");
     disk.set_free_bytes(3);

@@ -14,7 +14,7 @@ fn layout(log: &PartitionLog) -> Vec<(u64, &'static str, u32)> {
 }
 
 #[test]
-fn what_was_aborted_goes_and_is_never_the_newest_of_a_key() {
+fn an_aborted_record_is_removed_and_is_never_the_newest_of_its_key() {
     let disk = disk();
     let mut log = open(&disk);
     put(&mut log, plain(&["a"]), 0).expect("is accepted");
@@ -52,7 +52,7 @@ fn nothing_is_cleaned_at_or_beyond_the_last_stable_offset() {
 }
 
 #[test]
-fn a_marker_in_a_later_segment_decides_what_goes_in_an_earlier_one() {
+fn a_marker_in_a_later_segment_decides_what_is_removed_from_an_earlier_one() {
     for (how, left) in [(ABORT, vec![0, 3]), (COMMIT, vec![1, 3])] {
         let disk = disk();
         let mut log = open(&disk);
@@ -73,7 +73,7 @@ fn a_marker_in_a_later_segment_decides_what_goes_in_an_earlier_one() {
 }
 
 #[test]
-fn a_marker_stays_while_data_of_its_transaction_does_then_for_its_horizon_then_goes() {
+fn a_marker_is_removed_only_after_its_records_and_its_horizon() {
     for how in [COMMIT, ABORT] {
         let disk = disk();
         let mut log = open(&disk);
@@ -140,7 +140,7 @@ fn markers_are_no_versions_of_each_other() {
 }
 
 #[test]
-fn a_marker_with_a_horizon_says_what_it_said() {
+fn a_marker_with_a_horizon_keeps_its_outcome() {
     let mut log = open(&disk());
     put(&mut log, data(1, 0, 0, &["a"]), 0).expect("is accepted");
     put(&mut log, end(1, 1, ABORT, 9), 0).expect("is accepted");

@@ -112,7 +112,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_in_front_of_the_bytes_that_may_be_read_counts_by_offsets() {
+fn records_beyond_the_read_limit_are_counted_by_offsets() {
     let mut log = open(&disk());
     for number in 0..200 {
         put(&mut log, data(1, number, 0, &["a"]), 0).expect("is accepted");

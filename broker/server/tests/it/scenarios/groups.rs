@@ -13,7 +13,7 @@ pub(crate) async fn run(harness: &Harness) {
     harness.json(Method::POST, "/v1/topics", &topic).await.expect(201);
     assert_eq!(harness.get(PATH).await.expect(404).code(), "group-not-found");
     a_dry_run_changes_nothing(harness).await;
-    what_is_set_is_told(harness).await;
+    set_offsets_are_returned(harness).await;
     invalid_positions_are_all_named(harness).await;
     members_come_and_go(harness).await;
     a_name_is_any_text_and_is_escaped_in_addresses(harness).await;
@@ -31,7 +31,7 @@ async fn a_dry_run_changes_nothing(harness: &Harness) {
     harness.get(PATH).await.expect(404);
 }
 
-async fn what_is_set_is_told(harness: &Harness) {
+async fn set_offsets_are_returned(harness: &Harness) {
     let offsets = json!([
         { "topic": "invoices", "partition": 2, "offset": "earliest" },
         { "topic": "invoices", "partition": 0, "offset": 0 },

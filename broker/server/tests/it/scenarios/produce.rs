@@ -22,7 +22,7 @@ pub(crate) async fn run(harness: &Harness) {
     a_reused_key_is_rejected(harness).await;
     invalid_requests_are_rejected(harness).await;
     sequences_are_judged(harness).await;
-    retiring_partitions_take_nothing(harness).await;
+    retiring_partitions_reject_records(harness).await;
     unknown_topics_are_rejected(harness).await;
 }
 
@@ -112,7 +112,7 @@ async fn sequences_are_judged(harness: &Harness) {
     }
 }
 
-async fn retiring_partitions_take_nothing(harness: &Harness) {
+async fn retiring_partitions_reject_records(harness: &Harness) {
     harness.json(Method::PATCH, "/v1/topics/produced", &json!({ "partitions": 2 })).await.expect(200);
     let refused = records(harness, "", json!([{ "value": 1, "partition": 2 }])).await.expect(409);
     assert_eq!(refused.code(), "partition-retiring");
