@@ -187,7 +187,6 @@ async fn appends_accepted_before_a_partition_retires_are_stored() {
 
 #[tokio::test]
 async fn the_clean_marker_is_there_only_while_nothing_runs() {
-    const MARKER: &str = "data/clean-shutdown";
     let (bench, disk) = Bench::sim();
     let engine = bench.open();
     assert!(!has_marker(&disk));
@@ -203,7 +202,7 @@ async fn the_clean_marker_is_there_only_while_nothing_runs() {
 }
 
 fn has_marker(disk: &SimStorage) -> bool {
-    disk.paths().iter().any(|path| path.trim_start_matches('/') == MARKER)
+    disk.paths().iter().any(|path| path.trim_start_matches('/') == "data/clean-shutdown")
 }
 
 #[tokio::test]

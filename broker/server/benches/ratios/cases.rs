@@ -39,14 +39,10 @@ impl Setting<'_> {
 /// A request's body with this number of records.
 pub(crate) fn records_json(count: usize) -> Vec<u8> {
     let filler = "x".repeat(VALUE_BYTES - 40);
-    format!(
-        r#"{{"records":[{}]}}"#,
-        (0..count)
-            .map(|i: usize| format!(r#"{{"key":"user-{i:05}","value":{{"n":1{i:07},"text":"{filler}"}}}}"#))
-            .collect::<Vec<_>>()
-            .join(",")
-    )
-    .into_bytes()
+    let records: Vec<_> = (0..count)
+        .map(|i: usize| format!(r#"{{"key":"user-{i:05}","value":{{"n":1{i:07},"text":"{filler}"}}}}"#))
+        .collect();
+    format!(r#"{{"records":[{}]}}"#, records.join(",")).into_bytes()
 }
 
 /// A batch of `count` records of 1 KiB, as it goes over the wire.

@@ -74,13 +74,9 @@ impl Script for RepeatedRequest {
 
 /// Sends `requests[i % len]` on connection `i`, repeatedly, for `duration` after a warm-up of a fifth of it.
 pub(crate) fn run(server: &Server, requests: &[Vec<u8>], connections: usize, duration: Duration) -> Measurement {
-    run_scripts(
-        server,
-        (0..connections)
-            .map(|i: usize| Box::new(RepeatedRequest(requests[i % requests.len()].clone())) as Box<dyn Script>)
-            .collect(),
-        duration,
-    )
+    let scripts = (0..connections)
+        .map(|i: usize| Box::new(RepeatedRequest(requests[i % requests.len()].clone())) as Box<dyn Script>);
+    run_scripts(server, scripts.collect(), duration)
 }
 
 /// Lets each script have a connection, for `duration` after a warm-up of a fifth of it.

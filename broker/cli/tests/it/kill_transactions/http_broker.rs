@@ -115,7 +115,11 @@ impl HttpBroker {
         headers: &[(&str, String)],
         values: &[Value],
     ) -> Result<Vec<Offset>, Refusal> {
-        let body = json!({ "records": values.iter().map(|value: &Value| json!({ "value_text": value.to_string(), "partition": partition.index.0 })).collect::<Vec<_>>() });
+        let records: Vec<_> = values
+            .iter()
+            .map(|value: &Value| json!({ "value_text": value.to_string(), "partition": partition.index.0 }))
+            .collect();
+        let body = json!({ "records": records });
         let path = format!("/v1/topics/{}/records", partition.topic);
         let placed: Placed = self.post(&path, headers, body).await?;
         Ok(placed.records.iter().map(|record| Offset(record.offset)).collect())
@@ -235,10 +239,14 @@ impl Broker for HttpBroker {
         records: &[(Partition, Value)],
         offset: Option<&(GroupName, Partition, Offset)>,
     ) -> Result<Vec<Offset>, Refusal> {
-        let mut body = json!({ "records": records.iter().map(|(partition, value): &(Partition, Value)| {
-            let (topic, index) = (partition.topic.as_str(), partition.index.0);
-            json!({ "topic": topic, "partition": index, "value_text": value.to_string() })
-        }).collect::<Vec<_>>() });
+        let entries: Vec<_> = records
+            .iter()
+            .map(|(partition, value): &(Partition, Value)| {
+                let (topic, index) = (partition.topic.as_str(), partition.index.0);
+                json!({ "topic": topic, "partition": index, "value_text": value.to_string() })
+            })
+            .collect();
+        let mut body = json!({ "records": entries });
         if let Some((group, partition, offset)) = offset {
             body["group_offsets"] = offsets(group, partition, *offset);
         }
