@@ -28,7 +28,8 @@ pub(crate) async fn put_transform(harness: &Harness, name: &str, more: Value) ->
 
 /// Stores texts in partition 0, each with a key.
 pub(crate) async fn store(harness: &Harness, topic: &str, texts: &[&str]) {
-    let body = json!({ "records": texts.iter().map(|text: &&str| json!({ "key": "k", "value_text": text, "partition": 0 })).collect::<Vec<_>>() });
+    let records: Vec<_> = texts.iter().map(|text| json!({ "key": "k", "value_text": text, "partition": 0 })).collect();
+    let body = json!({ "records": records });
     harness.json(Method::POST, &format!("/v1/topics/{topic}/records"), &body).await.expect(200);
 }
 

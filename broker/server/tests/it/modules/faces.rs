@@ -37,7 +37,8 @@ async fn lines(harness: &Harness, texts: &[&str]) -> Vec<Value> {
 }
 
 async fn execute(harness: &Harness, texts: &[&str]) -> Answer {
-    let body = json!({ "records": texts.iter().map(|text: &&str| json!({ "topic": "t", "key": "k", "value_text": text })).collect::<Vec<_>>() });
+    let records: Vec<_> = texts.iter().map(|text| json!({ "topic": "t", "key": "k", "value_text": text })).collect();
+    let body = json!({ "records": records });
     harness.json(Method::POST, "/v1/transactions/execute", &body).await
 }
 
