@@ -11,7 +11,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::broker::Broker;
-use crate::load::{self, Measured};
+use crate::load::{self, Measurement};
 use crate::measuring::{median, thread_cpu_ns};
 use crate::{records, table};
 
@@ -63,7 +63,7 @@ pub(crate) fn partitioner(setting: &Setting<'_>) {
         for connections in [1, 16] {
             let run = |topic: &str| load::run(&broker.server, &request(topic), connections, setting.duration);
             let turns: Vec<_> = (0..setting.turns).map(|_| (run(&ours), run(&theirs))).collect();
-            let pick = |value: &dyn Fn(&(Measured, Measured)) -> f64| median(turns.iter().map(value).collect());
+            let pick = |value: &dyn Fn(&(Measurement, Measurement)) -> f64| median(turns.iter().map(value).collect());
             table::row(
                 &format!(
                     "100 JSON records of 100 B a request, placed by a module, {durability}, {connections} connections"
@@ -103,13 +103,13 @@ pub(crate) fn topic_to_topic(setting: &Setting<'_>) {
         values.len() as f64 / (thread_cpu_ns() - began) * 1e9
     };
     for guarantee in ["exactly-once", "at-least-once"] {
-        let mut turns: Vec<(Carried, f64)> = Vec::new();
+        let mut turns: Vec<(Throughput, f64)> = Vec::new();
         for turn in 0..setting.turns {
             let sink = format!("{guarantee}-{turn}");
             create(&broker, &sink, 1, json!({ "durability": "page-cache" }));
             turns.push((carry(&broker, guarantee, &sink, (values.len(), passing)), native()));
         }
-        let pick = |value: &dyn Fn(&(Carried, f64)) -> f64| median(turns.iter().map(value).collect());
+        let pick = |value: &dyn Fn(&(Throughput, f64)) -> f64| median(turns.iter().map(value).collect());
         table::row(
             &format!("JSON filter from topic to topic, 100 B, {guarantee}, one partition, records per second of CPU"),
             &format!("{:.0}/s ({:.0}/s of wall time)", pick(&|it| it.0.a_cpu_second), pick(&|it| it.0.a_second)),
@@ -121,14 +121,14 @@ pub(crate) fn topic_to_topic(setting: &Setting<'_>) {
 }
 
 /// Records that a processor carries in a second of wall time, and of the server's processor time.
-struct Carried {
+struct Throughput {
     a_second: f64,
     a_cpu_second: f64,
 }
 
 /// Lets a processor carry all.
 #[expect(clippy::disallowed_methods, reason = "the load is the server's; asking all the time would be one more")]
-fn carry(broker: &Broker, guarantee: &str, sink: &str, (all, passing): (usize, usize)) -> Carried {
+fn carry(broker: &Broker, guarantee: &str, sink: &str, (all, passing): (usize, usize)) -> Throughput {
     let document = json!({
         "sources": [{ "topic": "in", "start": "earliest" }],
         "steps": [{ "transform": { "module": "json-filter", "config": {} } }],
@@ -148,7 +148,7 @@ fn carry(broker: &Broker, guarantee: &str, sink: &str, (all, passing): (usize, u
     let (seconds, cpu) = (began.elapsed().as_secs_f64(), broker.server.cpu_seconds() - cpu);
     assert_eq!((&task["records_in"], &task["records_out"]), (&json!(all), &json!(passing)), "each is carried once");
     broker.ask(Method::DELETE, &path, "", Vec::new());
-    Carried { a_second: all as f64 / seconds, a_cpu_second: all as f64 / cpu }
+    Throughput { a_second: all as f64 / seconds, a_cpu_second: all as f64 / cpu }
 }
 
 /// From the first byte of an upload to the first record that has passed the module in a processor.
@@ -190,13 +190,7 @@ pub(crate) fn start(setting: &Setting<'_>) {
     }
     broker.server.stop();
     Broker::start(&without, &[]).server.stop();
-    let ready = |dir: &Path| {
-        let server = Broker::start(dir, &[]).server;
-        let seconds = server.ready_seconds;
-        server.stop();
-        seconds * 1e3
-    };
-    let turns: Vec<_> = (0..setting.turns.max(5)).map(|_| (ready(&with), ready(&without))).collect();
+    let turns: Vec<_> = (0..setting.turns.max(5)).map(|_| (start_time_ms(&with), start_time_ms(&without))).collect();
     let (a, b) = (median(turns.iter().map(|it| it.0).collect()), median(turns.iter().map(|it| it.1).collect()));
     table::row(
         &format!("start to readyz with {MODULES} known modules of {} KiB", EVERYTHING.len() / 1024),
@@ -207,8 +201,15 @@ pub(crate) fn start(setting: &Setting<'_>) {
     );
 }
 
+fn start_time_ms(dir: &Path) -> f64 {
+    let server = Broker::start(dir, &[]).server;
+    let seconds = server.ready_seconds;
+    server.stop();
+    seconds * 1e3
+}
+
 /// A load beside a hostile one, how many requests of that one were answered, and the load alone.
-type Turn = ((Measured, u64), Measured);
+type Turn = ((Measurement, u64), Measurement);
 
 /// What a module that never ends costs the producers of another topic.
 pub(crate) fn neighbours(setting: &Setting<'_>) {
@@ -223,7 +224,6 @@ pub(crate) fn neighbours(setting: &Setting<'_>) {
         let run = || load::run(&broker.server, &request, 4, setting.duration);
         let turns: Vec<Turn> = (0..setting.turns).map(|_| (beside(&broker, &body, run), run())).collect();
         let pick = |value: &dyn Fn(&Turn) -> f64| median(turns.iter().map(value).collect());
-        let text = |p50: f64, p99: f64, rate: f64| format!("p50 {p50:.0} µs, p99 {p99:.0} µs, {rate:.0} requests/s");
         let ours = |percent| pick(&|it: &Turn| it.0.0.percentile_us(percent));
         let theirs = |percent| pick(&|it: &Turn| it.1.percentile_us(percent));
         table::row(
@@ -231,16 +231,20 @@ pub(crate) fn neighbours(setting: &Setting<'_>) {
                 "one record a request, 4 connections, {durability}, beside 8 producers of a topic whose validator never ends ({:.0} of their requests refused)",
                 pick(&|it| it.0.1 as f64)
             ),
-            &text(ours(50.0), ours(99.0), pick(&|it| it.0.0.rate())),
-            &format!("alone {}", text(theirs(50.0), theirs(99.0), pick(&|it| it.1.rate()))),
+            &latency_text(ours(50.0), ours(99.0), pick(&|it| it.0.0.rate())),
+            &format!("alone {}", latency_text(theirs(50.0), theirs(99.0), pick(&|it| it.1.rate()))),
             pick(&|it| it.0.0.percentile_us(50.0) / it.1.percentile_us(50.0)),
             "reported (p50)",
         );
     }
 }
 
+fn latency_text(p50: f64, p99: f64, rate: f64) -> String {
+    format!("p50 {p50:.0} µs, p99 {p99:.0} µs, {rate:.0} requests/s")
+}
+
 /// Runs a load beside producers whose module never ends; how many of their requests were answered meanwhile.
-fn beside(broker: &Broker, body: &[u8], run: impl Fn() -> Measured) -> (Measured, u64) {
+fn beside(broker: &Broker, body: &[u8], run: impl Fn() -> Measurement) -> (Measurement, u64) {
     let (ended, answered) = (AtomicBool::new(false), AtomicU64::new(0));
     let url = format!("http://127.0.0.1:{}/v1/topics/hot/records", broker.server.port);
     let hostile = || {

@@ -89,7 +89,7 @@ fn a_group_continues_after_compacted_offsets() {
 }
 
 /// The number of the last acknowledged record of each key.
-type Acked = HashMap<String, u64>;
+type AckedByKey = HashMap<String, u64>;
 
 /// Writes records one by one. It retries each until it is acknowledged, also after kills.
 struct Writer {
@@ -97,7 +97,7 @@ struct Writer {
     topic: &'static str,
     /// The number of the record that is being written.
     next: Arc<AtomicU64>,
-    acked: Arc<Mutex<Acked>>,
+    acked: Arc<Mutex<AckedByKey>>,
     positions: HashMap<(u32, u64), (String, u64)>,
 }
 
@@ -147,17 +147,17 @@ impl Writer {
 struct Watch {
     topic: &'static str,
     next: Arc<AtomicU64>,
-    acked: Arc<Mutex<Acked>>,
+    acked: Arc<Mutex<AckedByKey>>,
 }
 
 impl Watch {
     /// The records that a reader must find if it starts now.
-    fn owed(&self) -> Acked {
+    fn owed(&self) -> AckedByKey {
         self.acked.lock().expect("no panic").clone()
     }
 
     /// Compares the records that a reader has found with those that it had to find.
-    fn check(&self, owed: Acked, found: &Found) {
+    fn check(&self, owed: AckedByKey, found: &Found) {
         let tried = self.next.load(Ordering::SeqCst);
         for (key, acked) in owed {
             match found.newest.get(&key) {
@@ -258,11 +258,10 @@ fn the_newest_record_of_each_key_survives_kill_9_during_compaction() {
         writers = runtime.block_on(async {
             let responses = Arc::new(Semaphore::new(0));
             let watches = writers.iter().filter(|writer| writer.topic == TOPICS[0].0).map(Writer::watch).collect();
-            let client = || Client::new(&server.url).expect("a valid address");
-            let reader = tokio::spawn(read_on(client(), watches));
+            let reader = tokio::spawn(read_on(Client::new(&server.url).expect("a valid address"), watches));
             let mut running = JoinSet::new();
             for writer in writers {
-                running.spawn(writer.write(client(), Arc::clone(&responses)));
+                running.spawn(writer.write(Client::new(&server.url).expect("a valid address"), Arc::clone(&responses)));
             }
             responses.acquire_many(enough).await.expect("it stays open").forget();
             passes += count_passes(server.port());

@@ -20,14 +20,14 @@ const PARTITIONS: u32 = 2;
 const FLAGS: &[&str] = &["--maintenance-interval-ms", "5"];
 
 /// The acknowledged position of a record: topic, partition, offset.
-type Place = (&'static str, u32, u64);
+type RecordPosition = (&'static str, u32, u64);
 
 /// Writes requests with idempotency keys. It retries each until it is acknowledged, also after kills.
 struct Writer {
     number: usize,
     topic: &'static str,
     next: u64,
-    acked: HashMap<Place, String>,
+    acked: HashMap<RecordPosition, String>,
 }
 
 impl Writer {
@@ -67,7 +67,7 @@ impl Writer {
 }
 
 /// Reads all records, and checks that their offsets are consecutive.
-async fn read_all(client: &Client) -> BTreeMap<Place, String> {
+async fn read_all(client: &Client) -> BTreeMap<RecordPosition, String> {
     let mut all = BTreeMap::new();
     for topic in TOPICS {
         for partition in 0..PARTITIONS {
@@ -91,7 +91,7 @@ async fn read_all(client: &Client) -> BTreeMap<Place, String> {
     all
 }
 
-fn check(all: &BTreeMap<Place, String>, writers: &[Writer], kills: u64) {
+fn check(all: &BTreeMap<RecordPosition, String>, writers: &[Writer], kills: u64) {
     for writer in writers {
         for (position, value) in &writer.acked {
             assert_eq!(all.get(position), Some(value), "acknowledged at {position:?}, after {kills} kills");
@@ -116,8 +116,9 @@ fn every_acknowledged_record_survives_kill_9_under_load() {
         let create = ["topic", "create", topic, "--partitions", "2", "--config", "segment.bytes=8192"];
         server.levada(&[&create[..], &["--config", &format!("durability={durability}")]].concat()).ok();
     }
-    let new = |number| Writer { number, topic: TOPICS[number % 2], next: 0, acked: HashMap::new() };
-    let mut writers: Vec<_> = (0..WRITERS).map(new).collect();
+    let mut writers: Vec<_> = (0..WRITERS)
+        .map(|number| Writer { number, topic: TOPICS[number % 2], next: 0, acked: HashMap::new() })
+        .collect();
     for kill in 1..=KILLS * soak() {
         // Between one and 40 responses, so that the kills hit different moments.
         let enough = u32::try_from(1 + kill * 7 % 40).expect("small");

@@ -65,25 +65,26 @@ async fn a_key_stores_once_also_after_a_restart_and_after_its_records_are_gone()
 }
 
 #[tokio::test]
-async fn a_key_with_another_body_is_refused_wherever_that_body_would_go() {
+async fn a_key_with_another_body_is_rejected_wherever_that_body_would_go() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 3, &[]).await;
-    let pinned = |partition, digest| {
-        let mut request = keyed("k", digest, &["a"]);
-        request.records[0].partition = Some(p(partition));
-        request
-    };
-    assert!(!send(&engine, pinned(0, 1)).await.duplicate);
+    assert!(!send(&engine, request_to_partition(0, 1)).await.duplicate);
     for partition in [0, 1, 2] {
-        let reused = fault(send(&engine, pinned(partition, 2)).await);
+        let reused = fault(send(&engine, request_to_partition(partition, 2)).await);
         assert!(
             matches!(reused, StoreError::Partition(PartitionError::Rejected(AppendError::KeyReused))),
             "partition {partition}"
         );
     }
-    assert!(send(&engine, pinned(0, 1)).await.duplicate);
+    assert!(send(&engine, request_to_partition(0, 1)).await.duplicate);
     assert!(all(&engine, "t", 1, 0).await.is_empty() && all(&engine, "t", 2, 0).await.is_empty());
+}
+
+fn request_to_partition(partition: u32, digest: u8) -> ProduceRequest {
+    let mut request = keyed("k", digest, &["a"]);
+    request.records[0].partition = Some(p(partition));
+    request
 }
 
 #[tokio::test]
@@ -100,21 +101,24 @@ async fn a_key_belongs_to_its_principal_and_topic() {
 }
 
 #[tokio::test]
-async fn a_retry_completes_what_only_some_partitions_have() {
+async fn a_retry_completes_a_request_that_only_some_partitions_stored() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
-    let both = |values: [&str; 2]| ProduceRequest {
-        once: Idempotence::Key { key: "k".to_owned(), body_digest: [7; 32] },
-        ..request(vec![to(0, values[0]), to(1, values[1])])
-    };
     // As after a crash between the two: only partition 0 has its part.
-    let half = ProduceRequest { records: vec![to(0, "a")], ..both(["a", "b"]) };
+    let half = ProduceRequest { records: vec![to(0, "a")], ..request_to_both_partitions(["a", "b"]) };
     send(&engine, half).await;
-    let retried = send(&engine, both(["a", "b"])).await;
+    let retried = send(&engine, request_to_both_partitions(["a", "b"])).await;
     assert!(!retried.duplicate, "a part of it is new");
     assert_eq!((all(&engine, "t", 0, 0).await.len(), all(&engine, "t", 1, 0).await.len()), (1, 1));
-    assert!(send(&engine, both(["a", "b"])).await.duplicate);
+    assert!(send(&engine, request_to_both_partitions(["a", "b"])).await.duplicate);
+}
+
+fn request_to_both_partitions(values: [&str; 2]) -> ProduceRequest {
+    ProduceRequest {
+        once: Idempotence::Key { key: "k".to_owned(), body_digest: [7; 32] },
+        ..request(vec![to(0, values[0]), to(1, values[1])])
+    }
 }
 
 #[tokio::test]
@@ -183,7 +187,7 @@ async fn producer_ids_are_given_once_and_others_are_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn of_many_that_expect_the_same_offset_exactly_one_is_stored() {
+async fn exactly_one_of_many_requests_that_expect_the_same_offset_is_stored() {
     for durability in ["fsync", "page-cache"] {
         let (bench, _) = Bench::sim();
         let engine = bench.open();

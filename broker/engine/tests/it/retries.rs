@@ -1,4 +1,5 @@
-//! Retries after their topic changed: a stored request gets its first answer, even if a new request would be refused.
+//! Retries after their topic changed: a stored request gets its first response, even if a new request would be
+//! rejected.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 use crate::modules::{engine as engine_with_modules, module, put};
 use crate::support::{Bench, LONG, START, all, create, me, name, offsets, p, record, request, set, to};
 
-/// One change of a topic after which it refuses what it stored before.
+/// A change of a topic after which it rejects a request that it stored before.
 struct Change {
     what: &'static str,
     partitions: Option<u32>,
@@ -66,15 +67,18 @@ async fn open() -> Engine {
 
 /// Two records with times, of which one is in the future; both for partition 1.
 fn records() -> Vec<ProduceRecord> {
-    let at = |ms: i64, value| ProduceRecord { timestamp: Some(Timestamp(START.0 + ms)), ..to(1, value) };
-    vec![at(5_000, "reject"), at(7, "b")]
+    vec![record_at(5_000, "reject"), record_at(7, "b")]
+}
+
+fn record_at(ms: i64, value: &str) -> ProduceRecord {
+    ProduceRecord { timestamp: Some(Timestamp(START.0 + ms)), ..to(1, value) }
 }
 
 fn places(produced: &Produced) -> Vec<Placed> {
     produced.records.iter().map(|record| *record.as_ref().unwrap_or_else(|fault| panic!("{fault}"))).collect()
 }
 
-/// That the same request again gets the first answer after each change, and nothing is stored again.
+/// Asserts that a retry after each change gets the first response and stores nothing.
 async fn assert_repeats(once: impl AsyncFn(&Engine) -> Idempotence, records: fn() -> Vec<ProduceRecord>) {
     for change in CHANGES {
         let engine = open().await;
@@ -90,7 +94,7 @@ async fn assert_repeats(once: impl AsyncFn(&Engine) -> Idempotence, records: fn(
     }
 }
 
-/// How many records all partitions hold, also those of a transaction that is open.
+/// The number of records in all partitions, including those of an open transaction.
 async fn all_uncommitted(engine: &Engine) -> u64 {
     let described = engine.describe_topic(&me(), &name("t")).expect("it is there");
     described.partitions.iter().map(|partition| partition.high_watermark.0).sum()
@@ -101,20 +105,22 @@ fn key(text: &str) -> Idempotence {
 }
 
 #[tokio::test]
-async fn a_request_with_a_key_gets_its_first_answer_after_its_topic_changed() {
+async fn a_request_with_a_key_gets_its_first_response_after_its_topic_changed() {
     assert_repeats(async |_| key("k"), records).await;
 }
 
 #[tokio::test]
-async fn a_request_with_a_key_that_names_no_partition_gets_its_first_answer_too() {
-    let single = || vec![ProduceRecord { partition: None, ..records().remove(0) }];
-    assert_repeats(async |_| key("k"), single).await;
-    let several = || records().into_iter().map(|record| ProduceRecord { partition: None, ..record }).collect();
-    assert_repeats(async |_| key("k"), several).await;
+async fn a_request_with_a_key_that_names_no_partition_gets_its_first_response_too() {
+    assert_repeats(async |_| key("k"), || vec![ProduceRecord { partition: None, ..records().remove(0) }]).await;
+    assert_repeats(
+        async |_| key("k"),
+        || records().into_iter().map(|record| ProduceRecord { partition: None, ..record }).collect(),
+    )
+    .await;
 }
 
 #[tokio::test]
-async fn a_numbered_request_gets_its_first_answer_after_its_topic_changed() {
+async fn a_numbered_request_gets_its_first_response_after_its_topic_changed() {
     let numbered = async |engine: &Engine| {
         let (id, epoch) = engine.init_producer(&me()).await.expect("an id");
         Idempotence::Producer { id, epoch, sequence: Sequence(0) }
@@ -123,7 +129,7 @@ async fn a_numbered_request_gets_its_first_answer_after_its_topic_changed() {
 }
 
 #[tokio::test]
-async fn a_numbered_request_of_a_transaction_gets_its_first_answer_after_its_topic_changed() {
+async fn a_numbered_request_of_a_transaction_gets_its_first_response_after_its_topic_changed() {
     let in_transaction = async |engine: &Engine| {
         let id = TransactionalId::new("one").expect("an id");
         let producer = engine.init_transactional_producer(&me(), &id, 60_000).await.expect("it starts");
@@ -143,58 +149,61 @@ fn batch(producer: (ProducerId, ProducerEpoch, Sequence), records: &[ProduceReco
 }
 
 #[tokio::test]
-async fn built_batches_get_their_first_answer_after_their_topic_changed() {
+async fn built_batches_get_their_first_response_after_their_topic_changed() {
     for change in CHANGES {
         let engine = open().await;
         let (id, epoch) = engine.init_producer(&me()).await.expect("an id");
         let mut bytes = batch((id, epoch, Sequence(0)), &records());
         bytes.extend_from_slice(&batch((id, epoch, Sequence(2)), &records()));
-        let send = async |bytes| {
-            let request =
-                BatchesRequest { partition: p(1), bytes, acks: Acks::All, expected_offset: None, transaction: None };
-            engine.produce_batches(&me(), &name("t"), request).await
-        };
-        let first = send(bytes.clone()).await.expect("taken");
+        let first = send_batches(&engine, bytes.clone()).await.expect("taken");
         change.apply(&engine).await;
-        let again = send(bytes.clone()).await.expect(change.what);
+        let again = send_batches(&engine, bytes.clone()).await.expect(change.what);
         assert_eq!((places(&again), again.duplicate), (places(&first), true), "{}", change.what);
         assert_eq!(all_uncommitted(&engine).await, 4, "{}", change.what);
-        // With more that is new and refused, the answer does not say that nothing is stored.
+        // If new batches in the request are rejected, the error does not claim that nothing is stored.
         if change.what == "smaller records" {
             bytes.extend_from_slice(&batch((id, epoch, Sequence(4)), &records()));
-            let refused = send(bytes).await;
+            let refused = send_batches(&engine, bytes).await;
             assert!(matches!(refused, Err(ProduceError::Incomplete(_))), "{refused:?}");
         }
     }
 }
 
+async fn send_batches(engine: &Engine, bytes: BytesMut) -> Result<Produced, ProduceError> {
+    let request = BatchesRequest { partition: p(1), bytes, acks: Acks::All, expected_offset: None, transaction: None };
+    engine.produce_batches(&me(), &name("t"), request).await
+}
+
 #[tokio::test]
-async fn a_transaction_of_one_request_gets_its_first_answer_after_its_topics_changed() {
-    let request = |digest| ExecuteRequest {
-        records: records().into_iter().map(|record| ExecuteRecord { topic: name("t"), record }).collect(),
-        group_offsets: None,
-        key: Some(("k".to_owned(), [digest; 32])),
-    };
+async fn a_transaction_of_one_request_gets_its_first_response_after_its_topics_changed() {
     for change in CHANGES {
         let engine = open().await;
-        let first = engine.execute_transaction(&me(), request(1)).await.expect("done");
+        let first = engine.execute_transaction(&me(), execute_request(1)).await.expect("done");
         change.apply(&engine).await;
-        let again = engine.execute_transaction(&me(), request(1)).await.expect(change.what);
+        let again = engine.execute_transaction(&me(), execute_request(1)).await.expect(change.what);
         assert_eq!((again.records, again.duplicate), (first.records.clone(), true), "{}", change.what);
-        let reused = engine.execute_transaction(&me(), request(2)).await;
+        let reused = engine.execute_transaction(&me(), execute_request(2)).await;
         assert!(matches!(reused, Err(TransactionError::KeyReused)), "{reused:?}");
         engine.delete_topic(&me(), &name("t")).await.expect("deleted");
-        let again = engine.execute_transaction(&me(), request(1)).await.expect("deleted");
+        let again = engine.execute_transaction(&me(), execute_request(1)).await.expect("deleted");
         assert_eq!((again.records, again.duplicate), (first.records, true));
     }
     let engine = open().await;
     CHANGES[1].apply(&engine).await;
-    let refused = engine.execute_transaction(&me(), request(1)).await;
+    let refused = engine.execute_transaction(&me(), execute_request(1)).await;
     assert!(matches!(refused, Err(TransactionError::Produce { .. })), "it is new: {refused:?}");
 }
 
+fn execute_request(digest: u8) -> ExecuteRequest {
+    ExecuteRequest {
+        records: records().into_iter().map(|record| ExecuteRecord { topic: name("t"), record }).collect(),
+        group_offsets: None,
+        key: Some(("k".to_owned(), [digest; 32])),
+    }
+}
+
 #[tokio::test]
-async fn what_has_no_key_gets_its_first_answer_from_a_topic_that_is_compacted_now() {
+async fn a_keyless_record_gets_its_first_response_from_a_topic_that_is_compacted_now() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -209,7 +218,7 @@ async fn what_has_no_key_gets_its_first_answer_from_a_topic_that_is_compacted_no
 }
 
 #[tokio::test]
-async fn an_expected_offset_needs_no_partition_for_what_is_stored_in_the_only_one() {
+async fn a_retry_with_an_expected_offset_needs_no_partition_if_the_topic_had_only_one() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -222,35 +231,36 @@ async fn an_expected_offset_needs_no_partition_for_what_is_stored_in_the_only_on
 }
 
 #[tokio::test]
-async fn the_rest_of_a_request_is_judged_as_new_and_its_refusal_says_that_a_part_is_stored() {
+async fn the_rest_of_a_request_is_checked_as_new_and_its_error_reports_the_stored_part() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
-    let send =
-        async |records| engine.produce(&me(), &name("t"), ProduceRequest { once: key("k"), ..request(records) }).await;
-    // As a crash between the partitions leaves it.
-    send(vec![to(0, "long")]).await.expect("taken");
+    // The state after a crash between the appends to two partitions.
+    send_with_key(&engine, vec![to(0, "long")]).await.expect("taken");
     let config = set(&[("max.message.bytes", json!(2))]).into_iter().map(|(name, value)| (name, Some(value)));
     let change = AlterTopic { config: config.collect(), ..AlterTopic::default() };
     engine.alter_topic(&me(), &name("t"), change).await.expect("altered");
-    let refused = send(vec![to(0, "long"), to(1, "long")]).await;
+    let refused = send_with_key(&engine, vec![to(0, "long"), to(1, "long")]).await;
     let Err(ProduceError::Incomplete(why)) = refused else { panic!("{refused:?}") };
     assert!(
         matches!(&*why, ProduceError::Records(faults) if matches!(faults[..], [(1, RecordFault::TooLarge { .. })]))
     );
-    let whole = send(vec![to(0, "long"), to(1, "b")]).await.expect("the rest is short enough");
+    let whole = send_with_key(&engine, vec![to(0, "long"), to(1, "b")]).await.expect("the rest is short enough");
     assert_eq!((offsets(&whole), whole.duplicate), (vec![0, 0], false));
     assert_eq!((all(&engine, "t", 0, 0).await.len(), all(&engine, "t", 1, 0).await.len()), (1, 1));
 }
 
+async fn send_with_key(engine: &Engine, records: Vec<ProduceRecord>) -> Result<Produced, ProduceError> {
+    engine.produce(&me(), &name("t"), ProduceRequest { once: key("k"), ..request(records) }).await
+}
+
 #[tokio::test]
-async fn the_rest_of_a_request_is_refused_where_each_partition_left_holds_another_part() {
+async fn the_rest_of_a_request_is_rejected_if_each_remaining_partition_has_another_part() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
-    let keyed = |records| ProduceRequest { once: key("k"), ..request(records) };
-    let send = async |records| engine.produce(&me(), &name("t"), keyed(records)).await.expect("taken").records;
-    // As a crash between the partitions leaves it.
+    let send = async |records| engine.produce(&me(), &name("t"), keyed_request(records)).await.expect("taken").records;
+    // The state after a crash between the appends to two partitions.
     send(vec![to(0, "b")]).await;
     let change = AlterTopic { partitions: Some(1), ..AlterTopic::default() };
     engine.alter_topic(&me(), &name("t"), change).await.expect("altered");
@@ -260,41 +270,49 @@ async fn the_rest_of_a_request_is_refused_where_each_partition_left_holds_anothe
         assert!(matches!(**refused, StoreError::Occupied(_)), "{refused}");
         assert_eq!(retried[1].as_ref().expect("it is stored").offset, Some(Offset(0)));
     }
-    // A try that was placed while the other was on its way.
-    let both = keyed(vec![record("", "a"), record("", "b")]);
+    // An attempt whose partitions were selected while the other one was running.
+    let both = keyed_request(vec![record("", "a"), record("", "b")]);
     let crossed = engine.produce_unchecked(&me(), &name("t"), both).await.expect("taken").records;
     assert!(crossed.iter().all(|record| matches!(record, Err(fault) if matches!(**fault, StoreError::OtherTry(_)))));
     assert_eq!(all(&engine, "t", 0, 0).await.len(), 1);
 }
 
+fn keyed_request(records: Vec<ProduceRecord>) -> ProduceRequest {
+    ProduceRequest { once: key("k"), ..request(records) }
+}
+
 #[tokio::test]
-async fn a_request_that_compaction_has_thinned_is_not_stored_again_in_partitions_that_are_new() {
+async fn a_partly_compacted_request_is_not_stored_again_in_new_partitions() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("cleanup.policy", json!("compact"))]).await;
     let keys = ["a", "b", "c", "d", "e", "f"];
-    let first = || keys.map(|key| record(key, "old")).to_vec();
-    let send = async |once, records| {
-        engine.produce(&me(), &name("t"), ProduceRequest { once, ..request(records) }).await.expect("taken")
-    };
-    let stored = offsets(&send(key("k"), first()).await);
+    let stored = offsets(&send_once(&engine, key("k"), keys.map(|key| record(key, "old")).to_vec()).await);
     let change = AlterTopic { partitions: Some(3), ..AlterTopic::default() };
     engine.alter_topic(&me(), &name("t"), change).await.expect("altered");
     // Some of its records are replaced by newer ones, then all.
     for replaced in [&keys[..2], &keys[..]] {
-        let newer = |key: &&str| ProduceRecord { partition: Some(p(0)), ..record(key, "new") };
-        send(Idempotence::No, replaced.iter().map(newer).collect()).await;
+        send_once(
+            &engine,
+            Idempotence::No,
+            replaced.iter().map(|key: &&str| ProduceRecord { partition: Some(p(0)), ..record(key, "new") }).collect(),
+        )
+        .await;
         engine.compact_topic(&me(), &name("t"), LONG, false).await.expect("compacted");
-        let retried = send(key("k"), first()).await;
+        let retried = send_once(&engine, key("k"), keys.map(|key| record(key, "old")).to_vec()).await;
         assert_eq!((offsets(&retried), retried.duplicate), (stored.clone(), true));
         assert!(all(&engine, "t", 1, 0).await.is_empty() && all(&engine, "t", 2, 0).await.is_empty());
     }
 }
 
-/// A clock that moves with each look at it.
-struct Ticking(AtomicI64);
+async fn send_once(engine: &Engine, once: Idempotence, records: Vec<ProduceRecord>) -> Produced {
+    engine.produce(&me(), &name("t"), ProduceRequest { once, ..request(records) }).await.expect("taken")
+}
 
-impl Clock for Ticking {
+/// A clock that advances with each read.
+struct TickingClock(AtomicI64);
+
+impl Clock for TickingClock {
     fn now(&self) -> Timestamp {
         Timestamp(self.0.fetch_add(1, Ordering::SeqCst))
     }
@@ -305,16 +323,15 @@ impl Clock for Ticking {
 }
 
 #[tokio::test]
-async fn a_repeat_has_the_times_of_the_first_answer_and_of_what_is_stored() {
+async fn a_retry_returns_the_timestamps_of_the_first_response_and_of_the_stored_records() {
     let (bench, _) = Bench::sim();
-    let clock = Arc::new(Ticking(AtomicI64::new(START.0)));
+    let clock = Arc::new(TickingClock(AtomicI64::new(START.0)));
     let engine = Engine::open(EngineOptions { clock, ..bench.options() }).expect("the engine opens");
     create(&engine, "t", 1, &[]).await;
-    let given = |ms| ProduceRecord { timestamp: Some(Timestamp(START.0 + ms)), ..record("", "given") };
     let cases = [
         vec![record("", "a")],
         vec![record("", "a"), record("", "b")],
-        vec![given(1_000_000), record("", "a"), given(0)],
+        vec![record_with_time(1_000_000), record("", "a"), record_with_time(0)],
     ];
     for (place, records) in cases.into_iter().enumerate() {
         let request = ProduceRequest { once: key(&place.to_string()), ..request(records) };
@@ -322,6 +339,10 @@ async fn a_repeat_has_the_times_of_the_first_answer_and_of_what_is_stored() {
         let again = engine.produce(&me(), &name("t"), request).await.expect("taken");
         assert_eq!((places(&again), again.duplicate), (places(&first), true), "{place}");
     }
+}
+
+fn record_with_time(ms: i64) -> ProduceRecord {
+    ProduceRecord { timestamp: Some(Timestamp(START.0 + ms)), ..record("", "given") }
 }
 
 #[tokio::test]
@@ -348,7 +369,7 @@ async fn an_epoch_that_was_never_assigned_fences_no_producer() {
         let produced = engine.produce(&me(), &name("t"), numbered(epoch, round)).await.expect("taken");
         let fault = produced.records[0].as_ref().err();
         assert!(fault.is_none(), "round {round}: {fault:?}");
-        // The partition forgets its producers, and then the broker is another.
+        // The partition forgets its producers, and then the broker restarts.
         if round == 1 {
             bench.clock.advance(i64::try_from(day.as_millis()).expect("small") + 1);
             engine.run_maintenance();

@@ -1,4 +1,4 @@
-//! Every setting of a topic and every option of the engine has an effect: here it is.
+//! The effect of every topic setting and every engine option.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,30 +10,32 @@ use levada_engine::{
 use levada_model::{Compression, ConfigKey, Offset, ProducerEpoch, Sequence, Timestamp, TimestampType};
 use serde_json::{Value, json};
 
-use crate::support::{Bench, START, all, create, fetch, me, name, offsets, p, produce, record, request, to, until};
+use crate::support::{
+    Bench, START, all, create, fetch, me, name, offsets, p, produce, record, request, spin_until, to,
+};
 
 /// Tests by the setting whose effect they show.
 const SHOWN: [(&str, &str); 20] = [
     ("cleanup.policy", "compaction::schedule::each_cleanup_policy_does_what_it_names"),
-    ("compression.type", "compression_packs_what_the_broker_builds"),
+    ("compression.type", "compression_applies_to_batches_that_the_broker_builds"),
     ("delete.retention.ms", "compaction::customers::a_tombstone_stays_for_its_time_and_its_customer_never_comes_back"),
     ("durability", "durability_decides_whether_an_append_syncs"),
     ("max.compaction.lag.ms", "compaction::schedule::a_quiet_topic_is_compacted_when_its_records_are_too_old"),
     ("max.idempotency.keys", "the_newest_keys_are_remembered"),
     ("max.message.bytes", "produce_and_fetch::every_wrong_record_is_named_and_nothing_is_stored"),
-    ("message.timestamp.after.max.ms", "timestamps_from_the_future_are_refused_beyond_the_setting"),
+    ("message.timestamp.after.max.ms", "timestamps_from_the_future_are_rejected_beyond_the_setting"),
     ("message.timestamp.type", "append_time_replaces_the_producers"),
     ("min.cleanable.dirty.ratio", "compaction::schedule::compaction_waits_until_enough_is_dirty"),
-    ("min.compaction.lag.ms", "compaction::schedule::young_records_are_left_alone_also_by_a_forced_pass"),
-    ("min.insync.replicas", "too_few_replicas_refuse_acks_all"),
-    ("partitioner", "produce_and_fetch::keys_go_where_kafka_puts_them_and_keyless_requests_take_turns"),
+    ("min.compaction.lag.ms", "compaction::schedule::young_records_are_kept_even_by_a_forced_pass"),
+    ("min.insync.replicas", "too_few_replicas_reject_acks_all"),
+    ("partitioner", "produce_and_fetch::keys_have_the_same_partitions_as_in_kafka_and_keyless_requests_rotate"),
     ("partitioner.config", "modules::producing::the_partitioner_places_records_without_a_partition"),
     ("retention.bytes", "retention_removes_segments_beyond_the_bytes"),
     ("retention.ms", "retention_removes_old_segments"),
     ("segment.bytes", "segments_roll_by_size_and_age"),
     ("segment.ms", "segments_roll_by_size_and_age"),
-    ("validator", "modules::producing::the_validator_refuses_records_at_their_places"),
-    ("validator.config", "modules::producing::the_validator_refuses_records_at_their_places"),
+    ("validator", "modules::producing::the_validator_rejects_records_with_their_indexes"),
+    ("validator.config", "modules::producing::the_validator_rejects_records_with_their_indexes"),
 ];
 
 #[test]
@@ -52,7 +54,7 @@ async fn alter(engine: &Engine, setting: &str, value: Value) {
 }
 
 #[tokio::test]
-async fn compression_packs_what_the_broker_builds() {
+async fn compression_applies_to_batches_that_the_broker_builds() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -78,22 +80,23 @@ async fn durability_decides_whether_an_append_syncs() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("durability", json!("page-cache"))]).await;
-    let syncs = async || {
-        let before = engine.stats().syncs;
-        produce(&engine, "t", vec![record("", "x")]).await;
-        engine.stats().syncs - before
-    };
-    assert_eq!(syncs().await, 0);
+    assert_eq!(syncs_of_one_append(&engine).await, 0);
     let before = engine.stats().syncs;
     alter(&engine, "durability", json!("fsync")).await;
     assert_eq!(engine.stats().syncs - before, 1, "what is there becomes durable as well");
-    assert_eq!(syncs().await, 1);
+    assert_eq!(syncs_of_one_append(&engine).await, 1);
     alter(&engine, "durability", json!("page-cache")).await;
-    assert_eq!(syncs().await, 0);
+    assert_eq!(syncs_of_one_append(&engine).await, 0);
     let before = engine.stats().syncs;
     engine.run_maintenance();
     engine.run_maintenance();
     assert_eq!(engine.stats().syncs - before, 1, "housekeeping flushes what is dirty, once");
+}
+
+async fn syncs_of_one_append(engine: &Engine) -> u64 {
+    let before = engine.stats().syncs;
+    produce(engine, "t", vec![record("", "x")]).await;
+    engine.stats().syncs - before
 }
 
 #[tokio::test]
@@ -101,31 +104,35 @@ async fn the_newest_keys_are_remembered() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("max.idempotency.keys", json!(2))]).await;
-    let is_repeat = async |key: &str| {
-        let once = Idempotence::Key { key: key.to_owned(), body_digest: [1; 32] };
-        let request = ProduceRequest { once, ..request(vec![record("", key)]) };
-        engine.produce(&me(), &name("t"), request).await.expect("taken").duplicate
-    };
     for (key, expected) in [("a", false), ("b", false), ("a", true), ("c", false), ("b", true), ("a", false)] {
-        assert_eq!(is_repeat(key).await, expected, "{key}");
+        assert_eq!(is_repeat(&engine, key).await, expected, "{key}");
     }
     alter(&engine, "max.idempotency.keys", json!(3)).await;
-    assert!(!is_repeat("d").await && is_repeat("c").await && is_repeat("a").await);
+    assert!(!is_repeat(&engine, "d").await && is_repeat(&engine, "c").await && is_repeat(&engine, "a").await);
+}
+
+async fn is_repeat(engine: &Engine, key: &str) -> bool {
+    let once = Idempotence::Key { key: key.to_owned(), body_digest: [1; 32] };
+    let request = ProduceRequest { once, ..request(vec![record("", key)]) };
+    engine.produce(&me(), &name("t"), request).await.expect("taken").duplicate
 }
 
 #[tokio::test]
-async fn timestamps_from_the_future_are_refused_beyond_the_setting() {
+async fn timestamps_from_the_future_are_rejected_beyond_the_setting() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("message.timestamp.after.max.ms", json!(100))]).await;
-    let at = |ms| request(vec![ProduceRecord { timestamp: Some(Timestamp(START.0 + ms)), ..record("", "x") }]);
-    assert!(engine.produce(&me(), &name("t"), at(100)).await.is_ok());
-    let Err(ProduceError::Records(faults)) = engine.produce(&me(), &name("t"), at(101)).await else {
+    assert!(engine.produce(&me(), &name("t"), request_at(100)).await.is_ok());
+    let Err(ProduceError::Records(faults)) = engine.produce(&me(), &name("t"), request_at(101)).await else {
         panic!("too far")
     };
     assert!(matches!(faults[0].1, RecordFault::Timestamp { max, .. } if max == Timestamp(START.0 + 100)));
     bench.clock.advance(1);
-    assert!(engine.produce(&me(), &name("t"), at(101)).await.is_ok());
+    assert!(engine.produce(&me(), &name("t"), request_at(101)).await.is_ok());
+}
+
+fn request_at(ms: i64) -> ProduceRequest {
+    request(vec![ProduceRecord { timestamp: Some(Timestamp(START.0 + ms)), ..record("", "x") }])
 }
 
 #[tokio::test]
@@ -149,14 +156,17 @@ async fn append_time_replaces_the_producers() {
 }
 
 #[tokio::test]
-async fn too_few_replicas_refuse_acks_all() {
+async fn too_few_replicas_reject_acks_all() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("min.insync.replicas", json!(2))]).await;
-    let with = |acks| ProduceRequest { acks, ..request(vec![record("", "x")]) };
-    let refused = engine.produce(&me(), &name("t"), with(Acks::All)).await;
+    let refused = engine.produce(&me(), &name("t"), request_with(Acks::All)).await;
     assert!(matches!(refused, Err(ProduceError::NotEnoughReplicas { in_sync: 1, needed: 2 })));
-    assert!(engine.produce(&me(), &name("t"), with(Acks::Leader)).await.is_ok());
+    assert!(engine.produce(&me(), &name("t"), request_with(Acks::Leader)).await.is_ok());
+}
+
+fn request_with(acks: Acks) -> ProduceRequest {
+    ProduceRequest { acks, ..request(vec![record("", "x")]) }
 }
 
 #[tokio::test]
@@ -211,7 +221,7 @@ async fn segments_roll_by_size_and_age() {
 }
 
 #[tokio::test]
-async fn topics_are_created_by_producing_only_where_that_is_wished() {
+async fn producing_creates_topics_only_if_that_is_enabled() {
     let (bench, _) = Bench::sim();
     let engine = Engine::open(EngineOptions { auto_create_topics: true, ..bench.options() }).expect("opens");
     assert_eq!(offsets(&produce(&engine, "new", vec![record("", "x")]).await), [0]);
@@ -224,7 +234,7 @@ async fn topics_are_created_by_producing_only_where_that_is_wished() {
 }
 
 #[tokio::test]
-async fn a_produce_that_is_refused_creates_no_topic() {
+async fn a_produce_that_is_rejected_creates_no_topic() {
     let (bench, _) = Bench::sim();
     let engine = Engine::open(EngineOptions { auto_create_topics: true, ..bench.options() }).expect("opens");
     let topic = name("new");
@@ -273,30 +283,36 @@ async fn producers_are_forgotten_after_the_expiration() {
     let options = EngineOptions { producer_expiration: Duration::from_secs(60), ..bench.options() };
     let engine = Engine::open(options).expect("opens");
     create(&engine, "t", 1, &[]).await;
-    let keyed = || ProduceRequest {
-        once: Idempotence::Key { key: "k".to_owned(), body_digest: [1; 32] },
-        ..request(vec![record("", "x")])
-    };
     let (id, _) = engine.init_producer(&me()).await.expect("an id");
     let sequenced = |sequence| ProduceRequest {
         once: Idempotence::Producer { id, epoch: ProducerEpoch(0), sequence: Sequence(sequence) },
         ..request(vec![to(0, "x")])
     };
-    let duplicate = async |request| engine.produce(&me(), &name("t"), request).await.expect("taken").duplicate;
-    assert!(!duplicate(keyed()).await && !duplicate(sequenced(0)).await);
+    assert!(!is_duplicate(&engine, keyed_request()).await && !is_duplicate(&engine, sequenced(0)).await);
     bench.clock.advance(59_000);
     engine.run_maintenance();
-    assert!(duplicate(keyed()).await && duplicate(sequenced(0)).await);
+    assert!(is_duplicate(&engine, keyed_request()).await && is_duplicate(&engine, sequenced(0)).await);
     bench.clock.advance(2_000);
     engine.run_maintenance();
     assert!(
-        !duplicate(keyed()).await && !duplicate(sequenced(0)).await,
+        !is_duplicate(&engine, keyed_request()).await && !is_duplicate(&engine, sequenced(0)).await,
         "the partition has forgotten the producer and the key"
     );
 }
 
+fn keyed_request() -> ProduceRequest {
+    ProduceRequest {
+        once: Idempotence::Key { key: "k".to_owned(), body_digest: [1; 32] },
+        ..request(vec![record("", "x")])
+    }
+}
+
+async fn is_duplicate(engine: &Engine, request: ProduceRequest) -> bool {
+    engine.produce(&me(), &name("t"), request).await.expect("taken").duplicate
+}
+
 #[tokio::test(start_paused = true)]
-async fn housekeeping_comes_at_its_interval() {
+async fn maintenance_runs_at_its_interval() {
     let (bench, _) = Bench::sim();
     let options = EngineOptions { maintenance_interval: Duration::from_secs(10), ..bench.options() };
     let engine = Engine::open(options).expect("opens");
@@ -310,7 +326,7 @@ async fn housekeeping_comes_at_its_interval() {
         tokio::task::yield_now().await;
     }
     tokio::time::advance(Duration::from_secs(4)).await;
-    until("retention has removed the segment", async || engine.stats().segments_removed == 1).await;
+    spin_until("retention has removed the segment", async || engine.stats().segments_removed == 1).await;
     assert!(engine.describe_topic(&me(), &name("t")).expect("there").partitions[0].log_start_offset == Offset(1));
     assert!(fetch(&engine, "t", 0, StartPosition::Earliest).await.expect("a read").batches.is_empty());
 }

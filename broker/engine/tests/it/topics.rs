@@ -40,23 +40,29 @@ async fn a_topic_is_described_as_it_was_created_also_after_a_restart() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_created_is_refused_by_its_reason() {
+async fn an_invalid_topic_is_rejected_with_the_reason() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
-    let refused = async |topic, partitions, config: &[_]| {
-        let new = CreateTopic { name: name(topic), partitions, config: set(config) };
-        engine.create_topic(&me(), new).await.expect_err("refused")
-    };
-    assert!(matches!(refused("t", 1, &[]).await, TopicError::Exists(_)));
-    assert!(matches!(refused("__processor.t", 1, &[]).await, TopicError::Reserved(_)));
-    assert!(matches!(refused("u", 0, &[]).await, TopicError::PartitionCount { got: 0, max: 10_000 }));
-    assert!(matches!(refused("u", 10_001, &[]).await, TopicError::PartitionCount { .. }));
-    let unknown = refused("u", 1, &[("retention", json!(1))]).await;
+    assert!(matches!(creation_error(&engine, "t", 1, &[]).await, TopicError::Exists(_)));
+    assert!(matches!(creation_error(&engine, "__processor.t", 1, &[]).await, TopicError::Reserved(_)));
+    assert!(matches!(creation_error(&engine, "u", 0, &[]).await, TopicError::PartitionCount { got: 0, max: 10_000 }));
+    assert!(matches!(creation_error(&engine, "u", 10_001, &[]).await, TopicError::PartitionCount { .. }));
+    let unknown = creation_error(&engine, "u", 1, &[("retention", json!(1))]).await;
     assert!(matches!(unknown, TopicError::Config(ConfigError::Unknown { .. })));
-    let invalid = refused("u", 1, &[("retention.ms", json!(-5))]).await;
+    let invalid = creation_error(&engine, "u", 1, &[("retention.ms", json!(-5))]).await;
     assert!(matches!(invalid, TopicError::Config(ConfigError::Invalid { .. })));
     assert_eq!(engine.stats().topics, 1);
+}
+
+async fn creation_error(
+    engine: &Engine,
+    topic: &str,
+    partitions: u32,
+    config: &[(&str, serde_json::Value)],
+) -> TopicError {
+    let new = CreateTopic { name: name(topic), partitions, config: set(config) };
+    engine.create_topic(&me(), new).await.expect_err("refused")
 }
 
 #[tokio::test]
@@ -67,14 +73,17 @@ async fn a_listing_comes_in_pages_by_name() {
         create(&engine, topic, 1, &[]).await;
     }
     let page = engine.list_topics(&me(), None, 2).expect("a page");
-    let names = |page: &levada_engine::TopicPage| page.topics.iter().map(|t| t.name.to_string()).collect::<Vec<_>>();
-    assert_eq!((names(&page), &page.next_after), (vec!["a".to_owned(), "b".to_owned()], &Some(name("b"))));
+    assert_eq!((topic_names(&page), &page.next_after), (vec!["a".to_owned(), "b".to_owned()], &Some(name("b"))));
     let page = engine.list_topics(&me(), page.next_after.as_ref(), 2).expect("a page");
-    assert_eq!((names(&page), page.next_after), (vec!["c".to_owned()], None));
+    assert_eq!((topic_names(&page), page.next_after), (vec!["c".to_owned()], None));
+}
+
+fn topic_names(page: &levada_engine::TopicPage) -> Vec<String> {
+    page.topics.iter().map(|t| t.name.to_string()).collect::<Vec<_>>()
 }
 
 #[tokio::test]
-async fn a_change_counts_a_version_and_is_refused_at_another_one() {
+async fn a_change_increments_the_version_and_is_rejected_at_another_one() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[("retention.ms", json!(5))]).await;
@@ -122,7 +131,7 @@ async fn surplus_partitions_retire_are_dropped_when_empty_and_come_back_at_their
     engine = bench.open();
     assert_eq!(states(&engine.describe_topic(&me(), &name("t")).expect("there")), states(&altered));
 
-    // One comes back before it is emptied, with what it holds and a higher term.
+    // One partition is added again before it is empty. It has its records and a higher epoch.
     let altered = alter(&engine, 2).await;
     assert_eq!(states(&altered), [(0, Active), (1, Active), (2, Retiring), (3, Retiring)]);
     assert_eq!(altered.partitions[1].leader_epoch, LeaderEpoch(1));
@@ -160,7 +169,7 @@ async fn surplus_partitions_retire_are_dropped_when_empty_and_come_back_at_their
 }
 
 #[tokio::test]
-async fn what_was_accepted_before_a_partition_retires_is_stored() {
+async fn appends_accepted_before_a_partition_retires_are_stored() {
     let (bench, _) = Bench::sim();
     let linger = std::time::Duration::from_millis(20);
     let engine = Engine::open(EngineOptions { linger, ..bench.options() }).expect("the engine opens");
@@ -178,22 +187,26 @@ async fn what_was_accepted_before_a_partition_retires_is_stored() {
 
 #[tokio::test]
 async fn the_clean_marker_is_there_only_while_nothing_runs() {
-    const MARKER: &str = "data/clean-shutdown";
     let (bench, disk) = Bench::sim();
-    let has_marker = |disk: &SimStorage| disk.paths().iter().any(|path| path.trim_start_matches('/') == MARKER);
-    let cut = || disk.crash(&levada_log::CrashPlan::all_lost());
     let engine = bench.open();
     assert!(!has_marker(&disk));
     engine.close().await.expect("closed");
-    assert!(has_marker(&cut()), "durably there");
+    assert!(has_marker(&disk.crash(&levada_log::CrashPlan::all_lost())), "durably there");
     let engine = bench.open();
-    assert!(!has_marker(&disk) && !has_marker(&cut()), "durably gone before any log is opened");
+    assert!(
+        !has_marker(&disk) && !has_marker(&disk.crash(&levada_log::CrashPlan::all_lost())),
+        "durably gone before any log is opened"
+    );
     drop(engine);
     assert!(!has_marker(&disk), "a crash leaves none");
 }
 
+fn has_marker(disk: &SimStorage) -> bool {
+    disk.paths().iter().any(|path| path.trim_start_matches('/') == "data/clean-shutdown")
+}
+
 #[tokio::test]
-async fn truncation_is_checked_whole_and_moves_log_starts_for_good() {
+async fn truncation_is_checked_whole_and_moves_log_starts_durably() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
@@ -238,7 +251,7 @@ async fn a_deleted_topic_is_gone_with_its_files_and_its_name_is_free() {
 }
 
 #[tokio::test]
-async fn appends_that_meet_a_deletion_are_answered() {
+async fn appends_during_a_deletion_get_a_response() {
     let (bench, disk) = Bench::sim();
     let gate = crate::gate::Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
@@ -263,7 +276,7 @@ async fn appends_that_meet_a_deletion_are_answered() {
 }
 
 #[tokio::test]
-async fn the_brokers_own_topics_cannot_be_touched() {
+async fn internal_topics_cannot_be_changed() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     let own = name("__consumer_offsets");
@@ -273,9 +286,9 @@ async fn the_brokers_own_topics_cannot_be_touched() {
 }
 
 /// Allows nothing but one kind of operation.
-struct Only(Operation);
+struct AllowOnly(Operation);
 
-impl Authorizer for Only {
+impl Authorizer for AllowOnly {
     fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         if operation == self.0 {
             return Ok(());
@@ -290,7 +303,7 @@ async fn every_call_asks_the_authorizer() {
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
     engine.close().await.expect("closed");
-    let only = Engine::open(EngineOptions { authorizer: Arc::new(Only(Operation::Create)), ..bench.options() });
+    let only = Engine::open(EngineOptions { authorizer: Arc::new(AllowOnly(Operation::Create)), ..bench.options() });
     let engine = only.expect("the engine opens");
     create(&engine, "u", 1, &[]).await;
     let t = name("t");
@@ -305,7 +318,7 @@ async fn every_call_asks_the_authorizer() {
     assert!(matches!(engine.init_producer(&me()).await, Err(ProduceError::Denied(_))));
 }
 
-/// What a change of topics leaves when the disk fails at any of its steps and the power goes with it.
+/// Checks a change of topics with a disk failure and a power cut at each of its steps.
 async fn cut_at_every_step(change: impl AsyncFn(&Engine) -> bool, check: impl AsyncFn(&Engine, bool)) {
     for plan in [levada_log::CrashPlan::all_lost(), levada_log::CrashPlan::all_kept()] {
         for steps in 0.. {
@@ -325,8 +338,11 @@ async fn cut_at_every_step(change: impl AsyncFn(&Engine) -> bool, check: impl As
             assert!(dirs.iter().all(|dir| known.iter().any(|t| t.id.to_string() == *dir)), "after {steps}: {dirs:?}");
             for topic in &known {
                 let dirs = disk.list(format!("data/log/{}", topic.id).as_ref()).expect("the partitions");
-                let is_known = |dir: &String| topic.partitions.iter().any(|p| p.partition.to_string() == *dir);
-                assert!(dirs.iter().all(is_known), "after {steps}: {dirs:?} of {}", topic.name);
+                assert!(
+                    dirs.iter().all(|dir: &String| topic.partitions.iter().any(|p| p.partition.to_string() == *dir)),
+                    "after {steps}: {dirs:?} of {}",
+                    topic.name
+                );
             }
             check(&engine, done).await;
             if done {
@@ -338,7 +354,7 @@ async fn cut_at_every_step(change: impl AsyncFn(&Engine) -> bool, check: impl As
 }
 
 #[tokio::test]
-async fn a_creation_cut_at_any_step_is_whole_or_not_there() {
+async fn a_creation_interrupted_at_any_step_is_atomic() {
     let create = async |engine: &Engine| {
         let new = CreateTopic { name: name("new"), partitions: 2, config: BTreeMap::new() };
         engine.create_topic(&me(), new).await.is_ok()
@@ -354,7 +370,7 @@ async fn a_creation_cut_at_any_step_is_whole_or_not_there() {
 }
 
 #[tokio::test]
-async fn a_deletion_cut_at_any_step_is_done_or_not_begun() {
+async fn a_deletion_interrupted_at_any_step_is_atomic() {
     let delete = async |engine: &Engine| engine.delete_topic(&me(), &name("t")).await.is_ok();
     cut_at_every_step(delete, async |engine, done| {
         if engine.describe_topic(&me(), &name("t")).is_ok() {
@@ -382,7 +398,7 @@ async fn a_change_of_partitions_cut_at_any_step_loses_and_repeats_no_offset() {
 }
 
 #[tokio::test]
-async fn directories_that_nobody_knows_are_left_alone() {
+async fn unknown_directories_are_not_changed() {
     let (bench, disk) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -404,17 +420,12 @@ async fn metadata_that_are_damaged_or_gone_stop_the_start_and_nothing_is_touched
     produce(&engine, "t", vec![record("", "a")]).await;
     engine.close().await.expect("closed");
     let sound = disk.contents("data/metadata.redb");
-    let refuses = |what: &str| {
-        let error = Engine::open(bench.options()).err().unwrap_or_else(|| panic!("{what} is no start"));
-        assert!(error.to_string().contains("metadata.redb"), "{error}");
-        assert!(error.to_string().contains("backup"), "it says what to do: {error}");
-    };
     disk.overwrite("data/metadata.redb", &[]);
-    refuses("an empty file");
+    assert_start_fails(&bench, "an empty file");
     disk.overwrite("data/metadata.redb", &vec![0; sound.len()]);
-    refuses("a file of zeros");
+    assert_start_fails(&bench, "a file of zeros");
     disk.overwrite("data/metadata.redb", &sound[..sound.len() / 2]);
-    refuses("half a file");
+    assert_start_fails(&bench, "half a file");
     for place in (0..sound.len()).step_by(sound.len() / 97) {
         let mut flipped = sound.clone();
         flipped[place] ^= 0x10;
@@ -426,10 +437,16 @@ async fn metadata_that_are_damaged_or_gone_stop_the_start_and_nothing_is_touched
         }
     }
     disk.remove("data/metadata.redb");
-    refuses("no file beside logs");
+    assert_start_fails(&bench, "no file beside logs");
     let file = disk.open("data/metadata.redb".as_ref()).expect("made");
     drop(file);
     disk.overwrite("data/metadata.redb", &sound);
     let engine = bench.open();
     assert_eq!(all(&engine, "t", 0, 0).await.len(), 1, "with the backup in place nothing was lost");
+}
+
+fn assert_start_fails(bench: &Bench, what: &str) {
+    let error = Engine::open(bench.options()).err().unwrap_or_else(|| panic!("{what} is no start"));
+    assert!(error.to_string().contains("metadata.redb"), "{error}");
+    assert!(error.to_string().contains("backup"), "it says what to do: {error}");
 }

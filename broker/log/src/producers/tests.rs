@@ -79,7 +79,7 @@ fn appends() -> impl Strategy<Value = Vec<(i16, i64, usize, i64)>> {
 
 proptest! {
     #[test]
-    fn a_producer_is_judged_as_by_one_who_remembers_everything(start in any::<bool>(), appends in appends()) {
+    fn producer_checks_match_a_model_that_remembers_everything(start in any::<bool>(), appends in appends()) {
         let id = ProducerId(7);
         let (mut producers, mut naive) = (Producers::default(), Naive::default());
         let (mut now, mut next_offset) = (0, 0);
@@ -113,7 +113,7 @@ proptest! {
 }
 
 #[test]
-fn ids_derived_from_keys_are_told_from_ids_given_out() {
+fn ids_derived_from_keys_differ_from_assigned_ids() {
     for hash in [0, 1, u64::MAX, 1 << 62, 1 << 63] {
         let id = derived_producer_id(hash);
         assert!(is_derived(id) && id.0 > 0, "{id}");
@@ -155,7 +155,7 @@ fn only_the_newest_keys_are_remembered() {
 }
 
 #[test]
-fn a_producer_too_many_takes_the_place_of_the_one_whose_last_append_is_oldest() {
+fn a_producer_beyond_the_limit_evicts_the_one_whose_last_append_is_oldest() {
     let mut producers = Producers::default();
     let most = limits::PRODUCERS_MAX as i64;
     let one = header(ProducerId(0), 0, 0, 1);
@@ -286,7 +286,7 @@ fn measured(count: usize, remember: impl Fn(&mut Producers, u64)) -> usize {
 }
 
 #[test]
-fn what_is_remembered_takes_no_more_memory_than_is_counted() {
+fn producer_state_uses_no_more_memory_than_is_counted() {
     // Just after and before both tables grow.
     for count in [10_000, 14_337, 28_673, 50_000, 57_345] {
         let key = measured(count, |producers, n| producers.insert_key(derived_producer_id(n), keyed_append(n)));

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde_json::{Value, json};
 
 use crate::cases::{JSON, Setting, ask, by_turns, create, median};
-use crate::load::{self, Measured, Script, request};
+use crate::load::{self, Measurement, Script, request};
 use crate::process::Server;
 use crate::{disk, table};
 
@@ -34,17 +34,17 @@ fn post(server: &Server, path: &str, body: &Value) -> Value {
     serde_json::from_slice(&ask(server, &request("POST", path, &[JSON], &body))).expect("it answers with JSON")
 }
 
-/// Where a transaction is.
+/// The stage of a transaction.
 enum Step {
     Begin,
     Produce,
     Commit,
 }
 
-/// A producer that begins, sends one request of records and commits, over and over. What is measured is the commit.
+/// A producer that begins, sends one request of records and commits, repeatedly. What is measured is the commit.
 struct Transactional {
     body: Vec<u8>,
-    /// As the last answer told it.
+    /// From the last response.
     producer: Vec<u8>,
     transaction: String,
     step: Step,
@@ -182,19 +182,21 @@ pub(crate) fn execute(setting: &Setting<'_>) {
     let levada = Server::start("levada", &setting.fresh("levada"));
     create(&levada, "t", PARTITIONS, "fsync");
     for count in [1, 100] {
-        let whole = |partition| {
-            let records = vec![record(r#""topic":"t","#, partition); count].join(",");
-            let body = format!(r#"{{"records":[{records}]}}"#);
-            request("POST", "/v1/transactions/execute", &[JSON], body.as_bytes())
-        };
-        let plain = |partition| request("POST", "/v1/topics/t/records", &[JSON], &records(count, partition));
-        let ours: Vec<_> = (0..PARTITIONS).map(whole).collect();
-        let theirs: Vec<_> = (0..PARTITIONS).map(plain).collect();
+        let ours: Vec<_> = (0..PARTITIONS)
+            .map(|partition| {
+                let records = vec![record(r#""topic":"t","#, partition); count].join(",");
+                let body = format!(r#"{{"records":[{records}]}}"#);
+                request("POST", "/v1/transactions/execute", &[JSON], body.as_bytes())
+            })
+            .collect();
+        let theirs: Vec<_> = (0..PARTITIONS)
+            .map(|partition| request("POST", "/v1/topics/t/records", &[JSON], &records(count, partition)))
+            .collect();
         let (a, b, ratio, cpu) = by_turns(
             setting,
             || load::run(&levada, &ours, CONNECTIONS, setting.duration),
             || load::run(&levada, &theirs, CONNECTIONS, setting.duration),
-            Measured::rate,
+            Measurement::rate,
         );
         table::row(
             &format!("execute with {count} JSON records of 1 KiB, fsync, {CONNECTIONS} connections"),

@@ -9,7 +9,7 @@ use levada_model::{LeaderEpoch, Offset, Record, SystemClock, Timestamp};
 use serde_json::{Value, json};
 
 use crate::contract::Contract;
-use crate::harness::{Answer, Harness, event_names};
+use crate::harness::{Answer, Harness, event_names, pause_between_checks};
 use crate::produce::{produce, read, topic};
 use crate::raw::PATIENCE;
 
@@ -113,20 +113,23 @@ async fn a_reader_of_a_compacted_topic_never_stops_in_a_compacted_range() {
         let answer = harness.get(&format!("/v1/topics/t/partitions/0/records/{offset}")).await.expect(status);
         assert!(status == 200 || answer.code() == "no-record");
     }
-    a_committed_place_in_a_hole_has_lag_and_loses_it(&harness).await;
-    an_event_stream_goes_on_from_a_hole(&harness).await;
+    a_commit_in_a_compacted_range_has_the_right_lag(&harness).await;
+    an_event_stream_continues_from_a_compacted_range(&harness).await;
 }
 
-async fn a_committed_place_in_a_hole_has_lag_and_loses_it(harness: &Harness) {
+async fn a_commit_in_a_compacted_range_has_the_right_lag(harness: &Harness) {
     for (offset, lag) in [(4, 7), (11, 0)] {
         let commit = json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": offset }] });
         harness.json(Method::PUT, "/v1/groups/g/offsets", &commit).await.expect(200);
-        let told = harness.get("/v1/groups/g/offsets").await.expect(200).json();
-        assert_eq!((&told["offsets"][0]["committed"], &told["offsets"][0]["lag"]), (&json!(offset), &json!(lag)));
+        let reported = harness.get("/v1/groups/g/offsets").await.expect(200).json();
+        assert_eq!(
+            (&reported["offsets"][0]["committed"], &reported["offsets"][0]["lag"]),
+            (&json!(offset), &json!(lag))
+        );
     }
 }
 
-async fn an_event_stream_goes_on_from_a_hole(harness: &Harness) {
+async fn an_event_stream_continues_from_a_compacted_range(harness: &Harness) {
     let before = harness.get("/v1/topics/t/records?from=earliest&max_records=1").await.expect(200).json();
     assert_eq!(offsets(&before), [3]);
     let cursor = before["cursor"].as_str().expect("a cursor");
@@ -137,7 +140,7 @@ async fn an_event_stream_goes_on_from_a_hole(harness: &Harness) {
     let mut text = String::new();
     while !text.contains("\"offset\":10") {
         let piece = tokio::time::timeout(PATIENCE, response.chunk()).await.expect("events in time");
-        text.push_str(std::str::from_utf8(&piece.expect("a stream").expect("it goes on")).expect("text"));
+        text.push_str(std::str::from_utf8(&piece.expect("a stream").expect("it continues")).expect("text"));
     }
     assert_eq!(event_names(&text), ["message"; 4], "a hole is no gap: {text}");
 }
@@ -145,23 +148,18 @@ async fn an_event_stream_goes_on_from_a_hole(harness: &Harness) {
 #[tokio::test]
 async fn tombstones_are_kept_for_the_configured_time() {
     let harness = compacted(json!({})).await;
-    let patch = |config: Value| {
-        let body = json!({ "config": config });
-        let harness = &harness;
-        async move { harness.json(Method::PATCH, "/v1/topics/t", &body).await }
-    };
-    let topic = patch(json!({ "delete.retention.ms": 1_000 })).await.expect(200).json();
+    let topic = patch_config(&harness, json!({ "delete.retention.ms": 1_000 })).await.expect(200).json();
     assert_eq!(
         (&topic["config"]["delete.retention.ms"], &topic["effective_config"]["delete.retention.ms"]),
         (&json!(1_000), &json!(1_000))
     );
     assert_eq!(harness.get("/v1/topics/t").await.expect(200).json()["config"], topic["config"]);
-    let unknown = patch(json!({ "delete.retention": 1_000 })).await.expect(422);
+    let unknown = patch_config(&harness, json!({ "delete.retention": 1_000 })).await.expect(422);
     assert_eq!(
         (unknown.code().as_str(), &unknown.json()["errors"][0]["pointer"]),
         ("unknown-config", &json!("/config/delete.retention"))
     );
-    let bad = patch(json!({ "delete.retention.ms": -5 })).await.expect(422);
+    let bad = patch_config(&harness, json!({ "delete.retention.ms": -5 })).await.expect(422);
     let detail = bad.json()["detail"].as_str().expect("text").to_owned();
     assert!(bad.code() == "invalid-config" && detail.contains("an integer from 0 to 2^53 - 1"), "{detail}");
     assert_eq!(harness.get("/v1/topics/t").await.expect(200).json()["config"], topic["config"], "nothing was changed");
@@ -177,26 +175,24 @@ async fn tombstones_are_kept_for_the_configured_time() {
         assert_eq!(left["next_offset"], 2);
         match offsets(&left).as_slice() {
             [] => break,
-            [1] => tokio::task::yield_now().await,
+            [1] => pause_between_checks().await,
             other => panic!("the old value is back: {other:?}"),
         }
     }
 }
 
+async fn patch_config(harness: &Harness, config: Value) -> Answer {
+    let body = json!({ "config": config });
+    harness.json(Method::PATCH, "/v1/topics/t", &body).await
+}
+
 #[tokio::test]
 async fn a_record_without_a_key_is_rejected_in_every_kind_of_produce_request() {
     let harness = compacted(json!({})).await;
-    let is_refused = |answer: Answer, pointer: Option<&str>| {
-        let problem = answer.expect(422).json();
-        assert_eq!((&problem["code"], &problem["retryable"]), (&json!("key-required"), &json!(false)), "{problem}");
-        assert_eq!(problem["errors"][0]["pointer"].as_str(), pointer, "{problem}");
-        assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains("needs one")), "{problem}");
-    };
-    let json = |records: Value| json!({ "records": records }).to_string();
-    is_refused(produce(&harness, "t", json(json!([{ "value": "x" }]))).await, Some("/records/0/key"));
+    assert_key_required(produce(&harness, "t", records_body(json!([{ "value": "x" }]))).await, Some("/records/0/key"));
     let three = json!([{ "key": "a", "value": 1 }, { "value": 2 }, { "key": "b", "value": 3 }]);
-    is_refused(produce(&harness, "t", json(three)).await, Some("/records/1/key"));
-    is_refused(harness.body(Method::POST, "/v1/topics/t/raw", "text/plain", "x").await, None);
+    assert_key_required(produce(&harness, "t", records_body(three)).await, Some("/records/1/key"));
+    assert_key_required(harness.body(Method::POST, "/v1/topics/t/raw", "text/plain", "x").await, None);
     let media = "application/vnd.levada.record-batch";
     let refused =
         harness.body(Method::POST, "/v1/topics/t/records?partition=0", media, batch(&[Some("a"), None])).await;
@@ -204,7 +200,7 @@ async fn a_record_without_a_key_is_rejected_in_every_kind_of_produce_request() {
         refused.json()["detail"].as_str().is_some_and(|detail| detail.starts_with("batch 0: record 1")),
         "{refused:?}"
     );
-    is_refused(refused, None);
+    assert_key_required(refused, None);
     assert_eq!(offsets(&read(&harness, "t", 0, "").await), [0; 0], "nothing was stored");
 
     let lines = "{\"key\":\"a\",\"value\":1}\n{\"value\":2}\n{\"key\":null,\"value\":2}\n{\"key\":\"b\",\"value\":3}\n";
@@ -216,11 +212,22 @@ async fn a_record_without_a_key_is_rejected_in_every_kind_of_produce_request() {
     assert_eq!(answers[1]["problem"]["errors"][0]["pointer"], "/key");
     assert_eq!((&answers[4]["accepted"], &answers[4]["refused"]), (&json!(2), &json!(2)));
 
-    produce(&harness, "t", json(json!([{ "key": "", "value": "x" }]))).await.expect(200);
-    produce(&harness, "t", json(json!([{ "key": "a", "value": null }]))).await.expect(200);
+    produce(&harness, "t", records_body(json!([{ "key": "", "value": "x" }]))).await.expect(200);
+    produce(&harness, "t", records_body(json!([{ "key": "a", "value": null }]))).await.expect(200);
     harness.body(Method::POST, "/v1/topics/t/raw?key=", "text/plain", "x").await.expect(200);
     compact(&harness).await;
     assert_eq!(offsets(&read(&harness, "t", 0, "").await), [1, 3, 4]);
+}
+
+fn assert_key_required(answer: Answer, pointer: Option<&str>) {
+    let problem = answer.expect(422).json();
+    assert_eq!((&problem["code"], &problem["retryable"]), (&json!("key-required"), &json!(false)), "{problem}");
+    assert_eq!(problem["errors"][0]["pointer"].as_str(), pointer, "{problem}");
+    assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains("needs one")), "{problem}");
+}
+
+fn records_body(records: Value) -> String {
+    json!({ "records": records }).to_string()
 }
 
 /// The second half of the segment.
@@ -252,9 +259,12 @@ async fn a_topic_with_records_without_keys_cannot_become_compacted() {
 async fn a_damaged_segment_fails_compaction_of_its_topic_until_it_is_repaired() {
     let disk = SimStorage::new(Arc::new(SystemClock));
     let storage = disk.clone();
-    let open =
-        move |options| Engine::open(EngineOptions { storage: Arc::new(storage), data_dir: "data".into(), ..options });
-    let mut harness = Harness::start_with(Arc::new(Contract::load()), |_| {}, open).await;
+    let mut harness = Harness::start_with(
+        Arc::new(Contract::load()),
+        |_| {},
+        move |options| Engine::open(EngineOptions { storage: Arc::new(storage), data_dir: "data".into(), ..options }),
+    )
+    .await;
     harness.node.opened().await.expect("it opens");
     for name in ["t", "other"] {
         topic(&harness, name, 1, json!({ "cleanup.policy": "compact" })).await;
@@ -270,16 +280,15 @@ async fn a_damaged_segment_fails_compaction_of_its_topic_until_it_is_repaired() 
     let at = bytes.windows(7).position(|window| window == b"damaged").expect("it is stored") as u64;
     disk.corrupt(&segment, at, 1);
 
-    let ask = |name: &str| harness.send(harness.request(Method::POST, &format!("/v1/topics/{name}/compact")));
-    let failed = ask("t").await.expect(409).json();
+    let failed = request_compaction_of(&harness, "t").await.expect(409).json();
     assert_eq!(
         (&failed["code"], &failed["effect"], &failed["retryable"]),
         (&json!("damaged-records"), &json!("partial"), &json!(false))
     );
     let detail = failed["detail"].as_str().expect("text");
     assert!(detail.contains("offsets 1 to 2 are damaged") && detail.contains("accept_loss=true"), "{failed}");
-    let done = ask("other").await.expect(200).json();
-    assert_eq!(done["partitions"][0]["after_records"], 1, "the other topic goes on");
+    let done = request_compaction_of(&harness, "other").await.expect(200).json();
+    assert_eq!(done["partitions"][0]["after_records"], 1, "the other topic continues");
     let error = partition(&harness).await["compaction"]["error"].clone();
     assert!(error["reason"].as_str().is_some_and(|reason| reason.contains("damaged")), "{error}");
     assert_eq!(error["retry_at"].as_i64(), error["since"].as_i64().map(|since| since + 1_000), "{error}");
@@ -290,17 +299,24 @@ async fn a_damaged_segment_fails_compaction_of_its_topic_until_it_is_repaired() 
     }
     produce(&harness, "t", r#"{"records":[{"key":"t","value":"goes on"}]}"#).await.expect(200);
     disk.corrupt(&segment, at, 1);
-    assert_eq!(ask("t").await.expect(200).json()["partitions"][0]["after_records"], 1);
+    assert_eq!(request_compaction_of(&harness, "t").await.expect(200).json()["partitions"][0]["after_records"], 1);
     assert_eq!(partition(&harness).await["compaction"].get("error"), None);
+}
+
+async fn request_compaction_of(harness: &Harness, name: &str) -> Answer {
+    harness.send(harness.request(Method::POST, &format!("/v1/topics/{name}/compact"))).await
 }
 
 #[tokio::test]
 async fn damaged_records_are_deleted_if_the_loss_is_accepted_and_remain_a_gap() {
     let disk = SimStorage::new(Arc::new(SystemClock));
     let storage = disk.clone();
-    let open =
-        move |options| Engine::open(EngineOptions { storage: Arc::new(storage), data_dir: "data".into(), ..options });
-    let mut harness = Harness::start_with(Arc::new(Contract::load()), |_| {}, open).await;
+    let mut harness = Harness::start_with(
+        Arc::new(Contract::load()),
+        |_| {},
+        move |options| Engine::open(EngineOptions { storage: Arc::new(storage), data_dir: "data".into(), ..options }),
+    )
+    .await;
     harness.node.opened().await.expect("it opens");
     topic(&harness, "t", 1, json!({ "cleanup.policy": "compact" })).await;
     for value in ["\"first\"", "\"damaged\"", "\"last\""] {
@@ -309,12 +325,15 @@ async fn damaged_records_are_deleted_if_the_loss_is_accepted_and_remain_a_gap() 
     let segment = disk.paths().into_iter().find(|path| path.ends_with(".log")).expect("a segment");
     let at = disk.contents(&segment).windows(7).position(|window| window == b"damaged").expect("it is stored") as u64;
     disk.corrupt(&segment, at, 1);
-    let ask = |query: &str| harness.send(harness.request(Method::POST, &format!("/v1/topics/t/compact{query}")));
-    assert_eq!(ask("?accept_loss=false").await.expect(409).code(), "damaged-records");
-    let done = ask("?accept_loss=true").await.expect(200).json();
+    assert_eq!(request_compaction_with(&harness, "?accept_loss=false").await.expect(409).code(), "damaged-records");
+    let done = request_compaction_with(&harness, "?accept_loss=true").await.expect(200).json();
     assert_eq!(done["partitions"][0]["lost"], json!([{ "from": 1, "to": 2 }]));
-    let done = ask("").await.expect(200).json();
+    let done = request_compaction_with(&harness, "").await.expect(200).json();
     assert_eq!((&done["partitions"][0]["after_records"], done["partitions"][0].get("lost")), (&json!(1), None));
+}
+
+async fn request_compaction_with(harness: &Harness, query: &str) -> Answer {
+    harness.send(harness.request(Method::POST, &format!("/v1/topics/t/compact{query}"))).await
 }
 
 fn batch(keys: &[Option<&'static str>]) -> Vec<u8> {

@@ -41,7 +41,7 @@ fn at(found: &[(u64, &str)]) -> Vec<(u64, String)> {
 }
 
 #[tokio::test]
-async fn what_passes_keeps_its_offset_and_positions_move_over_the_rest() {
+async fn passed_records_keep_their_offsets_and_positions_skip_the_rest() {
     for compression in ["uncompressed", "zstd"] {
         let stored = ["a", "drop", "twice", "reject", "b", "drop"];
         let (engine, host) = holding(&stored, compression).await;
@@ -66,7 +66,7 @@ async fn what_passes_keeps_its_offset_and_positions_move_over_the_rest() {
 }
 
 #[tokio::test]
-async fn a_batch_is_entered_in_its_middle() {
+async fn a_read_can_start_in_the_middle_of_a_batch() {
     let (engine, host) = holding(&[], "zstd").await;
     produce(&engine, "t", ["a", "drop", "b", "c"].map(|value| record("k", value)).into()).await;
     let by = Some(filter(&engine, "{}").await);
@@ -77,7 +77,7 @@ async fn a_batch_is_entered_in_its_middle() {
 }
 
 #[tokio::test]
-async fn pages_of_any_size_bring_every_record_once() {
+async fn pages_of_any_size_return_every_record_once() {
     let mut stored = Vec::new();
     for i in 0..60_usize {
         stored.push(["a", "drop", "twice", "drop", "reject", "long-long-long-long"][i * 7 % 6]);
@@ -104,7 +104,7 @@ async fn pages_of_any_size_bring_every_record_once() {
                 };
                 let fetched = read(&engine, request).await.expect("read");
                 let page = values(&fetched);
-                // What is in the place of one record comes together.
+                // The records that replace one record are returned together.
                 assert!(page.len() <= max_records.max(2), "{max_records}");
                 assert!(fetched.next_offset > next);
                 next = fetched.next_offset;
@@ -127,7 +127,7 @@ async fn pages_of_any_size_bring_every_record_once() {
 }
 
 #[tokio::test]
-async fn a_read_that_does_not_wait_looks_at_a_bounded_part_and_says_how_far_it_came() {
+async fn a_read_without_a_wait_scans_a_bounded_range_and_returns_its_position() {
     let (engine, host) = holding(&[], "uncompressed").await;
     for _ in 0..8 {
         produce(&engine, "t", vec![record("k", "drop"); 10_000]).await;
@@ -148,7 +148,7 @@ async fn a_read_that_does_not_wait_looks_at_a_bounded_part_and_says_how_far_it_c
 }
 
 #[tokio::test]
-async fn who_waits_is_not_woken_by_what_does_not_pass() {
+async fn dropped_records_do_not_wake_a_waiting_reader() {
     let (engine, _) = holding(&["a"], "uncompressed").await;
     let by = Some(filter(&engine, "{}").await);
     let request = FetchRequest { filter: by, wait: LONG, ..read_from(StartPosition::Latest) };
@@ -184,7 +184,7 @@ async fn small_batches_of_all_partitions_make_one_call() {
 }
 
 #[tokio::test]
-async fn what_comes_before_a_record_over_which_the_filter_fails_is_delivered_and_then_that_record_is_named() {
+async fn records_before_a_filter_failure_are_delivered_and_then_the_failed_record_is_named() {
     for compression in ["uncompressed", "zstd"] {
         let (engine, host) = holding(&["a", "drop", "b"], compression).await;
         produce(&engine, "t", ["c", "trap", "d"].map(|value| record("k", value)).into()).await;
@@ -192,16 +192,11 @@ async fn what_comes_before_a_record_over_which_the_filter_fails_is_delivered_and
         let request = FetchRequest { filter: Some(by.clone()), ..read_from(StartPosition::Earliest) };
         let front = read(&engine, request.clone()).await.expect("what is before it");
         assert_eq!((values(&front), front.next_offset), (at(&[(0, "a"), (2, "b"), (3, "c")]), Offset(4)));
-        let told = |fault: FetchError| {
-            let FetchError::Filter { at: Some(at), .. } = &fault else { panic!("{fault:?}") };
-            assert_eq!((at.topic.as_str(), at.partition, at.offset), ("t", p(0), Offset(4)));
-            assert_eq!(fault.to_string(), "filter f failed on offset 4 of partition 0 of topic t: it trapped");
-        };
         let there = FetchRequest { from: StartPosition::Offset(Offset(4)), ..request.clone() };
-        told(read(&engine, there).await.expect_err("it is the first"));
+        assert_trapped_at_offset_4(read(&engine, there).await.expect_err("it is the first"));
         let behind = FetchRequest { from: StartPosition::Offset(Offset(5)), ..request.clone() };
         assert_eq!(values(&read(&engine, behind).await.expect("read")), at(&[(5, "d")]));
-        // What is dropped before it is passed over, and then it is told.
+        // Dropped records before it are skipped, and then the failure is reported.
         let dropped = FetchRequest { from: StartPosition::Offset(Offset(1)), max_records: 1, ..request.clone() };
         assert_eq!(values(&read(&engine, dropped).await.expect("read")), at(&[(2, "b")]));
 
@@ -210,7 +205,7 @@ async fn what_comes_before_a_record_over_which_the_filter_fails_is_delivered_and
         let mut reader = reader.filtered(by);
         let front = reader.next(500, 1 << 20, Duration::ZERO).await.expect("what is before it");
         assert_eq!(values(&front[0]), at(&[(0, "a"), (2, "b"), (3, "c")]));
-        told(reader.next(500, 1 << 20, Duration::ZERO).await.expect_err("it is the first"));
+        assert_trapped_at_offset_4(reader.next(500, 1 << 20, Duration::ZERO).await.expect_err("it is the first"));
         assert_eq!(reader.positions().next, [(p(0), Offset(4))], "it stands before it");
         host.0.busy.store(true, Ordering::SeqCst);
         let fault = read(&engine, request).await;
@@ -221,8 +216,14 @@ async fn what_comes_before_a_record_over_which_the_filter_fails_is_delivered_and
     }
 }
 
+fn assert_trapped_at_offset_4(fault: FetchError) {
+    let FetchError::Filter { at: Some(at), .. } = &fault else { panic!("{fault:?}") };
+    assert_eq!((at.topic.as_str(), at.partition, at.offset), ("t", p(0), Offset(4)));
+    assert_eq!(fault.to_string(), "filter f failed on offset 4 of partition 0 of topic t: it trapped");
+}
+
 #[tokio::test]
-async fn a_record_over_which_the_filter_fails_is_named_though_other_partitions_have_more() {
+async fn a_record_on_which_the_filter_fails_is_named_though_other_partitions_have_more() {
     let (engine, _) = engine();
     put(&engine, "f", module(&["transform"], json!({}))).await;
     create(&engine, "t", 3, &[]).await;
@@ -238,7 +239,7 @@ async fn a_record_over_which_the_filter_fails_is_named_though_other_partitions_h
 }
 
 #[tokio::test]
-async fn a_long_backlog_of_what_does_not_pass_keeps_no_other_partition_waiting() {
+async fn a_long_backlog_of_dropped_records_delays_no_other_partition() {
     let (engine, host) = engine();
     put(&engine, "f", module(&["transform"], json!({}))).await;
     create(&engine, "t", 3, &[]).await;
@@ -248,17 +249,12 @@ async fn a_long_backlog_of_what_does_not_pass_keeps_no_other_partition_waiting()
         produce(&engine, "t", vec![to(2, "drop"); backlog / 2]).await;
     }
     produce(&engine, "t", vec![to(1, "hit")]).await;
-    let reader = async || {
-        let start = TopicStart::From(StartPosition::Earliest);
-        let reader = engine.topic_reader(&me(), &name("t"), start, Isolation::ReadCommitted).await.expect("a reader");
-        reader.filtered(filter(&engine, "{}").await)
-    };
-    let mut all = reader().await;
+    let mut all = filtered_reader(&engine).await;
     host.0.jobs.lock().clear();
     let read = all.next(500, 1 << 20, Duration::ZERO).await.expect("read");
     assert_eq!(read.iter().flat_map(values).collect::<Vec<_>>(), at(&[(0, "hit")]));
     assert_eq!(host.0.jobs.lock().len(), 1, "the first job looks at all of them");
-    let mut one = reader().await;
+    let mut one = filtered_reader(&engine).await;
     let mut looks = 0;
     while one.next(1, 1 << 20, Duration::ZERO).await.expect("read").is_empty() {
         looks += 1;
@@ -266,8 +262,14 @@ async fn a_long_backlog_of_what_does_not_pass_keeps_no_other_partition_waiting()
     }
 }
 
+async fn filtered_reader(engine: &Engine) -> levada_engine::TopicReader {
+    let start = TopicStart::From(StartPosition::Earliest);
+    let reader = engine.topic_reader(&me(), &name("t"), start, Isolation::ReadCommitted).await.expect("a reader");
+    reader.filtered(filter(engine, "{}").await)
+}
+
 #[tokio::test]
-async fn a_read_waits_for_a_filter_that_has_no_room_as_long_as_it_waits_and_a_stream_for_ever() {
+async fn a_read_waits_for_a_busy_filter_until_its_timeout_and_a_stream_without_limit() {
     let (engine, host) = holding(&["a"], "uncompressed").await;
     let by = filter(&engine, "{}").await;
     let start = TopicStart::From(StartPosition::Earliest);
@@ -277,7 +279,7 @@ async fn a_read_waits_for_a_filter_that_has_no_room_as_long_as_it_waits_and_a_st
     let fault = reader.next(500, 1 << 20, Duration::ZERO).await;
     assert!(matches!(fault, Err(FetchError::Filter { fault: ModuleCallError::Busy(_), .. })), "{fault:?}");
     let mut stream = reader.patient();
-    let nothing = stream.next(500, 1 << 20, Duration::ZERO).await.expect("it goes on");
+    let nothing = stream.next(500, 1 << 20, Duration::ZERO).await.expect("it continues");
     assert!(nothing.is_empty());
     let waiting = FetchRequest { filter: Some(by), wait: LONG, ..read_from(StartPosition::Earliest) };
     let mut one = pin!(read(&engine, waiting));
@@ -290,7 +292,7 @@ async fn a_read_waits_for_a_filter_that_has_no_room_as_long_as_it_waits_and_a_st
 }
 
 #[tokio::test]
-async fn few_reads_are_judged_at_once_and_the_others_wait_for_their_turn() {
+async fn concurrent_filtered_reads_are_limited_and_the_others_wait() {
     let (engine, host) = holding(&[], "uncompressed").await;
     put(&engine, "slow", module(&["transform"], json!({"gated": true}))).await;
     produce(&engine, "t", vec![record("k", "a")]).await;
@@ -305,11 +307,10 @@ async fn few_reads_are_judged_at_once_and_the_others_wait_for_their_turn() {
             read(&engine, request).await.map(|fetched| values(&fetched))
         });
     }
-    let calls = || host.0.calls.lock().len();
-    until("as many are judged as may be", async || calls() == FILTERED_READS_AT_ONCE_MAX).await;
+    until("as many are judged as may be", async || host.0.calls.lock().len() == FILTERED_READS_AT_ONCE_MAX).await;
     let request = FetchRequest { filter: Some(other), ..read_from(StartPosition::Earliest) };
     read(&engine, request).await.expect("another filter keeps on");
-    assert_eq!(calls(), FILTERED_READS_AT_ONCE_MAX + 1);
+    assert_eq!(host.0.calls.lock().len(), FILTERED_READS_AT_ONCE_MAX + 1);
     host.hold(false);
     while let Some(done) = reads.join_next().await {
         assert_eq!(done.expect("no panic").expect("read"), at(&[(0, "a")]));
@@ -321,17 +322,21 @@ async fn a_filter_follows_the_active_version_unless_it_names_one() {
     let (engine, _) = holding(&["a", "drop"], "uncompressed").await;
     let follows = Some(filter(&engine, "{}").await);
     let pinned = Some(engine.record_filter(&me(), &of("f@1"), "{}").await.expect("a filter"));
-    let first = async |by: &Option<RecordFilter>| {
-        let fetched = read(&engine, FetchRequest { filter: by.clone(), ..read_from(StartPosition::Earliest) }).await;
-        values(&fetched.expect("read"))
-    };
-    assert_eq!(first(&follows).await, at(&[(0, "a")]));
+    assert_eq!(read_with_filter(&engine, &follows).await, at(&[(0, "a")]));
     put(&engine, "f", module(&["transform"], json!({"upper": true}))).await;
-    assert_eq!((first(&follows).await, first(&pinned).await), (at(&[(0, "A")]), at(&[(0, "a")])));
+    assert_eq!(
+        (read_with_filter(&engine, &follows).await, read_with_filter(&engine, &pinned).await),
+        (at(&[(0, "A")]), at(&[(0, "a")]))
+    );
+}
+
+async fn read_with_filter(engine: &Engine, by: &Option<RecordFilter>) -> Vec<(u64, String)> {
+    let fetched = read(engine, FetchRequest { filter: by.clone(), ..read_from(StartPosition::Earliest) }).await;
+    values(&fetched.expect("read"))
 }
 
 #[tokio::test]
-async fn a_filter_that_cannot_be_is_refused_when_it_is_asked_for() {
+async fn an_invalid_filter_is_rejected_at_once() {
     let (engine, _) = engine();
     put(&engine, "f", module(&["transform"], json!({}))).await;
     put(&engine, "p", module(&["partitioner"], json!({}))).await;
@@ -374,24 +379,25 @@ async fn a_compacted_topic_is_filtered_like_another() {
             let value = |n: usize| ["a", "drop", "twice"][(i + n) % 3].to_owned();
             produce(&engine, "t", (0..10).map(|n| record(&format!("key-{}", n * i), &value(n))).collect()).await;
         }
-        let offsets = |fetched: Fetched| {
-            let kept = values(&fetched).into_iter().filter(|(_, value)| value != "drop" && !value.ends_with("/2"));
-            kept.map(|(offset, value)| (offset, value.replace("/1", ""))).collect::<Vec<_>>()
-        };
-        let before = offsets(read(&engine, read_from(StartPosition::Earliest)).await.expect("read"));
+        let before = kept_values(read(&engine, read_from(StartPosition::Earliest)).await.expect("read"));
         engine.compact_topic(&me(), &name("t"), LONG, false).await.expect("compacted");
-        let wanted = offsets(read(&engine, read_from(StartPosition::Earliest)).await.expect("read"));
+        let wanted = kept_values(read(&engine, read_from(StartPosition::Earliest)).await.expect("read"));
         assert!(wanted.len() < before.len(), "something is gone");
         let by = Some(filter(&engine, "{}").await);
         let filtered = FetchRequest { filter: by.clone(), ..read_from(StartPosition::Earliest) };
-        assert_eq!(offsets(read(&engine, filtered).await.expect("read")), wanted);
+        assert_eq!(kept_values(read(&engine, filtered).await.expect("read")), wanted);
         let (mut found, mut next) = (Vec::new(), Offset(0));
         while next < Offset(50) {
             let page = FetchRequest { filter: by.clone(), max_records: 3, ..read_from(StartPosition::Offset(next)) };
             let fetched = read(&engine, page).await.expect("read");
             next = fetched.next_offset;
-            found.extend(offsets(fetched));
+            found.extend(kept_values(fetched));
         }
         assert_eq!(found, wanted, "in pages");
     }
+}
+
+fn kept_values(fetched: Fetched) -> Vec<(u64, String)> {
+    let kept = values(&fetched).into_iter().filter(|(_, value)| value != "drop" && !value.ends_with("/2"));
+    kept.map(|(offset, value)| (offset, value.replace("/1", ""))).collect::<Vec<_>>()
 }

@@ -1,4 +1,4 @@
-//! How far readers come, what they find on the way, and what they wait for.
+//! Reads of transactions: their bounds, their records, and their waits.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ async fn step(reader: &mut TopicReader, max_records: usize, wait: Duration) -> V
     reader.next(max_records, 1 << 20, wait).await.expect("a step").iter().flat_map(texts).collect()
 }
 
-/// All that a member of a new group gets, fetch by fetch until it is caught up, and where it stands then.
+/// The records that a member of a new group fetches until it has caught up, and its position then.
 async fn group_reads(engine: &Engine, group: &str, max_records: usize) -> (Vec<String>, u64) {
     let group = GroupName::new(group).expect("a group");
     let join = JoinGroup {
@@ -90,7 +90,7 @@ async fn every_reader_reaches_the_end_after_markers_and_aborted_records() {
 }
 
 #[tokio::test]
-async fn who_wants_batches_as_they_are_stored_gets_markers_that_stand_alone_too() {
+async fn a_reader_of_stored_batches_also_gets_markers_without_records() {
     let (bench, _) = Bench::sim();
     let mut engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -105,7 +105,7 @@ async fn who_wants_batches_as_they_are_stored_gets_markers_that_stand_alone_too(
             engine = open(&bench);
         }
         for (isolation, stored) in [(ReadUncommitted, vec![0, 1, 2, 3]), (ReadCommitted, vec![0, 1, 3])] {
-            // All in one read, or as little as comes at once, from each offset that there is.
+            // From each offset, in one read or in the smallest possible reads.
             for max_bytes in [1 << 20, 1] {
                 for first in 0..4 {
                     let (mut next, mut got) = (first, Vec::new());
@@ -126,7 +126,7 @@ async fn who_wants_batches_as_they_are_stored_gets_markers_that_stand_alone_too(
 }
 
 #[tokio::test]
-async fn readers_that_wait_behind_what_is_stable_wake_when_it_is_committed() {
+async fn readers_waiting_beyond_the_last_stable_offset_wake_with_the_commit() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -137,7 +137,7 @@ async fn readers_that_wait_behind_what_is_stable_wake_when_it_is_committed() {
     for isolation in [ReadCommitted, ReadUncommitted] {
         let mut topic = reader(&engine, StartPosition::Latest, isolation).await;
         let partition = engine.clone();
-        // Both are beyond what is committed, and neither is beyond the end.
+        // Both are beyond the last stable offset, and neither is beyond the end.
         let request = FetchRequest { wait: LONG, isolation, ..read_from(StartPosition::Offset(Offset(1))) };
         readers.push((
             tokio::spawn(async move {
@@ -150,7 +150,7 @@ async fn readers_that_wait_behind_what_is_stable_wake_when_it_is_committed() {
     for _ in 0..10 {
         tokio::task::yield_now().await;
     }
-    // What is aborted wakes nobody who would see it.
+    // An abort wakes no reader with aborted records.
     two.send("t", vec![to(0, "x")]).await;
     two.end(ABORT).await;
     one.send("t", vec![to(0, "b")]).await;
@@ -168,7 +168,7 @@ async fn readers_that_wait_behind_what_is_stable_wake_when_it_is_committed() {
 }
 
 #[tokio::test]
-async fn places_are_told_by_what_the_reader_may_see() {
+async fn positions_depend_on_the_isolation() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -179,16 +179,19 @@ async fn places_are_told_by_what_the_reader_may_see() {
     one.end(ABORT).await;
     two.send("t", vec![to(0, "c")]).await;
     produce(&engine, "t", vec![to(0, "d")]).await;
-    let first = async |from, isolation| {
-        let fetched = read(&engine, "t", from, isolation).await;
-        (values(&fetched).first().map_or(fetched.next_offset.0, |(offset, _)| *offset), texts(&fetched))
-    };
     assert_eq!(marks(&engine, "t"), (0, 4, 6));
-    assert_eq!(first(StartPosition::Latest, ReadCommitted).await, (4, vec![]));
-    assert_eq!(first(StartPosition::Latest, ReadUncommitted).await, (6, vec![]));
-    assert_eq!(first(StartPosition::Tail(1), ReadCommitted).await, (1, owned(&["b"])));
-    assert_eq!(first(StartPosition::Tail(3), ReadCommitted).await, (0, owned(&["a", "b"])), "there are two that count");
-    assert_eq!(first(StartPosition::Tail(3), ReadUncommitted).await, (2, owned(&["x", "c", "d"])));
+    assert_eq!(first_offset_and_texts(&engine, StartPosition::Latest, ReadCommitted).await, (4, vec![]));
+    assert_eq!(first_offset_and_texts(&engine, StartPosition::Latest, ReadUncommitted).await, (6, vec![]));
+    assert_eq!(first_offset_and_texts(&engine, StartPosition::Tail(1), ReadCommitted).await, (1, owned(&["b"])));
+    assert_eq!(
+        first_offset_and_texts(&engine, StartPosition::Tail(3), ReadCommitted).await,
+        (0, owned(&["a", "b"])),
+        "there are two that count"
+    );
+    assert_eq!(
+        first_offset_and_texts(&engine, StartPosition::Tail(3), ReadUncommitted).await,
+        (2, owned(&["x", "c", "d"]))
+    );
     let beyond = engine.fetch(&me(), &name("t"), p(0), read_from(StartPosition::Offset(Offset(7)))).await;
     assert!(beyond.is_err(), "beyond the end for everyone");
     let mut committed = reader(&engine, StartPosition::Earliest, ReadCommitted).await;
@@ -196,20 +199,28 @@ async fn places_are_told_by_what_the_reader_may_see() {
     assert_eq!(committed.positions().next, [(p(0), Offset(4))]);
 }
 
+async fn first_offset_and_texts(
+    engine: &levada_engine::Engine,
+    from: StartPosition,
+    isolation: levada_engine::Isolation,
+) -> (u64, Vec<String>) {
+    let fetched = read(engine, "t", from, isolation).await;
+    (values(&fetched).first().map_or(fetched.next_offset.0, |(offset, _)| *offset), texts(&fetched))
+}
+
 #[tokio::test]
-async fn a_time_leads_to_a_record_that_counts() {
+async fn a_time_leads_to_a_visible_record() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
     let mut one = Transactor::start(&engine, "one").await;
     let mut two = Transactor::start(&engine, "two").await;
-    let at = |time, value| levada_engine::ProduceRecord { timestamp: Some(Timestamp(START.0 + time)), ..to(0, value) };
-    one.send("t", vec![at(10, "aborted")]).await;
+    one.send("t", vec![record_at(10, "aborted")]).await;
     bench.clock.advance(20);
     one.end(ABORT).await;
-    one.send("t", vec![at(30, "committed")]).await;
+    one.send("t", vec![record_at(30, "committed")]).await;
     one.end(COMMIT).await;
-    two.send("t", vec![at(40, "open")]).await;
+    two.send("t", vec![record_at(40, "open")]).await;
     let look = async |time: i64| {
         let time = Timestamp(START.0 + time);
         let found = engine.offsets_for_time(&me(), &name("t"), time).await.expect("a look-up").remove(0);
@@ -224,8 +235,12 @@ async fn a_time_leads_to_a_record_that_counts() {
     assert_eq!(look(35).await, (4, None, owned(&["open"])));
 }
 
+fn record_at(time: i64, value: &str) -> levada_engine::ProduceRecord {
+    levada_engine::ProduceRecord { timestamp: Some(Timestamp(START.0 + time)), ..to(0, value) }
+}
+
 #[tokio::test]
-async fn limits_count_only_what_counts() {
+async fn limits_count_only_visible_records() {
     let (bench, _) = Bench::sim();
     let mut engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -277,7 +292,7 @@ async fn limits_count_only_what_counts() {
 }
 
 #[tokio::test]
-async fn a_long_stretch_that_does_not_count_is_passed_in_bounded_steps_that_say_how_far_they_came() {
+async fn a_long_invisible_range_is_skipped_in_bounded_steps_that_return_their_position() {
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
@@ -288,13 +303,9 @@ async fn a_long_stretch_that_does_not_count_is_passed_in_bounded_steps_that_say_
     one.end(ABORT).await;
     produce(&engine, "t", vec![to(0, "a")]).await;
     // One batch a read.
-    let step = async |from, wait| {
-        let request = FetchRequest { max_bytes: 1, wait, ..read_from(StartPosition::Offset(Offset(from))) };
-        engine.fetch(&me(), &name("t"), p(0), request).await.expect("a read")
-    };
     let (mut next, mut steps) = (0, 0);
     let found = loop {
-        let fetched = step(next, Duration::ZERO).await;
+        let fetched = fetch_one_batch(&engine, next, Duration::ZERO).await;
         assert!(fetched.next_offset.0 > next, "it comes on");
         (next, steps) = (fetched.next_offset.0, steps + 1);
         if !texts(&fetched).is_empty() {
@@ -303,7 +314,7 @@ async fn a_long_stretch_that_does_not_count_is_passed_in_bounded_steps_that_say_
     };
     assert_eq!((found, next), (owned(&["a"]), 502));
     assert!((5..=20).contains(&steps), "{steps} steps");
-    assert_eq!(texts(&step(0, LONG).await), ["a"], "who has time gets there in one");
+    assert_eq!(texts(&fetch_one_batch(&engine, 0, LONG).await), ["a"], "who has time gets there in one");
     let mut reader = reader(&engine, StartPosition::Earliest, ReadCommitted).await;
     let mut parts = Vec::new();
     while parts.is_empty() {
@@ -314,8 +325,13 @@ async fn a_long_stretch_that_does_not_count_is_passed_in_bounded_steps_that_say_
     assert_eq!(parts.iter().flat_map(texts).collect::<Vec<_>>(), ["a"]);
 }
 
+async fn fetch_one_batch(engine: &levada_engine::Engine, from: u64, wait: Duration) -> Fetched {
+    let request = FetchRequest { max_bytes: 1, wait, ..read_from(StartPosition::Offset(Offset(from))) };
+    engine.fetch(&me(), &name("t"), p(0), request).await.expect("a read")
+}
+
 #[tokio::test]
-async fn batches_come_without_aborted_ones_with_markers_and_with_what_was_aborted() {
+async fn stored_batches_omit_aborted_ones_and_include_markers_and_the_aborted_transactions() {
     let (bench, _) = Bench::sim();
     let mut engine = bench.open();
     create(&engine, "t", 1, &[]).await;
@@ -328,18 +344,20 @@ async fn batches_come_without_aborted_ones_with_markers_and_with_what_was_aborte
     two.end(COMMIT).await;
     let aborted = AbortedTransaction { first_offset: Offset(0), last_offset: Offset(3), producer_id: one.producer.id };
     drop((one, two));
-    let bases =
-        |fetched: &Fetched| -> Vec<u64> { fetched.batches.iter().map(|batch| batch.header().base_offset.0).collect() };
     for is_opened_anew in [false, true] {
         if is_opened_anew {
             engine.close().await.expect("closed");
             engine = bench.open();
         }
         let committed = read(&engine, "t", StartPosition::Earliest, ReadCommitted).await;
-        assert_eq!((bases(&committed), committed.aborted), (vec![1, 3, 4], vec![aborted]));
+        assert_eq!((base_offsets(&committed), committed.aborted), (vec![1, 3, 4], vec![aborted]));
         let all = read(&engine, "t", StartPosition::Earliest, ReadUncommitted).await;
-        assert_eq!((bases(&all), all.aborted), (vec![0, 1, 2, 3, 4], vec![]));
+        assert_eq!((base_offsets(&all), all.aborted), (vec![0, 1, 2, 3, 4], vec![]));
         let behind = read(&engine, "t", StartPosition::Offset(Offset(4)), ReadCommitted).await;
         assert_eq!(behind.aborted, []);
     }
+}
+
+fn base_offsets(fetched: &Fetched) -> Vec<u64> {
+    fetched.batches.iter().map(|batch| batch.header().base_offset.0).collect()
 }

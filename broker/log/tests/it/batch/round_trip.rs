@@ -29,7 +29,7 @@ fn read(batch: &Batch) -> Vec<RecordRef> {
 
 proptest! {
     #[test]
-    fn any_records_come_back_as_they_were(
+    fn any_records_are_decoded_unchanged(
         new in some_new_batch(),
         records in some_records(),
         base_offset in 0..=i64::MAX as u64 - 100,
@@ -83,7 +83,7 @@ proptest! {
         let mut batch = build(NewBatch { compression, ..NewBatch::default() }, &records);
         batch.set_append_time(Timestamp(now));
         let batch = batch.stamp(Offset(3), LeaderEpoch(1));
-        prop_assert_eq!(&parse(batch.bytes()).expect("the CRC was computed anew"), &batch);
+        prop_assert_eq!(&parse(batch.bytes()).expect("the CRC was computed again"), &batch);
         prop_assert_eq!(batch.header().timestamp_type(), TimestampType::LogAppendTime);
         prop_assert_eq!(batch.header().compression(), compression);
         let read = read(&batch);
@@ -95,17 +95,22 @@ proptest! {
 
 #[test]
 fn null_and_empty_and_repeated_names_stay_what_they_are() {
-    let header = |name: &str, value: Option<&'static [u8]>| Header {
-        name: name.to_owned(),
-        value: value.map(Bytes::from_static),
-    };
-    let headers = vec![header("h", None), header("", Some(b"\xff\0")), header("h", Some(b"")), header("é", None)];
+    let headers = vec![
+        record_header("h", None),
+        record_header("", Some(b"\xff\0")),
+        record_header("h", Some(b"")),
+        record_header("é", None),
+    ];
     let record = Record { key: Some(Bytes::new()), value: None, headers };
     let batch = build(NewBatch::default(), &[(Timestamp(-1), record.clone())]).stamp(Offset(0), LeaderEpoch(0));
     assert_eq!(
         read(&batch),
         [RecordRef { offset: Offset(0), timestamp: Timestamp(-1), timestamp_type: TimestampType::CreateTime, record }]
     );
+}
+
+fn record_header(name: &str, value: Option<&'static [u8]>) -> Header {
+    Header { name: name.to_owned(), value: value.map(Bytes::from_static) }
 }
 
 #[test]
@@ -138,7 +143,7 @@ fn a_batch_is_taken_stamped_and_read_without_copying_its_bytes() {
 }
 
 #[test]
-fn a_builder_with_room_writes_into_it_once() {
+fn a_builder_with_enough_capacity_writes_once() {
     let record = text(&"x".repeat(1024));
     let records: Vec<_> = (0..100).map(|n| (Timestamp(n), record.clone())).collect();
     let mut builder = levada_log::BatchBuilder::new(NewBatch::default(), 100 * 1040);

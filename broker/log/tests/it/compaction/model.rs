@@ -43,7 +43,7 @@ struct ModelBatch {
     horizon: Option<i64>,
 }
 
-struct Life {
+struct Scenario {
     disk: SimStorage,
     log: PartitionLog,
     model: Vec<ModelBatch>,
@@ -52,7 +52,7 @@ struct Life {
     now: i64,
 }
 
-impl Life {
+impl Scenario {
     fn new() -> Self {
         let disk = disk();
         let log = open(&disk, options());
@@ -156,15 +156,7 @@ impl Life {
             let model = self.model.iter().find(|batch| batch.header.base_offset == found.base_offset);
             let model = model.expect("no batch is new");
             assert_eq!(found.delete_horizon().map(|horizon| horizon.0), model.horizon, "{found:?}");
-            let unchanged = |header: BatchHeader| BatchHeader {
-                size_bytes: 0,
-                crc: 0,
-                record_count: 0,
-                attributes: header.attributes & !0x40,
-                base_timestamp: Timestamp(0),
-                ..header
-            };
-            assert_eq!(unchanged(found), unchanged(model.header));
+            assert_eq!(stable_fields(found), stable_fields(model.header));
         }
         assert_eq!(log.reader().damage(), []);
     }
@@ -187,6 +179,17 @@ impl Life {
                 assert!(is_known, "{header:?} is stored again");
             }
         }
+    }
+}
+
+fn stable_fields(header: BatchHeader) -> BatchHeader {
+    BatchHeader {
+        size_bytes: 0,
+        crc: 0,
+        record_count: 0,
+        attributes: header.attributes & !0x40,
+        base_timestamp: Timestamp(0),
+        ..header
     }
 }
 
@@ -224,7 +227,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #[test]
     fn of_each_key_the_newest_record_stays_where_it_was_and_nothing_else_changes(steps in steps()) {
-        let mut life = Life::new();
+        let mut life = Scenario::new();
         for step in &steps {
             life.step(step);
             life.agree(&life.log);

@@ -46,7 +46,7 @@ fn a_flipped_bit_in_a_source_stops_the_pass_and_changes_nothing_until_it_is_mend
 }
 
 #[test]
-fn a_pass_that_is_told_to_stop_leaves_nothing_behind() {
+fn a_stopped_pass_leaves_no_files() {
     let disk = disk();
     let mut log = updated(&disk);
     let plan = log.plan_compaction(Timestamp(10), Offset(100), true).expect("plans").expect("there is something");
@@ -77,7 +77,7 @@ fn a_full_disk_and_a_failed_sync_end_the_pass_and_not_the_log() {
 }
 
 #[test]
-fn what_was_written_from_segments_that_are_gone_is_thrown_away() {
+fn the_output_from_removed_segments_is_discarded() {
     let disk = disk();
     let mut log = updated(&disk);
     let compacted = run(&mut log, 10).expect("runs");
@@ -136,7 +136,7 @@ fn running_out_of_files_at_the_swap_costs_the_pass_alone() {
 }
 
 #[test]
-fn retention_removes_whole_segments_only_where_it_holds_and_by_the_time_of_their_sources() {
+fn retention_removes_whole_segments_only_if_enabled_and_by_the_time_of_their_sources() {
     for retains in [false, true] {
         let disk = disk();
         let mut log = updated(&disk);
@@ -156,7 +156,7 @@ fn retention_removes_whole_segments_only_where_it_holds_and_by_the_time_of_their
 }
 
 #[test]
-fn a_reader_in_the_middle_of_a_segment_goes_on_over_the_swap() {
+fn a_reader_in_the_middle_of_a_segment_continues_over_the_swap() {
     let dir = tempfile::tempdir().expect("a directory");
     let open = || {
         PartitionLog::open(Arc::new(DiskStorage), dir.path(), crate::IDENTITY, options(), Timestamp(0), false)
@@ -164,7 +164,6 @@ fn a_reader_in_the_middle_of_a_segment_goes_on_over_the_swap() {
             .0
     };
     let mut log = open();
-    let key = |n: u64| format!("key-{}", n % 25);
     let (is_done, written) = (AtomicBool::new(false), AtomicU64::new(0));
     std::thread::scope(|scope| {
         for max_bytes in [1, 400, 1 << 20] {
@@ -179,7 +178,7 @@ fn a_reader_in_the_middle_of_a_segment_goes_on_over_the_swap() {
                         assert_eq!(chunk.gaps, []);
                         for record in chunk.batches.iter().flat_map(|batch| batch.records().expect("unpacks")) {
                             let record = record.expect("is whole");
-                            assert_eq!(record.record.key.as_deref(), Some(key(record.offset.0).as_bytes()));
+                            assert_eq!(record.record.key.as_deref(), Some(key_of(record.offset.0).as_bytes()));
                         }
                         assert!(chunk.next_offset > at);
                         at = chunk.next_offset;
@@ -188,7 +187,7 @@ fn a_reader_in_the_middle_of_a_segment_goes_on_over_the_swap() {
             });
         }
         for n in 0..600 {
-            put(&mut log, &key(n), Some("value"), 0);
+            put(&mut log, &key_of(n), Some("value"), 0);
             written.store(n + 1, Ordering::Release);
             if n % 50 == 49 {
                 compact(&mut log, 0);
@@ -199,6 +198,10 @@ fn a_reader_in_the_middle_of_a_segment_goes_on_over_the_swap() {
     assert_eq!(offsets(&log, 0), (575..600).collect::<Vec<_>>());
     drop(log);
     assert_eq!(offsets(&open(), 0).len(), 25);
+}
+
+fn key_of(n: u64) -> String {
+    format!("key-{}", n % 25)
 }
 
 #[test]

@@ -28,8 +28,7 @@ fn maintain(log: &mut PartitionLog, now: i64) -> Retained {
 fn the_active_segment_is_rolled_when_its_first_append_is_old_and_never_when_empty() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("p");
-    let settings = || LogOptions { segment_ms: 100, ..options() };
-    let (mut log, _) = open(&path, settings());
+    let (mut log, _) = open(&path, short_segments());
     maintain(&mut log, 1_000);
     assert_eq!(logs(&path), [""; 0], "nothing was written, so there is no file");
     append(&mut log, batch_at(0, &["x"]), 1_000);
@@ -38,11 +37,15 @@ fn the_active_segment_is_rolled_when_its_first_append_is_old_and_never_when_empt
     assert_eq!(logs(&path).len(), 1);
     log.close().expect("closes");
     // A restart does not make it young again.
-    let (mut log, _) = open(&path, settings());
+    let (mut log, _) = open(&path, short_segments());
     maintain(&mut log, 1_101);
     assert_eq!(logs(&path), ["00000000000000000000.log", "00000000000000000002.log"]);
     maintain(&mut log, 9_999);
     assert_eq!(logs(&path).len(), 2);
+}
+
+fn short_segments() -> LogOptions {
+    LogOptions { segment_ms: 100, ..options() }
 }
 
 #[test]
@@ -95,7 +98,7 @@ fn retention_by_time_counts_from_the_later_of_largest_timestamp_and_last_append(
 }
 
 #[test]
-fn truncation_from_the_front_holds_at_once_within_a_segment_and_after_a_restart() {
+fn truncation_from_the_front_applies_at_once_within_a_segment_and_after_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("p");
     let (mut log, _) = open(&path, options());
@@ -120,7 +123,7 @@ fn truncation_from_the_front_holds_at_once_within_a_segment_and_after_a_restart(
 }
 
 #[test]
-fn a_reader_goes_on_undisturbed_while_the_writer_appends_and_retention_removes() {
+fn a_reader_continues_undisturbed_while_the_writer_appends_and_retention_removes() {
     let dir = tempfile::tempdir().expect("a directory");
     let settings = LogOptions { segment_bytes: 4096, retention_bytes: Some(40_000), ..options() };
     let (mut log, _) = open(&dir.path().join("p"), settings);

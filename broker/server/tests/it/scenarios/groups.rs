@@ -13,8 +13,8 @@ pub(crate) async fn run(harness: &Harness) {
     harness.json(Method::POST, "/v1/topics", &topic).await.expect(201);
     assert_eq!(harness.get(PATH).await.expect(404).code(), "group-not-found");
     a_dry_run_changes_nothing(harness).await;
-    what_is_set_is_told(harness).await;
-    wrong_places_are_all_named(harness).await;
+    set_offsets_are_returned(harness).await;
+    invalid_positions_are_all_named(harness).await;
     members_come_and_go(harness).await;
     a_name_is_any_text_and_is_escaped_in_addresses(harness).await;
     assert_eq!(harness.get("/v1/groups/a%0Ab/offsets").await.expect(400).code(), "invalid-group-name");
@@ -31,7 +31,7 @@ async fn a_dry_run_changes_nothing(harness: &Harness) {
     harness.get(PATH).await.expect(404);
 }
 
-async fn what_is_set_is_told(harness: &Harness) {
+async fn set_offsets_are_returned(harness: &Harness) {
     let offsets = json!([
         { "topic": "invoices", "partition": 2, "offset": "earliest" },
         { "topic": "invoices", "partition": 0, "offset": 0 },
@@ -39,16 +39,16 @@ async fn what_is_set_is_told(harness: &Harness) {
     ]);
     let answer = set(harness, offsets, false).await.expect(200).json();
     assert_eq!((answer["dry_run"].clone(), answer["offsets"].as_array().map(Vec::len)), (json!(false), Some(3)));
-    let told = harness.get(PATH).await.expect(200).json();
-    assert_eq!(told["group"], "billing");
+    let reported = harness.get(PATH).await.expect(200).json();
+    assert_eq!(reported["group"], "billing");
     let partitions: Vec<_> =
-        told["offsets"].as_array().expect("offsets").iter().map(|o| o["partition"].clone()).collect();
+        reported["offsets"].as_array().expect("offsets").iter().map(|o| o["partition"].clone()).collect();
     assert_eq!(json!(partitions), json!([0, 1, 2]));
-    assert!(told["offsets"][0]["committed_at"].as_i64().is_some_and(|at| at > 1_700_000_000_000));
-    assert_eq!(told["offsets"][0]["lag"], 0);
+    assert!(reported["offsets"][0]["committed_at"].as_i64().is_some_and(|at| at > 1_700_000_000_000));
+    assert_eq!(reported["offsets"][0]["lag"], 0);
 }
 
-async fn wrong_places_are_all_named(harness: &Harness) {
+async fn invalid_positions_are_all_named(harness: &Harness) {
     let before = harness.get(PATH).await.expect(200).json();
     let offsets = json!([
         { "topic": "invoices", "partition": 0, "offset": 0 },
@@ -90,7 +90,7 @@ async fn members_come_and_go(harness: &Harness) {
     }
     assert_eq!((&fetched["records"][0]["topic"], &fetched["state"]), (&json!("invoices"), &json!("stable")));
     let again = harness.json(Method::POST, &format!("{member}/records"), &json!({ "cursor": fetched["cursor"] })).await;
-    assert_eq!(again.expect(200).json()["records"], json!([]), "it goes on behind them");
+    assert_eq!(again.expect(200).json()["records"], json!([]), "it continues after them");
     let standing = harness.send(harness.request(Method::POST, &format!("{member}/heartbeat"))).await.expect(200).json();
     assert_eq!(standing["assignment"], fetched["assignment"]);
 
@@ -98,12 +98,12 @@ async fn members_come_and_go(harness: &Harness) {
         let path = format!("{member}/commit");
         async move { harness.json(Method::POST, &path, &body).await }
     };
-    let place = |offset: u64| json!({ "topic": "invoices", "partition": 0, "offset": offset });
     commit(json!({ "cursor": fetched["cursor"] })).await.expect(200);
-    commit(json!({ "offsets": [place(99)] })).await.expect(422);
+    commit(json!({ "offsets": [invoice_position(99)] })).await.expect(422);
     commit(json!({ "offsets": [{ "topic": "orders", "partition": 0, "offset": 0 }] })).await.expect(409);
     let reject = |offset: u64| {
-        let (path, body) = (format!("{member}/reject"), json!({ "records": [place(offset)], "reason": "illegible" }));
+        let (path, body) =
+            (format!("{member}/reject"), json!({ "records": [invoice_position(offset)], "reason": "illegible" }));
         async move { harness.json(Method::POST, &path, &body).await }
     };
     let letters = reject(0).await.expect(200).json();
@@ -118,6 +118,10 @@ async fn members_come_and_go(harness: &Harness) {
     harness.delete(replaced.header("location")).await.expect(204);
     harness.delete("/v1/groups/clerks").await.expect(204);
     harness.delete("/v1/groups/clerks").await.expect(404);
+}
+
+fn invoice_position(offset: u64) -> Value {
+    json!({ "topic": "invoices", "partition": 0, "offset": offset })
 }
 
 /// The group is listed and described, and its offsets can be changed only by its members.

@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{add_offsets, begin, committed, end, init, producing, standing};
+use super::{add_offsets, begin, committed, committed_offset, end, init, producing};
 use crate::groups::member::store;
 use crate::harness::Harness;
 
@@ -22,7 +22,7 @@ enum Death {
 /// One turn of a worker. It begins with the committed offset of the group, and returns whether there were records.
 async fn turn(harness: &Harness, death: Death) -> bool {
     let producer = init(harness, "doubler").await;
-    let from = standing(harness, "g").await.unwrap_or_default();
+    let from = committed_offset(harness, "g").await.unwrap_or_default();
     let path = format!("/v1/topics/in/partitions/0/records?offset={from}&max_records=7");
     let page = harness.get(&path).await.expect(200).json();
     let records = page["records"].as_array().expect("records");
@@ -71,16 +71,17 @@ async fn every_record_is_processed_once_despite_crashes_and_restarts() {
             harness = harness.restart(|_| {}).await;
         }
         let done = committed(&harness, "out").await;
-        assert_eq!(standing(&harness, "g").await.unwrap_or_default(), done.len() as u64, "both or neither");
+        assert_eq!(committed_offset(&harness, "g").await.unwrap_or_default(), done.len() as u64, "both or neither");
     }
-    let read = |topic: &'static str| {
-        let path = format!("/v1/topics/{topic}/partitions/0/records?max_records=1000");
-        let harness = &harness;
-        async move { super::values(&harness.get(&path).await.expect(200).json()) }
-    };
-    let expected: Vec<_> = read("in").await.iter().map(|value| json!(value.as_u64().expect("a number") * 2)).collect();
+    let expected: Vec<_> =
+        read_values(&harness, "in").await.iter().map(|value| json!(value.as_u64().expect("a number") * 2)).collect();
     assert_eq!(expected.len(), RECORDS);
-    assert_eq!(read("out").await, expected);
+    assert_eq!(read_values(&harness, "out").await, expected);
+}
+
+async fn read_values(harness: &Harness, topic: &'static str) -> Vec<Value> {
+    let path = format!("/v1/topics/{topic}/partitions/0/records?max_records=1000");
+    super::values(&harness.get(&path).await.expect(200).json())
 }
 
 #[tokio::test]
@@ -90,20 +91,26 @@ async fn a_fenced_producer_and_its_successor_never_both_store_records() {
     harness.topic("out").await;
     store(&harness, "in", 1).await;
     let zombie = begin(&harness, &init(&harness, "doubler").await).await;
-    let out = |value: &'static str| json!([{ "value": value, "partition": 0 }]);
-    harness.send(producing(&harness, &zombie, "out", out("zombie"))).await.expect(200);
+    harness.send(producing(&harness, &zombie, "out", one_record("zombie"))).await.expect(200);
     let offsets = super::group_offsets("g", "in", 1);
     add_offsets(&harness, &zombie, &offsets).await.expect(200);
     // It stalls, and another one replaces it.
     let successor = begin(&harness, &init(&harness, "doubler").await).await;
-    harness.send(producing(&harness, &successor, "out", out("successor"))).await.expect(200);
+    harness.send(producing(&harness, &successor, "out", one_record("successor"))).await.expect(200);
     assert_eq!(end(&harness, &zombie, "commit").await.expect(403).code(), "producer-fenced");
-    assert_eq!((standing(&harness, "g").await, committed(&harness, "out").await), (None, vec![] as Vec<Value>));
+    assert_eq!((committed_offset(&harness, "g").await, committed(&harness, "out").await), (None, vec![] as Vec<Value>));
     add_offsets(&harness, &successor, &offsets).await.expect(200);
     end(&harness, &successor, "commit").await.expect(200);
-    assert_eq!((standing(&harness, "g").await, committed(&harness, "out").await), (Some(1), vec![json!("successor")]));
+    assert_eq!(
+        (committed_offset(&harness, "g").await, committed(&harness, "out").await),
+        (Some(1), vec![json!("successor")])
+    );
     let all = harness.get("/v1/topics/out/partitions/0/records?isolation=read_uncommitted").await.expect(200).json();
     assert_eq!(super::values(&all), ["zombie", "successor"].map(Value::from));
+}
+
+fn one_record(value: &'static str) -> Value {
+    json!([{ "value": value, "partition": 0 }])
 }
 
 #[tokio::test]
@@ -113,7 +120,7 @@ async fn a_whole_transaction_in_one_request_does_the_same() {
     harness.topic("out").await;
     store(&harness, "in", 20).await;
     loop {
-        let from = standing(&harness, "g").await.unwrap_or_default();
+        let from = committed_offset(&harness, "g").await.unwrap_or_default();
         let page = harness.get(&format!("/v1/topics/in/partitions/0/records?offset={from}&max_records=3")).await;
         let page = page.expect(200).json();
         let read = page["records"].as_array().expect("records");

@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{add_offsets, begin, end, group_offsets, init, standing, transaction};
+use super::{add_offsets, begin, committed_offset, end, group_offsets, init, transaction};
 use crate::groups::member::{Member, store};
 use crate::harness::Harness;
 use crate::produce::topic;
@@ -22,24 +22,24 @@ async fn offsets_are_pending_until_the_transaction_is_committed() {
     let offsets = group_offsets("g", "in", 3);
     let answer = add_offsets(&harness, &aborted, &offsets).await.expect(200).json();
     assert_eq!(answer["pending"], offsets["offsets"]);
-    assert_eq!(standing(&harness, "g").await, None);
+    assert_eq!(committed_offset(&harness, "g").await, None);
     let producer = end(&harness, &aborted, "abort").await.expect(200).json();
-    assert_eq!(standing(&harness, "g").await, None);
+    assert_eq!(committed_offset(&harness, "g").await, None);
 
     let committed = begin(&harness, &producer).await;
     add_offsets(&harness, &committed, &offsets).await.expect(200);
     add_offsets(&harness, &committed, &group_offsets("g", "in", 5)).await.expect(200);
-    assert_eq!(standing(&harness, "g").await, None);
+    assert_eq!(committed_offset(&harness, "g").await, None);
     let producer = end(&harness, &committed, "commit").await.expect(200).json();
-    assert_eq!(standing(&harness, "g").await, Some(5), "the later offset of the two");
+    assert_eq!(committed_offset(&harness, "g").await, Some(5), "the later offset of the two");
 
     let open = begin(&harness, &producer).await;
     add_offsets(&harness, &open, &group_offsets("g", "in", 9)).await.expect(200);
-    assert_eq!(standing(&harness, "g").await, Some(5), "the last stable one meanwhile");
+    assert_eq!(committed_offset(&harness, "g").await, Some(5), "the last stable one meanwhile");
     let harness = harness.restart(|_| {}).await;
-    assert_eq!(standing(&harness, "g").await, Some(5));
+    assert_eq!(committed_offset(&harness, "g").await, Some(5));
     end(&harness, &open, "commit").await.expect(200);
-    assert_eq!(standing(&harness, "g").await, Some(9));
+    assert_eq!(committed_offset(&harness, "g").await, Some(9));
 }
 
 #[tokio::test]
@@ -73,9 +73,9 @@ async fn a_members_offsets_in_a_transaction_are_checked_as_in_a_commit() {
         (refused.code().as_str(), &refused.json()["refused"][0]["topic"]),
         ("illegal-generation", &json!("other"))
     );
-    assert_eq!(standing(&harness, "g").await, None);
+    assert_eq!(committed_offset(&harness, "g").await, None);
     end(&harness, &transaction, "commit").await.expect(200);
-    assert_eq!(standing(&harness, "g").await, Some(1));
+    assert_eq!(committed_offset(&harness, "g").await, Some(1));
 }
 
 #[tokio::test]
@@ -83,37 +83,39 @@ async fn an_invalid_request_is_rejected_with_a_pointer_and_changes_nothing() {
     let harness = Harness::start(|_| {}).await;
     with_records(&harness).await;
     let transaction = transaction(&harness, "p").await;
-    let place =
-        |topic: &str, partition: u64, offset: u64| json!({ "topic": topic, "partition": partition, "offset": offset });
-    let of = |offsets: Value| json!({ "group": "g", "offsets": offsets });
-    let well = place("in", 0, 1);
+    let well = position("in", 0, 1);
     for (body, status, code, pointer) in [
-        (of(json!([well, place("nowhere", 0, 0)])), 422, "invalid-offset", "/offsets/1"),
-        (of(json!([place("in", 7, 0)])), 422, "invalid-offset", "/offsets/0"),
-        (of(json!([place("in", 0, 11)])), 422, "invalid-offset", "/offsets/0"),
-        (of(json!([place("a b", 0, 0)])), 422, "invalid-offset", "/offsets/0/topic"),
-        (of(json!([well, well])), 422, "invalid-field", "/offsets/1/partition"),
-        (of(json!([{ "topic": "in", "partition": 0 }])), 422, "invalid-field", "/offsets/0"),
-        (of(json!([{ "topic": "in", "partition": 0, "offset": -1 }])), 422, "invalid-field", "/offsets/0/offset"),
+        (offsets_body(json!([well, position("nowhere", 0, 0)])), 422, "invalid-offset", "/offsets/1"),
+        (offsets_body(json!([position("in", 7, 0)])), 422, "invalid-offset", "/offsets/0"),
+        (offsets_body(json!([position("in", 0, 11)])), 422, "invalid-offset", "/offsets/0"),
+        (offsets_body(json!([position("a b", 0, 0)])), 422, "invalid-offset", "/offsets/0/topic"),
+        (offsets_body(json!([well, well])), 422, "invalid-field", "/offsets/1/partition"),
+        (offsets_body(json!([{ "topic": "in", "partition": 0 }])), 422, "invalid-field", "/offsets/0"),
         (
-            of(json!([{ "topic": "in", "partition": 0, "offset": 9_007_199_254_740_992_u64 }])),
+            offsets_body(json!([{ "topic": "in", "partition": 0, "offset": -1 }])),
             422,
             "invalid-field",
             "/offsets/0/offset",
         ),
         (
-            of(json!([{ "topic": "in", "partition": 4_294_967_296_u64, "offset": 0 }])),
+            offsets_body(json!([{ "topic": "in", "partition": 0, "offset": 9_007_199_254_740_992_u64 }])),
+            422,
+            "invalid-field",
+            "/offsets/0/offset",
+        ),
+        (
+            offsets_body(json!([{ "topic": "in", "partition": 4_294_967_296_u64, "offset": 0 }])),
             422,
             "invalid-field",
             "/offsets/0/partition",
         ),
         (
-            of(json!([{ "topic": "in", "partition": 0, "offset": 1, "metadata": "" }])),
+            offsets_body(json!([{ "topic": "in", "partition": 0, "offset": 1, "metadata": "" }])),
             422,
             "invalid-field",
             "/offsets/0/metadata",
         ),
-        (of(json!({})), 422, "invalid-field", "/offsets"),
+        (offsets_body(json!({})), 422, "invalid-field", "/offsets"),
         (json!({ "group": "g" }), 422, "invalid-field", ""),
         (json!({ "offsets": [well] }), 422, "invalid-field", ""),
         (json!({ "group": "a\nb", "offsets": [well] }), 400, "invalid-group-name", "/group"),
@@ -131,7 +133,15 @@ async fn an_invalid_request_is_rejected_with_a_pointer_and_changes_nothing() {
     harness.body(Method::POST, &path, "application/json", "{").await.expect(400);
     harness.body(Method::POST, &path, "text/plain", "{}").await.expect(415);
     end(&harness, &transaction, "commit").await.expect(200);
-    assert_eq!(standing(&harness, "g").await, None);
+    assert_eq!(committed_offset(&harness, "g").await, None);
+}
+
+fn position(topic: &str, partition: u64, offset: u64) -> Value {
+    json!({ "topic": topic, "partition": partition, "offset": offset })
+}
+
+fn offsets_body(offsets: Value) -> Value {
+    json!({ "group": "g", "offsets": offsets })
 }
 
 #[tokio::test]
@@ -146,6 +156,6 @@ async fn several_groups_are_committed_with_one_transaction() {
     assert_eq!(list["transactions"][0]["groups"], json!(["a", "b", "c"]));
     end(&harness, &transaction, "commit").await.expect(200);
     for (group, offset) in [("a", 1), ("b", 2), ("c", 3)] {
-        assert_eq!(standing(&harness, group).await, Some(offset));
+        assert_eq!(committed_offset(&harness, group).await, Some(offset));
     }
 }

@@ -19,7 +19,7 @@ use crate::raw::{PATIENCE, Raw};
 /// The value of a metric.
 async fn gauge(harness: &Harness, name: &str) -> u64 {
     let text = harness.request(Method::GET, "/metrics").send().await.expect("an answer").text().await.expect("text");
-    let line = text.lines().find_map(|line| line.strip_prefix(name)).expect("it is told");
+    let line = text.lines().find_map(|line| line.strip_prefix(name)).expect("it is reported");
     line.trim().parse().expect("a number")
 }
 
@@ -63,7 +63,9 @@ async fn a_client_without_pongs_is_disconnected_and_its_resources_are_freed() {
     let frame = br#"{"type":"subscribe","id":1,"topics":["t"]}"#;
     let head = [0x81, 0x80 | u8::try_from(frame.len()).expect("short"), 0, 0, 0, 0];
     assert!(raw.send([&head[..], frame].concat()).await);
-    eventually(async || gauge(&harness, "levada_websocket_subscriptions").await == 1).await;
+    // The subscription exists only for a few ping intervals, so there is no pause between the checks.
+    let subscribed = async { while gauge(&harness, "levada_websocket_subscriptions").await != 1 {} };
+    timeout(PATIENCE, subscribed).await.expect("it subscribes");
     assert!(raw.ends().await, "the connection is closed");
     eventually(async || gauge(&harness, "levada_websockets").await == 0).await;
     eventually(async || gauge(&harness, "levada_websocket_subscriptions").await == 0).await;
@@ -119,7 +121,7 @@ async fn a_client_that_never_reads_is_closed_with_a_reason_and_does_not_slow_oth
     let subscribed = again.subscribe(json!({ "cursor": cursor })).await;
     assert_eq!(subscribed["resumed"], true);
     again.credit(1).await;
-    assert_eq!(offsets(&again.records(1).await), [count], "it goes on where it was");
+    assert_eq!(offsets(&again.records(1).await), [count], "it continues where it was");
 }
 
 #[tokio::test]
@@ -142,9 +144,8 @@ async fn a_client_that_sends_pings_and_reads_no_pongs_is_disconnected() {
     const PINGS_MAX: usize = 1 << 20;
     let harness = Harness::start(|options| options.server.ws_slow_reader_timeout = Duration::from_millis(200)).await;
     let mut client = Client::open(&harness).await;
-    let ping = || Message::Ping(vec![b'x'; 125].into());
     let mut sent = 0;
-    while sent < PINGS_MAX && client.inner.send(ping()).await.is_ok() {
+    while sent < PINGS_MAX && client.inner.send(Message::Ping(vec![b'x'; 125].into())).await.is_ok() {
         sent += 1;
     }
     assert!(sent < PINGS_MAX, "all {sent} pings were read, and their answers kept");
@@ -217,7 +218,7 @@ async fn an_open_socket_counts_as_a_connection() {
         .await
         .expect("the system takes it");
     let mut answer = [0; 15];
-    assert!(waiting.try_read(&mut answer).is_err(), "nobody has accepted it");
+    assert!(waiting.try_read(&mut answer).is_err(), "it is not accepted");
     drop(client);
     timeout(PATIENCE, waiting.read_exact(&mut answer)).await.expect("in time").expect("an answer");
     assert_eq!(&answer, b"HTTP/1.1 200 OK");

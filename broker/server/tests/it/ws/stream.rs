@@ -54,7 +54,7 @@ async fn exactly_the_granted_number_of_records_is_sent() {
     assert_eq!(offsets(&client.records(2).await), [3, 4]);
     client.expect("caught_up").await;
     numbers(&harness, 5..6).await;
-    assert_eq!(offsets(&client.records(1).await), [5], "a huge sum goes on");
+    assert_eq!(offsets(&client.records(1).await), [5], "a huge sum continues");
 }
 
 #[tokio::test]
@@ -128,9 +128,9 @@ async fn a_client_continues_without_gaps_or_repetitions_after_a_disconnect() {
     let subscribed = client.subscribe(json!({ "from": 5 })).await;
     assert_eq!((&subscribed["resumed"], &subscribed["positions"][0]["offset"]), (&json!(false), &json!(5)));
     let gap = client.expect("gap").await;
-    let told =
+    let reported =
         json!({ "type": "gap", "id": "s", "topic": "t", "partition": 0, "from": 5, "to": 7, "cause": "removed" });
-    assert_eq!(gap, told, "before any credit");
+    assert_eq!(gap, reported, "before any credit");
     client.is_quiet().await;
     client.credit(100).await;
     assert_eq!(offsets(&client.records(6).await), [7, 8, 9, 10, 11, 12]);
@@ -250,16 +250,11 @@ async fn a_subscription_can_deliver_stored_batches() {
 async fn a_position_in_a_compacted_range_continues_at_the_next_record() {
     let harness = Harness::start(|_| {}).await;
     topic(&harness, "t", 1, json!({ "cleanup.policy": "compact" })).await;
-    let compact = async || harness.send(harness.request(Method::POST, "/v1/topics/t/compact")).await.expect(200);
-    let store = async |key: &str| {
-        let record = json!({ "records": [{ "key": key, "value": key }] });
-        harness.json(Method::POST, "/v1/topics/t/records", &record).await.expect(200);
-    };
     for key in ["a", "b", "c", "d", "a", "b", "c", "a", "b", "c"] {
-        store(key).await;
+        store_key(&harness, key).await;
     }
-    compact().await;
-    store("e").await;
+    compact_topic(&harness).await;
+    store_key(&harness, "e").await;
     let commit = json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": 4 }] });
     harness.json(Method::PUT, "/v1/groups/g/offsets", &commit).await.expect(200);
     let mut client = Client::open(&harness).await;
@@ -282,9 +277,9 @@ async fn a_position_in_a_compacted_range_continues_at_the_next_record() {
 
     // The position before an empty segment is valid, and nothing is lost.
     for key in ["a", "b", "c", "d", "e"] {
-        store(key).await;
+        store_key(&harness, key).await;
     }
-    compact().await;
+    compact_topic(&harness).await;
     let mut again = Client::open(&harness).await;
     again.subscribe(json!({ "from": 3 })).await;
     again.credit(100).await;
@@ -294,6 +289,15 @@ async fn a_position_in_a_compacted_range_continues_at_the_next_record() {
         (vec![11, 12, 13, 14, 15], &json!(0))
     );
     again.expect("caught_up").await;
+}
+
+async fn compact_topic(harness: &Harness) -> crate::harness::Answer {
+    harness.send(harness.request(Method::POST, "/v1/topics/t/compact")).await.expect(200)
+}
+
+async fn store_key(harness: &Harness, key: &str) {
+    let record = json!({ "records": [{ "key": key, "value": key }] });
+    harness.json(Method::POST, "/v1/topics/t/records", &record).await.expect(200);
 }
 
 #[tokio::test]
