@@ -78,9 +78,12 @@ impl Group {
         }
         if known_epoch.is_none() {
             self.note_no_partitions(id);
+        } else if is_retry {
+            // The member would never report the release of a partition that was only in the lost response.
+            self.activity(id).consumer.sent = None;
         }
         self.release_unused(ctx, id, heartbeat.owned);
-        Ok(Some(self.respond_to_consumer(id, known_epoch, is_retry)))
+        Ok(Some(self.respond_to_consumer(id, known_epoch)))
     }
 
     /// The member's regular expression, unless it was matched with this version of the topics.
@@ -197,12 +200,7 @@ impl Group {
         self.note_request(ctx, member, true);
     }
 
-    fn respond_to_consumer(
-        &mut self,
-        id: &MemberId,
-        known_epoch: Option<Generation>,
-        is_retry: bool,
-    ) -> ConsumerAssignment {
+    fn respond_to_consumer(&mut self, id: &MemberId, known_epoch: Option<Generation>) -> ConsumerAssignment {
         let (member, consumer) = self.consumer(id).expect("the caller has checked");
         let kept = member.partitions.iter().filter(|(_, entry)| matches!(entry.ownership, Ownership::Owned(_)));
         let partitions: BTreeSet<_> = kept.map(|(partition, _)| *partition).collect();
@@ -218,7 +216,7 @@ impl Group {
             in_use.extend(&partitions);
         }
         let is_new = activity.sent.replace(partitions.clone()).as_ref() != Some(&partitions);
-        ConsumerAssignment { epoch, state, partitions: (is_new || is_retry).then_some(partitions) }
+        ConsumerAssignment { epoch, state, partitions: is_new.then_some(partitions) }
     }
 
     /// The member, if it has this protocol.

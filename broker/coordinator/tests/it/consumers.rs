@@ -73,7 +73,7 @@ impl Client {
 }
 
 fn settle(world: &mut World, clients: &mut [Client]) {
-    for _ in 0..4 {
+    for _ in 0..5 {
         clients.iter_mut().for_each(|client| client.beat(world));
         world.pass(3_000);
     }
@@ -121,6 +121,19 @@ fn a_static_member_is_replaced_only_after_it_has_paused_and_then_without_a_rebal
     world.restart();
     second.beat(&mut world);
     assert_eq!(((second.epoch, second.reads), world.state()), (before, GroupState::Stable));
+}
+
+#[test]
+fn a_partition_that_was_only_in_a_lost_response_is_released_without_a_report() {
+    let (mut world, mut clients) = (World::new(2), [Client::new("A")]);
+    clients[0].beat(&mut world);
+    world.pass(3_000);
+    clients[0].clone().beat(&mut world);
+    world.joins("B");
+    world.pass(3_000);
+    assert_eq!(world.revoked("A").len(), 1);
+    Client { reported: None, ..clients[0].clone() }.beat(&mut world);
+    assert_eq!(world.held("B").len(), 1);
 }
 
 proptest! {
