@@ -1,6 +1,9 @@
 //! The table of all APIs with their handlers. A handler converts its request, calls the engine, and converts the result.
 //!
 //! A response has each requested topic and partition, in the order of the request, also if they have errors.
+//!
+//! The engine often returns without waiting. So a loop with much work for each element calls `consume_budget`, which lets other
+//! connections use the thread.
 
 mod classic;
 mod configs;

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
@@ -27,7 +26,7 @@ pub(crate) struct Call<'a> {
     pub(crate) client_id: String,
     pub(crate) session: &'a Session,
     /// The memory of the records in the response; it is freed when the client has received them.
-    pub(crate) read_memory: Mutex<Vec<Arc<HeldBytes>>>,
+    pub(crate) read_memory: Mutex<Option<HeldBytes>>,
 }
 
 /// What the requests of one connection share.

@@ -42,8 +42,10 @@ pub(crate) struct Shared {
     /// Set when the listener accepts no more requests.
     pub(crate) draining: SetOnce<()>,
     engine: Arc<SetOnce<Engine>>,
-    /// The memory of requests without a response.
-    incoming: ByteBudget,
+    /// The memory of Produce requests without a response.
+    produces: ByteBudget,
+    /// That of all other requests. They may wait for minutes, which must not stop producers.
+    other_requests: ByteBudget,
     /// The memory of responses that clients have not read yet. The engine limits that of their records.
     outgoing: ByteBudget,
 }
@@ -64,7 +66,7 @@ struct Exchange<'a> {
     correlation_id: i32,
     response: PendingResponse,
     request_memory: HeldBytes,
-    read_memory: Vec<Arc<HeldBytes>>,
+    read_memory: Option<HeldBytes>,
     _window: SemaphorePermit<'a>,
 }
 
@@ -109,7 +111,8 @@ impl Shared {
             metrics: Metrics::default(),
             draining: SetOnce::new(),
             engine,
-            incoming: ByteBudget::new(limits::INCOMING_BYTES_MAX, limits::INCOMING_BYTES_FREE),
+            produces: ByteBudget::new(limits::INCOMING_BYTES_MAX, limits::INCOMING_BYTES_FREE),
+            other_requests: ByteBudget::new(limits::INCOMING_BYTES_MAX, limits::INCOMING_BYTES_FREE),
             outgoing: ByteBudget::new(limits::ANSWERS_BYTES_MAX, limits::ANSWER_BYTES_FREE),
         }
     }
@@ -208,7 +211,7 @@ impl Connection<'_> {
             drop((response, exchange.request_memory));
             let bytes: usize = pieces.iter().map(Bytes::len).sum();
             let mut memory = self.shared.outgoing.join();
-            if !memory.set(bytes.saturating_sub(exchange.read_memory.iter().map(|held| held.bytes()).sum())) {
+            if !memory.set(bytes.saturating_sub(exchange.read_memory.as_ref().map_or(0, HeldBytes::bytes))) {
                 return Err(ConnectionError::OutOfMemory { bytes });
             }
             write_frame(self.shared, &mut output, &pieces, bytes).await?;

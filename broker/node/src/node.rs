@@ -124,7 +124,6 @@ pub async fn start_with(
     let connections_requested = options.server.max_connections;
     let listeners = 1 + usize::from(options.kafka.listen.is_some());
     let OpenFiles { connections_max, logs_max } = OpenFiles::divide(connections_requested.saturating_mul(listeners));
-    let connections_max = (connections_max / listeners).max(1);
     if connections_max < connections_requested {
         tracing::warn!(
             connections_requested,
@@ -132,6 +131,7 @@ pub async fn start_with(
             "the limit of open files allows fewer connections than requested"
         );
     }
+    let connections_max = (connections_max / listeners).max(1);
     let engine_options = engine_options(&options, &lock, logs_max)?;
     let engine = Arc::new(SetOnce::new());
     let kafka = options.kafka_options()?.map(|kafka| start_kafka(kafka, connections_max, &engine)).transpose()?;

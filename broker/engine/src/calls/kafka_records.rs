@@ -1,6 +1,6 @@
 //! Records for Kafka's clients: one batch at a time in, batches of many partitions out, and lookups with leader epochs.
 
-use levada_model::{LeaderEpoch, Offset, Principal, TopicName};
+use levada_model::{HeldBytes, LeaderEpoch, Offset, Principal, TopicName};
 use levada_partition::Isolation;
 
 use crate::engine::Engine;
@@ -23,8 +23,13 @@ impl Engine {
         self.parts.writer.begin_kafka_batch(who, topic, batch).await
     }
 
-    /// Reads many partitions. Returns a result for each, in the order of the request.
-    pub async fn kafka_fetch(&self, who: &Principal, request: KafkaFetch) -> Vec<Result<KafkaFetched, KafkaReadError>> {
+    /// Reads many partitions. Returns a result for each, in the order of the request, and their part of the memory for
+    /// reads: keep it until the batches are sent.
+    pub async fn kafka_fetch(
+        &self,
+        who: &Principal,
+        request: KafkaFetch,
+    ) -> (Vec<Result<KafkaFetched, KafkaReadError>>, HeldBytes) {
         kafka_fetch(&self.parts.context, who, request).await
     }
 

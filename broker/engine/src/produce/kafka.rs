@@ -145,6 +145,10 @@ impl RecordWriter {
             return Err(ProduceError::TooManyRecords.into());
         }
         let work = if header.compression() == Compression::None { CpuWork::Check } else { CpuWork::Unpack };
+        if work == CpuWork::Unpack {
+            // A small batch is unpacked on this thread and may become large. One request can have thousands of them.
+            tokio::task::yield_now().await;
+        }
         let (shared, now) = (state.clone(), self.context.directory.now());
         let append = run_cpu_work(work, bytes.len(), move || parse(&shared.config, bytes, now)).await?;
         Ok(NewAppend { batches: self.validate_batches(topic, state, partition, append.batches).await?, ..append })

@@ -23,7 +23,7 @@ pub struct KafkaFetch {
     pub partitions: Vec<KafkaFetchPartition>,
     /// The read waits until it has so many bytes, reaches a limit, or a partition has an error.
     pub min_bytes: usize,
-    /// Most bytes of all batches. The first batch is returned whatever its size.
+    /// Most bytes of all batches, including omitted ones. The first batch is returned whatever its size.
     pub max_bytes: usize,
     /// The longest wait.
     pub wait: Duration,
@@ -53,8 +53,6 @@ pub struct KafkaFetched {
     pub high_watermark: Offset,
     /// The log start.
     pub log_start_offset: Offset,
-    /// Its part of the memory for reads: keep it until the batches are sent.
-    pub held: Vec<Arc<HeldBytes>>,
 }
 
 /// The read of one partition, which continues when records arrive.
@@ -65,14 +63,14 @@ struct PartitionRead {
     next_offset: Offset,
     bytes_left: usize,
     batches: Vec<Batch>,
-    held: Vec<Arc<HeldBytes>>,
 }
 
 /// What the reads of all partitions share.
 struct Progress<'a> {
     context: &'a Context,
     isolation: Isolation,
-    bytes: usize,
+    /// The bytes that were read. One holder for all partitions, because a small holder always gets its memory.
+    held: HeldBytes,
     bytes_left: usize,
     /// Whether to respond without waiting for `min_bytes`.
     is_complete: bool,
@@ -80,15 +78,16 @@ struct Progress<'a> {
     is_overloaded: bool,
 }
 
-/// Returns a result for each partition of the request, in its order.
+/// Returns a result for each partition of the request, in its order, and the memory of their batches.
 pub(crate) async fn kafka_fetch(
     context: &Context,
     who: &Principal,
     request: KafkaFetch,
-) -> Vec<Result<KafkaFetched, KafkaReadError>> {
+) -> (Vec<Result<KafkaFetched, KafkaReadError>>, HeldBytes) {
     let KafkaFetch { partitions, min_bytes, max_bytes: bytes_left, wait, isolation } = request;
     let mut reads: Vec<_> = partitions.iter().map(|wanted| PartitionRead::new(context, who, wanted)).collect();
-    let mut progress = Progress { context, isolation, bytes: 0, bytes_left, is_complete: false, is_overloaded: false };
+    let held = context.directory.reads().join();
+    let mut progress = Progress { context, isolation, held, bytes_left, is_complete: false, is_overloaded: false };
     let (deadline, woken, mut backoff) = (Deadline::new(wait, false), Arc::new(Notify::new()), BUSY_BACKOFF);
     loop {
         for result in &mut reads {
@@ -99,10 +98,10 @@ pub(crate) async fn kafka_fetch(
             }
             progress.is_complete |= result.is_err();
         }
-        let continues = if progress.is_complete || progress.bytes >= min_bytes || deadline.is_over() {
+        let continues = if progress.is_complete || progress.held.bytes() >= min_bytes || deadline.is_over() {
             false
         } else if std::mem::take(&mut progress.is_overloaded) {
-            progress.bytes == 0 && deadline.wait_for_room(&mut backoff).await
+            progress.held.bytes() == 0 && deadline.wait_for_room(&mut backoff).await
         } else {
             let _waiters: Vec<_> = reads.iter().flatten().map(|read| read.register(isolation, &woken)).collect();
             reads.iter().flatten().any(|read| read.has_changed(&progress)) || deadline.wait(&woken).await
@@ -118,7 +117,17 @@ pub(crate) async fn kafka_fetch(
             Err(error) => Err(error),
         });
     }
-    results
+    (results, progress.held)
+}
+
+impl Progress<'_> {
+    /// The memory for reads is full. A fetch that has batches already reads no more.
+    fn note_overload(&mut self) {
+        self.is_overloaded = true;
+        if self.held.bytes() > 0 {
+            self.bytes_left = 0;
+        }
+    }
 }
 
 impl PartitionRead {
@@ -129,13 +138,12 @@ impl PartitionRead {
             next_offset: wanted.from,
             bytes_left: wanted.max_bytes,
             batches: Vec::new(),
-            held: Vec::new(),
         })
     }
 
     /// Adds the batches that are available now and fit.
     async fn advance(&mut self, progress: &mut Progress<'_>) -> Result<(), FetchError> {
-        let is_first = progress.bytes == 0;
+        let is_first = progress.held.bytes() == 0;
         if !is_first && progress.bytes_left == 0 {
             return Ok(());
         }
@@ -144,12 +152,13 @@ impl PartitionRead {
         let fetched = match reader.read(self.next_offset, usize::MAX, self.bytes_left.min(progress.bytes_left)).await {
             Ok(fetched) if fetched.next_offset == self.next_offset => return Ok(()),
             Err(FetchError::Overloaded) => {
-                progress.is_overloaded = true;
+                progress.note_overload();
                 return Ok(());
             }
             fetched => fetched?,
         };
-        let bytes: usize = fetched.batches.iter().map(|batch| batch.bytes().len()).sum();
+        // Omitted batches count too: they were read, and share their memory with the others.
+        let bytes = fetched.held.map_or(0, |held| held.bytes());
         if !is_first && bytes > progress.bytes_left {
             (progress.bytes_left, progress.is_complete) = (0, true);
             return Ok(());
@@ -158,12 +167,15 @@ impl PartitionRead {
             progress.is_complete = true;
             return Ok(());
         }
+        if !progress.held.set(progress.held.bytes() + bytes) {
+            progress.held.give_back(bytes);
+            progress.note_overload();
+            return Ok(());
+        }
         self.batches_end = fetched.batches.last().map_or(self.batches_end, |last| last.header().next_offset());
         self.next_offset = fetched.next_offset;
         self.bytes_left = self.bytes_left.saturating_sub(bytes);
         self.batches.extend(fetched.batches);
-        self.held.extend(fetched.held);
-        progress.bytes += bytes;
         progress.bytes_left = progress.bytes_left.saturating_sub(bytes);
         let is_at_limit = self.next_offset < bound || self.bytes_left == 0 || progress.bytes_left == 0;
         progress.is_complete |= is_at_limit || self.batches_end < self.next_offset;
@@ -194,7 +206,6 @@ impl PartitionRead {
             last_stable_offset: partition.last_stable_offset(),
             high_watermark: partition.high_watermark(),
             log_start_offset: partition.log_start(),
-            held: self.held,
         }
     }
 }

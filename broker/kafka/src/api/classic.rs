@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use levada_engine::{ClassicJoin, ClassicJoined, ClassicProtocol, new_member_id};
 use levada_model::{GroupName, MemberId, limits};
+use tokio::task::coop::consume_budget;
 
 use super::names::{caller, code_of, group_name, host, instance_id, member_id};
 use crate::call::Call;
@@ -42,6 +43,7 @@ pub(super) async fn leave_group(call: &Call<'_>, request: leave_group::Request) 
         response.error_code = code_of(&leave(call, &request.group_id, &request.member_id, None).await);
     }
     for leave_group::MemberIdentity { member_id, group_instance_id, .. } in request.members {
+        consume_budget().await;
         let error_code = code_of(&leave(call, &request.group_id, &member_id, group_instance_id.as_deref()).await);
         // Clients look for errors of the group and of the coordinator only at the top.
         if ![ErrorCode::NONE, ErrorCode::UNKNOWN_MEMBER_ID, ErrorCode::FENCED_INSTANCE_ID].contains(&error_code) {
@@ -61,14 +63,10 @@ async fn join(call: &Call<'_>, request: &join_group::Request) -> Result<join_gro
     }
     let new_id = member_id.take_if(|id| take_reserved_id(call, &group, id)).unwrap_or_else(new_member_id);
     let session_timeout_ms = request.session_timeout_ms.try_into().unwrap_or(0);
-    // The group keeps the bytes, so they must not keep the whole frame alive.
     let protocols = request
         .protocols
         .iter()
-        .map(|protocol| ClassicProtocol {
-            name: protocol.name.clone(),
-            metadata: Bytes::copy_from_slice(&protocol.metadata),
-        })
+        .map(|protocol| ClassicProtocol { name: protocol.name.clone(), metadata: protocol.metadata.clone() })
         .collect();
     let join = ClassicJoin {
         token: 0,
@@ -134,7 +132,7 @@ async fn sync(call: &Call<'_>, request: &sync_group::Request) -> Result<Bytes, F
     let assignments = request
         .assignments
         .iter()
-        .filter_map(|entry| Some((member_id(&entry.member_id).ok()?, Bytes::copy_from_slice(&entry.assignment))))
+        .filter_map(|entry| Some((member_id(&entry.member_id).ok()?, entry.assignment.clone())))
         .collect();
     Ok(call.engine.sync_classic_group(call.who, &group, &caller, assignments).await?)
 }

@@ -18,9 +18,9 @@ pub(super) async fn consumer_group_heartbeat(call: &Call<'_>, mut request: Reque
     if call.version == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
         request.member_id = new_member_id().into();
     }
-    // From version 1 on the client knows its id. librdkafka reads a returned one up to the next zero byte, and so would
-    // append a large epoch to it.
-    let member_id = (call.version == 0).then(|| request.member_id.clone());
+    // librdkafka reads a returned id up to the next zero byte, and so would append a large epoch to it. Only version 0
+    // needs the id, and there it ends with a zero byte.
+    let member_id = (call.version == 0).then(|| format!("{}\0", request.member_id.trim_end_matches('\0')));
     match send(call, &request).await {
         Ok(None) => Response { member_id, member_epoch: request.member_epoch, ..Default::default() },
         Ok(Some(ConsumerAssignment { epoch, state, partitions })) => {

@@ -23,14 +23,17 @@ pub(super) async fn fetch(call: &Call<'_>, request: Request) -> Response {
     // Otherwise the first partitions could use all of `max_bytes` in every request.
     let first = call.session.first_partition.load(Ordering::Relaxed).checked_rem(partitions.len()).unwrap_or(0);
     partitions.rotate_left(first);
+    // A waiting fetch keeps its batches, in the memory that all readers share.
+    let min_bytes = byte_count(request.min_bytes).min(limits::READ_BYTES_DEFAULT);
     let read = KafkaFetch {
-        min_bytes: if has_errors || partitions.is_empty() { 0 } else { byte_count(request.min_bytes) },
+        min_bytes: if has_errors || partitions.is_empty() { 0 } else { min_bytes },
         max_bytes: byte_count(request.max_bytes),
         wait: wait_time(request.max_wait_ms),
         partitions,
         isolation,
     };
-    let mut results = call.engine.kafka_fetch(call.who, read).await;
+    let (mut results, held) = call.engine.kafka_fetch(call.who, read).await;
+    *call.read_memory.lock() = Some(held);
     if let Some(last) = results.iter().rposition(|result| result.as_ref().is_ok_and(|read| !read.batches.is_empty())) {
         call.session.first_partition.store(first + last + 1, Ordering::Relaxed);
     }
@@ -38,7 +41,7 @@ pub(super) async fn fetch(call: &Call<'_>, request: Request) -> Response {
     let entries = responses.iter_mut().flat_map(|topic| &mut topic.partitions);
     for (entry, result) in entries.filter(|entry| entry.error_code == ErrorCode::NONE).zip(results) {
         match result.map_err(|error| read_code(&error)) {
-            Ok(fetched) => set_records(call, entry, fetched),
+            Ok(fetched) => set_records(entry, fetched),
             // Clients know this code only from version 6 on.
             Err(ErrorCode::KAFKA_STORAGE_ERROR) if call.version < 6 => {
                 entry.error_code = ErrorCode::NOT_LEADER_OR_FOLLOWER
@@ -81,12 +84,11 @@ fn prepare(
     (responses, reads)
 }
 
-fn set_records(call: &Call<'_>, entry: &mut PartitionData, fetched: KafkaFetched) {
+fn set_records(entry: &mut PartitionData, fetched: KafkaFetched) {
     entry.high_watermark = fetched.high_watermark.0.cast_signed();
     entry.last_stable_offset = fetched.last_stable_offset.0.cast_signed();
     entry.log_start_offset = fetched.log_start_offset.0.cast_signed();
     entry.records = Records(fetched.batches.iter().map(|batch| batch.bytes().clone()).collect());
-    call.read_memory.lock().extend(fetched.held);
 }
 
 fn byte_count(requested: i32) -> usize {

@@ -1,7 +1,10 @@
 //! ListOffsets and OffsetForLeaderEpoch: where a consumer starts, and whether its position is still in the log.
 
+use std::collections::HashSet;
+
 use levada_engine::{FoundOffset, Isolation, OffsetQuery, PartitionAddress};
 use levada_model::{LeaderEpoch, Offset, Timestamp, TopicName};
+use tokio::task::coop::consume_budget;
 
 use crate::call::{Call, partition_index, topic_name};
 use crate::error_code::ErrorCode;
@@ -17,11 +20,12 @@ const LATEST_TIERED: i64 = -5;
 const EARLIEST_NOT_TIERED: i64 = -6;
 
 pub(super) async fn list_offsets(call: &Call<'_>, request: list_offsets::Request) -> list_offsets::Response {
-    let mut response = list_offsets::Response::default();
+    let (mut response, mut seen) = (list_offsets::Response::default(), HashSet::new());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
-            let result = find_offset(call, &topic.name, wanted, isolation(request.isolation_level)).await;
+            consume_budget().await;
+            let result = find_offset(call, &topic.name, wanted, isolation(request.isolation_level), &mut seen).await;
             let found = result.unwrap_or_default();
             partitions.push(list_offsets::PartitionResponse {
                 partition_index: wanted.partition_index,
@@ -41,6 +45,7 @@ pub(super) async fn offset_for_leader_epoch(call: &Call<'_>, request: epochs::Re
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
+            consume_budget().await;
             let result = end_of_epoch(call, &topic.topic, wanted).await;
             let (leader_epoch, end_offset) =
                 result.unwrap_or_default().map_or((-1, -1), |(epoch, end)| (epoch.0, end.0.cast_signed()));
@@ -72,8 +77,13 @@ async fn find_offset(
     topic: &str,
     wanted: &list_offsets::Partition,
     isolation: Isolation,
+    seen: &mut HashSet<(TopicName, i32)>,
 ) -> Result<Option<FoundOffset>, ErrorCode> {
     let topic = topic_name(topic).map_err(|failure| failure.code)?;
+    // Kafka rejects this too. Otherwise a small request could unpack the same batch for hours.
+    if !seen.insert((topic.clone(), wanted.partition_index)) {
+        return Err(ErrorCode::INVALID_REQUEST);
+    }
     let query = match wanted.timestamp {
         LATEST | LATEST_TIERED | EARLIEST_NOT_TIERED => OffsetQuery::Latest,
         EARLIEST | EARLIEST_LOCAL => OffsetQuery::Earliest,

@@ -16,9 +16,10 @@ pub(super) fn group_name(name: &str) -> Result<GroupName, Failure> {
 }
 
 /// With KIP-848 clients choose their ids, and some use `+`, `/` or `=`. Each such byte becomes `_` and two hexadecimal digits.
+/// The zero byte with which version 0 of ConsumerGroupHeartbeat returns an id is not part of it.
 pub(super) fn member_id(id: &str) -> Result<MemberId, Failure> {
     let mut escaped = String::new();
-    for byte in id.bytes().take(limits::MEMBER_ID_CHARS_MAX + 1) {
+    for byte in id.trim_end_matches('\0').bytes().take(limits::MEMBER_ID_CHARS_MAX + 1) {
         if byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-') {
             escaped.push(byte.into());
         } else {

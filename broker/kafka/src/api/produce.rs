@@ -4,6 +4,7 @@ use bytes::BytesMut;
 use levada_engine::{AcceptedBatch, Acks, KafkaBatch, KafkaProduceError, KafkaTransaction, ProduceError};
 use levada_log::RecordsError;
 use levada_model::TransactionalId;
+use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
 use crate::call::{Call, partition_index, wait_time};
@@ -36,6 +37,7 @@ pub(crate) async fn produce(call: &Call<'_>, request: Request, frame_bytes: usiz
         let name = call.topic(&topic.name, topic.topic_id);
         let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
         for data in topic.partition_data {
+            consume_budget().await;
             let mut entry = PartitionProduceResponse { index: data.index, base_offset: -1, ..Default::default() };
             accepted.push(match (&options, &name) {
                 (Err(failure), _) | (_, Err(failure)) => {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use levada_engine::{TransactionOutcome, TransactionState, TransactionalIdView, select_by_pattern};
+use tokio::task::coop::consume_budget;
 
 use super::names::{code_of, distinct, transactional_id};
 use crate::call::{Call, partition_index, topic_name};
@@ -30,6 +31,7 @@ pub(super) async fn describe_producers(
     for topic in &request.topics {
         let mut partitions = Vec::new();
         for &partition_index in &topic.partition_indexes {
+            consume_budget().await;
             if seen.insert((&topic.name, partition_index)) {
                 let producers = producers(call, &topic.name, partition_index).await;
                 partitions.push(describe_producers::PartitionResponse {

@@ -2,6 +2,7 @@
 
 use levada_engine::{AlterTopic, CreateTopic, OffsetQuery, TopicDescription, TopicError};
 use levada_model::{Offset, TopicName};
+use tokio::task::coop::consume_budget;
 use uuid::Uuid;
 
 use super::metadata::listed_count;
@@ -65,6 +66,7 @@ pub(super) async fn delete_records(call: &Call<'_>, request: delete_records::Req
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
+            consume_budget().await;
             let (low_watermark, error_code) = match truncate(call, &topic.name, wanted).await {
                 Ok(log_start) => (log_start.0.cast_signed(), ErrorCode::NONE),
                 Err(failure) => (-1, failure.code),
@@ -89,6 +91,7 @@ pub(super) async fn change_topic(
 ) -> Result<(), Failure> {
     let name = topic_name(name)?;
     loop {
+        consume_budget().await;
         let topic = call.engine.describe_topic(call.who, &name)?;
         let change = AlterTopic { if_version: Some(topic.version), ..compute(&topic)? };
         if validate_only {

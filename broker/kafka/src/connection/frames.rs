@@ -44,7 +44,8 @@ pub(super) async fn read_frame(
     let mut start = [0; 8];
     transfer.step(0, input.read_exact(&mut start)).await?;
     let (api, length) = check_start(start)?;
-    let (mut bytes, mut memory) = (start[LENGTH_BYTES..].to_vec(), shared.incoming.join());
+    let budget = if api.key == produce::Request::API.key { &shared.produces } else { &shared.other_requests };
+    let (mut bytes, mut memory) = (start[LENGTH_BYTES..].to_vec(), budget.join());
     while bytes.len() < length {
         let received = bytes.len();
         if received >= memory.bytes() {

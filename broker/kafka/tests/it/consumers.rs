@@ -152,3 +152,15 @@ async fn invalid_heartbeats_are_rejected_with_a_message() {
     let first_version = client.call_in(0, &Request { member_id: String::new(), ..join() }).await;
     assert!(first_version.member_epoch > 0 && first_version.member_id.is_some_and(|id| !id.is_empty()));
 }
+
+#[tokio::test]
+async fn the_first_version_returns_an_id_that_a_client_may_cut_at_its_zero_byte() {
+    let broker = start().await;
+    let mut client = broker.client().await;
+    let mut response = client.call_in(0, &Request { member_id: String::new(), ..join() }).await;
+    let whole = response.member_id.expect("an id");
+    for id in [whole.as_str(), whole.strip_suffix('\0').expect("a zero byte")] {
+        response = client.call_in(0, &Request { member_id: id.into(), ..stay(response.member_epoch) }).await;
+        assert_eq!((response.error_code, response.member_id.as_ref()), (ErrorCode::NONE, Some(&whole)));
+    }
+}

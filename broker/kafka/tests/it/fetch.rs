@@ -203,3 +203,14 @@ async fn leader_epochs_have_their_true_ends_and_a_gap_has_the_epoch_of_its_offse
         fetch(&mut client, &Request { isolation_level: 1, max_bytes: 1, ..fetch_request(&[0, 0]) }).await.remove(1);
     assert_eq!((&*outline(&data), batches(&data)[0].header().leader_epoch), ("gap 0-1", LeaderEpoch(0)));
 }
+
+#[tokio::test]
+async fn omitted_batches_count_for_the_limit_of_a_response() {
+    let (broker, mut client) = start(2).await;
+    for partition in 0..2 {
+        abort(&broker, open_transaction(&broker, "one", partition).await).await;
+    }
+    let request = Request { isolation_level: 1, max_bytes: 1, ..fetch_request(&[0, 0]) };
+    assert_eq!(outlines(&mut client, &request).await, ["gap 0-1", ""]);
+    assert_eq!(outlines(&mut client, &request).await, ["", "gap 0-1"]);
+}
