@@ -1,0 +1,83 @@
+// The least work that a broker can do: read a batch, check its CRC, append it to a file without a sync, and return it with sendfile.
+
+package main
+
+import (
+	"fmt"
+	"hash/crc32"
+	"io"
+	"log"
+	"net"
+	"os"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Each connection has its own log, which ends with it.
+type bareLog struct {
+	file      *os.File
+	batches   map[int64]extent
+	end, size int64
+}
+
+type extent struct{ position, length int64 }
+
+func serveBare() {
+	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	fmt.Println(listener.Addr())
+	for {
+		go serveConnection(newConnection(must(listener.Accept())))
+	}
+}
+
+func serveConnection(c *connection) {
+	defer c.Close()
+	stored := bareLog{file: must(os.CreateTemp(".", "bare")), batches: map[int64]extent{}}
+	defer os.Remove(stored.file.Name())
+	defer stored.file.Close()
+	for frame, err := c.readFrame(); err == nil; frame, err = c.readFrame() {
+		request := kmsg.RequestForKey(int16(wire.Uint16(frame)))
+		request.SetVersion(int16(wire.Uint16(frame[2:])))
+		check(request.ReadFrom(frame[10+wire.Uint16(frame[8:]):]))
+		response, batch := stored.handle(request)
+		response.SetVersion(request.GetVersion())
+		head := response.AppendTo(append(make([]byte, 4, 128), frame[4:8]...))
+		wire.PutUint32(head, uint32(len(head)-4)+uint32(batch.length))
+		if batch.length == 0 {
+			must(c.Write(head))
+			continue
+		}
+		// The batch is the last field of the response.
+		wire.PutUint32(head[len(head)-4:], uint32(batch.length))
+		must(c.Write(head))
+		must(stored.file.Seek(batch.position, io.SeekStart))
+		must(io.CopyN(c.Conn, stored.file, batch.length))
+	}
+}
+
+func (l *bareLog) handle(request kmsg.Request) (kmsg.Response, extent) {
+	switch request := request.(type) {
+	case *kmsg.ProduceRequest:
+		results := []kmsg.ProduceResponseTopicPartition{{BaseOffset: l.end}}
+		l.append(request.Topics[0].Partitions[0].Records)
+		return &kmsg.ProduceResponse{Topics: []kmsg.ProduceResponseTopic{{Partitions: results}}}, extent{}
+	case *kmsg.FetchRequest:
+		topics := []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{{}}}}
+		return &kmsg.FetchResponse{Topics: topics}, l.batches[request.Topics[0].Partitions[0].FetchOffset]
+	case *kmsg.CreateTopicsRequest:
+		return &kmsg.CreateTopicsResponse{Topics: []kmsg.CreateTopicsResponseTopic{{}}}, extent{}
+	case *kmsg.DeleteTopicsRequest:
+		return &kmsg.DeleteTopicsResponse{Topics: []kmsg.DeleteTopicsResponseTopic{{}}}, extent{}
+	}
+	panic("the client of the bench sends no other request")
+}
+
+func (l *bareLog) append(batch []byte) {
+	if crc32.Checksum(batch[attributesAt:], castagnoli) != wire.Uint32(batch[crcAt:]) {
+		log.Panic("a produced batch has the wrong CRC")
+	}
+	wire.PutUint64(batch, uint64(l.end))
+	l.batches[l.end] = extent{l.size, int64(len(batch))}
+	l.size += int64(must(l.file.WriteAt(batch, l.size)))
+	l.end += int64(wire.Uint32(batch[countAt:]))
+}

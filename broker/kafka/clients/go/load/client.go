@@ -1,0 +1,180 @@
+// One turn of a server: all loads on a new topic. Each load prints one line of JSON.
+
+package main
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"log"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const timeoutMs, fetchBytes = 120_000, 1 << 20
+
+type turn struct {
+	pid, topic  string
+	records     int
+	duration    time.Duration
+	connections [partitions]*connection
+	ends        [partitions]int64
+}
+
+// The times at the start of a load.
+type clocks struct {
+	wall           time.Time
+	server, client float64
+}
+
+func (t *turn) run(address string, durability []string) {
+	for partition := range t.connections {
+		t.connections[partition] = newConnection(must(net.Dial("tcp", address)))
+	}
+	t.createTopic(durability)
+	large, small := newBatch(1000), newBatch(1)
+	syscall.Sync()
+
+	start := t.readClocks()
+	records := onAllPartitions(func(partition int32) int64 { return t.produce(partition, large, t.records/partitions) })
+	t.report("batches of 1000 records, 4 connections", start, records)
+	syscall.Sync()
+	t.report("the same, until all is on the disk", start, records)
+
+	start = t.readClocks()
+	t.report("reads of 1 MiB, 4 connections", start, onAllPartitions(t.read))
+	start = t.readClocks()
+	t.report("one record at a time, 1 connection", start, t.produce(0, small, t.records))
+
+	deleted := t.call(0, &kmsg.DeleteTopicsRequest{Version: 3, TopicNames: []string{t.topic}, TimeoutMillis: timeoutMs})
+	check(kerr.ErrorForCode(deleted.(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode))
+}
+
+func (t *turn) createTopic(durability []string) {
+	t.topic = fmt.Sprint("load-", os.Getpid())
+	topic := kmsg.CreateTopicsRequestTopic{Topic: t.topic, NumPartitions: partitions, ReplicationFactor: 1}
+	for _, value := range durability {
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: "durability", Value: &value})
+	}
+	created := t.call(0, &kmsg.CreateTopicsRequest{Version: 4, Topics: []kmsg.CreateTopicsRequestTopic{topic}, TimeoutMillis: timeoutMs})
+	check(kerr.ErrorForCode(created.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode))
+	// Kafka responds before the partitions are ready.
+	for partition := range int32(partitions) {
+		for kerr.IsRetriable(kerr.ErrorForCode(t.fetch(partition, 0, 0).ErrorCode)) {
+			time.Sleep(20 * time.Millisecond)
+		}
+	}
+}
+
+// Waits for each response before it sends the next request.
+func (t *turn) produce(partition int32, batch []byte, recordsMax int) (records int64) {
+	data := []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}}
+	topics := []kmsg.ProduceRequestTopic{{Topic: t.topic, Partitions: data}}
+	request := &kmsg.ProduceRequest{Version: 8, Acks: -1, TimeoutMillis: timeoutMs, Topics: topics}
+	frame := encode(request)
+	for start := time.Now(); records < int64(recordsMax) && time.Since(start) < t.duration; {
+		result := t.exchange(partition, frame, request).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+		if result.ErrorCode != 0 || result.BaseOffset != t.ends[partition]+records {
+			log.Panicf("unexpected result of a produce: %+v", result)
+		}
+		records += int64(wire.Uint32(batch[countAt:]))
+	}
+	t.ends[partition] += records
+	return records
+}
+
+// Reads the partition from its start, again and again. Only whole batches count: Kafka may end a response within one.
+func (t *turn) read(partition int32) (records int64) {
+	for start := time.Now(); time.Since(start) < t.duration; {
+		result := t.fetch(partition, records%t.ends[partition], timeoutMs)
+		check(kerr.ErrorForCode(result.ErrorCode))
+		for rest := result.RecordBatches; len(rest) >= headerBytes && len(rest) >= batchBytes(rest); rest = rest[batchBytes(rest):] {
+			if int64(wire.Uint64(rest)) != records%t.ends[partition] {
+				log.Panic("a fetched batch has the wrong offset")
+			}
+			records += int64(wire.Uint32(rest[countAt:]))
+		}
+	}
+	return records
+}
+
+func (t *turn) fetch(partition int32, offset int64, waitMs int32) kmsg.FetchResponseTopicPartition {
+	position := kmsg.NewFetchRequestTopicPartition()
+	position.Partition, position.FetchOffset, position.PartitionMaxBytes = partition, offset, fetchBytes
+	request := kmsg.NewPtrFetchRequest()
+	request.Version, request.ReplicaID, request.MinBytes, request.MaxWaitMillis = 11, -1, 1, waitMs
+	request.Topics = []kmsg.FetchRequestTopic{{Topic: t.topic, Partitions: []kmsg.FetchRequestTopicPartition{position}}}
+	return t.call(partition, request).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+}
+
+func (t *turn) call(partition int32, request kmsg.Request) kmsg.Response {
+	return t.exchange(partition, encode(request), request)
+}
+
+func (t *turn) exchange(partition int32, frame []byte, request kmsg.Request) kmsg.Response {
+	must(t.connections[partition].Write(frame))
+	response := request.ResponseKind()
+	check(response.ReadFrom(must(t.connections[partition].readFrame())[4:]))
+	return response
+}
+
+func (t *turn) readClocks() clocks {
+	return clocks{time.Now(), cpuSeconds(t.pid), cpuSeconds("self")}
+}
+
+func (t *turn) report(load string, start clocks, records int64) {
+	end, count := t.readClocks(), float64(records)
+	figures := []float64{count / end.wall.Sub(start.wall).Seconds(), (end.server - start.server) / count, (end.client - start.client) / count}
+	check(json.NewEncoder(os.Stdout).Encode([]any{load, figures}))
+}
+
+func onAllPartitions(load func(int32) int64) int64 {
+	var group sync.WaitGroup
+	var records atomic.Int64
+	for partition := range int32(partitions) {
+		group.Go(func() { records.Add(load(partition)) })
+	}
+	group.Wait()
+	return records.Load()
+}
+
+// Each record has a value of 1 KiB of random bytes.
+func newBatch(count int32) []byte {
+	now := time.Now().UnixMilli()
+	batch := kmsg.RecordBatch{Magic: 2, NumRecords: count, LastOffsetDelta: count - 1, FirstTimestamp: now, MaxTimestamp: now}
+	batch.ProducerID, batch.ProducerEpoch, batch.FirstSequence = -1, -1, -1
+	for index := range count {
+		record := kmsg.Record{OffsetDelta: index, Value: make([]byte, 1024)}
+		must(rand.Read(record.Value))
+		record.Length = int32(len(record.AppendTo(nil)) - 1)
+		batch.Records = record.AppendTo(batch.Records)
+	}
+	bytes := batch.AppendTo(nil)
+	wire.PutUint32(bytes[lengthAt:], uint32(len(bytes)-lengthAt-4))
+	wire.PutUint32(bytes[crcAt:], crc32.Checksum(bytes[attributesAt:], castagnoli))
+	return bytes
+}
+
+func batchBytes(batch []byte) int {
+	return lengthAt + 4 + int(wire.Uint32(batch[lengthAt:]))
+}
+
+func encode(request kmsg.Request) []byte {
+	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("load")).AppendRequest(nil, request, 0)
+}
+
+func cpuSeconds(pid string) float64 {
+	_, stat, _ := strings.Cut(string(must(os.ReadFile("/proc/"+pid+"/stat"))), ") ")
+	fields := strings.Fields(stat)
+	return float64(must(strconv.Atoi(fields[11]))+must(strconv.Atoi(fields[12]))) / 100
+}

@@ -1,0 +1,68 @@
+// The client and the bare server of bench.py. The client sends prepared requests, so it needs little CPU time.
+//
+//	load bare
+//	load ADDRESS SERVER_PID RECORDS SECONDS [DURABILITY]
+package main
+
+import (
+	"bufio"
+	"encoding/binary"
+	"hash/crc32"
+	"io"
+	"log"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// Each partition has its own connection.
+const partitions = 4
+
+// Positions in a record batch.
+const lengthAt, crcAt, attributesAt, countAt, headerBytes = 8, 17, 21, 57, 61
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+var wire = binary.BigEndian
+
+type connection struct {
+	net.Conn
+	input *bufio.Reader
+	frame []byte
+}
+
+func main() {
+	if os.Args[1] == "bare" {
+		serveBare()
+		return
+	}
+	turn := turn{pid: os.Args[2], records: must(strconv.Atoi(os.Args[3])), duration: must(time.ParseDuration(os.Args[4] + "s"))}
+	turn.run(os.Args[1], os.Args[5:])
+}
+
+func newConnection(socket net.Conn) *connection {
+	return &connection{Conn: socket, input: bufio.NewReader(socket)}
+}
+
+// The frame is valid until the next call.
+func (c *connection) readFrame() ([]byte, error) {
+	var length int32
+	if err := binary.Read(c.input, wire, &length); err != nil {
+		return nil, err
+	}
+	c.frame = slices.Grow(c.frame[:0], int(length))[:length]
+	_, err := io.ReadFull(c.input, c.frame)
+	return c.frame, err
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
+
+func check(err error) {
+	if err != nil {
+		log.Panic(err)
+	}
+}
