@@ -4,6 +4,8 @@ import { expect, expectAccessible, test } from './harness';
 import { ROOT } from './harness/broker';
 
 test('the plain page shows records live, with all digits and markup as text', async ({ page, broker }) => {
+  // Chromium treats a page that the test serves as one from another network.
+  await page.context().grantPermissions(['local-network-access']);
   for (const [address, file] of [
     ['/', 'plain.html'],
     ['/plain.js', 'plain.js'],

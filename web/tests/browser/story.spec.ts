@@ -97,6 +97,7 @@ async function redrive(page: Page, user: MouseUser) {
   await user.open('Dead letters', 'page');
   await expect(page.locator('h1')).toHaveText('1 dead letter waits for a redrive');
   await user.press(page.getByRole('button', { name: 'Redrive' }));
+  await expect(page.getByText('1 record will go to earthquakes.')).toBeVisible();
   await user.press(page.getByRole('button', { name: 'Start redrive' }));
   await expect(page.getByText('1 record sent, 0 not sent. The redrive has ended.')).toBeVisible();
   await page.keyboard.press('Escape');

@@ -33,7 +33,7 @@
     {const warning = $derived(processor.warning ?? tasks.find(({ waiting }) => waiting)?.waiting?.reason)}
     {const results = $derived(document.window ? 'Windows' : document.aggregate ? 'Values' : 'Output')}
     {#if router.query('edit')}
-      <Editor existing={processor} />
+      <Editor existing={processor} onchange={() => resource.refresh()} />
     {:else}
       <PageTitle title={failure ? `${name} has failed` : name}>
         <div class="facts">

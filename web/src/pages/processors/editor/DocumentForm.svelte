@@ -38,7 +38,7 @@
 
   function creationHint(pointer: string): string | undefined {
     const topic = draft.string(pointer);
-    return topic && !topics.includes(topic) ? 'This topic will be created.' : undefined;
+    return topic && !topics.includes(topic) ? 'A dry run or saving creates it.' : undefined;
   }
 </script>
 

@@ -26,7 +26,7 @@
   import { VALUE } from './codecs';
   import { Draft } from './draft.svelte';
 
-  let { existing }: { existing?: Processor } = $props();
+  let { existing, onchange }: { existing?: Processor; onchange?: () => void } = $props();
 
   const draft = new Draft(untrack(() => existing?.text ?? documentFromAddress()));
   const topics = new Resource(async () =>
@@ -84,6 +84,7 @@
     if (!existing && (await ifFound(readProcessor(name))))
       throw new ApiError(`The processor ${name} exists. Choose another name, or edit that processor.`);
     await withTopics(() => putProcessor(name, draft.text));
+    onchange?.();
     router.go(href('processors', name));
   }
 
@@ -93,6 +94,7 @@
     await resetProcessor(name, { start: 'earliest' });
     await putProcessor(name, draft.text);
     if (wasRunning) await controlProcessor(name, 'resume');
+    onchange?.();
     router.go(href('processors', name));
   }
 

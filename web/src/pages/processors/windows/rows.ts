@@ -72,7 +72,7 @@ export function fromLate(
     typeof timestamp === 'object' ? (textAt(value, timestamp.json) ?? record.timestamp) : record.timestamp,
   );
   if (typeof group_by !== 'object') return { key: record.key ?? '', time, record };
-  const { json } = group_by;
+  const json = group_by.json as string | string[];
   const key =
     typeof json === 'string'
       ? unquote(textAt(value, json) ?? '')
