@@ -88,7 +88,10 @@
       <div>
         <Plot
           title="Trend of the lag"
-          values={[...samples.series(groupMetric(name, 'lag')), sum(group.offsets, (offset) => offset.lag)]}
+          values={[
+            ...samples.series(groupMetric(name, 'lag')),
+            sum(report.partitions, ({ position }) => (position.commit ? position.lag : 0)),
+          ]}
           format={formatCount}
           waiting={isStuck(report.worst)}
         />

@@ -102,7 +102,7 @@
   {#if hasLate}<span>
       <svg width="11" height="3" aria-hidden="true"><path class="late" d="M0 0h11v3H0z" /></svg> late records
     </span>{/if}
-  <span class="dim opt">
+  <span class="dim">
     {timing.overlapping ? 'Each window is drawn at its end.' : ''}
     {#if field}The numbers are the field “{field}”.{/if} Select a window for its exact value and its records.
   </span>
