@@ -37,7 +37,7 @@ pub(crate) struct FeedPosition {
 /// again.
 pub(crate) async fn begin(client: &Client) -> Option<FeedPosition> {
     let begun = start(client, &FEED.lines().collect::<Vec<_>>()).await;
-    begun.inspect_err(|error| warn!("the demo cannot write its first records: {error:#}")).ok()
+    begun.inspect_err(|error| warn!(error = format!("{error:#}"), "the demo cannot write its first records")).ok()
 }
 
 /// Writes the feed from `position` on, with `pace` between two records. It never ends.
@@ -48,11 +48,11 @@ pub(crate) async fn run(client: Client, pace: Duration, position: Option<FeedPos
 
 async fn put_processors(client: &Client) {
     if let Err(error) = processors::put_built_in(client).await {
-        warn!("the demo cannot create its processor: {error:#}");
+        warn!(error = format!("{error:#}"), "the demo cannot create its processor");
     }
     // A broker may not run any modules.
     if let Err(error) = put_examples(client).await {
-        warn!("the demo cannot use its modules: {error:#}");
+        warn!(error = format!("{error:#}"), "the demo cannot use its modules");
     }
 }
 
@@ -61,7 +61,7 @@ async fn write_feed(client: &Client, pace: Duration, mut position: Option<FeedPo
     loop {
         // The broker may be shutting down, or its disk may have failed.
         let Err(error) = replay(client, &lines, &mut position, pace).await;
-        warn!("the demo waits 5 s after an error: {error:#}");
+        warn!(error = format!("{error:#}"), "the demo waits 5 s after an error");
         tokio::time::sleep_until(Instant::now() + Duration::from_secs(5)).await;
     }
 }

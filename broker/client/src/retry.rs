@@ -11,20 +11,18 @@ const PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// The pauses between the attempts of one request: 50 ms, doubled each time up to 3 s.
 #[derive(Debug)]
-pub struct Backoff(Duration);
+pub struct Backoff(levada_model::Backoff);
 
 impl Default for Backoff {
     fn default() -> Self {
-        Self(FIRST_PAUSE)
+        Self(levada_model::Backoff::new(FIRST_PAUSE, PAUSE_MAX))
     }
 }
 
 impl Backoff {
     /// The pause before the next attempt. It is never shorter than the server's `Retry-After`.
     pub fn next_pause(&mut self, retry_after: Option<Duration>) -> Duration {
-        let pause = self.0;
-        self.0 = (pause * 2).min(PAUSE_MAX);
-        pause.max(retry_after.unwrap_or_default())
+        self.0.next_wait().max(retry_after.unwrap_or_default())
     }
 }
 

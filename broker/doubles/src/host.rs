@@ -170,7 +170,7 @@ impl Version {
             return Err(ModuleConfigError::Schema { detail: "it is not an object".to_owned() });
         }
         if config["refuse"] == json!(true) || self.document["refuses"] == json!(true) {
-            return Err(ModuleConfigError::Refused { reason: "I was told to".to_owned() });
+            return Err(ModuleConfigError::Refused { reason: "the test asked for it".to_owned() });
         }
         let (host, document, journal) = (self.host.clone(), self.document.clone(), self.journal.clone());
         journal.lock().stats.instances += 1;
@@ -185,7 +185,7 @@ impl ModuleVersion for Version {
 
     fn run(&self, work: ModuleWork, job: ModuleJob) -> Result<(), ModuleBusy> {
         if self.host.0.busy.load(Ordering::SeqCst) {
-            return Err(ModuleBusy { reason: "it was told to be busy".to_owned() });
+            return Err(ModuleBusy { reason: "the test made it busy".to_owned() });
         }
         self.host.0.jobs.lock().push(work);
         let builder = thread::Builder::new().name(THREAD.to_owned());

@@ -60,7 +60,7 @@ impl ProducerIds {
             *block = first.0..first.0 + i64::from(BLOCK);
         }
         let number = block.next().expect("a block is not empty");
-        assert!(number < TRANSACTIONAL_BIT, "{number} is told from no id of transactions");
+        assert!(number < TRANSACTIONAL_BIT, "{number} looks like the id of a transactional producer");
         self.given_end.store(number + 1, Ordering::Release);
         Ok(number)
     }

@@ -38,9 +38,9 @@ pub(crate) type TransactionsCoordinator = CoordinatorHandle<TransactionKind>;
 /// A page of the transactions that are open or being ended.
 #[derive(Clone, Debug, Default)]
 pub struct OpenTransactions {
-    /// By transactional id, each with the first [`TRANSACTION_PARTITIONS_TOLD_MAX`] of its partitions.
+    /// By transactional id, each with the first [`TRANSACTION_PARTITIONS_LISTED_MAX`] of its partitions.
     ///
-    /// [`TRANSACTION_PARTITIONS_TOLD_MAX`]: levada_model::limits::TRANSACTION_PARTITIONS_TOLD_MAX
+    /// [`TRANSACTION_PARTITIONS_LISTED_MAX`]: levada_model::limits::TRANSACTION_PARTITIONS_LISTED_MAX
     pub transactions: Vec<TransactionView>,
     /// The next page begins after this id; none on the last page.
     pub next_after: Option<TransactionalId>,
@@ -252,7 +252,7 @@ impl Transactions {
         let mut transactions = Vec::new();
         for (index, ids) in by_coordinator {
             let views = all[index].read_durable(|machine| {
-                let views = ids.iter().map(|id| machine.transaction(id, limits::TRANSACTION_PARTITIONS_TOLD_MAX));
+                let views = ids.iter().map(|id| machine.transaction(id, limits::TRANSACTION_PARTITIONS_LISTED_MAX));
                 views.flatten().collect::<Vec<_>>()
             });
             match views.await {

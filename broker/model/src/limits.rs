@@ -126,7 +126,7 @@ pub const READ_ABORTED_MAX: usize = 64;
 /// Most partitions of one transaction.
 pub const TRANSACTION_PARTITIONS_MAX: usize = 10_000;
 /// Most partitions of each transaction in a list of transactions.
-pub const TRANSACTION_PARTITIONS_TOLD_MAX: usize = 100;
+pub const TRANSACTION_PARTITIONS_LISTED_MAX: usize = 100;
 /// Most groups whose offsets one transaction commits.
 pub const TRANSACTION_GROUPS_MAX: usize = 100;
 /// Most open transactions with offsets in one partition of `__consumer_offsets`.

@@ -35,7 +35,7 @@ const records: components['schemas']['ProduceRecord'][] = [
 const stored = await data(client.POST('/v1/topics/{topic}/records', { params, body: { records } }));
 assert.deepEqual(stored.records.map((record) => record.offset), [0, 1, 2]);
 
-// Bytes: openapi-fetch sends JSON unless it is told how to send a body.
+// Bytes: openapi-fetch sends JSON unless it gets a serializer for the body.
 const photo = await data(
   client.POST('/v1/topics/{topic}/raw', {
     params: { ...params, query: { key: 'photo' } },

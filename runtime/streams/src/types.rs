@@ -54,7 +54,7 @@ pub struct WindowOptions {
     pub emit: Emit,
 }
 
-/// The aggregator for a call of the operator, and what it is told about the call.
+/// The aggregator for a call of the operator, and the context of the call.
 #[derive(Clone, Copy)]
 pub struct Calls<'a> {
     /// A module blocks the thread while it runs.

@@ -181,13 +181,13 @@ impl<'f> Members<'f> {
     }
 
     fn start(&mut self) -> Result<StreamStart, Problem> {
-        let from: Option<From> = self.take("from")?;
+        let from: Option<FromField> = self.take("from")?;
         let cursor: Option<String> = self.take("cursor")?;
         let positions: Option<Vec<Object<GroupPlace>>> = self.take("positions")?;
         Ok(match (from, cursor, positions) {
             (None, None, None) => StreamStart::Default,
-            (Some(From::Offset(offset)), None, None) => StreamStart::At(offset),
-            (Some(From::Word(word)), None, None) => StreamStart::From(word),
+            (Some(FromField::Offset(offset)), None, None) => StreamStart::At(offset),
+            (Some(FromField::Word(word)), None, None) => StreamStart::From(word),
             (None, Some(cursor), None) => StreamStart::Cursor(cursor),
             (None, None, Some(positions)) => {
                 StreamStart::Positions(positions.into_iter().map(|Object(position)| position).collect())
@@ -358,30 +358,30 @@ impl<'de> Deserialize<'de> for Name<'de> {
 }
 
 /// The member `from`: an offset, a word or a cursor.
-enum From {
+enum FromField {
     Offset(u64),
     Word(String),
 }
 
-impl<'de> Deserialize<'de> for From {
+impl<'de> Deserialize<'de> for FromField {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct FromVisitor;
         impl Visitor<'_> for FromVisitor {
-            type Value = From;
+            type Value = FromField;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 write!(
                     f,
                     "an integer from 0 to {JSON_INTEGER_MAX}, \"earliest\", \"latest\", \"time:MS\", \"tail:N\" or a cursor"
                 )
             }
-            fn visit_u64<E: Error>(self, n: u64) -> Result<From, E> {
+            fn visit_u64<E: Error>(self, n: u64) -> Result<FromField, E> {
                 if n > JSON_INTEGER_MAX {
                     return Err(E::invalid_value(Unexpected::Unsigned(n), &self));
                 }
-                Ok(From::Offset(n))
+                Ok(FromField::Offset(n))
             }
-            fn visit_str<E>(self, text: &str) -> Result<From, E> {
-                Ok(From::Word(text.to_owned()))
+            fn visit_str<E>(self, text: &str) -> Result<FromField, E> {
+                Ok(FromField::Word(text.to_owned()))
             }
         }
         deserializer.deserialize_any(FromVisitor)

@@ -50,7 +50,7 @@ pub enum ServerFrame {
         id: FrameId,
         /// Its partitions and its state.
         #[serde(flatten)]
-        standing: GroupHeartbeat,
+        membership: GroupHeartbeat,
         /// The cursor after all delivered records, for a commit.
         cursor: String,
     },
@@ -113,7 +113,7 @@ pub struct StreamMember {
     pub member_id: String,
     /// Its partitions and its state.
     #[serde(flatten)]
-    pub standing: GroupHeartbeat,
+    pub membership: GroupHeartbeat,
 }
 
 /// Offsets that a subscription skips, because they cannot be read any more.

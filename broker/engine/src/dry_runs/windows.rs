@@ -4,11 +4,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use levada_extension::{Aggregator, ModuleCallError, ModuleWork};
 use levada_model::{Offset, PartitionIndex, Timestamp, limits};
 use levada_streams::{Calls, Outcome, ProcessError, WindowOperator, sink_records, supports_merge};
+use tokio::time::Instant;
 
 use super::history::{MOMENT, load_aggregator};
 use super::report::{Report, RowId};

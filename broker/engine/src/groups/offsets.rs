@@ -184,7 +184,9 @@ async fn lag_ms(context: &Context, topic: &Topic, partition: &Arc<Partition>, ne
                 let next = fetched.next_offset;
                 match fetched.unpack_to_start().await.take_records().next() {
                     Some(record) => {
-                        let since = context.directory.now().0.saturating_sub(record.ok()?.timestamp.0);
+                        // A record of a Kafka producer can have no timestamp, which is -1.
+                        let time = Some(record.ok()?.timestamp.0).filter(|time| *time != -1)?;
+                        let since = context.directory.now().0.saturating_sub(time);
                         return Some(u64::try_from(since).unwrap_or(0));
                     }
                     None if next > from => from = next,

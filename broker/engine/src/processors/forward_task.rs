@@ -79,7 +79,8 @@ async fn store(
             .iter()
             .map(|output| ProduceRecord {
                 record: output.record.clone(),
-                timestamp: Some(output.timestamp),
+                // A record of a Kafka producer can have no timestamp, which is -1.
+                timestamp: Some(output.timestamp).filter(|time| time.0 != -1),
                 partition: None,
             })
             .collect();

@@ -98,7 +98,7 @@ impl RegroupTask {
         failure
     }
 
-    /// With `idle_ms`, tells the window tasks that got no record up to which time there was none.
+    /// With `idle_ms`, reports to the window tasks that got no record up to which time there was none.
     async fn write_time_records(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
         if task.plan.spec.aggregation.as_ref().is_none_or(|aggregation| aggregation.idle_ms.is_none()) {
             return Ok(Turn::Nothing(None));

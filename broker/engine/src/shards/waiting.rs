@@ -54,14 +54,14 @@ impl Progress {
         while let Some(QueuedBatch { append, end }) = batches.recv().await {
             let result = match append.result().await {
                 // The log has this batch at another offset, so all batches after it expect the wrong one.
-                Ok(landed) if landed.duplicate => {
-                    Err(PartitionError::Rejected(AppendError::OffsetMismatch { next_offset: landed.base_offset }))
+                Ok(appended) if appended.duplicate => {
+                    Err(PartitionError::Rejected(AppendError::OffsetMismatch { next_offset: appended.base_offset }))
                 }
                 result => result,
             };
             match result {
-                Ok(landed) => {
-                    debug_assert!(landed.base_offset < end, "it was stored at the expected offset");
+                Ok(appended) => {
+                    debug_assert!(appended.base_offset < end, "it was stored at the expected offset");
                     on_result(true);
                     self.0.modify(|marks| marks.durable = end);
                 }

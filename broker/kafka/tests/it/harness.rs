@@ -50,6 +50,7 @@ impl Broker {
             compaction_memory_bytes: 1 << 20,
             log_files_max: usize::MAX,
             file_bytes_max: None,
+            streams_memory_bytes: 1 << 30,
             modules: None,
         };
         change(&mut options);

@@ -8,21 +8,17 @@
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use levada_log::{Compacted, CompactionError, CompactionPass, CompactionPlan, Damage, PartitionLog, StorageError};
-use levada_model::{Tick, Timestamp};
+use levada_model::{Backoff, Tick, Timestamp};
 use parking_lot::{Condvar, Mutex};
 
 use super::owner::PanicGuard;
 use super::{Partition, PartitionUnavailable};
 
-/// Backoff after the first pass that fails. Each further failure in a row doubles it.
-const RETRY_MS_MIN: u64 = 1_000;
-/// Longest backoff: a segment that stays damaged is read so often.
-const RETRY_MS_MAX: u64 = 600_000;
-
-/// After so many doublings the backoff is the longest one.
-const RETRY_DOUBLINGS_MAX: u32 = 16;
+/// The waits after failed passes.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
 
 /// The state of a partition's passes.
 #[derive(Debug, Default)]
@@ -99,7 +95,7 @@ impl Partition {
         let mut passes = self.compaction.passes.lock();
         let (now, tick) = (self.directory.now(), self.directory.tick());
         let (since, in_a_row) = passes.failure.as_ref().map_or((now, 1), |last| (last.since, last.in_a_row + 1));
-        let pause_ms = RETRY_MS_MIN.saturating_mul(1 << (in_a_row - 1).min(RETRY_DOUBLINGS_MAX)).min(RETRY_MS_MAX);
+        let pause_ms = BACKOFF.wait_after(in_a_row).as_secs() * 1_000;
         tracing::warn!(path = %self.path.display(), %reason, pause_ms, "compaction of this partition failed");
         passes.failure = Some(PassFailure {
             reason: reason.clone(),

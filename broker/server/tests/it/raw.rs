@@ -68,6 +68,11 @@ impl Raw {
         timeout(PATIENCE, async { while self.more().await {} }).await.is_ok()
     }
 
+    /// Whether this text was read after the last response.
+    pub(crate) fn has_received(&self, text: &str) -> bool {
+        String::from_utf8_lossy(&self.read).contains(text)
+    }
+
     /// Whether nothing has arrived so far.
     pub(crate) fn has_nothing(&self) -> bool {
         let mut piece = [0; 1];

@@ -1,8 +1,8 @@
 //! Requests for each part of the interface. The contract test runs all of them and then checks that each response of
 //! the document has occurred.
 
+mod all_operations;
 mod cluster;
-mod common;
 mod compaction;
 mod dashboard;
 mod groups;
@@ -18,7 +18,7 @@ use crate::harness::Harness;
 
 /// Runs all scenarios.
 pub(crate) async fn run_all(harness: &Harness) {
-    common::run(harness).await;
+    all_operations::run(harness).await;
     cluster::run(harness).await;
     topics::run(harness).await;
     compaction::run(harness).await;

@@ -128,7 +128,7 @@ async fn a_busy_host_is_reported_and_nothing_is_counted_twice() {
     .await;
     let waiting = waiting.expect("it does");
     assert_eq!((waiting.offset, waiting.attempts), (None, None));
-    assert!(waiting.reason.contains("told to be busy"), "{waiting:?}");
+    assert!(waiting.reason.contains("the test made it busy"), "{waiting:?}");
     host.0.busy.store(false, Ordering::SeqCst);
     let task = counted(&engine, 2).await;
     assert_eq!((task.skipped, task.records_out, task.waiting), (1, 1, None));

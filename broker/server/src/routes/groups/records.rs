@@ -116,7 +116,7 @@ async fn fetch(
     let rest = Rest {
         resets: fetched.resets.into_iter().map(reset).collect(),
         cursor: encode_group(&fetched.cursor),
-        standing: heartbeat(&fetched.membership),
+        membership: heartbeat(&fetched.membership),
     };
     let rest = serde_json::to_string(&rest).expect("it is plain data");
     let members = rest.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).expect("it is an object");
@@ -141,7 +141,7 @@ struct Rest {
     resets: Vec<OffsetReset>,
     cursor: String,
     #[serde(flatten)]
-    standing: GroupHeartbeat,
+    membership: GroupHeartbeat,
 }
 
 fn reset(reset: levada_engine::OffsetReset) -> OffsetReset {

@@ -114,7 +114,7 @@ impl Member {
             resumed,
             cursor: positions.cursor(),
             waiting_for: "credit",
-            member: Some(StreamMember { member_id: member.to_string(), standing: heartbeat(&membership) }),
+            member: Some(StreamMember { member_id: member.to_string(), membership: heartbeat(&membership) }),
         };
         let heartbeat_ms = (session_ms / HEARTBEATS_A_SESSION).clamp(1, HEARTBEAT_MS_MAX);
         let mut heartbeats = interval(Duration::from_millis(heartbeat_ms));
@@ -300,8 +300,8 @@ impl Member {
         self.out.backlog().retain(|topic, partition| kept.contains(&(topic, partition)));
         self.uncommitted
             .retain(|partition, _| kept.contains(&(&partition.0, partition.1)) || revoked.contains(partition));
-        let (standing, cursor) = (heartbeat(&self.membership), self.positions.cursor());
-        self.out.push_frame(&ServerFrame::Rebalance { id: self.out.id().clone(), standing, cursor });
+        let (membership, cursor) = (heartbeat(&self.membership), self.positions.cursor());
+        self.out.push_frame(&ServerFrame::Rebalance { id: self.out.id().clone(), membership, cursor });
         true
     }
 

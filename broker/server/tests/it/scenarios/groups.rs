@@ -91,8 +91,9 @@ async fn members_come_and_go(harness: &Harness) {
     assert_eq!((&fetched["records"][0]["topic"], &fetched["state"]), (&json!("invoices"), &json!("stable")));
     let again = harness.json(Method::POST, &format!("{member}/records"), &json!({ "cursor": fetched["cursor"] })).await;
     assert_eq!(again.expect(200).json()["records"], json!([]), "it continues after them");
-    let standing = harness.send(harness.request(Method::POST, &format!("{member}/heartbeat"))).await.expect(200).json();
-    assert_eq!(standing["assignment"], fetched["assignment"]);
+    let membership =
+        harness.send(harness.request(Method::POST, &format!("{member}/heartbeat"))).await.expect(200).json();
+    assert_eq!(membership["assignment"], fetched["assignment"]);
 
     let commit = |body: Value| {
         let path = format!("{member}/commit");

@@ -58,15 +58,17 @@ async fn pings_keep_a_subscription_open_until_a_record_arrives() {
 async fn a_client_without_pongs_is_disconnected_and_its_resources_are_freed() {
     let harness = Harness::start(|options| options.server.ws_ping_interval = Duration::from_millis(20)).await;
     harness.topic("t").await;
-    let mut raw = open_bare(&harness).await;
     // A masked frame with the mask 0.
     let frame = br#"{"type":"subscribe","id":1,"topics":["t"]}"#;
     let head = [0x81, 0x80 | u8::try_from(frame.len()).expect("short"), 0, 0, 0, 0];
-    assert!(raw.send([&head[..], frame].concat()).await);
-    // The subscription exists only for a few ping intervals, so there is no pause between the checks.
-    let subscribed = async { while gauge(&harness, "levada_websocket_subscriptions").await != 1 {} };
-    timeout(PATIENCE, subscribed).await.expect("it subscribes");
-    assert!(raw.ends().await, "the connection is closed");
+    // On a busy machine, the connection can be closed before it has subscribed.
+    eventually(async || {
+        let mut raw = open_bare(&harness).await;
+        raw.send([&head[..], frame].concat()).await;
+        assert!(raw.ends().await, "the connection is closed");
+        raw.has_received(r#""subscribed""#)
+    })
+    .await;
     eventually(async || gauge(&harness, "levada_websockets").await == 0).await;
     eventually(async || gauge(&harness, "levada_websocket_subscriptions").await == 0).await;
     // The request for the metrics is a connection, too.

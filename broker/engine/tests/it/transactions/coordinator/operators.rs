@@ -76,7 +76,7 @@ async fn a_transaction_with_many_partitions_lists_the_first_ones_and_their_count
     engine.produce(&me(), &name("t"), request).await.expect("stored");
     let view = engine.transactions(&me(), None, 10).await.expect("a list").transactions.remove(0);
     let reported = view.participants.partitions.iter().map(|place| place.partition.0);
-    assert!(reported.eq(0..u32::try_from(limits::TRANSACTION_PARTITIONS_TOLD_MAX).expect("a few")));
+    assert!(reported.eq(0..u32::try_from(limits::TRANSACTION_PARTITIONS_LISTED_MAX).expect("a few")));
     assert_eq!(view.partition_count, MANY as usize);
     commit(&engine, transaction).await;
 }
