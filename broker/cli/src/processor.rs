@@ -220,6 +220,8 @@ fn describe(processor: &Processor, printer: &mut Printer) -> anyhow::Result<()> 
     let entries: u64 = processor.tasks.iter().map(|task| task.state_entries).sum();
     let bytes: u64 = processor.tasks.iter().map(|task| task.state_bytes).sum();
     text.extend((entries > 0).then(|| format!("\nits state has {entries} entries in {bytes} bytes")));
+    let evicted: u64 = processor.tasks.iter().map(|task| task.evicted_bytes).sum();
+    text.extend((evicted > 0).then(|| format!(" of memory; {evicted} more were moved to disk")));
     let not_numbers: u64 = processor.tasks.iter().map(|task| task.not_numbers).sum();
     text.extend((not_numbers > 0).then(|| format!("\n{not_numbers} records had no number for the aggregate")));
     Ok(printer.result(processor, format!("{text}\n\n{}", tasks(&processor.tasks)))?)

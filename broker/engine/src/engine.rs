@@ -25,7 +25,7 @@ use crate::groups::{GroupKind, GroupOptions, Groups};
 use crate::metadata::{Metadata, RedbMetadata, follow_image};
 use crate::module_changes::ModuleChanges;
 use crate::modules::Modules;
-use crate::processors::Processors;
+use crate::processors::{Processors, remove_scratch_files};
 use crate::produce::RecordWriter;
 use crate::producer_ids::ProducerIds;
 use crate::shards::{start_ticker, update_topic_config};
@@ -151,6 +151,8 @@ impl Engine {
         directory
             .clock()
             .load(&*options.storage, &options.data_dir, || start.newest_change(&*options.storage, &directory))?;
+        // Before the reserve, which may need their space.
+        remove_scratch_files(&*options.storage, &options.data_dir);
         let reserve = Reserve::new(options.storage.clone(), &options.data_dir);
         match reserve.take() {
             Err(error) if error.is_out_of_space() => drop(directory.fence(&error)),

@@ -20,6 +20,7 @@ use thiserror::Error;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
+pub(crate) use backend::FileBackend;
 pub use levada_metadata::{
     AggregateSpec, AggregationSpec, EmitSpec, FieldSource, Guarantee, KeyPointers, ModuleUse, OnError, ProcessorSpec,
     ProcessorStep, SinkKey, SourceSpec, StartPosition, Then, WindowShape, WindowSpec,

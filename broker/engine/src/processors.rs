@@ -26,6 +26,7 @@ mod turn;
 mod forward_task;
 mod memory;
 mod regroup_task;
+mod scratch;
 mod state_log;
 mod stores;
 mod window_output;
@@ -67,6 +68,7 @@ pub(crate) use judged::{Judged, Output, StepError};
 pub(crate) use pipeline::{Pipeline, StepResult, Versions};
 pub(crate) use positions::resolve_position;
 pub(crate) use regrouped::partition_of;
+pub(crate) use scratch::remove_scratch_files;
 pub(crate) use state_log::UsedModule;
 pub use types::{
     FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting, ResetOutcome,

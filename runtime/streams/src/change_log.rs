@@ -3,18 +3,19 @@
 //! A sweep writes each part again, some with each commit. Then the log before the sweep is not needed any more.
 //! `broker/docs/formats/processor-state.md` describes the bytes. Not here: the topic and its transactions.
 
-use std::mem;
 use std::ops::Range;
-use std::sync::Arc;
+use std::{iter, mem};
 
 use bytes::{Buf, BufMut, Bytes};
-use levada_model::Offset;
 use levada_model::limits::{STATE_BLOCK_BYTES_MAX, STATE_LOG_SLACK_BYTES};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::scratch::ScratchError;
 use crate::state::Progress;
-use crate::store::{Bounds, Origin, Part, Slot, Store};
+use crate::store::{
+    Bounds, Change, Copies, Part, Slot, Store, changes_in, flag, put_change, put_sized, take_change, take_sized,
+};
 
 const FORMAT: u8 = 1;
 /// The store of a block. Joins and tables will have other numbers.
@@ -23,11 +24,6 @@ const BLOCK_HEAD_BYTES: usize = 12;
 /// The flags of a block.
 const FIRST_BLOCK: u8 = 1;
 const LAST_BLOCK: u8 = 2;
-/// The flags of a change.
-const HAS_KEY: u8 = 1;
-const HAS_PART: u8 = 2;
-const IS_WINDOW: u8 = 4;
-const HAS_ACCUMULATOR: u8 = 8;
 /// The size of a change without its key and its accumulator.
 const CHANGE_BYTES: usize = 53;
 
@@ -75,6 +71,9 @@ pub enum RestoreError {
         "the change log has a block in an unknown format: use the version of Levada that wrote it, or reset the processor"
     )]
     Malformed,
+    /// The log is sound, and another restore may succeed.
+    #[error(transparent)]
+    Scratch(#[from] ScratchError),
 }
 
 /// What an operator knows about its log. Only a successful commit changes it, so an abort repeats its share of a sweep.
@@ -162,7 +161,7 @@ impl ChangeLog {
     }
 
     /// Encodes the next commit.
-    pub(crate) fn write(mut self, store: &Store, progress: &Progress, note: &[u8]) -> Changes {
+    pub(crate) fn write(mut self, store: &Store, progress: &Progress, note: &[u8]) -> Result<Changes, ScratchError> {
         let mut writer = ChangeWriter::default();
         for (slot, bounds) in store.changed().filter(|(_, bounds)| bounds.end >= progress.gone_before) {
             let group = store.group(slot);
@@ -176,8 +175,9 @@ impl ChangeLog {
         }
         // A sweep writes at least as much as the changes, so that it ends however fast they come.
         let until_bytes = writer.bytes.len() + writer.bytes.len().max(self.slack_bytes / 8);
-        let ended = self.sweep.take_if(|sweep| sweep.rewrite(store, &mut writer, until_bytes));
-        if let Some(sweep) = ended {
+        let ends_sweep =
+            self.sweep.as_mut().map_or(Ok(false), |sweep| sweep.rewrite(store, &mut writer, until_bytes))?;
+        if let Some(sweep) = self.sweep.take_if(|_| ends_sweep) {
             self.needed_from = sweep.first_block;
             self.bytes -= sweep.bytes_before;
         }
@@ -186,7 +186,7 @@ impl ChangeLog {
         put_sized(&mut front, note);
         put_sized(&mut front, &serde_json::to_vec(&head).expect("the head has a JSON form"));
         let blocks = self.cut_into_blocks(Buf::chain(&front[..], &writer.bytes[..]));
-        Changes { blocks, begins_sweep, ends_sweep: ended.is_some(), log_after: self }
+        Ok(Changes { blocks, begins_sweep, ends_sweep, log_after: self })
     }
 
     /// Applies a commit to the store, and returns its progress.
@@ -197,14 +197,16 @@ impl ChangeLog {
         let mut rest = &commit.rest[..];
         let head: CommitHead = serde_json::from_slice(take_sized(&mut rest)?).map_err(|_| RestoreError::Malformed)?;
         let (mut current, mut with_removals) = (None, Vec::new());
-        while let Ok(flags) = rest.try_get_u8() {
-            if flags & HAS_KEY != 0 {
-                let key = str::from_utf8(take_sized(&mut rest)?).map_err(|_| RestoreError::Malformed)?;
-                current = Some(store.find_or_create(key));
+        while !rest.is_empty() {
+            let Change { key, bounds, part } = take_change(&mut rest)?;
+            if let Some(key) = key {
+                current = Some(store.find_or_create(str::from_utf8(key).map_err(|_| RestoreError::Malformed)?));
             }
             let slot = current.ok_or(RestoreError::Malformed)?;
-            let bounds = Bounds { start: rest.try_get_i64_le()?, end: rest.try_get_i64_le()? };
-            let part = (flags & HAS_PART != 0).then(|| take_part(&mut rest, flags, bounds)).transpose()?;
+            if store.is_evicted(slot) {
+                let next = changes_in(rest).filter_map(|change| store.find(str::from_utf8(change.key?).ok()?));
+                store.load(store.read_evicted(iter::once(slot).chain(next))?);
+            }
             with_removals.extend(part.is_none().then_some(slot));
             store.set(slot, bounds, part);
         }
@@ -243,67 +245,25 @@ impl ChangeLog {
 impl Sweep {
     /// Writes the old parts of the next groups, and returns whether these were the last ones. It checks each part: one
     /// changed part says nothing about the other parts of its group.
-    fn rewrite(&mut self, store: &Store, writer: &mut ChangeWriter, until_bytes: usize) -> bool {
+    fn rewrite(&mut self, store: &Store, writer: &mut ChangeWriter, until_bytes: usize) -> Result<bool, ScratchError> {
+        let mut copies = Copies::default();
         for (slot, group) in store.groups_from(self.next_slot) {
             if writer.bytes.len() > until_bytes {
                 self.next_slot = slot;
-                return false;
+                return Ok(false);
             }
-            for part in group.parts.iter().filter(|part| part.run <= self.last_old_run) {
+            for part in copies.read_parts(store, slot)?.iter().filter(|part| part.run <= self.last_old_run) {
                 writer.put(slot, &group.key, part.bounds, Some(part));
             }
         }
-        true
+        Ok(true)
     }
 }
 
 impl ChangeWriter {
     /// Writes the new value of a part, or its removal.
     fn put(&mut self, slot: Slot, key: &str, bounds: Bounds, part: Option<&Part>) {
-        let (bytes, has_key) = (&mut self.bytes, self.last_slot.replace(slot) != Some(slot));
-        let part_flags = part.map_or(0, |part| {
-            HAS_PART | flag(IS_WINDOW, part.is_window) | flag(HAS_ACCUMULATOR, part.accumulator.is_some())
-        });
-        bytes.put_u8(flag(HAS_KEY, has_key) | part_flags);
-        if has_key {
-            put_sized(bytes, key.as_bytes());
-        }
-        bytes.put_i64_le(bounds.start);
-        bytes.put_i64_le(bounds.end);
-        if let Some(Part { origin, accumulator: Some(accumulator), .. }) = part {
-            bytes.put_i64_le(origin.newest);
-            bytes.put_u64_le(origin.first.0);
-            bytes.put_u64_le(origin.last.0);
-            bytes.put_u32_le(origin.input_version);
-            put_sized(bytes, accumulator);
-        }
+        let has_key = self.last_slot.replace(slot) != Some(slot);
+        put_change(&mut self.bytes, has_key.then_some(key), bounds, part);
     }
-}
-
-fn take_part(rest: &mut &[u8], flags: u8, bounds: Bounds) -> Result<Part, RestoreError> {
-    let mut part = Part { is_window: flags & IS_WINDOW != 0, ..Part::empty(bounds) };
-    if flags & HAS_ACCUMULATOR != 0 {
-        part.origin = Origin {
-            newest: rest.try_get_i64_le()?,
-            first: Offset(rest.try_get_u64_le()?),
-            last: Offset(rest.try_get_u64_le()?),
-            input_version: rest.try_get_u32_le()?,
-        };
-        part.accumulator = Some(Arc::from(take_sized(rest)?));
-    }
-    Ok(part)
-}
-
-fn flag(flag: u8, is_set: bool) -> u8 {
-    if is_set { flag } else { 0 }
-}
-
-fn put_sized(bytes: &mut Vec<u8>, content: &[u8]) {
-    bytes.put_u32_le(u32::try_from(content.len()).expect("keys, accumulators and notes are far below 4 GiB"));
-    bytes.extend_from_slice(content);
-}
-
-fn take_sized<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], RestoreError> {
-    let size = rest.try_get_u32_le()? as usize;
-    rest.split_off(..size).ok_or(RestoreError::Malformed)
 }

@@ -2,7 +2,7 @@
 //!
 //! - *Stream time* is the highest time of the records so far. It closes windows.
 //! - A *part* is one stored accumulator: that of a window, of a session, or of a *pane* that several windows share.
-//! - A *group* is one key with its parts.
+//! - A *group* is one key with its parts. The parts of an *evicted* group are in a [`Scratch`] instead of memory.
 //! - A *plan* has the aggregator calls that a batch needs. The window code never reads an accumulator.
 //!
 //! Not here: I/O, clocks and threads. The engine reads the records, and writes rows and changes in a transaction.
@@ -13,6 +13,7 @@ mod operator;
 mod plan;
 mod planner;
 mod query;
+mod scratch;
 mod state;
 mod store;
 mod text;
@@ -22,6 +23,7 @@ pub use calls::supports_merge;
 pub use change_log::{Changes, CommitReader, RestoreError, StoredCommit};
 pub use operator::WindowOperator;
 pub use query::{Recomputation, Search, StateEntry, StateQuery};
+pub use scratch::{Scratch, ScratchError};
 pub use text::{group_key, sink_records};
 pub use types::{
     Calls, Emit, KeyedRecord, LateRecord, Outcome, ProcessError, Row, TIME_MS_MAX, WindowOptions, Windows,

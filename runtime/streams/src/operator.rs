@@ -5,13 +5,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_extension::{Aggregator, ModuleCallError};
 use levada_model::Timestamp;
+use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
 
 use crate::calls::{BatchSize, Caller};
 use crate::change_log::{ChangeLog, Changes, CommitReader, RestoreError, StoredCommit};
 use crate::plan::{Plan, PlanRows};
 use crate::planner::Planner;
+use crate::scratch::{Scratch, ScratchError};
 use crate::state::Progress;
-use crate::store::{Bounds, Part, Slot, Store};
+use crate::store::{Bounds, Copies, Part, Slot, Store};
 use crate::types::{Calls, Emit, KeyedRecord, Outcome, ProcessError, TIME_MS_MAX, WindowOptions, Windows};
 
 /// Accumulators that a migration converts together.
@@ -78,7 +80,7 @@ impl WindowOperator {
     /// windows is that of one offset, or of one final row.
     ///
     /// # Errors
-    /// If the first record fails, or if the aggregator cannot be called now.
+    /// If the first record fails, or if the aggregator or the scratch file cannot be used now.
     pub fn process(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> Result<Outcome, ProcessError> {
         loop {
             let (steps, result) = self.run_plan(calls, records);
@@ -192,8 +194,10 @@ impl WindowOperator {
     }
 
     /// Encodes the next commit. `note` has what the task needs after a restore, such as its positions.
-    #[must_use]
-    pub fn changes(&self, note: &[u8]) -> Changes {
+    ///
+    /// # Errors
+    /// If a sweep cannot read evicted groups.
+    pub fn changes(&self, note: &[u8]) -> Result<Changes, ScratchError> {
         self.log.write(&self.store, &self.progress, note)
     }
 
@@ -214,7 +218,7 @@ impl WindowOperator {
     /// Applies the next commit of the change log to a new operator.
     ///
     /// # Errors
-    /// If the log is damaged. The operator is then unusable.
+    /// If the log is damaged, or the scratch file fails. The operator is then unusable.
     pub fn restore(&mut self, commit: &StoredCommit) -> Result<(), RestoreError> {
         let progress = self.log.read(commit, &mut self.store)?;
         self.continue_from(progress);
@@ -265,6 +269,34 @@ impl WindowOperator {
     }
 }
 
+/// State that is larger than memory.
+impl WindowOperator {
+    /// Sets the place for evicted groups, before the first eviction. Without one, all groups stay in memory.
+    pub fn set_scratch(&mut self, scratch: Box<dyn Scratch>) {
+        self.store.set_scratch(scratch);
+    }
+
+    /// Evicts groups without uncommitted changes until this much memory is free, or none is left. Their keys stay in memory.
+    ///
+    /// # Errors
+    /// If a write fails. Its groups stay in memory.
+    pub fn evict(&mut self, bytes: usize) -> Result<(), ScratchError> {
+        self.store.evict(bytes)
+    }
+
+    /// An estimate of the memory that the evicted groups would need.
+    #[must_use]
+    pub fn evicted_bytes(&self) -> usize {
+        self.store.evicted_bytes()
+    }
+
+    /// The first failure of the scratch file. A call that fails changes no state, but only a restore gets damaged groups back.
+    #[must_use]
+    pub fn scratch_failure(&self) -> Option<&ScratchError> {
+        self.store.scratch_failure()
+    }
+}
+
 /// New versions of an aggregator.
 impl WindowOperator {
     /// The version of the accumulators; none before the first batch.
@@ -281,8 +313,8 @@ impl WindowOperator {
     pub fn test_migration(&self, new: Calls<'_>, old: &dyn Aggregator) -> Result<(), ModuleCallError> {
         let version = new.aggregator.state_version();
         let Some(from_version) = self.state_version().filter(|from| *from != version) else { return Ok(()) };
-        let mut next_slot = 0;
-        while let Some(mut parts) = self.parts_from(&mut next_slot) {
+        let (mut next_slot, mut copies) = (0, Copies::default());
+        while let Some(mut parts) = self.parts_from(&mut next_slot, &mut copies)? {
             self.convert(new, from_version, &mut parts)?;
             match self.convert(Calls { aggregator: old, ..new }, version, &mut parts) {
                 Ok(()) | Err(ModuleCallError::Unsupported) => (),
@@ -292,34 +324,63 @@ impl WindowOperator {
         Ok(())
     }
 
-    /// Converts all accumulators for a new aggregator. Until the next commit, queries need the old one.
+    /// Converts accumulators for a new aggregator, until the uncommitted changes reach `bytes_max`. The first call has the cursor 0.
+    /// It returns the cursor for the next call; none if all are converted. Until the next commit, queries need the old aggregator.
+    ///
+    /// Between two calls, the task may only commit and evict. These commits must be in one transaction with the last one. Until it
+    /// has succeeded, the state has both versions: it answers no queries, and an abort needs a restore.
     ///
     /// # Errors
-    /// The first call that fails. The state is then unchanged.
-    pub fn migrate(&mut self, new: Calls<'_>) -> Result<(), ModuleCallError> {
+    /// The first call that fails. The state is then as before this call.
+    pub fn migrate(
+        &mut self,
+        new: Calls<'_>,
+        mut cursor: usize,
+        bytes_max: usize,
+    ) -> Result<Option<usize>, ModuleCallError> {
         let version = new.aggregator.state_version();
-        let Some(from_version) = self.state_version().filter(|from| *from != version) else { return Ok(()) };
+        let Some(from_version) = self.state_version().filter(|from| *from != version) else { return Ok(None) };
         self.begin_run();
-        let mut next_slot = 0;
-        while let Some(mut parts) = self.parts_from(&mut next_slot) {
-            self.convert(new, from_version, &mut parts).inspect_err(|_| self.undo())?;
-            parts.into_iter().for_each(|(slot, part)| self.store.insert(slot, part));
+        while self.migrate_next(new, from_version, &mut cursor).inspect_err(|_| self.undo())? {
+            if self.uncommitted_bytes() >= bytes_max {
+                return Ok(Some(cursor));
+            }
         }
         self.progress.state_version = Some(version);
-        Ok(())
+        Ok(None)
+    }
+
+    /// Converts the next groups. False if there are none.
+    fn migrate_next(
+        &mut self,
+        new: Calls<'_>,
+        from_version: u32,
+        next_slot: &mut Slot,
+    ) -> Result<bool, ModuleCallError> {
+        let Some(mut parts) = self.parts_from(next_slot, &mut Copies::default())? else { return Ok(false) };
+        self.convert(new, from_version, &mut parts)?;
+        for (slot, part) in parts {
+            if self.store.is_evicted(slot) {
+                self.store.load(self.store.read_evicted(slot..*next_slot)?);
+            }
+            self.store.insert(slot, part);
+        }
+        Ok(true)
     }
 
     /// Copies of the parts with accumulators of the next groups; none after the last one.
-    fn parts_from(&self, next_slot: &mut Slot) -> Option<Vec<(Slot, Part)>> {
-        let mut parts = Vec::new();
-        for (slot, group) in self.store.groups_from(*next_slot) {
-            parts.extend(group.parts.iter().filter(|part| part.accumulator.is_some()).map(|part| (slot, part.clone())));
+    fn parts_from(&self, next_slot: &mut Slot, copies: &mut Copies) -> Result<Option<Vec<(Slot, Part)>>, ScratchError> {
+        let (mut parts, mut bytes) = (Vec::new(), 0);
+        for (slot, _) in self.store.groups_from(*next_slot) {
+            let of_group = copies.read_parts(&self.store, slot)?;
+            parts.extend(of_group.iter().filter(|part| part.accumulator.is_some()).map(|part| (slot, part.clone())));
             *next_slot = slot + 1;
-            if parts.len() >= MIGRATION_PARTS {
+            bytes += of_group.iter().map(Part::size).sum::<usize>();
+            if parts.len() >= MIGRATION_PARTS || bytes >= WINDOW_PLAN_BYTES_MAX {
                 break;
             }
         }
-        (!parts.is_empty()).then_some(parts)
+        Ok((!parts.is_empty()).then_some(parts))
     }
 
     fn convert(&self, calls: Calls<'_>, from_version: u32, parts: &mut [(Slot, Part)]) -> Result<(), ModuleCallError> {

@@ -7,6 +7,7 @@ use levada_model::Timestamp;
 use levada_model::limits::{GROUP_KEY_BYTES_MAX, MODULE_CALL_RECORDS_MAX, WINDOWS_PER_RECORD_MAX};
 
 use crate::plan::Plan;
+use crate::scratch::ScratchError;
 use crate::state::{Arrival, Hops, Progress};
 use crate::store::{Bounds, Origin, Part, Slot, Store};
 use crate::types::{Emit, KeyedRecord, LateRecord, Outcome, TIME_MS_MAX, WindowOptions, Windows};
@@ -49,22 +50,22 @@ impl Planner<'_> {
     pub(crate) fn plan(&mut self, records: &[KeyedRecord<'_>], steps_max: usize) -> Result<(), ModuleCallError> {
         let mut offsets = records.chunk_by(|one, next| one.offset == next.offset);
         while self.steps < steps_max && !self.plan.is_full() {
-            if self.close_next_window() {
+            if self.progress.has_backlog() && self.close_next_window()? {
                 self.steps += 1;
                 continue;
             }
-            let Some(records) = offsets.next().filter(|_| self.outcome.used < MODULE_CALL_RECORDS_MAX) else { break };
+            let Some(of_offset) = offsets.next().filter(|_| self.outcome.used < MODULE_CALL_RECORDS_MAX) else { break };
             self.steps += 1;
-            for record in records {
-                while self.close_next_window() {}
-                self.add_record(record)?;
+            for record in of_offset {
+                while self.progress.has_backlog() && self.close_next_window()? {}
+                self.add_record(record, records)?;
                 self.outcome.used += 1;
             }
         }
         Ok(())
     }
 
-    fn add_record(&mut self, record: &KeyedRecord<'_>) -> Result<(), ModuleCallError> {
+    fn add_record(&mut self, record: &KeyedRecord<'_>, batch: &[KeyedRecord<'_>]) -> Result<(), ModuleCallError> {
         if !self.options.accepts(record) {
             self.outcome.skipped += 1;
             return Ok(());
@@ -73,6 +74,10 @@ impl Planner<'_> {
         let origin =
             Origin { newest: time, first: record.offset, last: record.offset, input_version: self.input_version };
         let input = Input { index, slot: self.store.find_or_create(record.group), time, origin };
+        if self.store.is_evicted(input.slot) {
+            let slots = batch[index..].iter().filter_map(|record| self.store.find(record.group));
+            self.plan.bytes += self.store.load(self.store.read_evicted(slots)?);
+        }
         let windows = match self.options.windows {
             Windows::None => {
                 self.fold(input, Bounds::ENDLESS);
@@ -204,15 +209,16 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans the final row of the next closed window, in the order of end and key. False if there is none.
-    fn close_next_window(&mut self) -> bool {
-        if !self.progress.has_backlog() {
-            return false;
-        }
+    /// Plans the final row of the next window of the backlog, in the order of end and key. False if there is none.
+    fn close_next_window(&mut self) -> Result<bool, ScratchError> {
         if self.closing.is_empty() {
             self.find_closing();
         }
-        let Some((bounds, slot)) = self.closing.pop() else { return false };
+        let Some((bounds, slot)) = self.closing.pop() else { return Ok(false) };
+        if self.store.is_evicted(slot) {
+            let next = self.closing.iter().rev().map(|(_, slot)| *slot);
+            self.plan.bytes += self.store.load(self.store.read_evicted(std::iter::once(slot).chain(next))?);
+        }
         if self.progress.has_panes {
             // The window is stored for queries, because its panes may get more records for later windows.
             let group = self.store.group(slot);
@@ -225,7 +231,7 @@ impl Planner<'_> {
             true => self.progress.finish_before(bounds.end + 1, &self.options),
             false => (*self.store.group(slot).key).clone_into(self.progress.emitted_key.get_or_insert_default()),
         }
-        true
+        Ok(true)
     }
 
     fn find_closing(&mut self) {

@@ -10,7 +10,7 @@ use levada_model::{Offset, Timestamp};
 
 use crate::operator::WindowOperator;
 use crate::plan::{Plan, PlanRows};
-use crate::store::{Bounds, Part, Slot};
+use crate::store::{Bounds, Copies, Part, Slot};
 use crate::types::{Calls, Emit, KeyedRecord, ProcessError, TIME_MS_MAX, WindowOptions, Windows};
 
 /// The groups and windows of one step of a search: a few milliseconds.
@@ -116,25 +116,31 @@ impl Search {
     /// Reads the next groups, and returns whether the search is complete.
     ///
     /// # Errors
-    /// If the aggregator cannot be called now, or fails for many windows.
+    /// If the aggregator cannot be called now, or fails for many windows, or if the scratch file fails.
     pub fn step(&mut self, operator: &WindowOperator, calls: Calls<'_>) -> Result<bool, ModuleCallError> {
-        let (mut windows, mut next_slot) = (Vec::new(), None);
-        if let Some(key) = &self.query.key {
-            operator.store.find(key).into_iter().for_each(|slot| self.select(operator, slot, &mut windows));
-        } else {
-            for (visited, (slot, _)) in operator.store.groups_from(self.next_slot).enumerate() {
-                if visited + windows.len() >= STEP_ITEMS_MAX {
-                    next_slot = Some(slot);
-                    break;
-                }
-                self.select(operator, slot, &mut windows);
+        let (store, mut windows) = (&operator.store, Vec::new());
+        let (mut slots, mut next_slot): (Vec<_>, _) = match &self.query.key {
+            Some(key) => (Vec::from_iter(store.find(key)), None),
+            None => {
+                let mut all = store.groups_from(self.next_slot).map(|(slot, _)| slot);
+                (all.by_ref().take(STEP_ITEMS_MAX).collect(), all.next())
             }
+        };
+        slots.retain(|slot| self.needs_key(&store.group(*slot).key));
+        let copies = store.read_evicted(slots.iter().copied())?;
+        for (visited, slot) in slots.into_iter().enumerate() {
+            let Some(parts) = copies.committed_parts(store, slot).filter(|_| visited + windows.len() < STEP_ITEMS_MAX)
+            else {
+                next_slot = Some(slot);
+                break;
+            };
+            self.select(operator, slot, &parts, &mut windows);
         }
         if !self.query.largest_first {
             windows.sort_unstable_by_key(|(slot, bounds)| (&*operator.store.group(*slot).key, bounds.window()));
             windows.truncate(self.query.limit);
         }
-        self.evaluate(operator, calls, &windows)?;
+        self.evaluate(operator, calls, &copies, &windows)?;
         self.next_slot = next_slot.unwrap_or(Slot::MAX);
         Ok(next_slot.is_none())
     }
@@ -145,14 +151,15 @@ impl Search {
         self.entries
     }
 
+    /// Whether a group can be in the result.
+    fn needs_key(&self, key: &str) -> bool {
+        let is_full = !self.query.largest_first && self.entries.len() == self.query.limit;
+        self.query.matches_key(key) && (!is_full || self.entries.last().is_some_and(|last| *last.key >= *key))
+    }
+
     /// Adds the windows of a group that can be in the result.
-    fn select(&self, operator: &WindowOperator, slot: Slot, selected: &mut Vec<(Slot, Bounds)>) {
+    fn select(&self, operator: &WindowOperator, slot: Slot, parts: &[&Part], selected: &mut Vec<(Slot, Bounds)>) {
         let (query, key, progress) = (&self.query, &operator.store.group(slot).key, &operator.committed);
-        let is_full = !query.largest_first && self.entries.len() == query.limit;
-        if !query.matches_key(key) || (is_full && self.entries.last().is_none_or(|last| last.key < *key)) {
-            return;
-        }
-        let parts = operator.store.committed_parts(slot);
         let mut windows: Vec<_> = parts.iter().filter(|part| part.has_row()).map(|part| part.bounds).collect();
         if let Some(hops) = progress.panes(&operator.options) {
             for pane in parts.iter().filter(|part| !part.is_window) {
@@ -168,12 +175,13 @@ impl Search {
         &mut self,
         operator: &WindowOperator,
         calls: Calls<'_>,
+        copies: &Copies,
         windows: &[(Slot, Bounds)],
     ) -> Result<(), ModuleCallError> {
         let (mut plan, mut planned) = (Plan::default(), Vec::new());
         for of_group in windows.chunk_by(|one, next| one.0 == next.0) {
-            let (key, parts) =
-                (&operator.store.group(of_group[0].0).key, operator.store.committed_parts(of_group[0].0));
+            let key = &operator.store.group(of_group[0].0).key;
+            let parts = copies.committed_parts(&operator.store, of_group[0].0).expect("its windows were selected");
             for (_, bounds) in of_group {
                 let window = match parts.binary_search_by_key(bounds, |part| part.bounds) {
                     Ok(index) => parts[index].clone(),

@@ -1,9 +1,13 @@
-//! The parts of all groups, in memory, with an index by end time.
+//! The parts of all groups, with an index by end time.
 //!
 //! The store keeps two kinds of old values: those before the current *run* (one plan), to undo a plan that fails, and those
 //! of the last commit, for aborts and queries. Not here: what the parts mean (`planner`).
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod encoding;
+mod end_index;
+mod eviction;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::mem;
 use std::ops::Range;
@@ -15,11 +19,18 @@ use levada_model::{Offset, Timestamp};
 use slab::Slab;
 
 use crate::plan::{Handle, Plan};
+use end_index::EndIndex;
+use eviction::Evicted;
+
+pub(crate) use encoding::{Change, changes_in, flag, put_change, put_sized, take_change, take_sized};
+pub(crate) use eviction::Copies;
 
 /// The memory of a group without its key: in the slab and the hash table, and the allocator's share.
-const GROUP_BYTES: usize = 128;
-/// The memory of a part without its accumulator: in its group and the index, and the allocator's share.
-const PART_BYTES: usize = 168;
+const GROUP_BYTES: usize = 112;
+/// The memory of a part without its accumulator: in its group, and the allocator's share.
+const PART_BYTES: usize = 136;
+/// The same for an old value.
+const OLD_PART_BYTES: usize = 168;
 
 /// The number of a group.
 pub(crate) type Slot = usize;
@@ -58,7 +69,7 @@ pub(crate) struct Origin {
 
 pub(crate) struct Group {
     pub(crate) key: Arc<str>,
-    /// In order.
+    /// In order. Empty while the group is evicted.
     pub(crate) parts: VecDeque<Part>,
 }
 
@@ -68,13 +79,15 @@ pub(crate) struct Store {
     /// The hash of each key, so that the table grows without reading the keys.
     slots: HashTable<(u64, Slot)>,
     hasher: RandomState,
-    by_end: BTreeSet<(Bounds, Slot)>,
+    by_end: EndIndex,
+    evicted: Evicted,
     /// The groups that were created since the last commit.
     new_groups: Vec<Slot>,
     before_run: Vec<(Slot, Bounds, Option<Part>)>,
     before_commit: BTreeMap<(Slot, Bounds), Option<Part>>,
     run: u64,
     committed_run: u64,
+    /// Like the following numbers, it does not count evicted parts.
     part_count: usize,
     /// The bytes of all keys and accumulators.
     content_bytes: usize,
@@ -149,7 +162,7 @@ impl Part {
         plan.add_row(key, self.bounds.window(), self.origin.newest, source);
     }
 
-    fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.accumulator.as_ref().map_or(0, |bytes| bytes.len())
     }
 }
@@ -190,14 +203,13 @@ impl Store {
 
     /// The parts of all groups that end at or after a time, in order. Running aggregates do not end.
     pub(crate) fn ending_from(&self, end: i64) -> impl Iterator<Item = (Bounds, Slot)> {
-        self.by_end.range((Bounds::first_with_end(end), 0)..).copied()
+        self.by_end.ending_from(end)
     }
 
-    /// The parts of a group at the last commit, in order.
-    pub(crate) fn committed_parts(&self, slot: Slot) -> Vec<&Part> {
-        let old = self.before_commit.range((slot, Bounds::first_with_end(0))..=(slot, Bounds::ENDLESS));
+    /// The parts of a group in memory at the last commit, in order.
+    fn committed_parts(&self, slot: Slot) -> Vec<&Part> {
         let unchanged = self.groups[slot].parts.iter().filter(|part| part.run <= self.committed_run);
-        let mut parts: Vec<_> = unchanged.chain(old.filter_map(|(_, part)| part.as_ref())).collect();
+        let mut parts: Vec<_> = unchanged.chain(self.old_parts(slot).flatten()).collect();
         parts.sort_by_key(|part| part.bounds);
         // A part whose change was undone is in both lists.
         parts.dedup_by_key(|part| part.bounds);
@@ -214,21 +226,27 @@ impl Store {
     }
 
     pub(crate) fn part_count(&self) -> usize {
-        self.part_count
+        self.part_count + self.evicted.part_count
     }
 
     pub(crate) fn content_bytes(&self) -> usize {
-        self.content_bytes
+        self.content_bytes + self.evicted.accumulator_bytes
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        let parts = self.part_count + self.before_commit.len();
-        self.groups.len() * GROUP_BYTES + parts * PART_BYTES + self.content_bytes + self.old_bytes
+        let parts = self.part_count * PART_BYTES + self.before_commit.len() * OLD_PART_BYTES;
+        self.groups.len() * GROUP_BYTES + parts + self.by_end.memory_bytes() + self.content_bytes + self.old_bytes
     }
 
     /// The size of the old and the new values of all changed parts.
     pub(crate) fn uncommitted_bytes(&self) -> usize {
-        self.before_commit.len() * PART_BYTES + self.old_bytes + self.content_bytes.saturating_sub(self.unchanged_bytes)
+        self.before_commit.len() * OLD_PART_BYTES
+            + self.old_bytes
+            + self.content_bytes.saturating_sub(self.unchanged_bytes)
+    }
+
+    fn old_parts(&self, slot: Slot) -> impl Iterator<Item = &Option<Part>> {
+        self.before_commit.range((slot, Bounds::first_with_end(0))..=(slot, Bounds::ENDLESS)).map(|(_, part)| part)
     }
 
     fn find_hashed(&self, key: &str, hash: u64) -> Option<Slot> {
@@ -236,7 +254,7 @@ impl Store {
     }
 }
 
-/// Changing.
+/// Changing. The caller must load an evicted group first.
 impl Store {
     /// A slot is valid until the next commit or rollback, and as long as its group has parts.
     pub(crate) fn find_or_create(&mut self, key: &str) -> Slot {
@@ -313,8 +331,13 @@ impl Store {
 
     /// Forgets the old values, and removes the parts that end before a time.
     pub(crate) fn commit(&mut self, gone_before: i64) {
-        while let Some((bounds, slot)) = self.by_end.first().copied().filter(|(bounds, _)| bounds.end < gone_before) {
-            self.set(slot, bounds, None);
+        self.evicted.gone_before = self.evicted.gone_before.max(gone_before);
+        while let Some((bounds, slot)) = self.by_end.first().filter(|(bounds, _)| bounds.end < gone_before) {
+            if self.is_evicted(slot) {
+                self.expire_evicted(slot, bounds);
+            } else {
+                self.set(slot, bounds, None);
+            }
             self.remove_if_empty(slot);
         }
         let removals = mem::take(&mut self.before_commit).into_keys().map(|(slot, _)| slot);
@@ -332,19 +355,20 @@ impl Store {
 
     /// Sets or removes a part without keeping its old value, and returns that.
     pub(crate) fn set(&mut self, slot: Slot, bounds: Bounds, part: Option<Part>) -> Option<Part> {
+        debug_assert!(!self.is_evicted(slot));
         self.content_bytes += part.as_ref().map_or(0, Part::size);
         let group = &mut self.groups[slot];
         let before = match (group.position(bounds), part) {
             (Ok(index), Some(part)) => Some(mem::replace(&mut group.parts[index], part)),
             (Ok(index), None) => {
                 self.part_count -= 1;
-                self.by_end.remove(&(bounds, slot));
+                self.by_end.remove(bounds, slot);
                 group.parts.shrink_to(4 * group.parts.len().next_power_of_two());
                 group.parts.remove(index)
             }
             (Err(index), Some(part)) => {
                 self.part_count += 1;
-                self.by_end.extend((bounds != Bounds::ENDLESS).then_some((bounds, slot)));
+                self.by_end.insert(bounds, slot);
                 // Most groups have one or two parts. The usual growth would reserve four.
                 if group.parts.len() < 4 {
                     group.parts.reserve_exact(1);
@@ -359,7 +383,7 @@ impl Store {
     }
 
     pub(crate) fn remove_if_empty(&mut self, slot: Slot) {
-        if self.groups.get(slot).is_some_and(|group| group.parts.is_empty()) {
+        if self.groups.get(slot).is_some_and(|group| group.parts.is_empty()) && !self.is_evicted(slot) {
             let key = self.groups.remove(slot).key;
             let entry = self.slots.find_entry(self.hasher.hash_one(&*key), |(_, other)| *other == slot);
             entry.expect("each group is in the table").remove();

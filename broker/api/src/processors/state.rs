@@ -113,6 +113,8 @@ pub struct ProcessorTask {
     pub state_entries: u64,
     /// The memory of its state.
     pub state_bytes: u64,
+    /// The memory that the rest of its state would need, which is on disk because of the memory limit.
+    pub evicted_bytes: u64,
     /// Why it cannot continue now; null if it can. The processor is still running.
     #[schema(required = true)]
     pub waiting: Option<TaskWaiting>,

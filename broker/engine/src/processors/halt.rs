@@ -1,6 +1,7 @@
 //! Why a task of a processor does not continue, and which errors of the engine's other parts lead to what.
 
 use levada_partition::PartitionError;
+use levada_streams::ScratchError;
 
 use super::types::FailedRecord;
 use crate::dead_letters::DeadLetterError;
@@ -120,6 +121,12 @@ impl From<DeadLetterError> for Halt {
             DeadLetterError::Transaction(error) => error.into(),
             DeadLetterError::Store(error) => Self::from(&error),
         }
+    }
+}
+
+impl From<ScratchError> for Halt {
+    fn from(error: ScratchError) -> Self {
+        Self::Restart(format!("{error}; check the disk of the data directory, or raise --streams-memory-bytes"))
     }
 }
 

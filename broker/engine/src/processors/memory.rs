@@ -1,13 +1,16 @@
 //! The limit for the memory of all windows of a node.
 //!
-//! Above the limit, the processors that use more than their equal share stop reading, and the others continue. So the total stays
-//! below twice the limit.
+//! Near the limit, the processors that use more than their equal share evict groups to scratch files. Keys stay in memory. If they
+//! exceed the limit, these processors stop reading, and the others continue.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// A stopped task cannot free memory, because only new records close windows.
 const REMEDY: &str = "raise --streams-memory-bytes, or reset a processor";
+/// Eviction begins above the first part of the limit, and ends at the second. The distance makes evictions few and large.
+const EVICT_ABOVE_PERCENT: u64 = 70;
+const EVICT_TO_PERCENT: u64 = 60;
 
 /// The memory of the windows of all processors.
 pub(super) struct StateMemory {
@@ -39,7 +42,7 @@ impl StateMemory {
     /// How much is used, and what to do.
     pub(super) fn describe(&self) -> String {
         format!(
-            "the state of all processors uses {} of {} bytes of memory: {REMEDY}",
+            "the state of all processors uses {} of {} bytes of memory, and its keys cannot move to disk: {REMEDY}",
             self.used_bytes(),
             self.limit_bytes
         )
@@ -65,9 +68,14 @@ impl MemoryShare {
         self.all.used_bytes() > self.all.limit_bytes && self.used_bytes.load(Relaxed) > share
     }
 
-    /// Whether there is room for a second copy of the processor's state.
-    pub(super) fn fits_twice(&self) -> bool {
-        self.all.used_bytes() + self.used_bytes.load(Relaxed) <= self.all.limit_bytes
+    /// How much memory the processor should free by eviction.
+    pub(super) fn excess_bytes(&self) -> u64 {
+        let (used, percent) = (self.all.used_bytes(), self.all.limit_bytes / 100);
+        if used <= percent * EVICT_ABOVE_PERCENT {
+            return 0;
+        }
+        let target = percent * EVICT_TO_PERCENT;
+        (used - target).min(self.used_bytes.load(Relaxed).saturating_sub(target / self.all.processors.load(Relaxed)))
     }
 }
 

@@ -20,6 +20,7 @@ pub(super) struct Report {
     pub(super) has_backlog: bool,
     pub(super) state_entries: u64,
     pub(super) state_bytes: u64,
+    pub(super) evicted_bytes: u64,
     pub(super) waiting: Option<ProcessorWaiting>,
 }
 

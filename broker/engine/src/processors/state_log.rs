@@ -8,7 +8,9 @@ use std::sync::Arc;
 use levada_extension::{ModuleDigest, ModuleWork, TopicPartition};
 use levada_model::{ModuleName, Offset, Record, limits};
 use levada_partition::{Isolation, Partition, run_blocking};
-use levada_streams::{CommitReader, Emit, ProcessError, WindowOperator, Windows, supports_merge};
+use levada_streams::{
+    Changes, CommitReader, Emit, ProcessError, RestoreError, WindowOperator, Windows, supports_merge,
+};
 use serde::{Deserialize, Serialize};
 
 use super::Processors;
@@ -16,8 +18,9 @@ use super::aggregation::Aggregation;
 use super::halt::Halt;
 use super::positions::window_task_id;
 use super::progress::Counts;
+use super::scratch::ScratchFile;
 use super::session::CommitSession;
-use super::stores::{Store, WindowState};
+use super::stores::{StateGuard, Store, WindowState};
 use super::task::Task;
 use crate::context::Context;
 use crate::metadata::{Guarantee, SourcePosition};
@@ -47,6 +50,22 @@ pub(crate) struct UsedModule {
     pub(crate) digest: ModuleDigest,
     /// The first offset of the task's input.
     pub(crate) from: Offset,
+}
+
+/// Changes in the open transaction.
+struct WrittenChanges {
+    changes: Changes,
+    /// The end of the log before them.
+    log_end: Offset,
+}
+
+impl WrittenChanges {
+    /// Makes them the committed values of the operator. Blocks.
+    fn apply(self, state: &mut WindowState) {
+        state.sweep_start = self.changes.begins_sweep.then_some(self.log_end).or(state.sweep_start);
+        state.swept = state.sweep_start.take_if(|_| self.changes.ends_sweep).or(state.swept);
+        state.operator.commit(&self.changes);
+    }
 }
 
 impl Note {
@@ -90,18 +109,59 @@ impl Store {
         processors: &Processors,
         modules: &[UsedModule],
     ) -> Result<(), Halt> {
-        let mut state = self.lock().await.expect("the task has restored it");
+        let state = self.lock().await.expect("the task has restored it");
         let source = &mut task.sources[0];
         source.position.stream_time = state.operator.stream_time();
         let counts = self.progress.lock().counts.clone();
         let mut note = Note { counts, modules: modules.to_vec(), ..self.first_note() };
         note.positions[0].next = source.position.next;
         note.counts.add(&source.counts);
-        if processors.memory.is_low() {
-            state.operator.forget_closed();
+        let written = self.append_changes(task, processors, state, &note).await?;
+        task.prepare_commit(processors, None).await?;
+
+        // Queries wait from here on, so that none is older than a row that can be read. After an error, the transaction may be
+        // committed or not. Then neither the old nor the new values are right: the windows are dropped, and restored from the log.
+        let mut locked = self.state.lock().await;
+        let mut state = locked.take().expect("the task has restored it");
+        task.session.commit(processors).await?;
+        let state = run_blocking(move || {
+            written.apply(&mut state);
+            WindowState { note, is_migrating: false, ..state }
+        });
+        let state = locked.insert(state.await);
+        task.sources[0].report_commit(&processors.context.counters, |report| self.report(state, report));
+        let swept = state.swept.take();
+        drop(locked);
+        if let Some(before) = swept {
+            delete_before(processors, self.log(), before).await;
         }
-        let text = serde_json::to_vec(&note).expect("plain data has a JSON form");
-        let changes = run_blocking(move || state.operator.changes(&text)).await;
+        Ok(())
+    }
+
+    /// Writes a step of a migration, so that its groups can be evicted. The next [`commit`](Self::commit) ends the transaction.
+    pub(super) async fn write_migration_step(&self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        let mut state = self.lock().await.expect("the task has restored it");
+        state.is_migrating = true;
+        let note = state.note.clone();
+        let written = self.append_changes(task, processors, state, &note).await?;
+        let mut state = self.lock().await.expect("the task has restored it");
+        let state = run_blocking(move || {
+            written.apply(&mut state);
+            state
+        });
+        self.count_memory(&*state.await);
+        Ok(())
+    }
+
+    async fn append_changes(
+        &self,
+        task: &mut Task,
+        processors: &Processors,
+        state: StateGuard,
+        note: &Note,
+    ) -> Result<WrittenChanges, Halt> {
+        let text = serde_json::to_vec(note).expect("plain data has a JSON form");
+        let changes = run_blocking(move || state.operator.changes(&text)).await?;
 
         let (log, now) = (self.log(), processors.context.directory.now());
         let log_end = log.high_watermark();
@@ -112,26 +172,7 @@ impl Store {
             .collect();
         task.session.add_partitions(processors, &[self.log_partition()]).await?;
         task.session.append(&log, blocks).await?;
-        task.prepare_commit(processors, None).await?;
-
-        // Queries wait from here on, so that none is older than a row that can be read. After an error, the transaction may be
-        // committed or not. Then neither the old nor the new values are right: the windows are dropped, and restored from the log.
-        let mut locked = self.state.lock().await;
-        let mut state = locked.take().expect("the task has restored it");
-        task.session.commit(processors).await?;
-        state.sweep_start = changes.begins_sweep.then_some(log_end).or(state.sweep_start);
-        let swept = state.sweep_start.take_if(|_| changes.ends_sweep);
-        let state = run_blocking(move || {
-            state.operator.commit(&changes);
-            WindowState { note, ..state }
-        });
-        let state = locked.insert(state.await);
-        task.sources[0].report_commit(&processors.context.counters, |report| self.report(state, report));
-        drop(locked);
-        if let Some(before) = swept {
-            delete_before(processors, log, before).await;
-        }
-        Ok(())
+        Ok(WrittenChanges { changes, log_end })
     }
 
     fn log(&self) -> Arc<Partition> {
@@ -155,21 +196,28 @@ impl Store {
 
 /// The restore.
 impl Store {
-    /// Reads the windows from the change log, unless they are in memory. No task of this node may use them meanwhile.
+    /// Reads the windows from the change log, unless they are there and usable. No task of this node may use them meanwhile.
     pub(super) async fn restore(
         self: &Arc<Self>,
         processors: &Processors,
         aggregation: &Aggregation,
     ) -> Result<(), Halt> {
-        if self.lock().await.is_some() {
+        if self.lock().await.is_some_and(|state| !state.is_migrating && state.operator.scratch_failure().is_none()) {
             return Ok(());
         }
+        let failed = self.state.lock().await.take();
+        if failed.is_some() {
+            run_blocking(move || drop(failed)).await;
+        }
+        self.release_memory();
         // After this, the log has no open transaction.
         CommitSession::open(processors, &window_task_id(&self.shared.name, self.index), Guarantee::ExactlyOnce).await?;
         let _permit = processors.restores.acquire().await.expect("it is never closed");
-        let operator = WindowOperator::new(aggregation.options, can_merge(&processors.context, aggregation).await?);
-        let empty = WindowState { operator, note: self.first_note(), sweep_start: None };
-        let mut state = self.read_log(&processors.context, empty).await?;
+        let mut operator = WindowOperator::new(aggregation.options, can_merge(&processors.context, aggregation).await?);
+        operator.set_scratch(Box::new(ScratchFile::new(&processors.context)));
+        let empty =
+            WindowState { operator, note: self.first_note(), sweep_start: None, swept: None, is_migrating: false };
+        let mut state = self.read_log(&processors.context, empty).await.inspect_err(|_| self.release_memory())?;
         let input_version = self.shared.layout.input_version();
         if state.note.input_version < input_version {
             let Note { counts, modules, .. } = state.note;
@@ -224,8 +272,12 @@ impl Store {
             let is_beyond = note.input_version < layout.input_version()
                 && layout.position(note.positions[0].topic, self.index).is_some_and(|end| note.position() > end);
             if !is_beyond {
-                state.operator.restore(&commit).map_err(|error| self.damaged(error))?;
+                state.operator.restore(&commit).map_err(|error| match error {
+                    RestoreError::Scratch(error) => error.into(),
+                    error => self.damaged(error),
+                })?;
                 state.note = note;
+                self.evict(state)?;
             }
         }
         Ok(())

@@ -144,7 +144,7 @@ pub(super) fn describe_task(
     partition: &Partition,
     report: Report,
 ) -> ProcessorTask {
-    let Report { position, mut counts, has_backlog, state_entries, state_bytes, waiting } = report;
+    let Report { position, mut counts, has_backlog, state_entries, state_bytes, evicted_bytes, waiting } = report;
     let position = position.unwrap_or(Position::at(partition.log_start()));
     counts.steps_out.resize(if topic.name().is_internal() { 0 } else { spec.steps.len() }, 0);
     ProcessorTask {
@@ -164,6 +164,7 @@ pub(super) fn describe_task(
         steps_out: counts.steps_out,
         state_entries,
         state_bytes,
+        evicted_bytes,
         waiting,
     }
 }

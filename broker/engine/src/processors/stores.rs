@@ -1,4 +1,4 @@
-//! The state of a processor's window tasks, in memory. It outlives the tasks: a pause, a failure or a new document stops only the
+//! The state of a processor's window tasks. It outlives the tasks: a pause, a failure or a new document stops only the
 //! reading, and queries continue. Not here: its durable copy (`state_log`).
 
 use std::sync::Arc;
@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use levada_extension::{ModuleWork, Moment};
 use levada_model::{Offset, PartitionIndex, ProcessorName, TopicId, TopicName};
-use levada_streams::{Calls, WindowOperator};
+use levada_partition::run_blocking;
+use levada_streams::{Calls, ScratchError, WindowOperator};
 use tokio::sync::{Mutex, OwnedMappedMutexGuard, OwnedMutexGuard};
 use tokio::time::timeout;
 
@@ -64,6 +65,10 @@ pub(crate) struct WindowState {
     pub(crate) note: Note,
     /// The end of the change log when the running sweep began.
     pub(super) sweep_start: Option<Offset>,
+    /// The same for a sweep that has ended, until the log before it is deleted.
+    pub(super) swept: Option<Offset>,
+    /// Whether the operator has steps of a migration whose transaction is not committed. Only a restore reverts them.
+    pub(super) is_migrating: bool,
 }
 
 /// The windows of a task, locked.
@@ -99,6 +104,21 @@ impl Stores {
         state.is_some_and(|state| state.layout.change_log == self.shared.layout.change_log)
     }
 
+    /// Evicts groups if the processor uses too much memory. The largest task is first, even an idle one. The caller has no lock.
+    pub(super) async fn evict(&self) {
+        if self.shared.memory.excess_bytes() == 0 {
+            return;
+        }
+        let mut stores = self.all.clone();
+        stores.sort_by_cached_key(|store| store.memory_bytes.load(Ordering::Relaxed));
+        while let Some(store) = stores.pop().filter(|_| self.shared.memory.excess_bytes() > 0) {
+            if let Some(mut state) = store.lock().await.filter(|state| state.operator.scratch_failure().is_none()) {
+                // The task of this store finds a failure in its next turn.
+                drop(run_blocking(move || store.evict(&mut state)).await);
+            }
+        }
+    }
+
     /// The store that has a group.
     pub(crate) fn of_key(&self, key: &str) -> &Arc<Store> {
         &self.all[partition_of(key.as_bytes(), self.shared.layout.task_count).0 as usize]
@@ -119,6 +139,9 @@ impl Store {
         let state = timeout(LOCK_WAIT_MAX, self.lock()).await;
         let state = state.map_err(|_| ProcessorError::busy("a task of the processor is busy"))?;
         let state = state.ok_or_else(|| ProcessorError::busy(RESTORING))?;
+        if state.is_migrating {
+            return Err(ProcessorError::busy("the state of the processor is being migrated"));
+        }
         let aggregator = aggregation.load(context, state.note.aggregator()).await.map_err(ProcessorError::busy)?;
         let result = self.run(state, &aggregator, context.modules.moment(None), |state, calls| job(state, calls));
         result.await.map_err(ProcessorError::busy)
@@ -151,16 +174,42 @@ impl Store {
         bytes
     }
 
+    /// Notes that the windows were dropped.
+    pub(super) fn release_memory(&self) {
+        self.shared.memory.replace(self.memory_bytes.swap(0, Ordering::Relaxed), 0);
+    }
+
+    /// Evicts groups of this task if the processor uses too much memory. Blocks.
+    pub(super) fn evict(&self, state: &mut WindowState) -> Result<(), ScratchError> {
+        self.count_memory(state);
+        let result = match self.shared.memory.excess_bytes() {
+            0 => return Ok(()),
+            bytes => state.operator.evict(usize::try_from(bytes).unwrap_or(usize::MAX)),
+        };
+        self.report_size(state, &mut self.progress.lock());
+        result
+    }
+
     /// Reports windows that have no uncommitted changes.
     pub(super) fn report(&self, state: &WindowState, report: &mut Report) {
         report.position = Some(state.position());
         report.has_backlog = state.operator.has_backlog();
         report.state_entries = state.operator.part_count() as u64;
+        self.report_size(state, report);
+    }
+
+    fn report_size(&self, state: &WindowState, report: &mut Report) {
+        report.evicted_bytes = state.operator.evicted_bytes() as u64;
         report.state_bytes = self.count_memory(state);
     }
 }
 
 impl WindowState {
+    /// Fails if the scratch file has failed. The task must then start again, with a restore.
+    pub(super) fn check_scratch(&self) -> Result<(), ScratchError> {
+        self.operator.scratch_failure().cloned().map_or(Ok(()), Err)
+    }
+
     /// The committed position, if there are no uncommitted changes.
     pub(super) fn position(&self) -> Position {
         Position { next: self.note.position(), stream_time: self.operator.stream_time() }

@@ -36,12 +36,11 @@ impl Processors {
             return Ok(());
         };
         let (stores, aggregation) = self.stores(name).await?;
-        let no_room = (!stores.shared.memory.fits_twice()).then(|| self.memory.describe());
         for store in &stores.all {
-            let (version, config, no_room) = (version.clone(), config.to_owned(), no_room.clone());
+            let (version, config) = (version.clone(), config.to_owned());
             let tested = store.read(&self.context, &aggregation, move |state, old| {
                 let new = version.aggregator(&config)?;
-                find_obstacle(&state.operator, old, Calls { aggregator: &*new, ..old }, no_room)
+                find_obstacle(&state.operator, old, Calls { aggregator: &*new, ..old })
             });
             let reason = match tested.await?.map_err(ProcessError::from) {
                 Ok(None) => continue,
@@ -81,18 +80,9 @@ impl Aggregations for Processors {
 }
 
 /// Why the new aggregator cannot continue with the windows of a task, if there is a reason.
-fn find_obstacle(
-    operator: &WindowOperator,
-    old: Calls<'_>,
-    new: Calls<'_>,
-    no_room: Option<String>,
-) -> Result<Option<String>, ModuleCallError> {
+fn find_obstacle(operator: &WindowOperator, old: Calls<'_>, new: Calls<'_>) -> Result<Option<String>, ModuleCallError> {
     if operator.needs_merge() && !supports_merge(new.aggregator, new.moment)? {
         return Ok(Some("its windows need a module that implements merge".to_owned()));
-    }
-    let migrates = operator.state_version().is_some_and(|version| version != new.aggregator.state_version());
-    if let Some(memory) = no_room.filter(|_| migrates) {
-        return Ok(Some(format!("a migration needs the memory of the state twice, and {memory}")));
     }
     operator.test_migration(new, old.aggregator).map(|()| None)
 }

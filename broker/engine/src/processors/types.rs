@@ -104,6 +104,8 @@ pub struct ProcessorTask {
     pub state_entries: u64,
     /// The memory of its state.
     pub state_bytes: u64,
+    /// The memory that the rest of its state would need, which is in a scratch file.
+    pub evicted_bytes: u64,
     /// Why it waits, if it cannot continue now.
     pub waiting: Option<ProcessorWaiting>,
 }

@@ -28,6 +28,8 @@ use crate::metadata::Then;
 
 /// The longest time between two looks at the clock while a task may be idle. The clock can be set at any time.
 const IDLE_CHECK_MS_MAX: i64 = 1_000;
+/// The longest time until an idle task notices that its scratch file has failed in a query.
+const SCRATCH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The work of a window task.
 pub(super) struct WindowTask {
@@ -71,7 +73,13 @@ impl Work for WindowTask {
     }
 
     async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
-        let has_backlog = self.state().await.operator.has_backlog();
+        if self.store.shared.memory.is_exceeded() {
+            evict(task).await;
+        }
+        let state = self.state().await;
+        state.check_scratch()?;
+        let has_backlog = state.operator.has_backlog();
+        drop(state);
         let turn = if has_backlog || task.sources[0].has_news() {
             self.process(task, processors, has_backlog).await?
         } else {
@@ -83,12 +91,27 @@ impl Work for WindowTask {
         if state.operator.has_changes() {
             task.note_change();
         }
-        let is_much = state.operator.uncommitted_bytes() as u64 > limits::PROCESSOR_UNCOMMITTED_BYTES_MAX;
-        Ok(if is_much && matches!(turn, Turn::Done) { Turn::Commit } else { turn })
+        // Only committed groups can be evicted.
+        let is_much = state.operator.uncommitted_bytes() as u64 > limits::PROCESSOR_UNCOMMITTED_BYTES_MAX
+            || self.store.shared.memory.is_exceeded();
+        Ok(match turn {
+            Turn::Done if is_much => Turn::Commit,
+            // Another task may evict groups of this one meanwhile.
+            Turn::Nothing(None) if state.operator.part_count() > 0 => Turn::Nothing(Some(SCRATCH_CHECK_INTERVAL)),
+            turn => turn,
+        })
     }
 
     async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         self.store.commit(task, processors, &self.modules).await?;
+        evict(task).await;
+        if processors.memory.is_low() {
+            let mut state = self.state().await;
+            state.operator.forget_closed();
+            if state.operator.has_changes() {
+                task.note_change();
+            }
+        }
         self.delete_read_records(&task.sources[0], processors).await;
         Ok(())
     }
@@ -112,7 +135,7 @@ impl WindowTask {
         Self { store, aggregation, digest, modules, batch: None, quiet_at: None, failed_windows, attempts: 0 }
     }
 
-    /// If another version of the module made the accumulators, converts all of them in one commit.
+    /// If another version of the module made the accumulators, converts all of them in one transaction.
     async fn take_over(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         let (Some(module), Some(digest)) = (self.aggregation.module(), self.digest) else { return Ok(()) };
         let is_first = self.modules.is_empty();
@@ -121,14 +144,26 @@ impl WindowTask {
             return Ok(());
         }
         let moment = processors.context.modules.moment(None);
-        let migrated = self.run(processors, moment, |state, calls| state.operator.migrate(calls)).await?;
-        migrated.map_err(|error| match ProcessError::from(error) {
-            ProcessError::Unavailable(error) => Halt::Backoff(error.to_string()),
-            ProcessError::Record(error) => Halt::failed(format!(
-                "module {module} cannot migrate the state: {error}; use its earlier version, or reset the processor"
-            )),
-        })?;
+        let step_bytes = (processors.memory.limit_bytes / 16).min(limits::WINDOW_PLAN_BYTES_MAX as u64);
+        let (mut cursor, step_bytes) = (0, usize::try_from(step_bytes).expect("it is small"));
+        loop {
+            let migrated = self
+                .run(processors, moment, move |state, calls| state.operator.migrate(calls, cursor, step_bytes))
+                .await?;
+            let next = migrated.map_err(|error| match ProcessError::from(error) {
+                ProcessError::Unavailable(error) => Halt::Backoff(error.to_string()),
+                ProcessError::Record(error) => Halt::failed(format!(
+                    "module {module} cannot migrate the state: {error}; use its earlier version, or reset the processor"
+                )),
+            })?;
+            let Some(next) = next else { break };
+            self.store.write_migration_step(task, processors).await?;
+            evict(task).await;
+            self.state().await.check_scratch()?;
+            cursor = next;
+        }
         self.store.commit(task, processors, &self.modules).await?;
+        evict(task).await;
         task.plan.log(LogLevel::Info, &format!("task {} continues with {digest} of module {module}", self.store.index));
         Ok(())
     }
@@ -285,5 +320,13 @@ impl WindowTask {
     ) -> Result<R, Halt> {
         let aggregator = self.aggregation.load(&processors.context, self.digest).await.map_err(Halt::Backoff)?;
         self.store.run(self.state().await, &aggregator, moment, job).await.map_err(Halt::Backoff)
+    }
+}
+
+/// Evicts groups of the task's processor, if it uses too much memory.
+async fn evict(task: &Task) {
+    let stores = task.plan.control.stores.borrow().clone();
+    if let Some(stores) = stores {
+        stores.evict().await;
     }
 }

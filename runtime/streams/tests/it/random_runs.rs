@@ -1,4 +1,4 @@
-//! Random records, batches, commits, aborts and kills. The committed rows and the state must always be those of the model.
+//! Random records, batches, commits, aborts, kills and evictions. The committed rows and the state must always be those of the model.
 
 use levada_streams::{Emit, ProcessError, Recomputation, StateQuery, WindowOptions, Windows};
 use proptest::collection::vec;
@@ -21,6 +21,16 @@ enum Then {
     LoseAnswer,
 }
 
+/// What happens with the scratch file around a batch.
+#[derive(Clone, Copy, Debug, Default)]
+struct Eviction {
+    bytes_before: usize,
+    /// Whether the file fails in a first attempt.
+    fails: bool,
+    /// Also after each commit of a restore.
+    bytes_after: usize,
+}
+
 /// What a task has done.
 #[derive(Clone, Default)]
 struct Done {
@@ -37,14 +47,21 @@ proptest! {
     fn batches_of_any_size_give_the_rows_of_the_model(
         options in options(), merges: bool, events in events(), size in 1..100_usize,
     ) {
-        check_run(options, merges, &events, &vec![(size, Then::Continue); events.len()]);
+        check_run(options, merges, &events, &vec![(size, Then::Continue); events.len()], &[]);
     }
 
     #[test]
     fn aborts_kills_and_sweeps_change_no_row_and_no_state(
         options in options(), merges: bool, events in events(), script in script(),
     ) {
-        check_run(options, merges, &events, &script);
+        check_run(options, merges, &events, &script, &[]);
+    }
+
+    #[test]
+    fn evictions_and_a_failing_scratch_file_change_no_row_and_no_state(
+        options in options(), merges: bool, events in events(), script in script(), evictions in evictions(),
+    ) {
+        check_run(options, merges, &events, &script, &evictions);
     }
 
     #[test]
@@ -93,13 +110,33 @@ fn script() -> impl Strategy<Value = Vec<(usize, Then)>> {
     vec((0..5_usize, select(then.collect::<Vec<_>>())), 0..80)
 }
 
-fn check_run(options: WindowOptions, merges: bool, events: &[Event], script: &[(usize, Then)]) -> Task {
+fn evictions() -> impl Strategy<Value = Vec<Eviction>> {
+    let bytes = select(&[0, 1, 400, usize::MAX, usize::MAX][..]);
+    let all = (bytes.clone(), any::<bool>(), bytes);
+    vec(all.prop_map(|(bytes_before, fails, bytes_after)| Eviction { bytes_before, fails, bytes_after }), 80)
+}
+
+fn check_run(
+    options: WindowOptions,
+    merges: bool,
+    events: &[Event],
+    script: &[(usize, Then)],
+    evictions: &[Eviction],
+) -> Task {
     let (mut task, mut done, mut committed) = (Task::with(options, merges), Done::default(), Done::default());
     let mut state = Vec::new();
-    for (size, then) in script {
+    for (index, (size, then)) in script.iter().enumerate() {
         task.operator.set_log_slack(0);
         let before = done.clone();
-        process(&mut task, &events[..events.len().min(done.position + size)], &mut done);
+        let (eviction, batch) =
+            (evictions.get(index).copied().unwrap_or_default(), &events[..events.len().min(done.position + size)]);
+        task.evict(eviction.bytes_before);
+        if eviction.fails {
+            attempt_without_scratch(&mut task, batch, done.position);
+        }
+        process(&mut task, batch, &mut done);
+        task.evict(eviction.bytes_after);
+        task.restore_evicts_bytes = eviction.bytes_after;
         assert_eq!(task.search(&Concat(1), all()), state, "a query reads the last commit");
         match then {
             Then::Continue => continue,
@@ -127,8 +164,19 @@ fn check_run(options: WindowOptions, merges: bool, events: &[Event], script: &[(
     while done.position < events.len() || task.operator.has_backlog() {
         process(&mut task, events, &mut done);
     }
-    check_end(&mut task, &done, &Model::run(options, merges, events));
+    check_end(&mut task, &done, &Model::run(options, merges, events), !evictions.is_empty());
     task
+}
+
+/// Calls that may fail, and must leave the state as it is.
+fn attempt_without_scratch(task: &mut Task, events: &[Event], position: usize) {
+    task.scratch.lock().fails = true;
+    drop(task.operator.evict(usize::MAX));
+    drop(task.operator.changes(b""));
+    if task.operator.process(calls(&Concat(1)), &keyed(events)[position..]).is_ok() {
+        task.operator.undo();
+    }
+    task.scratch.lock().fails = false;
 }
 
 fn process(task: &mut Task, events: &[Event], done: &mut Done) {
@@ -143,13 +191,15 @@ fn process(task: &mut Task, events: &[Event], done: &mut Done) {
     }
 }
 
-fn check_end(task: &mut Task, done: &Done, model: &Model) {
+fn check_end(task: &mut Task, done: &Done, model: &Model, evicts: bool) {
     assert_eq!(done.rows, model.rows);
     assert_eq!(done.late, model.late);
     task.commit(b"");
-    let before = (task.operator.memory_bytes(), task.search(&Concat(1), all()));
+    task.restore_evicts_bytes = if evicts { usize::MAX } else { 0 };
+    task.evict(task.restore_evicts_bytes);
+    let before = (task.operator.memory_bytes(), task.operator.part_count(), task.search(&Concat(1), all()));
     task.restart().expect("a valid log");
-    assert_eq!((task.operator.memory_bytes(), task.search(&Concat(1), all())), before);
+    assert_eq!((task.operator.memory_bytes(), task.operator.part_count(), task.search(&Concat(1), all())), before);
     assert_eq!(task.state(StateQuery { open: Some(true), ..all() }), model.state(true));
     let closed = model.state(false);
     for entry in task.state(StateQuery { open: Some(false), ..all() }) {
@@ -162,7 +212,7 @@ fn check_recomputation(mut options: WindowOptions, merges: bool, events: &[Event
         // A session can grow back over the time of a record that was late.
         options.grace_ms = 200;
     }
-    let task = check_run(options, merges, events, &[]);
+    let task = check_run(options, merges, events, &[], &[]);
     for entry in task.search(&Concat(1), all()) {
         let (range, mut records) = (entry.offsets.clone().expect("offsets"), keyed(events));
         records.retain(|record| range.contains(&record.offset));

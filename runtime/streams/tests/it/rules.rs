@@ -140,10 +140,10 @@ fn a_migration_changes_all_accumulators_or_none() {
     let mut task = Task::new(TUMBLING, Emit::Changes);
     task.process(&Concat(1), &keyed(&many_keys(2_500)));
     assert_eq!(task.operator.test_migration(calls(&Concat(2)), &Concat(1)), Ok(()));
-    assert_eq!(task.operator.migrate(calls(&Concat(2))), Ok(()));
+    assert_eq!(task.operator.migrate(calls(&Concat(2)), 0, usize::MAX), Ok(None));
     task.rows("z@1=migrate");
     assert!(task.operator.test_migration(calls(&Concat(3)), &Concat(2)).is_err());
-    assert!(task.operator.migrate(calls(&Concat(3))).is_err());
+    assert!(task.operator.migrate(calls(&Concat(3)), 0, usize::MAX).is_err());
     task.commit(b"");
     task.restart().expect("a valid log");
     assert_eq!(task.operator.state_version(), Some(2));

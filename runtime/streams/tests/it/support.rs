@@ -1,13 +1,14 @@
 //! Shared by the tests: an aggregator that shows its records, and a task with its change log.
 
-use std::sync::LazyLock;
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use levada_extension::{Aggregator, CallBatch, Group, Groups, ModuleCallError, Moment};
 use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 use levada_streams::{
-    Calls, Changes, CommitReader, Emit, KeyedRecord, Outcome, RestoreError, Row, Search, StateEntry, StateQuery,
-    WindowOperator, WindowOptions, Windows,
+    Calls, Changes, CommitReader, Emit, KeyedRecord, Outcome, RestoreError, Row, Scratch, ScratchError, Search,
+    StateEntry, StateQuery, WindowOperator, WindowOptions, Windows,
 };
 
 pub(crate) const TUMBLING: Windows = Windows::Hopping { size_ms: 10, advance_ms: 10 };
@@ -27,9 +28,47 @@ pub(crate) type Event = (String, i64, Option<String>);
 pub(crate) struct Task {
     pub(crate) operator: WindowOperator,
     pub(crate) log: Vec<Bytes>,
+    pub(crate) scratch: TestScratch,
+    /// What a restore evicts after each commit.
+    pub(crate) restore_evicts_bytes: usize,
     options: WindowOptions,
     merges: bool,
     sweep_from: usize,
+}
+
+/// A scratch file that a test can read and change.
+#[derive(Clone, Default)]
+pub(crate) struct TestScratch(Arc<Mutex<ScratchContent>>);
+
+#[derive(Default)]
+pub(crate) struct ScratchContent {
+    pub(crate) values: BTreeMap<u64, Vec<u8>>,
+    /// The number of values in each read.
+    pub(crate) reads: Vec<usize>,
+    pub(crate) fails: bool,
+}
+
+impl TestScratch {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, ScratchContent> {
+        self.0.lock().expect("no panic")
+    }
+
+    fn working(&self) -> Result<MutexGuard<'_, ScratchContent>, ScratchError> {
+        Some(self.lock()).filter(|content| !content.fails).ok_or_else(|| ScratchError("planted".to_owned()))
+    }
+}
+
+impl Scratch for TestScratch {
+    fn write(&mut self, values: &[(u64, Vec<u8>)]) -> Result<(), ScratchError> {
+        self.working()?.values.extend(values.iter().cloned());
+        Ok(())
+    }
+
+    fn read(&self, numbers: &[u64]) -> Result<Vec<Vec<u8>>, ScratchError> {
+        let mut content = self.working()?;
+        content.reads.push(numbers.len());
+        Ok(numbers.iter().map(|number| content.values[number].clone()).collect())
+    }
 }
 
 impl Aggregator for Concat {
@@ -75,7 +114,13 @@ impl Task {
     }
 
     pub(crate) fn with(options: WindowOptions, merges: bool) -> Self {
-        Self { operator: WindowOperator::new(options, merges), log: Vec::new(), options, merges, sweep_from: 0 }
+        let (mut operator, scratch) = (WindowOperator::new(options, merges), TestScratch::default());
+        operator.set_scratch(Box::new(scratch.clone()));
+        Self { operator, log: Vec::new(), scratch, restore_evicts_bytes: 0, options, merges, sweep_from: 0 }
+    }
+
+    pub(crate) fn evict(&mut self, bytes: usize) {
+        self.operator.evict(bytes).expect("an eviction");
     }
 
     /// Processes all records and the backlog.
@@ -99,7 +144,7 @@ impl Task {
 
     /// Appends the changes to the log. The operator does not get the outcome.
     pub(crate) fn write(&mut self, note: &[u8]) -> Changes {
-        let changes = self.operator.changes(note);
+        let changes = self.operator.changes(note).expect("changes");
         if changes.begins_sweep {
             self.sweep_from = self.log.len();
         }
@@ -117,11 +162,12 @@ impl Task {
 
     /// Restores a new operator, and returns the last note.
     pub(crate) fn restart(&mut self) -> Result<Bytes, RestoreError> {
-        self.operator = WindowOperator::new(self.options, self.merges);
+        Self { operator: self.operator, scratch: self.scratch, .. } = Self::with(self.options, self.merges);
         let (mut reader, mut note) = (CommitReader::default(), Bytes::new());
         for block in &self.log {
             if let Some(commit) = reader.push(block.clone())? {
                 self.operator.restore(&commit)?;
+                self.operator.evict(self.restore_evicts_bytes)?;
                 note = commit.note;
             }
         }

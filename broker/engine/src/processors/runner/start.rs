@@ -133,6 +133,7 @@ impl Runner {
             restores.spawn(async move { store.restore(&processors, &aggregation).await });
         }
         restores.join_all().await.into_iter().collect::<Result<(), _>>()?;
+        stores.evict().await;
         self.control.stores.send_replace(Some(stores.clone()));
         Ok(stores.clone())
     }

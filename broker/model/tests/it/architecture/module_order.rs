@@ -52,7 +52,19 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "runtime/streams/src",
         parent: &[],
-        modules: &["types", "text", "calls", "plan", "store", "state", "planner", "change_log", "operator", "query"],
+        modules: &[
+            "types",
+            "text",
+            "calls",
+            "plan",
+            "scratch",
+            "store",
+            "state",
+            "planner",
+            "change_log",
+            "operator",
+            "query",
+        ],
     },
     Order {
         folder: "broker/server/src",
@@ -74,7 +86,18 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/server/src/routes",
         parent: &["routes"],
-        modules: &["read", "produce", "groups", "topics", "log_stream", "modules", "processors", "transactions", "cluster", "ws"],
+        modules: &[
+            "read",
+            "produce",
+            "groups",
+            "topics",
+            "log_stream",
+            "modules",
+            "processors",
+            "transactions",
+            "cluster",
+            "ws",
+        ],
     },
 ];
 

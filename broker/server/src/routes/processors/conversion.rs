@@ -54,6 +54,7 @@ pub(super) fn task(task: levada_engine::ProcessorTask) -> ProcessorTask {
         steps_out: task.steps_out,
         state_entries: task.state_entries,
         state_bytes: task.state_bytes,
+        evicted_bytes: task.evicted_bytes,
         waiting: task.waiting.map(|waiting| TaskWaiting {
             reason: waiting.reason,
             offset: waiting.offset.map(|offset| offset.0),

@@ -4,6 +4,7 @@
 
 mod crashes;
 mod errors;
+mod large_state;
 mod load;
 mod operation;
 mod regrouping;

@@ -154,7 +154,7 @@ async fn a_version_that_cannot_take_over_the_state_is_refused_and_the_old_one_co
     put(&broker, aggregating(by_module("m", sessions.clone()))).await;
     broker.process("a@1").await;
     let versions = [
-        (json!({"state_version": 2}), 1, "twice"),
+        (json!({"state_version": 2, "migrate_fails": true}), 1, "migrate"),
         (json!({"state_version": 2, "migrate_fails": true}), u64::MAX, "migrate"),
     ];
     for (document, memory_bytes, word) in versions {

@@ -1,0 +1,78 @@
+//! The bytes of a part, which are the same in the change log and in the scratch file.
+
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut, TryGetError};
+use levada_model::Offset;
+
+use super::{Bounds, Origin, Part};
+
+/// The flags of a change.
+const HAS_KEY: u8 = 1;
+const HAS_PART: u8 = 2;
+const IS_WINDOW: u8 = 4;
+const HAS_ACCUMULATOR: u8 = 8;
+
+/// The new value of a part, or its removal.
+pub(crate) struct Change<'a> {
+    /// None if it is that of the previous change.
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) bounds: Bounds,
+    pub(crate) part: Option<Part>,
+}
+
+pub(crate) fn put_change(bytes: &mut Vec<u8>, key: Option<&str>, bounds: Bounds, part: Option<&Part>) {
+    let part_flags = part.map_or(0, |part| {
+        HAS_PART | flag(IS_WINDOW, part.is_window) | flag(HAS_ACCUMULATOR, part.accumulator.is_some())
+    });
+    bytes.put_u8(flag(HAS_KEY, key.is_some()) | part_flags);
+    if let Some(key) = key {
+        put_sized(bytes, key.as_bytes());
+    }
+    bytes.put_i64_le(bounds.start);
+    bytes.put_i64_le(bounds.end);
+    if let Some(Part { origin, accumulator: Some(accumulator), .. }) = part {
+        bytes.put_i64_le(origin.newest);
+        bytes.put_u64_le(origin.first.0);
+        bytes.put_u64_le(origin.last.0);
+        bytes.put_u32_le(origin.input_version);
+        put_sized(bytes, accumulator);
+    }
+}
+
+#[inline]
+pub(crate) fn take_change<'a>(rest: &mut &'a [u8]) -> Result<Change<'a>, TryGetError> {
+    let flags = rest.try_get_u8()?;
+    let key = (flags & HAS_KEY != 0).then(|| take_sized(rest)).transpose()?;
+    let bounds = Bounds { start: rest.try_get_i64_le()?, end: rest.try_get_i64_le()? };
+    let mut part = (flags & HAS_PART != 0).then(|| Part { is_window: flags & IS_WINDOW != 0, ..Part::empty(bounds) });
+    if let Some(part) = part.as_mut().filter(|_| flags & HAS_ACCUMULATOR != 0) {
+        part.origin = Origin {
+            newest: rest.try_get_i64_le()?,
+            first: Offset(rest.try_get_u64_le()?),
+            last: Offset(rest.try_get_u64_le()?),
+            input_version: rest.try_get_u32_le()?,
+        };
+        part.accumulator = Some(Arc::from(take_sized(rest)?));
+    }
+    Ok(Change { key, bounds, part })
+}
+
+/// The changes up to the end, or up to the first malformed one.
+pub(crate) fn changes_in(mut bytes: &[u8]) -> impl Iterator<Item = Change<'_>> {
+    std::iter::from_fn(move || take_change(&mut bytes).ok())
+}
+
+pub(crate) fn flag(flag: u8, is_set: bool) -> u8 {
+    if is_set { flag } else { 0 }
+}
+
+pub(crate) fn put_sized(bytes: &mut Vec<u8>, content: &[u8]) {
+    bytes.put_u32_le(u32::try_from(content.len()).expect("keys, accumulators and notes are far below 4 GiB"));
+    bytes.extend_from_slice(content);
+}
+
+pub(crate) fn take_sized<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], TryGetError> {
+    let (requested, available) = (rest.try_get_u32_le()? as usize, rest.len());
+    rest.split_off(..requested).ok_or(TryGetError { requested, available })
+}
