@@ -53,7 +53,19 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "runtime/streams/src",
         parent: &[],
-        modules: &["types", "text", "calls", "plan", "store", "state", "planner", "change_log", "operator", "query"],
+        modules: &[
+            "types",
+            "text",
+            "calls",
+            "plan",
+            "scratch",
+            "store",
+            "state",
+            "planner",
+            "change_log",
+            "operator",
+            "query",
+        ],
     },
     Order {
         folder: "broker/kafka/src",
