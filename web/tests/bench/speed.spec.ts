@@ -68,3 +68,25 @@ test('long tasks while 5,000 records a second arrive', async ({ page, broker }) 
     `${rate} records/s reached the table; ${durations.length} tasks took over 50 ms: [${durations.join(', ')}]`,
   );
 });
+
+test.describe(() => {
+  test.use({ serve: '--demo' });
+  test('CPU time of the broker for viewers of the overview', async ({ browser, broker }) => {
+    await expect(() => broker.request('GET', '/v1/processors/energy-per-day')).toPass();
+    // With a topic of the user, the overview replaces the first-run page.
+    await broker.createTopic('orders');
+    const pages = [];
+    for (const viewers of [0, 1, 10]) {
+      while (pages.length < viewers) {
+        const page = await browser.newPage({ reducedMotion: 'reduce' });
+        await page.goto(broker.url);
+        await expect(page.getByRole('main')).toContainText('Records in');
+        pages.push(page);
+      }
+      const before = broker.readCpuMs();
+      await sleep(SECONDS * 1000);
+      console.log(`${viewers} viewers: ${(broker.readCpuMs() - before) / SECONDS} ms of CPU time a second`);
+    }
+    await Promise.all(pages.map((page) => page.close()));
+  });
+});

@@ -120,7 +120,13 @@ async function capture(page: Page, name: string, text: string) {
   const session = await page.context().newCDPSession(page);
   for (const colorScheme of ['light', 'dark'] as const) {
     await page.emulateMedia({ colorScheme });
+    // The second frame from now has the new colours.
+    await page.evaluate(async () => {
+      await new Promise(requestAnimationFrame);
+      await new Promise(requestAnimationFrame);
+    });
     const { data } = await session.send('Page.captureScreenshot', { format: 'webp', quality: 82 });
     writeFileSync(join(FOLDER, `${name}-${colorScheme}.webp`), data, 'base64');
   }
+  await session.detach();
 }

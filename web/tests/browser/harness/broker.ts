@@ -58,6 +58,12 @@ export class Broker {
     if (this.#process?.kill(signal)) await once(this.#process, 'exit');
   }
 
+  /** The CPU time of the program so far. It needs Linux, which counts in steps of 10 ms. */
+  readCpuMs(): number {
+    const fields = readFileSync(`/proc/${String(this.#process?.pid)}/stat`, 'utf8').split(' ');
+    return 10 * (Number(fields[13]) + Number(fields[14]));
+  }
+
   async remove(): Promise<void> {
     await this.stop();
     rmSync(this.#directory, { recursive: true });
