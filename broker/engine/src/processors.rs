@@ -6,7 +6,7 @@
 // From stored records to the outputs of the steps.
 mod aggregation;
 mod input;
-mod judged;
+mod outcome;
 mod pipeline;
 mod regrouped;
 mod scan;
@@ -64,7 +64,7 @@ use runner::{Definition, Runner};
 
 pub(crate) use aggregation::{Aggregation, LoadedAggregator};
 pub(crate) use input::Input;
-pub(crate) use judged::{Judged, Output, StepError};
+pub(crate) use outcome::{BatchOutcome, Output, StepError};
 pub(crate) use pipeline::{Pipeline, StepResult, Versions};
 pub(crate) use positions::resolve_position;
 pub(crate) use regrouped::partition_of;

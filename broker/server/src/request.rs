@@ -11,6 +11,8 @@ mod path;
 
 use http::{HeaderMap, header};
 
+use crate::response::LAST_EVENT_ID;
+
 pub(crate) use body::{BodyBytes, BodyStream, ModuleBytes};
 pub(crate) use input::{InputMemory, running_now};
 pub(crate) use json::JsonBody;
@@ -26,4 +28,9 @@ pub(crate) use path::{
 pub(crate) fn user_agent(headers: &HeaderMap) -> String {
     let agent = headers.get(header::USER_AGENT).map(|agent| String::from_utf8_lossy(agent.as_bytes()));
     agent.unwrap_or_default().chars().filter(|c| !c.is_control()).collect()
+}
+
+/// The header `Last-Event-ID`, unless it is empty. A value that is not ASCII gives an empty text, which is no valid id.
+pub(crate) fn last_event_id(headers: &HeaderMap) -> Option<&str> {
+    headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()).map(|id| id.to_str().unwrap_or_default())
 }

@@ -20,7 +20,7 @@ use slab::Slab;
 
 use crate::plan::{Handle, Plan};
 use end_index::EndIndex;
-use eviction::Evicted;
+use eviction::EvictedGroups;
 
 pub(crate) use encoding::{Change, changes_in, flag, put_change, put_sized, take_change, take_sized};
 pub(crate) use eviction::Copies;
@@ -80,7 +80,7 @@ pub(crate) struct Store {
     slots: HashTable<(u64, Slot)>,
     hasher: RandomState,
     by_end: EndIndex,
-    evicted: Evicted,
+    evicted: EvictedGroups,
     /// The groups that were created since the last commit.
     new_groups: Vec<Slot>,
     before_run: Vec<(Slot, Bounds, Option<Part>)>,

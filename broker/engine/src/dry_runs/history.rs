@@ -12,7 +12,9 @@ use crate::catalog::Topic;
 use crate::context::Context;
 use crate::error::{FetchError, ProcessorError};
 use crate::metadata::{AggregationSpec, StartPosition};
-use crate::processors::{Aggregation, Input, Judged, LoadedAggregator, Pipeline, StepError, StepResult, Versions};
+use crate::processors::{
+    Aggregation, BatchOutcome, Input, LoadedAggregator, Pipeline, StepError, StepResult, Versions,
+};
 use crate::read::{FetchRequest, fetch};
 
 /// The same for all calls, so that the same dry run has the same result.
@@ -87,7 +89,10 @@ impl Steps {
     }
 
     /// Takes the first records of the batches, and runs the steps. A batch that fails is processed again in parts.
-    pub(super) async fn judge_next(&self, batches: &mut VecDeque<CallBatch>) -> Result<Option<Judged>, ProcessorError> {
+    pub(super) async fn judge_next(
+        &self,
+        batches: &mut VecDeque<CallBatch>,
+    ) -> Result<Option<BatchOutcome>, ProcessorError> {
         while let Some(mut part) = batches.pop_front() {
             let StepResult { records, judged } = self.pipeline.run(&self.versions, part.clone()).await;
             if records < part.record_count()
@@ -108,7 +113,7 @@ impl Steps {
                 }
                 _ => {
                     let at = part.records().find_map(Result::ok).map_or(Offset(0), |record| record.offset);
-                    let mut judged = Judged::default();
+                    let mut judged = BatchOutcome::default();
                     judged.rejected.insert(at, rejection);
                     return Ok(Some(judged));
                 }

@@ -7,7 +7,7 @@ use levada_model::ModuleRef;
 use levada_partition::run_blocking;
 use levada_streams::{Emit, KeyedRecord, WindowOptions, Windows};
 
-use super::judged::Output;
+use super::outcome::Output;
 use crate::context::Context;
 use crate::metadata::{AggregateSpec, AggregationSpec, EmitSpec, WindowShape};
 use crate::modules::{Extension, run_on_host};

@@ -6,7 +6,7 @@ use levada_model::TransactionalId;
 
 use super::Processors;
 use super::halt::Halt;
-use super::judged::{Output, Rejection};
+use super::outcome::{Output, Rejection};
 use super::positions::Position;
 use super::session::{CommitSession, Stored, portion_len};
 use super::source::Batch;

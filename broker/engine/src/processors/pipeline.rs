@@ -15,7 +15,7 @@ use levada_extension::{
 use levada_model::ModuleRef;
 use levada_partition::{CpuWork, run_cpu_work};
 
-use super::judged::{Judged, Output, Rejection, StepError};
+use super::outcome::{BatchOutcome, Output, Rejection, StepError};
 use super::scan::Scan;
 use crate::metadata::{AggregationSpec, FieldSource, ProcessorSpec, ProcessorStep};
 use crate::modules::{Extension, Modules, TimeSlice, judge, run_on_host};
@@ -46,7 +46,7 @@ pub(crate) struct Versions(Vec<Arc<dyn ModuleVersion>>);
 pub(crate) struct StepResult {
     /// The number of these records.
     pub(crate) records: usize,
-    pub(crate) judged: Result<Judged, StepError>,
+    pub(crate) judged: Result<BatchOutcome, StepError>,
 }
 
 impl Pipeline {
@@ -123,7 +123,7 @@ impl Pipeline {
     fn judge_slice(&self, versions: &Versions, batch: CallBatch) -> StepResult {
         let cpu = || versions.0.first().map_or(Duration::ZERO, |version| version.thread_cpu());
         let (all, mut slice) = (batch.record_count(), TimeSlice::new(&cpu, batch));
-        let (mut done, mut records) = (Judged::new(self.step_count), 0);
+        let (mut done, mut records) = (BatchOutcome::new(self.step_count), 0);
         loop {
             let (part_records, judged) = match slice.next() {
                 Ok(Some(part)) => (part.record_count(), self.judge(versions, part)),
@@ -142,8 +142,8 @@ impl Pipeline {
         }
     }
 
-    fn judge(&self, versions: &Versions, mut batch: CallBatch) -> Result<Judged, StepError> {
-        let (mut versions, mut judged) = (versions.0.iter(), Judged::new(self.step_count));
+    fn judge(&self, versions: &Versions, mut batch: CallBatch) -> Result<BatchOutcome, StepError> {
+        let (mut versions, mut judged) = (versions.0.iter(), BatchOutcome::new(self.step_count));
         // None: the batch is unchanged.
         let mut outputs: Option<Vec<Output>> = None;
         for stage in &self.stages {
@@ -177,7 +177,7 @@ impl ModuleStep {
         &self,
         version: &dyn ModuleVersion,
         batch: &CallBatch,
-        judged: &mut Judged,
+        judged: &mut BatchOutcome,
     ) -> Result<Option<Vec<Output>>, StepError> {
         let transform = self.extension.create(version);
         let transform = transform.map_err(|error| StepError::Busy(format!("{}: {error}", self.extension.module())))?;
@@ -192,7 +192,7 @@ impl ModuleStep {
         &self,
         batch: &CallBatch,
         verdicts: Vec<Verdict>,
-        judged: &mut Judged,
+        judged: &mut BatchOutcome,
     ) -> Result<Option<Vec<Output>>, ModuleCallError> {
         if verdicts.iter().all(|verdict| *verdict == Verdict::Pass) {
             judged.passed[self.index].extend(batch.records().flatten().map(|record| record.offset));

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::Processors;
 use super::halt::Halt;
-use super::judged::Output;
+use super::outcome::Output;
 use super::positions::{Position, regroup_task_id};
 use super::regrouped::{partition_of, wrap};
 use super::session::CommitSession;

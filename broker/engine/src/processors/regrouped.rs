@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes};
 use levada_extension::murmur2;
 use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, TopicName};
 
-use super::judged::Output;
+use super::outcome::Output;
 use crate::dead_letters::RecordLocation;
 
 /// The name of the last header.

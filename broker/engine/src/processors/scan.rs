@@ -9,7 +9,7 @@ use levada_extension::{CallBatch, CallRecord, JsonFilter, JsonMap, JsonPointerEr
 use levada_model::{JsonTest, Timestamp, limits};
 use levada_streams::{TIME_MS_MAX, group_key};
 
-use super::judged::{InputRecord, Judged, Output, Rejection, StepError};
+use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
 use super::regrouped;
 use crate::metadata::{AggregationSpec, KeyPointers};
 
@@ -93,7 +93,7 @@ impl Scan {
     }
 
     /// The outputs for a batch; none if they are the batch itself. Everything else goes to `judged`.
-    pub(super) fn run(&self, batch: &CallBatch, judged: &mut Judged) -> Result<Option<Vec<Output>>, StepError> {
+    pub(super) fn run(&self, batch: &CallBatch, judged: &mut BatchOutcome) -> Result<Option<Vec<Output>>, StepError> {
         let is_empty = self.is_empty();
         let mut outputs = Vec::with_capacity(if is_empty { 0 } else { batch.record_count() });
         let (mut found, mut bytes) = (Vec::new(), 0);
@@ -132,7 +132,7 @@ impl Scan {
         record: &CallRecord<'_>,
         time: Timestamp,
         found: &[Option<&str>],
-        judged: &mut Judged,
+        judged: &mut BatchOutcome,
     ) -> Result<Option<Output>, MalformedRecord> {
         let mut key = None;
         for (index, step) in &self.steps {
@@ -159,7 +159,7 @@ impl Scan {
         Ok(self.finish(output, found, judged))
     }
 
-    fn finish(&self, mut output: Output, found: &[Option<&str>], judged: &mut Judged) -> Option<Output> {
+    fn finish(&self, mut output: Output, found: &[Option<&str>], judged: &mut BatchOutcome) -> Option<Output> {
         let group = match &self.end {
             End::Pass => return Some(output),
             End::Map(step, map) => return apply_map(*step, map, output, judged),
@@ -186,7 +186,7 @@ impl Scan {
 }
 
 /// Changes the value. A tombstone stays one.
-fn apply_map(step: usize, map: &JsonMap, mut output: Output, judged: &mut Judged) -> Option<Output> {
+fn apply_map(step: usize, map: &JsonMap, mut output: Output, judged: &mut BatchOutcome) -> Option<Output> {
     if let Some(value) = &mut output.record.value {
         match map.apply(value, limits::MODULE_OUTPUT_BYTES_MAX) {
             Ok(mapped) => *value = mapped.into(),

@@ -14,7 +14,7 @@ use levada_partition::{CpuWork, NewAppend, Partition, PendingAppend, run_cpu_wor
 
 use super::Processors;
 use super::halt::Halt;
-use super::judged::Rejection;
+use super::outcome::Rejection;
 use crate::catalog::Topic;
 use crate::error::{ProduceError, RecordFault};
 use crate::metadata::Guarantee;
@@ -48,11 +48,11 @@ pub(super) struct CommitSession {
     transaction: Option<TransactionHandle>,
     /// Whether outputs and dead letters are in the transaction. Records of internal topics always are.
     has_outputs: bool,
-    pending: Vec<Pending>,
+    pending: Vec<PendingWrite>,
     pending_bytes: usize,
 }
 
-enum Pending {
+enum PendingWrite {
     Outputs(Accepted),
     Internal(PendingAppend),
 }
@@ -129,7 +129,7 @@ impl CommitSession {
             accepted => accepted?,
         };
         let queued = topic.state().partitions().map(|partition| partition.waiting_appends()).max();
-        self.add_pending(Pending::Outputs(accepted), bytes, queued.unwrap_or(0)).await?;
+        self.add_pending(PendingWrite::Outputs(accepted), bytes, queued.unwrap_or(0)).await?;
         Ok(Stored::All)
     }
 
@@ -156,7 +156,7 @@ impl CommitSession {
             });
             let (batches, check) = (vec![batch.await], SequenceCheck::Assigned);
             let append = partition.push(NewAppend { batches, check, expected_offset: None, keyless })?;
-            self.add_pending(Pending::Internal(append), bytes, partition.waiting_appends()).await?;
+            self.add_pending(PendingWrite::Internal(append), bytes, partition.waiting_appends()).await?;
         }
         Ok(())
     }
@@ -206,7 +206,7 @@ impl CommitSession {
         Ok(self.transaction)
     }
 
-    async fn add_pending(&mut self, append: Pending, bytes: usize, queued: usize) -> Result<(), Halt> {
+    async fn add_pending(&mut self, append: PendingWrite, bytes: usize, queued: usize) -> Result<(), Halt> {
         self.pending.push(append);
         self.pending_bytes += bytes;
         let is_much = self.pending_bytes > PENDING_BYTES_MAX || self.pending.len() > PENDING_APPENDS_MAX;
@@ -218,8 +218,8 @@ impl CommitSession {
         self.pending_bytes = 0;
         for pending in std::mem::take(&mut self.pending) {
             match pending {
-                Pending::Internal(append) => _ = append.result().await?,
-                Pending::Outputs(accepted) => {
+                PendingWrite::Internal(append) => _ = append.result().await?,
+                PendingWrite::Outputs(accepted) => {
                     if let Some(error) = accepted.produced().await.records.into_iter().find_map(Result::err) {
                         return Err((&*error).into());
                     }

@@ -10,7 +10,7 @@ use levada_partition::{Isolation, Partition};
 use super::bisection::Bisection;
 use super::halt::Halt;
 use super::input::Input;
-use super::judged::{Judged, Output};
+use super::outcome::{BatchOutcome, Output};
 use super::pipeline::Versions;
 use super::positions::Position;
 use super::progress::{Counts, Progress, Report};
@@ -38,7 +38,7 @@ pub(super) struct Batch {
     pub(super) source: usize,
     pub(super) input: Input,
     /// Without the outputs.
-    pub(super) judged: Judged,
+    pub(super) judged: BatchOutcome,
     pub(super) outputs: Arc<Vec<Output>>,
     pub(super) versions: Arc<Versions>,
 }

@@ -1,7 +1,7 @@
 //! What all tasks of processors do: take turns and commit, until they are stopped or cannot continue. Not here: what a turn does
 //! (`forward_task`, `regroup_task`, `window_task`).
 //!
-//! If no record is the cause (the host has no room, a module cannot be loaded, the disk is full), a task waits and reports the
+//! If no record is the cause (the host is busy, a module cannot be loaded, the disk is full), a task waits and reports the
 //! reason. While it waits, it keeps no engine alive.
 
 use std::sync::{Arc, Weak};
@@ -93,9 +93,9 @@ pub(super) struct Task {
     /// When the work must be committed; none without any.
     due: Option<Instant>,
     /// The end of the pause after the last commit.
-    rested_at: Instant,
+    pause_end: Instant,
     /// Whether a commit that is due waits for the end of the pause.
-    is_resting: bool,
+    is_commit_delayed: bool,
 }
 
 impl Task {
@@ -106,8 +106,8 @@ impl Task {
             sources,
             session: CommitSession::default(),
             due: None,
-            rested_at: Instant::now(),
-            is_resting: false,
+            pause_end: Instant::now(),
+            is_commit_delayed: false,
         }
     }
 
@@ -236,8 +236,8 @@ impl Task {
                     (Instant::now(), limits::PROCESSOR_COMMITS_AT_ONCE_MAX - processors.commits.available_permits());
                 let is_due = self.due.is_some_and(|due| due <= now);
                 let is_quiet = matches!(turn, Turn::Nothing(_)) && running < FEW_COMMITS;
-                self.is_resting = is_due && now < self.rested_at && !is_quiet;
-                matches!(turn, Turn::Commit) || (is_due && !self.is_resting)
+                self.is_commit_delayed = is_due && now < self.pause_end && !is_quiet;
+                matches!(turn, Turn::Commit) || (is_due && !self.is_commit_delayed)
             }
             // Before a long wait, so that readers get what is done.
             Ok(Turn::Retry(..)) | Err(Halt::Backoff(_) | Halt::Failed(_) | Halt::Finished | Halt::Regroup) => {
@@ -266,12 +266,12 @@ impl Task {
         })?;
         let duration = began.elapsed();
         processors.context.counters.processor_commits.observe(duration);
-        self.rested_at = began + (duration * COMMIT_PAUSE_FACTOR).min(COMMIT_PAUSE_MAX);
+        self.pause_end = began + (duration * COMMIT_PAUSE_FACTOR).min(COMMIT_PAUSE_MAX);
         Ok(())
     }
 
     fn next_commit(&self) -> Option<Instant> {
-        self.due.map(|due| if self.is_resting { self.rested_at } else { due })
+        self.due.map(|due| if self.is_commit_delayed { self.pause_end } else { due })
     }
 
     fn is_whole(&self) -> bool {

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 use super::Processors;
 use super::halt::Halt;
 use super::input::Input;
-use super::judged::{InputRecord, Judged, Rejection, StepError};
+use super::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
 use super::pipeline::StepResult;
 use super::session::Stored;
 use super::source::Batch;
@@ -56,7 +56,7 @@ impl Task {
         let Some(mut input) = self.read(context, source).await? else { return Ok(Break(Turn::Done)) };
         let versions = self.pipeline.versions(&context.modules).await.map_err(Halt::Backoff)?;
         let judged = if input.batch.sections.is_empty() {
-            Ok(Judged::default())
+            Ok(BatchOutcome::default())
         } else {
             let StepResult { records, judged } = tokio::select! {
                 biased;
@@ -67,7 +67,7 @@ impl Task {
             input.keep_first(records);
             judged
         };
-        let mut batch = Batch { source, input, judged: Judged::default(), outputs: Arc::default(), versions };
+        let mut batch = Batch { source, input, judged: BatchOutcome::default(), outputs: Arc::default(), versions };
         match judged {
             Ok(mut judged) => {
                 if let (Then::Pause, Some(stop)) = (&self.plan.spec.on_error.then, judged.rejected.keys().next()) {

@@ -10,7 +10,7 @@ use levada_streams::{Calls, LateRecord, Outcome, Row, sink_records};
 use super::Processors;
 use super::aggregation::Aggregation;
 use super::halt::Halt;
-use super::judged::{Output, Rejection};
+use super::outcome::{Output, Rejection};
 use super::regrouped::partition_of;
 use super::session::{Stored, portion_len};
 use super::task::{Plan, Task};

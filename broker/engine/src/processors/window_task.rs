@@ -13,7 +13,7 @@ use levada_streams::{Calls, ProcessError};
 use super::Processors;
 use super::aggregation::Aggregation;
 use super::halt::Halt;
-use super::judged::{Output, Rejection};
+use super::outcome::{Output, Rejection};
 use super::positions::window_task_id;
 use super::regrouped::partition_of;
 use super::session::CommitSession;
@@ -26,7 +26,7 @@ use super::types::ProcessorWaiting;
 use super::window_output::{FailedWindows, WindowOutput, describe_window};
 use crate::metadata::Then;
 
-/// The longest time between two looks at the clock while a task may be idle. The clock can be set at any time.
+/// The longest time between two reads of the clock while a task may be idle. The clock can be set at any time.
 const IDLE_CHECK_MS_MAX: i64 = 1_000;
 /// The longest time until an idle task notices that its scratch file has failed in a query.
 const SCRATCH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ pub(super) struct WindowTask {
 }
 
 /// The result of one call of the operator.
-enum Folded {
+enum FoldOutcome {
     /// So many outputs are in the windows, and their rows are stored.
     Outputs(usize),
     /// The first record fails.
@@ -180,9 +180,9 @@ impl WindowTask {
             let folded = self.fold(task, processors, moment, Arc::default(), 0).await?;
             task.sources[0].is_whole = true;
             return match folded {
-                Folded::Outputs(_) => Ok(Turn::Done),
-                Folded::Retry(waiting) => Ok(Turn::Retry(0, waiting)),
-                Folded::RecordFailed(rejection) => Err(Halt::failed(rejection.reason)),
+                FoldOutcome::Outputs(_) => Ok(Turn::Done),
+                FoldOutcome::Retry(waiting) => Ok(Turn::Retry(0, waiting)),
+                FoldOutcome::RecordFailed(rejection) => Err(Halt::failed(rejection.reason)),
             };
         }
         let mut batch = match self.next_batch(task, processors).await? {
@@ -192,16 +192,16 @@ impl WindowTask {
         let first = batch.index_of(task.sources[0].position.next);
         let moment = Moment { time: processors.context.directory.now(), ..batch.input.batch.moment };
         let turn = match self.fold(task, processors, moment, batch.outputs.clone(), first).await? {
-            Folded::Outputs(count) => {
+            FoldOutcome::Outputs(count) => {
                 let next = batch.offset_of(first + count);
                 task.settle(processors, &mut batch, next).await?;
                 Turn::Done
             }
-            Folded::RecordFailed(rejection) => {
+            FoldOutcome::RecordFailed(rejection) => {
                 let failed = FailedPart { first: batch.offset_of(first), middle: None, rejection };
                 task.isolate(processors, &mut batch, failed).await?
             }
-            Folded::Retry(waiting) => Turn::Retry(0, waiting),
+            FoldOutcome::Retry(waiting) => Turn::Retry(0, waiting),
         };
         self.batch = (task.sources[0].position.next < batch.input.next).then_some(batch);
         Ok(turn)
@@ -228,7 +228,7 @@ impl WindowTask {
         Ok(next)
     }
 
-    /// Gives the outputs from index `first` on to the operator, and stores what it returns. Only [`Folded::Outputs`] has an effect.
+    /// Gives the outputs from index `first` on to the operator, and stores what it returns. Only [`FoldOutcome::Outputs`] has an effect.
     async fn fold(
         &mut self,
         task: &mut Task,
@@ -236,7 +236,7 @@ impl WindowTask {
         moment: Moment,
         outputs: Arc<Vec<Output>>,
         first: usize,
-    ) -> Result<Folded, Halt> {
+    ) -> Result<FoldOutcome, Halt> {
         let (aggregation, plan, ahead_ms) = (self.aggregation.clone(), task.plan.clone(), task.sources[0].ahead_ms());
         let output = self.run(processors, moment, move |state, calls| {
             let outcome = state.operator.process(calls, &aggregation.keyed(&outputs[first..], ahead_ms))?;
@@ -247,7 +247,7 @@ impl WindowTask {
             Ok(output) => output,
             Err(ProcessError::Unavailable(error)) => return Err(Halt::Backoff(error.to_string())),
             Err(ProcessError::Record(error)) => {
-                return Ok(Folded::RecordFailed(Rejection { module, ..Rejection::new(error) }));
+                return Ok(FoldOutcome::RecordFailed(Rejection { module, ..Rejection::new(error) }));
             }
         };
         if let Some((row, error)) = output.outcome.failed.iter().find(|(row, _)| !self.failed_windows.contains(row)) {
@@ -258,14 +258,14 @@ impl WindowTask {
                 self.state().await.operator.undo();
                 let reason = format!("{} failed: {error}", describe_window(row));
                 let waiting = ProcessorWaiting { reason, offset: None, attempts: Some(self.attempts) };
-                return if retries { Ok(Folded::Retry(waiting)) } else { Err(Halt::failed(waiting.reason)) };
+                return if retries { Ok(FoldOutcome::Retry(waiting)) } else { Err(Halt::failed(waiting.reason)) };
             }
         }
         self.attempts = 0;
         task.sources[0].is_whole = false;
         let used = output.outcome.used;
         output.store(task, processors, self.store.log_partition(), &mut self.failed_windows).await?;
-        Ok(Folded::Outputs(used))
+        Ok(FoldOutcome::Outputs(used))
     }
 
     /// A turn without records: with `idle_ms`, stream time follows the clock after a silence.

@@ -117,7 +117,8 @@ fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
     let of = |package: &Value| {
         list_of(&package["dependencies"])
             .iter()
-            .filter_map(|dependency: &Value| dependency["kind"].is_null().then(|| text_of(&dependency["name"])))
+            .filter(|dependency| dependency["kind"].is_null())
+            .map(|dependency| text_of(&dependency["name"]))
             .collect()
     };
     list_of(&metadata["packages"]).iter().map(|package| (text_of(&package["name"]), of(package))).collect()

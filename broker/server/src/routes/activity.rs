@@ -23,8 +23,8 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::problems::denied;
-use crate::request::{Params, accepts, invalid_value, json_integer, require_json};
-use crate::response::{LAST_EVENT_ID, ProblemResponse, RETRY_MS, streamed};
+use crate::request::{Params, accepts, invalid_value, json_integer, last_event_id, require_json};
+use crate::response::{ProblemResponse, RETRY_MS, streamed};
 use crate::state::{AppState, Caller, OpenEngine};
 
 /// The routes of this module.
@@ -70,8 +70,7 @@ async fn read_samples(
 }
 
 fn last_event(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
-    let Some(id) = headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) else { return Ok(None) };
-    let text = id.to_str().unwrap_or_default();
+    let Some(text) = last_event_id(headers) else { return Ok(None) };
     json_integer(text).map(Some).ok_or_else(|| invalid_value("Last-Event-ID", "the time of a sample", text))
 }
 

@@ -14,8 +14,8 @@ use levada_extension::LogLevel;
 use levada_model::limits::MODULE_LOG_LINES_MAX;
 use tokio::time::{Instant, timeout};
 
-use crate::request::Params;
-use crate::response::{LAST_EVENT_ID, streamed};
+use crate::request::{Params, last_event_id};
+use crate::response::streamed;
 use crate::state::AppState;
 
 /// How often an event stream reads new lines.
@@ -66,8 +66,7 @@ pub(super) fn page_params(params: &mut Params) -> Result<(u64, usize), Problem> 
 
 /// Reads the header `Last-Event-ID`.
 pub(super) fn last_event<T>(headers: &HeaderMap, parse: impl FnOnce(&str) -> Option<T>) -> Result<Option<T>, Problem> {
-    let Some(id) = headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) else { return Ok(None) };
-    let text = id.to_str().unwrap_or_default();
+    let Some(text) = last_event_id(headers) else { return Ok(None) };
     parse(text).map(Some).ok_or_else(|| {
         let detail = format!("invalid Last-Event-ID {:?}: expected the id of an event of this log", echo(text));
         Problem::new(ErrorCode::InvalidCursor, detail)

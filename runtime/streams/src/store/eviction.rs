@@ -21,7 +21,7 @@ const READ_AHEAD_SLOTS: usize = 1_024;
 
 /// What a store knows about its evicted groups.
 #[derive(Default)]
-pub(super) struct Evicted {
+pub(super) struct EvictedGroups {
     scratch: Option<Box<dyn Scratch>>,
     failure: OnceLock<ScratchError>,
     /// By slot; empty before the first eviction.
@@ -76,7 +76,7 @@ impl EvictedGroup {
     }
 }
 
-impl Evicted {
+impl EvictedGroups {
     fn set(&mut self, slot: Slot, new: EvictedGroup) {
         self.groups.resize(self.groups.len().max(slot + 1), EvictedGroup::default());
         let old = mem::replace(&mut self.groups[slot], new);

@@ -173,7 +173,7 @@ impl Runner {
         }))
     }
 
-    /// A topic of the document. The runner registers for its changes before it looks at it, so that none is lost.
+    /// A topic of the document. The runner registers for its changes before it reads it, so that none is lost.
     fn watch_topic(&mut self, processors: &Processors, what: &str, name: &TopicName) -> Result<Arc<Topic>, Halt> {
         let context = &processors.context;
         let topic =

@@ -15,8 +15,8 @@ use super::{event_stream, response};
 use crate::cursor::encode_topic;
 use crate::problems::fetch;
 use crate::readers::LiveReader;
-use crate::request::{Params, TopicPath, accepts, invalid_value, user_agent};
-use crate::response::{Json, LAST_EVENT_ID, ProblemResponse};
+use crate::request::{Params, TopicPath, accepts, invalid_value, last_event_id, user_agent};
+use crate::response::{Json, ProblemResponse};
 use crate::state::{AppState, Caller, OpenEngine};
 
 /// Read a topic
@@ -104,8 +104,7 @@ pub(super) async fn read_topic(
 }
 
 fn last_event(headers: &HeaderMap) -> Result<Option<TopicStart>, Problem> {
-    let Some(id) = headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) else { return Ok(None) };
-    read_start("Last-Event-ID", id.to_str().unwrap_or_default()).map(Some)
+    last_event_id(headers).map(|id| read_start("Last-Event-ID", id)).transpose()
 }
 
 fn read_start(name: &str, text: &str) -> Result<TopicStart, Problem> {

@@ -1,4 +1,4 @@
-//! What the steps of a processor make of a batch. Everything names the offset of its input, so that a task can use the first
+//! The outcome of a processor's steps for a batch. Everything names the offset of its input, so that a task can use the first
 //! part of a batch and count exactly that.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use levada_model::{ModuleRef, Offset, Record, Timestamp};
 
 /// The result for a batch. All lists are in the order of the offsets.
 #[derive(Default)]
-pub(crate) struct Judged {
+pub(crate) struct BatchOutcome {
     pub(crate) inputs: Vec<InputRecord>,
     pub(crate) outputs: Vec<Output>,
     /// Records that a step rejects. They have no outputs.
@@ -70,7 +70,7 @@ pub(crate) enum StepError {
     Failed(Rejection),
 }
 
-impl Judged {
+impl BatchOutcome {
     /// The result of so many steps for no records.
     pub(super) fn new(steps: usize) -> Self {
         Self { passed: vec![Vec::new(); steps], ..Self::default() }
