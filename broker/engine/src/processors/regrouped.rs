@@ -51,7 +51,8 @@ impl Output {
             Some(origin) => (origin.flags & IS_AHEAD != 0, origin.stored_at),
             None => (self.timestamp.0 > self.stored_at.0.saturating_add(ahead_ms), self.stored_at),
         };
-        if is_ahead { stored_at } else { self.timestamp }
+        // A record of a Kafka producer can have no timestamp, which is -1. Then there is nothing to compare with.
+        if is_ahead && stored_at.0 >= 0 { stored_at } else { self.timestamp }
     }
 }
 
@@ -84,4 +85,25 @@ pub(super) fn unwrap(output: &mut Output) -> Option<Bytes> {
     let key = (origin.flags & HAS_KEY != 0).then(|| bytes.slice_ref(origin.key));
     output.origin = Some(bytes);
     std::mem::replace(&mut output.record.key, key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_without_a_stored_timestamp_advances_stream_time_to_its_event_time() {
+        for (stored_at, wanted) in [(-1, 5_000), (0, 0)] {
+            let output = Output {
+                offset: Offset(0),
+                timestamp: Timestamp(5_000),
+                stored_at: Timestamp(stored_at),
+                record: Record::default(),
+                group: Bytes::new(),
+                number: 0..0,
+                origin: None,
+            };
+            assert_eq!(output.advances_to(1_000), Timestamp(wanted));
+        }
+    }
 }

@@ -17,7 +17,7 @@ use super::task::{Plan, Task};
 use super::types::FailedRecord;
 use crate::catalog::{Topic, TopicState};
 use crate::dead_letters::RecordLocation;
-use crate::metadata::{Guarantee, SinkKey};
+use crate::metadata::{Guarantee, SinkKey, StateLayout};
 use crate::produce::ProduceRecord;
 
 /// Header of a late record: the windows that rejected it, as a JSON array of `[start, end]`.
@@ -69,7 +69,9 @@ impl FailedWindows {
         rejection.reason = format!("{what} failed: {}", rejection.reason);
         let letter =
             Record { value: Some(row.accumulator.clone()), ..sink_records(std::slice::from_ref(row), false).remove(0) };
-        let failed = FailedRecord { record: Some((row.timestamp, letter)), ..task.at_position(0) };
+        // It is no record of the source, so a redrive must not send it there.
+        let topic = StateLayout::change_log_name(&task.plan.name);
+        let failed = FailedRecord { topic, record: Some((row.timestamp, letter)), ..task.at_position(0) };
         task.apply_rule(processors, 0, &failed, &rejection).await
     }
 }

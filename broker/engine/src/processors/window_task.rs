@@ -9,6 +9,8 @@ use levada_extension::{LogLevel, ModuleDigest, Moment};
 use levada_model::{Offset, Timestamp, limits};
 use levada_partition::run_blocking;
 use levada_streams::{Calls, ProcessError};
+use tokio::sync::Barrier;
+use tokio::time::timeout;
 
 use super::Processors;
 use super::aggregation::Aggregation;
@@ -30,6 +32,8 @@ use crate::metadata::Then;
 const IDLE_CHECK_MS_MAX: i64 = 1_000;
 /// The longest time until an idle task notices that its scratch file has failed in a query.
 const SCRATCH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a task waits for the first batches of the others. A task that cannot start must not stop them all.
+const FIRST_BATCHES_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// The work of a window task.
 pub(super) struct WindowTask {
@@ -37,6 +41,8 @@ pub(super) struct WindowTask {
     aggregation: Arc<Aggregation>,
     /// The version of the aggregator's module. For another one, the runner starts another task.
     digest: Option<ModuleDigest>,
+    /// Until the first turn, if several tasks read the source itself: where they wait for each other.
+    first_batches: Option<Arc<Barrier>>,
     /// For the next commit.
     modules: Vec<UsedModule>,
     /// The batch whose first records are done.
@@ -73,6 +79,9 @@ impl Work for WindowTask {
     }
 
     async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
+        if let Some(first_batches) = self.first_batches.take() {
+            return self.take_first_turn(task, processors, &first_batches).await;
+        }
         if self.store.shared.memory.is_exceeded() {
             evict(task).await;
         }
@@ -130,9 +139,24 @@ impl Work for WindowTask {
 }
 
 impl WindowTask {
-    pub(super) fn new(store: Arc<Store>, aggregation: Arc<Aggregation>, digest: Option<ModuleDigest>) -> Self {
+    pub(super) fn new(
+        store: Arc<Store>,
+        aggregation: Arc<Aggregation>,
+        digest: Option<ModuleDigest>,
+        first_batches: Option<Arc<Barrier>>,
+    ) -> Self {
         let (modules, failed_windows) = (Vec::new(), FailedWindows::default());
-        Self { store, aggregation, digest, modules, batch: None, quiet_at: None, failed_windows, attempts: 0 }
+        Self {
+            store,
+            aggregation,
+            digest,
+            first_batches,
+            modules,
+            batch: None,
+            quiet_at: None,
+            failed_windows,
+            attempts: 0,
+        }
     }
 
     /// If another version of the module made the accumulators, converts all of them in one transaction.
@@ -166,6 +190,32 @@ impl WindowTask {
         evict(task).await;
         task.plan.log(LogLevel::Info, &format!("task {} continues with {digest} of module {module}", self.store.index));
         Ok(())
+    }
+
+    /// Checks the groups of the first batch, and waits until the other tasks have done so. If one of them finds a group of this
+    /// task, stream time must not have advanced yet: the stored records of that group would all be late.
+    async fn take_first_turn(
+        &mut self,
+        task: &mut Task,
+        processors: &Processors,
+        first_batches: &Barrier,
+    ) -> Result<Turn, Halt> {
+        let mut turn = Ok(Turn::Done);
+        if task.sources[0].has_news()
+            && let Some(_permits) = task.permits(processors).await
+        {
+            // The batch is read again later, so that waiting tasks use no memory.
+            turn = self.next_batch(task, processors).await.map(|next| next.break_value().unwrap_or(Turn::Done));
+        }
+        // After the other errors, the runner stops all tasks.
+        if matches!(turn, Ok(_) | Err(Halt::Backoff(_) | Halt::Restart(_))) {
+            tokio::select! {
+                biased;
+                () = task.plan.stopped() => {}
+                _ = timeout(FIRST_BATCHES_WAIT_MAX, first_batches.wait()) => {}
+            }
+        }
+        turn
     }
 
     /// Writes final rows that wait, or else processes the next records.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use levada_extension::{JsonPointerError, LogLevel};
 use levada_model::{GroupName, Offset, TopicId, TopicName, limits};
 use levada_partition::{Isolation, random_id, run_blocking};
-use tokio::sync::Semaphore;
+use tokio::sync::{Barrier, Semaphore};
 use tokio::task::JoinSet;
 
 use super::{Definition, Runner};
@@ -105,9 +105,11 @@ impl Runner {
                 regrouped
             }
         };
+        let first_batches = (layout.groups.is_none() && inputs.len() > 1).then(|| Arc::new(Barrier::new(inputs.len())));
         for (store, mut input) in stores.all.iter().zip(inputs) {
             input.progress = store.progress.clone();
-            let work = WindowTask::new(store.clone(), aggregation.clone(), definition.aggregator);
+            let work =
+                WindowTask::new(store.clone(), aggregation.clone(), definition.aggregator, first_batches.clone());
             self.spawn(Task::new(plan.clone(), pipeline.clone(), vec![input]), |task| task.run(work));
         }
         Ok(())

@@ -70,6 +70,7 @@ async fn a_window_without_a_result_has_one_dead_letter() {
         let [(_, letter)] = &broker.read("in.dead-letter").await[..] else { panic!("one letter") };
         assert_eq!(letter.key, Some(r#"{"key":"bad","window_start":0,"window_end":10}"#.into()));
         assert!(letter.value.as_ref().is_some_and(|accumulator| !accumulator.is_empty()));
+        assert_eq!(header(letter, "original_topic"), STATE, "a redrive does not send it to the source");
         assert_eq!(broker.total(|task| task.errors).await, errors);
     }
 }

@@ -60,6 +60,18 @@ async fn a_producer_with_another_partitioner_splits_no_group() {
 }
 
 #[tokio::test]
+async fn history_of_a_producer_with_another_partitioner_is_not_late() {
+    let broker = Broker::new(2).await;
+    let key = key_of_partition(0, 2);
+    for partition in [0, 1] {
+        produce(&broker, "in", in_partition(partition, [1, 11, 21].map(|time| event(&key, time)))).await;
+    }
+    put(&broker, aggregating(final_count())).await;
+    broker.catch_up().await;
+    assert_eq!(broker.rows().await, [format!("{key}[0,10)=2"), format!("{key}[10,20)=2")]);
+}
+
+#[tokio::test]
 async fn a_source_that_is_created_again_is_read_from_its_start_into_the_same_windows() {
     for partitions in [1, 2] {
         let broker = Broker::new(partitions).await;
