@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The measured memory of a producer, at most.
-const PRODUCER_BYTES: usize = 448;
+const PRODUCER_BYTES: usize = 480;
 /// The same for an idempotency key.
 const KEY_BYTES: usize = 128;
 /// Memory that a log may always use.

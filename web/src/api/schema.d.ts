@@ -3159,6 +3159,11 @@ export interface components {
             errors: number;
             /**
              * Format: int64
+             * @description The memory that the rest of its state would need, which is on disk because of the memory limit.
+             */
+            evicted_bytes: number;
+            /**
+             * Format: int64
              * @description Number of offsets up to the end, without deleted ones.
              */
             lag: number;
@@ -3887,6 +3892,8 @@ export interface components {
             partitioner_fallbacks?: components["schemas"]["PartitionerFallbacks"];
             /** @description All partitions in order, also those that accept no more records. */
             partitions: components["schemas"]["Partition"][];
+            /** @description What retiring partitions mean for Kafka clients; absent if the topic has none. */
+            warning?: string;
         };
         /** @description A page of topics, by name. */
         TopicList: {
@@ -3949,11 +3956,17 @@ export interface components {
              * @enum {string}
              */
             "cleanup.policy"?: "delete" | "compact" | "compact,delete" | "delete,compact";
+            /** @description only stored for Kafka's tools; it has no effect */
+            "compression.gzip.level"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "compression.lz4.level"?: string;
             /**
              * @description how batches that the broker builds from JSON and raw bodies are compressed; allowed: one of "producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"; default: "producer"
              * @enum {string}
              */
             "compression.type"?: "producer" | "uncompressed" | "gzip" | "snappy" | "lz4" | "zstd";
+            /** @description only stored for Kafka's tools; it has no effect */
+            "compression.zstd.level"?: string;
             /**
              * Format: int64
              * @description how long a compacted topic keeps a tombstone after its first compaction; allowed: an integer from 0 to 2^53 - 1; default: 86400000
@@ -3964,6 +3977,22 @@ export interface components {
              * @enum {string}
              */
             durability?: "fsync" | "page-cache";
+            /** @description only stored for Kafka's tools; it has no effect */
+            "file.delete.delay.ms"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "flush.messages"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "flush.ms"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "follower.replication.throttled.replicas"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "index.interval.bytes"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "leader.replication.throttled.replicas"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "local.retention.bytes"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "local.retention.ms"?: string;
             /**
              * Format: int64
              * @description older records must be compacted; by default their age does not matter; allowed: an integer from 1 to 2^53 - 1, not below min.compaction.lag.ms; default: 9007199254740991
@@ -3979,11 +4008,19 @@ export interface components {
              * @description largest record: key, value and headers together; allowed: an integer from 1 to 268435456; default: 1048576
              */
             "max.message.bytes"?: number;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "message.downconversion.enable"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "message.format.version"?: string;
             /**
              * Format: int64
              * @description how far in the future a record's timestamp may be; allowed: an integer from 0 to 2^53 - 1; default: 3600000
              */
             "message.timestamp.after.max.ms"?: number;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "message.timestamp.before.max.ms"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "message.timestamp.difference.max.ms"?: string;
             /**
              * @description whether records have the producer's or the broker's time; allowed: "CreateTime" or "LogAppendTime"; default: "CreateTime"
              * @enum {string}
@@ -4010,6 +4047,14 @@ export interface components {
             "partitioner.config"?: {
                 [key: string]: unknown;
             };
+            /** @description only stored for Kafka's tools; it has no effect */
+            preallocate?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "remote.log.copy.disable"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "remote.log.delete.on.disable"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "remote.storage.enable"?: string;
             /**
              * Format: int64
              * @description the oldest segments are deleted while a partition is larger than this; allowed: -1 (unbounded) or an integer from 0 to 2^53 - 1; default: -1
@@ -4025,11 +4070,17 @@ export interface components {
              * @description largest size of a segment; allowed: an integer from 1024 to 1073741824; default: 1073741824
              */
             "segment.bytes"?: number;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "segment.index.bytes"?: string;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "segment.jitter.ms"?: string;
             /**
              * Format: int64
              * @description a new segment starts when the first append of the active one is older than this; allowed: an integer from 1 to 2^53 - 1; default: 604800000
              */
             "segment.ms"?: number;
+            /** @description only stored for Kafka's tools; it has no effect */
+            "unclean.leader.election.enable"?: string;
             /** @description the module (a transform) that checks each record before it is stored; allowed: "none", "module:NAME" or "module:NAME@VERSION"; default: "none" */
             validator?: string;
             /** @description the config of the validator; allowed: a JSON object of at most 65536 bytes; default: {} */

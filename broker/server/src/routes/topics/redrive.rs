@@ -258,6 +258,9 @@ impl Run {
         match TopicName::new(self.request.to.as_ref().unwrap_or(&letter.original_topic)) {
             Err(_) => Err("its original_topic is no valid name".to_owned()),
             Ok(to) if to == self.topic.name => Err("it comes from this topic itself".to_owned()),
+            Ok(to) if to.is_internal() && self.request.to.is_none() => {
+                Err("it comes from the state of a processor, not from a source".to_owned())
+            }
             Ok(to) => Ok((letter, to)),
         }
     }
