@@ -203,9 +203,19 @@ impl LogReader {
     /// # Errors
     /// When the file system fails: as with the writer's sync, nothing more may be written then.
     pub fn sync_ahead(&self) -> Result<(), StorageError> {
+        const ROUNDS_MAX: usize = 4;
+        const SHORT_SYNC_BYTES: u64 = 4 << 20;
         let segments = self.state.segments();
         let newest = segments.last().expect("a log has a segment");
-        newest.file(&self.state)?.sync_data().map_err(StorageError::at("sync", newest.log_path()))
+        // Fast producers write much during a sync. They would have to wait while the writer syncs that.
+        for _ in 0..ROUNDS_MAX {
+            let synced_bytes = newest.bytes(&self.state)?;
+            newest.file(&self.state)?.sync_data().map_err(StorageError::at("sync", newest.log_path()))?;
+            if newest.bytes(&self.state)? < synced_bytes + SHORT_SYNC_BYTES {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Bytes of all log segments (valid bytes, without zeros written ahead or indexes). A file that cannot be measured
