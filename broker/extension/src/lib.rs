@@ -32,7 +32,7 @@ pub use module::{
     HostUsage, LogLevel, LogLine, LogPage, ModuleBusy, ModuleConfigError, ModuleDescription, ModuleDigest,
     ModuleDigestError, ModuleHost, ModuleJob, ModuleLoadError, ModuleStats, ModuleVersion, ModuleWork, ModuleWorld,
 };
-pub use partitioner::{Murmur2, Partitioner, PartitionerError, check_partitions, murmur2};
+pub use partitioner::{Murmur2, Partitioner, PartitionerError, check_partitions, murmur2, partition_of_key};
 pub use transform::{
     EmittedRecord, JsonFilter, JsonMap, JsonMapError, JsonTest, MappedValue, OutputRoom, Part, Transform, Verdict,
     Verdicts, check_outputs,

@@ -78,7 +78,7 @@ impl Partitioner for Murmur2 {
         let mut partitions = Vec::with_capacity(keys.len());
         for key in keys {
             partitions.push(PartitionIndex(match key {
-                Some(key) => (murmur2(key) & 0x7fff_ffff) % partition_count,
+                Some(key) => partition_of_key(key, partition_count),
                 None => *keyless.get_or_insert_with(|| self.turn.fetch_add(1, Ordering::Relaxed) % partition_count),
             }));
         }
@@ -86,8 +86,13 @@ impl Partitioner for Murmur2 {
     }
 }
 
-/// The 32-bit `MurmurHash2` (Austin Appleby, public domain) with Kafka's seed 0x9747b28c. Kafka clears the highest bit before
-/// it computes the remainder.
+/// The partition that Kafka selects for a key: it clears the highest bit of the hash before it computes the remainder.
+#[must_use]
+pub fn partition_of_key(key: &[u8], partition_count: u32) -> u32 {
+    (murmur2(key) & 0x7fff_ffff) % partition_count
+}
+
+/// The 32-bit `MurmurHash2` (Austin Appleby, public domain) with Kafka's seed 0x9747b28c.
 #[must_use]
 pub fn murmur2(key: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;

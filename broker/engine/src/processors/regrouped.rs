@@ -1,7 +1,7 @@
 //! The records of the topic `__processor.NAME.groups`, as `broker/docs/formats/processor-groups.md` describes them.
 
 use bytes::{Buf, BufMut, Bytes};
-use levada_extension::murmur2;
+use levada_extension::partition_of_key;
 use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, TopicName};
 
 use super::outcome::Output;
@@ -58,7 +58,7 @@ impl Output {
 
 /// The partition of a group key: the one that the built-in partitioner selects for a record with this key.
 pub(crate) fn partition_of(group: &[u8], count: u32) -> PartitionIndex {
-    PartitionIndex(if count == 1 { 0 } else { (murmur2(group) & 0x7fff_ffff) % count })
+    PartitionIndex(if count == 1 { 0 } else { partition_of_key(group, count) })
 }
 
 /// The regrouped record for an output of this partition.
