@@ -138,6 +138,11 @@ test('markup is shown as text in records, filters, errors and names', async ({ p
   await expect(page.getByRole('table', { name: 'Readers' })).toContainText(markup);
   await reader.body?.cancel();
 
+  await broker.request('POST', `/v1/groups/${encodeURIComponent(markup)}/members`, { topics: ['t'] });
+  await page.goto('/ui/groups');
+  await page.getByRole('link', { name: markup }).click();
+  await expect(page.getByRole('heading', { level: 1 })).toContainText(markup);
+
   // This module logs a magnitude that it cannot read.
   await broker.request('PUT', '/v1/modules/m', readFileSync(SECOND_VERSION));
   await broker.createTopic('checked', 1, { validator: 'module:m', 'validator.config': { at_least: 1 } });

@@ -41,8 +41,9 @@ pub(super) async fn read_volume(
     let to = params.integer("to")?.map(|time| Timestamp(time.cast_signed()));
     let buckets = params.clamped("buckets", 1, VOLUME_BUCKETS_DEFAULT, VOLUME_BUCKETS_MAX)?;
     params.finish()?;
-    if let Some((from, to)) = from.zip(to).filter(|(from, to)| to <= from) {
-        return Err(invalid_value("to", format!("a time after {}", from.0), &to.0.to_string()).into());
+    let earliest = from.unwrap_or(Timestamp(0));
+    if let Some(to) = to.filter(|to| *to <= earliest) {
+        return Err(invalid_value("to", format!("a time after {}", earliest.0), &to.0.to_string()).into());
     }
     let volume = engine.volume(&who, &topic, VolumeRequest { from, to, buckets }).await;
     let Volume { from, to, bucket_ms, counts } = volume.map_err(|error| fetch::problem(&error))?;
