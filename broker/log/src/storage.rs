@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use levada_model::Timestamp;
 use rustix::io::Errno;
 use thiserror::Error;
@@ -48,6 +49,20 @@ impl StorageError {
     #[must_use]
     pub fn is_out_of_space(&self) -> bool {
         self.operation != "sync" && is_out_of_space(&self.source)
+    }
+}
+
+/// Between nodes the error travels as text, so that the receiver never takes it for a failure of its own disk.
+impl Serialize for StorageError {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (format!("{} {}", self.operation, self.path), self.source.to_string()).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for StorageError {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (path, source) = <(String, String)>::deserialize(deserializer)?;
+        Ok(Self { operation: "on another node:", path, source: io::Error::other(source) })
     }
 }
 

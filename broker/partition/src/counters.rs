@@ -61,4 +61,16 @@ pub struct PartitionCounters {
     pub compaction_written_bytes: Counter,
     /// Compaction passes that failed.
     pub compaction_failures: Counter,
+    /// Bytes of batches that followers have copied from their leaders.
+    pub copied_bytes: Counter,
+    /// Cuts of followers' logs that had diverged.
+    pub truncations: Counter,
+    /// Copies that began again at their leader's log start.
+    pub restarts: Counter,
+    /// Damaged copies that were replaced.
+    pub resignations: Counter,
+    /// Followers that joined the in-sync set of a leader here.
+    pub isr_expands: Counter,
+    /// Followers that left it.
+    pub isr_shrinks: Counter,
 }

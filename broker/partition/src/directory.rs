@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use levada_cluster::ClusterTiming;
 use levada_log::{
     CompactionOptions, LogIdentity, LogOptions, OpenError, PartitionLog, Recovery, Storage, StorageError,
 };
@@ -40,6 +41,8 @@ pub struct DirectoryOptions {
     pub file_bytes_max: Option<u64>,
     /// How long an owner waits for more appends before it writes and syncs a group; zero: not at all.
     pub linger: Duration,
+    /// When followers count as silent or late.
+    pub timing: ClusterTiming,
 }
 
 /// What the partitions of one log directory share.
@@ -48,6 +51,7 @@ pub struct LogDirectory {
     open_files: OpenFiles,
     data_dir: PathBuf,
     clock: ClockGuard,
+    timing: ClusterTiming,
     producer_expiration: Duration,
     compaction_memory_bytes: usize,
     file_bytes_max: u64,
@@ -105,6 +109,7 @@ impl LogDirectory {
             open_files,
             data_dir: options.data_dir,
             clock: ClockGuard::new(options.clock),
+            timing: options.timing,
             producer_expiration: options.producer_expiration,
             compaction_memory_bytes: options.compaction_memory_bytes,
             file_bytes_max: options.file_bytes_max.unwrap_or(u64::MAX),
@@ -178,6 +183,11 @@ impl LogDirectory {
         self.clock.tick()
     }
 
+    /// When followers count as silent or late.
+    pub fn timing(&self) -> &ClusterTiming {
+        &self.timing
+    }
+
     /// The counters of its partitions since the start.
     #[must_use]
     pub fn counters(&self) -> &PartitionCounters {
@@ -197,6 +207,11 @@ impl LogDirectory {
     /// Where the topics' logs are.
     pub fn logs_dir(&self) -> PathBuf {
         self.data_dir.join("log")
+    }
+
+    /// Where copies are kept for a while that are damaged, or that the metadata do not know.
+    pub fn aside_dir(&self) -> PathBuf {
+        self.data_dir.join("aside")
     }
 
     /// Where one topic's logs are. Topics' names never become file names.

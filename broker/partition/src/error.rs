@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use levada_log::AppendError;
-use levada_model::PartitionIndex;
+use levada_model::{ClusterError, PartitionIndex};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::PartitionUnavailable;
 
 /// Why a partition did not store an append.
-#[derive(Clone, Debug, Error)]
+#[derive(Clone, Debug, Error, Serialize, Deserialize)]
 pub enum PartitionError {
     /// The log rejected it: its sequence, producer epoch, idempotency key or expected offset is wrong.
     #[error(transparent)]
@@ -31,6 +32,9 @@ pub enum PartitionError {
     /// The partition stopped before the records were committed: they may be stored, and a failover may take them back.
     #[error("partition {0} stopped before the records were committed; they may be stored")]
     Uncommitted(PartitionIndex),
+    /// The leader or its followers are missing. The error says whether the records may be stored.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     /// The broker is closing; nothing was stored.
     #[error("the broker is closing")]
     Closing,

@@ -1,7 +1,9 @@
 //! What a reader may see of transactions.
 
+use serde::{Deserialize, Serialize};
+
 /// What a reader may see of transactions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Isolation {
     /// Committed records, up to the last stable offset.
     #[default]

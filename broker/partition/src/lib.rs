@@ -28,8 +28,9 @@ pub use isolation::Isolation;
 pub use latency::{Latencies, LatencyCounters};
 pub use log_threads::LogThreads;
 pub use partition::{
-    AppendResult, AppendResults, CommitRule, CompactError, NewAppend, OnlyReplica, Partition, PartitionSpec,
-    PartitionUnavailable, PassFailure, PendingAppend, StopReason, WaitingReader, WaitingReaders, remedy,
+    Acks, AppendResult, AppendResults, Assignment, ChangedPartitions, CompactError, FetchPosition, FetchReply, Fetcher,
+    LeaderMarks, NewAppend, Partition, PartitionKey, PartitionSpec, PartitionUnavailable, PassFailure, PendingAppend,
+    StopReason, WaitingReader, WaitingReaders, remedy,
 };
 pub use simulation::{Simulation, is_simulated, random_id};
 pub use threads::{run_blocking, run_in_parallel, run_to_completion};

@@ -12,18 +12,20 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use tokio::time;
 
+use crate::partition::ReceivedReply;
 use crate::simulation::is_simulated;
 use crate::{LogDirectory, Partition};
 
 const LOG_THREADS: usize = 16;
 
 /// What a log thread does for a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Job {
     /// Stores the appends in its queue.
     Append,
     /// Moves its recovery point.
     MoveRecoveryPoint,
+    /// Stores what its leader has sent.
+    StoreReply(Box<ReceivedReply>),
 }
 
 /// Partitions that wait for a log thread, each at most once for each job.
@@ -67,10 +69,14 @@ impl RunQueue {
     }
 
     fn push(&self, partition: Arc<Partition>, job: Job) {
+        // The leader has lingered already, and no more batches come until these are stored.
+        let linger = if matches!(job, Job::StoreReply(_)) { Duration::ZERO } else { self.linger };
         if is_simulated() {
-            tokio::spawn(run_simulated(partition.directory().clone(), self.linger));
+            tokio::spawn(run_simulated(partition.directory().clone(), linger));
         }
-        self.state.lock().jobs.push_back((Instant::now() + self.linger, partition, job));
+        let entry = (Instant::now() + linger, partition, job);
+        let jobs = &mut self.state.lock().jobs;
+        if linger < self.linger { jobs.push_front(entry) } else { jobs.push_back(entry) }
     }
 
     /// Runs the next job when its linger has passed. Returns false when the thread must end.
@@ -92,6 +98,10 @@ impl RunQueue {
         // After a panic, which is a bug, the partition has fenced the directory. The other partitions still need this thread.
         let has_more = panic::catch_unwind(AssertUnwindSafe(|| match job {
             Job::Append => partition.store_group(),
+            Job::StoreReply(received) => {
+                partition.store_received(*received);
+                false
+            }
             Job::MoveRecoveryPoint => {
                 partition.move_recovery_point();
                 false

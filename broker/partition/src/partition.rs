@@ -5,9 +5,13 @@
 
 mod committing;
 mod compaction;
+mod fetch;
+mod following;
+mod leading;
 mod misplaced;
 mod owner;
 mod queue;
+mod role;
 mod tail_cache;
 mod waiters;
 
@@ -15,32 +19,39 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use levada_cluster::Stage;
 use levada_log::{
-    AppendError, AppendNumbers, LogIdentity, LogOptions, LogReader, OpenError, PartitionLog, ProducerState, ReadChunk,
-    ReadError, Retained, StorageError,
+    AppendError, AppendNumbers, LogIdentity, LogOptions, LogReader, LogSnapshot, OpenError, PartitionLog,
+    ProducerState, ReadChunk, ReadError, Retained, StorageError,
 };
 use levada_model::{Durability, LeaderEpoch, Offset, PartitionIndex, TimeRange, TimestampType, TopicConfig, TopicId};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-pub use committing::{CommitRule, OnlyReplica};
 pub use compaction::{CompactError, PassFailure, remedy};
+pub use fetch::{ChangedPartitions, FetchPosition, FetchReply, Fetcher, LeaderMarks, PartitionKey};
+pub(crate) use following::ReceivedReply;
 pub use misplaced::PartitionUnavailable;
-pub use queue::{AppendResult, AppendResults, NewAppend, PendingAppend, StopReason};
+pub use queue::{Acks, AppendResult, AppendResults, NewAppend, PendingAppend, StopReason};
+pub use role::Assignment;
 pub(crate) use tail_cache::TailCacheBudget;
 pub use waiters::{WaitingReader, WaitingReaders};
 
 use crate::open_files::LogUse;
 use crate::simulation::is_simulated;
-use crate::{AppendCounters, Isolation, LogDirectory, PartitionError, run_blocking};
+use crate::{AppendCounters, Isolation, LogDirectory, PartitionError, WatchedValue, run_blocking};
 use committing::Committing;
 use compaction::Compaction;
 use misplaced::MisplacedLog;
 use queue::Queue;
+use role::{Replica, Role};
 use tail_cache::TailCache;
 
 /// One partition on this node.
 pub struct Partition {
+    topic: TopicId,
     index: PartitionIndex,
+    /// The first offset of a new log.
+    start_at: Offset,
     path: PathBuf,
     directory: Arc<LogDirectory>,
     /// None if it is closed, or if its directory has another partition's log.
@@ -58,6 +69,9 @@ pub struct Partition {
     keyed_only: AtomicBool,
     compaction: Compaction,
     leader_epoch: AtomicI32,
+    replica: Mutex<Replica>,
+    /// Notified when the role has changed, or a leader may have settled. Never while `replica` is locked.
+    role_changes: WatchedValue<()>,
     committing: Committing,
     /// Whether records were written and not synced.
     dirty: AtomicBool,
@@ -77,14 +91,10 @@ pub struct PartitionSpec<'a> {
     pub index: PartitionIndex,
     /// The topic's settings.
     pub config: &'a TopicConfig,
-    /// Whether the partition is being removed.
-    pub retiring: bool,
-    /// Decides the high watermark.
-    pub commit_rule: Arc<dyn CommitRule>,
-    /// The epoch that new batches get.
-    pub leader_epoch: LeaderEpoch,
-    /// The first offset of a log that does not exist yet.
-    pub start_at: Offset,
+    /// Its row in the metadata.
+    pub assignment: Assignment<'a>,
+    /// The readers that wait for it. They may have begun to wait before this node had a replica.
+    pub waiters: Arc<WaitingReaders>,
     /// Whether all logs of the directory were closed before the start.
     pub clean: bool,
 }
@@ -97,29 +107,25 @@ impl Partition {
     /// When the log cannot be read or written. If it is another partition's, the partition opens and is unavailable.
     pub fn open(directory: &Arc<LogDirectory>, spec: &PartitionSpec<'_>) -> Result<Arc<Self>, OpenError> {
         let path = directory.partition_dir(spec.topic, spec.index);
-        let options = directory.log_options(spec.config, spec.retiring);
+        let row = spec.assignment.view.row;
+        let options = directory.log_options(spec.config, row.stage == Stage::Retiring);
         let page_cache = spec.config.durability == Durability::PageCache;
         let (mut log, misplaced) = match open_log(directory, &path, options, spec) {
             Ok(log) => (Some(log), None),
-            Err(error) => (None, Some(MisplacedLog::of(spec.index, error)?)),
+            Err(error) => (None, Some(MisplacedLog::of(spec.index, error, row.replicas.len() > 1)?)),
         };
-        let committing = Committing::new(spec.commit_rule.clone());
         let mut reader = LogReader::empty();
         if let Some(log) = &mut log {
             if !page_cache && log.marks().synced_end < log.marks().log_end {
-                log.sync().map_err(|error| StorageError {
-                    operation: error.operation,
-                    path: error.path.clone(),
-                    source: error.source.kind().into(),
-                })?;
+                log.sync()?;
             }
             reader = log.reader();
             // Sealed segments are measured once: here, and not on the thread of the first caller that needs their sizes.
             let _ = reader.size_bytes();
-            committing.advance(committing.report(&log.marks(), page_cache), &reader);
-            log.close_files();
         }
-        Ok(Arc::new(Self {
+        let partition = Self {
+            topic: spec.topic,
+            start_at: row.start_at,
             index: spec.index,
             path,
             directory: directory.clone(),
@@ -134,14 +140,30 @@ impl Partition {
             append_time: AtomicBool::new(spec.config.timestamp_type == TimestampType::LogAppendTime),
             keyed_only: AtomicBool::new(spec.config.cleanup.compact),
             compaction: Compaction::default(),
-            leader_epoch: AtomicI32::new(spec.leader_epoch.0),
-            committing,
+            leader_epoch: AtomicI32::new(row.leader_epoch.0),
+            replica: Mutex::default(),
+            role_changes: WatchedValue::default(),
+            committing: Committing::default(),
             dirty: AtomicBool::new(false),
             moves_recovery_point: AtomicBool::new(false),
             tail: Arc::new(TailCache::new(directory.tail_budget().clone())),
-            waiters: Arc::default(),
+            waiters: spec.waiters.clone(),
             topic_readers: OnceLock::new(),
-        }))
+        };
+        partition.set_retiring(row.stage == Stage::Retiring);
+        partition.assign(&spec.assignment)?;
+        partition.close_files();
+        Ok(Arc::new(partition))
+    }
+
+    /// Its topic and number.
+    pub fn key(&self) -> PartitionKey {
+        (self.topic, self.index)
+    }
+
+    /// The offset after the last one written, committed or not.
+    pub fn log_end(&self) -> Offset {
+        self.reader.log_end()
     }
 
     /// What it has stored since the start.
@@ -282,17 +304,11 @@ impl Partition {
         Ok(chunk)
     }
 
-    /// Changes settings, leader epoch and whether appends are accepted. If the topic begins to promise `fsync`, earlier records
+    /// Changes settings and whether appends are accepted. If the topic begins to promise `fsync`, earlier records
     /// are synced. Blocks.
-    pub fn reconfigure(
-        &self,
-        config: &TopicConfig,
-        retiring: bool,
-        leader_epoch: LeaderEpoch,
-    ) -> Result<(), Arc<StorageError>> {
+    pub fn reconfigure(&self, config: &TopicConfig, retiring: bool) -> Result<(), Arc<StorageError>> {
         let page_cache = config.durability == Durability::PageCache;
         self.append_time.store(config.timestamp_type == TimestampType::LogAppendTime, Ordering::Release);
-        self.leader_epoch.store(leader_epoch.0, Ordering::Release);
         {
             let mut log = self.log.lock();
             self.page_cache.store(page_cache, Ordering::Release);
@@ -305,11 +321,24 @@ impl Partition {
                 self.report_safe_end(&log.marks());
             }
         }
-        self.queue.lock().stopped = retiring.then_some(StopReason::Retiring);
+        self.set_retiring(retiring);
         Ok(())
     }
 
-    /// Accepts no more appends, and returns when all accepted ones are stored or rejected. Unless the partition only retires,
+    /// A partition stays stopped while a proposal to drop it may be applied.
+    fn set_retiring(&self, retiring: bool) {
+        let stopped = &mut self.queue.lock().stopped;
+        *stopped = retiring.then(|| stopped.unwrap_or(StopReason::Retiring));
+    }
+
+    /// Makes a partition that was stopped to be dropped a retiring one again.
+    pub fn cancel_dropping(&self) {
+        if let Some(why @ StopReason::Dropping) = &mut self.queue.lock().stopped {
+            *why = StopReason::Retiring;
+        }
+    }
+
+    /// Accepts no more appends, and returns when all accepted ones are stored or rejected. Unless the partition retires,
     /// results that wait for the high watermark become errors. Blocks.
     pub fn stop_appends(&self, why: StopReason) {
         let mut queue = self.queue.lock();
@@ -323,16 +352,15 @@ impl Partition {
             }
         }
         drop(queue);
-        if why != StopReason::Retiring {
+        if !matches!(why, StopReason::Retiring | StopReason::Dropping) {
             self.committing.fail_waiting(&PartitionError::Uncommitted(self.index));
         }
     }
 
     /// Maintenance of the log: rolls by age, retention, the recovery point. Blocks.
     pub fn maintain(&self, now: TimeRange) -> Result<Retained, Arc<StorageError>> {
-        // Records at or above the last stable offset stay, however old they are: not every reader could read them yet.
         let retained = self.with_flushed(|log| {
-            let retained = log.maintain(now, self.last_stable_offset())?;
+            let retained = log.maintain(now, self.removable_end())?;
             self.report_safe_end(&log.marks());
             Ok(retained)
         })?;
@@ -345,10 +373,16 @@ impl Partition {
     pub fn retain(&self, now: TimeRange) -> Result<(), Arc<StorageError>> {
         let mut held = self.log.lock();
         let Some(log) = &mut *held else { return Ok(()) };
-        let retained = log.retain(now, self.last_stable_offset())?;
+        let retained = log.retain(now, self.removable_end())?;
         self.report_safe_end(&log.marks());
         self.directory.counters().segments_removed.add(retained.segments as u64);
         Ok(())
+    }
+
+    /// Records at or above the last stable offset stay, however old they are: not every reader could read them yet. A follower
+    /// removes only what its leader has removed.
+    fn removable_end(&self) -> Offset {
+        if self.leads_in().is_some() { self.last_stable_offset() } else { Offset(0) }
     }
 
     /// Recovers the log if its last write found no space. Meanwhile the directory must reject writes. Returns false if a
@@ -360,10 +394,9 @@ impl Partition {
             return Ok(false);
         }
         log.reopen(self.directory.time_range().latest)?;
-        // The log may have records now that were not acknowledged, and the tail cache must have no gaps.
-        self.tail.clear();
         self.dirty.store(false, Ordering::Release);
-        self.report_safe_end(&log.marks());
+        // The log may have records now that were not acknowledged.
+        self.follow_changed_log(log)?;
         Ok(true)
     }
 
@@ -384,6 +417,7 @@ impl Partition {
         {
             return Err(error.into());
         }
+        log.raise_high_watermark(self.high_watermark());
         self.flush(log)?;
         let done = work(log);
         MutexGuard::unlock_fair(held);
@@ -437,6 +471,7 @@ impl Partition {
             Some(log) => {
                 let log_start = log.truncate_front(before)?;
                 self.report_safe_end(&log.marks());
+                self.wake_followers(&self.replica.lock());
                 Ok(log_start)
             }
             None => Ok(self.log_start()),
@@ -445,12 +480,16 @@ impl Partition {
 
     /// Closes the log after [`stop_appends`](Self::stop_appends), so that the next start need not check it. Blocks.
     pub fn close(&self) -> Result<(), Arc<StorageError>> {
-        self.log.lock().take().map_or(Ok(()), PartitionLog::close)
+        let Some(mut log) = self.log.lock().take() else { return Ok(()) };
+        log.raise_high_watermark(self.high_watermark());
+        log.close()
     }
 
     /// Drops the log as it is, because its directory is deleted next.
     pub fn abandon(&self) {
         drop(self.log.lock().take());
+        self.replica.lock().role = Role::Idle;
+        self.announce_role();
         self.waiters.wake_all();
     }
 }
@@ -463,7 +502,12 @@ fn open_log(
 ) -> Result<PartitionLog, OpenError> {
     let identity = LogIdentity { topic: spec.topic, partition: spec.index };
     let (mut log, recovery) = directory.open_log(path, identity, options, spec.clean)?;
-    log.begin_at(spec.start_at);
+    let start_at = spec.assignment.view.row.start_at;
+    log.begin_at(start_at);
+    // The partition was dropped and added again while this node was away.
+    if log.marks().log_start < start_at {
+        log.begin_from(&LogSnapshot::empty(start_at))?;
+    }
     if recovery.cut_bytes > 0 || !recovery.damage.is_empty() {
         tracing::warn!(path = %path.display(), ?recovery, "the log was recovered");
     }

@@ -1,22 +1,23 @@
-//! The reconciler of topics: makes the running topics match the image, at the start and after each change with the same code.
+//! The reconciler of topics: makes the running topics and the replicas of this node match the image, at the start and after each
+//! change with the same code.
 //!
 //! It knows the image alone, and nothing of commands or of those who proposed them. So a change that it could not make real
-//! is made by the next call. Changes of different topics run at the same time.
+//! is made by the next call. Changes of different topics run at the same time. Not here: what it proposes itself (`cleanup`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
-use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-use levada_log::StorageError;
-use levada_model::{Offset, PartitionIndex, TopicConfig, TopicId, TopicName};
+use levada_cluster::{Nodes, RowView, TopicRules};
+use levada_model::{Incarnation, NodeId, PartitionIndex, TopicConfig, TopicId, TopicName};
+use levada_partition::{Assignment, LogDirectory, Partition, PartitionSpec, StopReason, run_in_parallel};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::catalog::{Catalog, Topic, TopicState};
+use super::directories;
+use crate::catalog::{Catalog, PartitionHandle, Topic, TopicState};
 use crate::error::OpenError;
-use crate::metadata::{Command, Image, Metadata, MetadataError, Stage, TopicImage, wait};
-use crate::start::{make_dirs, remove_dir, remove_dropped};
-use levada_partition::{LogDirectory, OnlyReplica, Partition, PartitionSpec, StopReason, run_in_parallel};
+use crate::metadata::{Image, Metadata, PartitionImage, Stage, TopicImage};
+use crate::replicas::Replicas;
 
 /// Topics share locks, so that their number is bounded.
 const LOCKS: usize = 64;
@@ -26,31 +27,46 @@ pub(crate) struct Reconciler {
     directory: Arc<LogDirectory>,
     metadata: Arc<dyn Metadata>,
     catalog: Arc<Catalog>,
+    replicas: Arc<Replicas>,
+    /// The nodes of the image that each topic matches. Leaders depend on them, also if no row changes.
+    followed_nodes: Mutex<BTreeMap<TopicId, Arc<Nodes>>>,
     /// Held while a topic is changed; found by the hash of its name.
     locks: [Mutex<()>; LOCKS],
     hasher: RandomState,
-}
-
-/// A topic that is locked for a change: nothing else makes it match the image meanwhile.
-pub(super) struct LockedTopic<'a> {
-    reconciler: &'a Reconciler,
-    name: &'a TopicName,
-    _lock: MutexGuard<'a, ()>,
 }
 
 /// A topic that does not match the image.
 struct Difference<'a> {
     name: &'a TopicName,
     image: &'a Arc<TopicImage>,
+    nodes: &'a Arc<Nodes>,
+    node: NodeId,
+    incarnation: Incarnation,
     config: TopicConfig,
+    rules: TopicRules,
     /// None if the topic is new.
     running: Option<(Arc<Topic>, Arc<TopicState>)>,
+    /// By number; none where it was dropped.
+    handles: Vec<Option<Arc<PartitionHandle>>>,
 }
 
 impl Reconciler {
-    pub(crate) fn new(directory: Arc<LogDirectory>, metadata: Arc<dyn Metadata>, catalog: Arc<Catalog>) -> Self {
+    pub(crate) fn new(
+        directory: Arc<LogDirectory>,
+        metadata: Arc<dyn Metadata>,
+        catalog: Arc<Catalog>,
+        replicas: Arc<Replicas>,
+    ) -> Self {
         let locks = std::array::from_fn(|_| Mutex::new(()));
-        Self { directory, metadata, catalog, locks, hasher: RandomState::new() }
+        Self {
+            directory,
+            metadata,
+            catalog,
+            replicas,
+            followed_nodes: Mutex::default(),
+            locks,
+            hasher: RandomState::new(),
+        }
     }
 
     /// Makes all topics match the image, and removes the directories of deleted ones. To be called once, before anything else
@@ -62,270 +78,260 @@ impl Reconciler {
         let image = self.metadata.image();
         for (id, name) in &image.deletions {
             tracing::info!(topic = %name, id = %id, "finishing the deletion of a topic");
-            self.finish_deletion(*id)?;
+            directories::remove(&self.directory, &self.directory.topic_dir(*id))?;
         }
-        self.follow_image(image.topics.iter(), is_clean)?;
+        directories::clear_unknown(&self.directory, &image, self.metadata.node())?;
+        let differences = image.topics.iter().map(|(name, topic)| self.difference(name, topic, &image));
+        let differences = differences.collect::<Result<Vec<_>, _>>()?;
+        self.open_missing(&differences, is_clean)?;
+        differences.into_iter().for_each(|difference| self.publish(difference));
         Ok(())
     }
 
     /// The names of all topics that do not match the image.
     pub(super) fn differences(&self) -> BTreeSet<TopicName> {
         let (image, running) = (self.metadata.image(), self.catalog.topics());
-        let changed = running.iter().filter(|topic| {
-            let wanted = image.topics.get(topic.name());
-            wanted.is_none_or(|wanted| !Arc::ptr_eq(wanted, &topic.state().image))
-        });
-        let changed = changed.map(|topic| topic.name());
+        let changed = running.iter().filter(|topic| !self.matches(topic, &image)).map(|topic| topic.name());
         let new = image.topics.keys().filter(|name| running.by_name(name).is_none());
         changed.chain(new).chain(image.deletions.values()).cloned().collect()
     }
 
-    /// Locks a topic, whether it exists or not. Blocks.
-    pub(super) fn lock<'a>(&'a self, name: &'a TopicName) -> LockedTopic<'a> {
-        let lock = &self.locks[self.hasher.hash_one(name) as usize % LOCKS];
-        LockedTopic { reconciler: self, name, _lock: lock.lock() }
+    /// Locks a topic, whether it exists or not: nothing else makes it match the image meanwhile. Blocks.
+    pub(super) fn lock(&self, name: &TopicName) -> MutexGuard<'_, ()> {
+        self.locks[self.hasher.hash_one(name) as usize % LOCKS].lock()
     }
 
-    /// Makes a topic match the image, as [`LockedTopic::follow`]. Blocks.
+    /// Makes a topic match the image, whether it is new, changed or deleted. Returns the deleted topics of this name whose
+    /// directories are gone. Blocks.
     ///
     /// # Errors
-    /// See there.
-    pub(super) fn follow(&self, name: &TopicName) -> Result<(), OpenError> {
-        self.lock(name).follow()
-    }
-
-    fn follow_topic(&self, image: &Image, name: &TopicName) -> Result<(), OpenError> {
-        let wanted = image.topics.get_key_value(name);
+    /// When the topic does not match the image. A later call tries again.
+    pub(super) fn follow(&self, name: &TopicName) -> Result<Vec<TopicId>, OpenError> {
+        let _lock = self.lock(name);
+        let image = self.metadata.image();
+        let wanted = image.topics.get(name);
         let running = self.catalog.get(name);
-        if let Some(topic) = running.filter(|topic| wanted.is_none_or(|(_, wanted)| wanted.id != topic.id())) {
-            self.end(&topic);
-        }
-        for (id, _) in image.deletions.iter().filter(|(_, deleted)| *deleted == name) {
-            if let Err(error) = self.finish_deletion(*id) {
-                tracing::warn!(topic = %name, %id, %error, "the directory of a deleted topic may stay until the next start");
+        if let Some(topic) = running.as_ref().filter(|topic| wanted.is_none_or(|wanted| wanted.id != topic.id())) {
+            self.end(topic);
+            // The controller has removed its own directory, and does not wait for the other nodes.
+            if !image.deletions.contains_key(&topic.id()) {
+                self.remove_deleted(name, topic.id());
             }
         }
-        self.follow_image(wanted.into_iter(), false)
+        let deleted =
+            image.deletions.iter().filter(|(id, deleted)| *deleted == name && self.remove_deleted(name, **id));
+        let deleted = deleted.map(|(id, _)| *id).collect();
+        if let Some(wanted) = wanted.filter(|_| running.is_none_or(|topic| !self.matches(&topic, &image))) {
+            self.follow_difference(self.difference(name, wanted, &image)?)?;
+        }
+        Ok(deleted)
     }
 
-    /// Makes topics match the image. All logs that are missing are opened in parallel.
-    fn follow_image<'a>(
-        &self,
-        topics: impl Iterator<Item = (&'a TopicName, &'a Arc<TopicImage>)>,
-        is_clean: bool,
-    ) -> Result<(), OpenError> {
-        let mut differences = Vec::new();
-        for (name, image) in topics {
-            let running = self.catalog.get(name).map(|topic| (topic.clone(), topic.state_full()));
-            if running.as_ref().is_some_and(|(_, state)| Arc::ptr_eq(&state.image, image)) {
-                continue;
-            }
-            let config = TopicConfig::new(&image.config).map_err(|error| OpenError::Metadata {
-                path: format!("the settings of topic {name}"),
-                detail: error.to_string(),
-            })?;
-            make_dirs(&self.directory, image)?;
-            differences.push(Difference { name, image, config, running });
+    fn follow_difference(&self, difference: Difference<'_>) -> Result<(), OpenError> {
+        // Roles first: a failover does not wait for new logs.
+        let followed =
+            self.update_running(&difference).and_then(|()| self.open_missing(std::slice::from_ref(&difference), false));
+        // A node of a cluster serves the partitions of the others, also if its own disk fails.
+        let id = difference.image.id;
+        if followed.is_ok() || difference.nodes.members().count() > 1 {
+            self.publish(difference);
         }
-        let missing: Vec<_> = differences.iter().flat_map(|difference| difference.missing(is_clean)).collect();
-        let starts: Vec<_> = missing.iter().map(|spec| (spec.topic, spec.index, spec.start_at)).collect();
-        let opened = run_in_parallel(missing, |spec| Partition::open(&self.directory, &spec));
-        let mut opened = opened.into_iter().collect::<Result<Vec<_>, _>>()?;
-        reject_moved(&mut opened, &starts);
-        let mut opened = opened.into_iter();
-        for difference in differences {
-            self.install(difference, &mut opened)?;
+        if followed.is_err() {
+            self.followed_nodes.lock().remove(&id);
+        }
+        followed
+    }
+
+    fn matches(&self, topic: &Topic, image: &Image) -> bool {
+        image.topics.get(topic.name()).is_some_and(|wanted| Arc::ptr_eq(wanted, &topic.state().image))
+            && self.followed_nodes.lock().get(&topic.id()) == Some(&image.nodes)
+    }
+
+    fn difference<'a>(
+        &self,
+        name: &'a TopicName,
+        topic: &'a Arc<TopicImage>,
+        image: &'a Image,
+    ) -> Result<Difference<'a>, OpenError> {
+        let config = TopicConfig::new(&topic.config).map_err(|error| OpenError::Metadata {
+            path: format!("the settings of topic {name}"),
+            detail: error.to_string(),
+        })?;
+        let running = self.catalog.get(name).map(|topic| (topic.clone(), topic.state_full()));
+        let mut handles = vec![None; topic.partitions.len()];
+        for (index, row) in topic.rows() {
+            let known = running.as_ref().and_then(|(_, state)| state.partition(index)).cloned();
+            handles[index.0 as usize] =
+                known.or_else(|| Some(PartitionHandle::new(self.catalog.routes(), topic.id, index, row.clone())));
+        }
+        let (node, incarnation, rules) = (self.metadata.node(), self.metadata.incarnation(), topic.rules());
+        Ok(Difference { name, image: topic, nodes: &image.nodes, node, incarnation, config, rules, running, handles })
+    }
+
+    /// Gives the running partitions their settings, roles and rows, and closes the replicas that must go.
+    fn update_running(&self, difference: &Difference<'_>) -> Result<(), OpenError> {
+        let Some((topic, old)) = &difference.running else { return Ok(()) };
+        let followed = self.followed_nodes.lock().get(&topic.id()).cloned();
+        let has_new_settings = followed.is_none() || old.image.version != difference.image.version;
+        let affects_all = has_new_settings || followed.as_ref() != Some(difference.nodes);
+        let changed = old
+            .partitions()
+            .filter(|handle| affects_all || !Arc::ptr_eq(&handle.row(), difference.row(handle.index())));
+        let changed: Vec<_> = changed.collect();
+        // In parallel: each may wait for a sync of its log.
+        let results = run_in_parallel(changed.clone(), |handle| {
+            let row = difference.row(handle.index());
+            let updated = self.update_replica(difference, handle, has_new_settings);
+            if row.stage != Stage::Dropped {
+                handle.set_row(row.clone());
+            }
+            updated
+        });
+        self.register(difference, changed);
+        results.into_iter().collect()
+    }
+
+    fn update_replica(
+        &self,
+        difference: &Difference<'_>,
+        handle: &PartitionHandle,
+        has_new_settings: bool,
+    ) -> Result<(), OpenError> {
+        let Some(replica) = handle.replica() else { return Ok(()) };
+        let (row, path) = (difference.row(handle.index()), replica.path());
+        if row.stage == Stage::Dropped {
+            self.close(&replica, StopReason::Dropping);
+            return Ok(directories::remove(&self.directory, path)?);
+        }
+        let configured = if has_new_settings {
+            replica.reconfigure(&difference.config, row.stage == Stage::Retiring)
+        } else {
+            Ok(())
+        };
+        configured.and(replica.assign(&difference.assignment(handle.index()))).map_err(levada_log::OpenError::from)?;
+        let has_resigned = replica.has_resigned(difference.node, row);
+        // With a start beyond the log's, the partition was dropped and added again between two images.
+        if has_resigned
+            || !row.replicas.contains(&difference.node)
+            || (replica.is_available() && replica.log_start() < row.start_at)
+        {
+            handle.set_replica(None);
+            self.close(&replica, StopReason::Moved);
+            // Moved first: after a crash, a half-removed log could look like a complete one.
+            let aside = directories::move_aside(&self.directory, path)?;
+            if has_resigned {
+                self.directory.counters().resignations.add(1);
+                tracing::error!(topic = %difference.name, partition = %handle.index(), kept = %aside.display(), "a damaged replica is copied again");
+            } else {
+                directories::remove(&self.directory, &aside)?;
+            }
         }
         Ok(())
     }
 
-    /// Configures the partitions of a topic, the new ones among them, and makes them what readers and producers find.
-    fn install(
-        &self,
-        difference: Difference<'_>,
-        opened: &mut impl Iterator<Item = Arc<Partition>>,
-    ) -> Result<(), OpenError> {
-        let Difference { name, image, config, running } = difference;
-        let mut partitions = Vec::with_capacity(image.partitions.len());
-        for (slot, index) in image.partitions.iter().zip(0..) {
-            let there = running.as_ref().and_then(|(_, state)| state.partition(PartitionIndex(index)));
-            let is_retiring = slot.stage == Stage::Retiring;
-            partitions.push(match there {
-                _ if slot.stage == Stage::Dropped => None,
-                Some(partition) => {
-                    let changed = partition.reconfigure(&config, is_retiring, slot.leader_epoch);
-                    changed.map_err(|error| unshared(&error))?;
-                    Some(partition.clone())
-                }
-                None => {
-                    let partition = opened.next().expect("each missing partition was opened");
-                    if is_retiring {
-                        partition.stop_appends(StopReason::Retiring);
-                    }
-                    Some(partition)
-                }
-            });
+    /// Opens the logs that this node should have and has not, all in parallel.
+    fn open_missing(&self, differences: &[Difference<'_>], is_clean: bool) -> Result<(), OpenError> {
+        let missing: Vec<_> = differences.iter().map(|difference| (difference, difference.missing())).collect();
+        let mut specs = Vec::new();
+        for (difference, handles) in missing.iter().filter(|(_, handles)| !handles.is_empty()) {
+            directories::create(&self.directory, difference.image.id, handles.iter().map(|handle| handle.index()))?;
+            specs.extend(handles.iter().map(|handle| PartitionSpec {
+                topic: difference.image.id,
+                index: handle.index(),
+                config: &difference.config,
+                assignment: difference.assignment(handle.index()),
+                waiters: handle.replica_waiters(),
+                clean: is_clean,
+            }));
         }
-        let state = TopicState::new(image.clone(), config, partitions);
+        let opened = run_in_parallel(specs, |spec| Partition::open(&self.directory, &spec));
+        let mut opened = opened.into_iter().collect::<Result<Vec<_>, _>>()?;
+        reject_moved(&mut opened);
+        let mut opened = opened.into_iter();
+        for (difference, handles) in missing {
+            handles.iter().for_each(|handle| handle.set_replica(opened.next()));
+            self.register(difference, handles);
+        }
+        Ok(())
+    }
+
+    /// Lets the replicas of these partitions fetch, or be fetched from, in their new roles.
+    fn register(&self, difference: &Difference<'_>, handles: Vec<&Arc<PartitionHandle>>) {
+        let assigned =
+            handles.into_iter().filter_map(|handle| Some((handle.replica()?, difference.row(handle.index()).clone())));
+        let assigned = assigned.filter(|(_, row)| row.stage != Stage::Dropped);
+        self.replicas.assign(difference.name.is_internal(), assigned.collect());
+    }
+
+    /// Makes the partitions what readers and producers find.
+    fn publish(&self, difference: Difference<'_>) {
+        let Difference { name, image, nodes, config, running, handles, .. } = difference;
+        let state = TopicState::new(image.clone(), config, handles);
         match running {
             None => self.catalog.insert(&Arc::new(Topic::new(name.clone(), state))),
+            Some((_, old)) if Arc::ptr_eq(&old.image, image) => (),
             Some((topic, old)) => {
-                let dropped: Vec<_> =
-                    old.partitions().filter(|partition| state.partition(partition.index()).is_none()).collect();
-                let is_other = !dropped.is_empty() || old.partitions().count() != state.partitions().count();
                 topic.set_state(state);
-                // Groups do not depend on settings.
-                if is_other {
+                // Groups depend neither on settings nor on leaders.
+                if old.image.rows().map(|(index, _)| index).ne(image.rows().map(|(index, _)| index)) {
                     self.catalog.note_change();
-                }
-                for partition in dropped {
-                    partition.stop_compaction();
-                    partition.abandon();
                 }
             }
         }
-        if image.partitions.iter().any(|slot| slot.stage == Stage::Dropped) {
-            remove_dropped(&self.directory, image)?;
-        }
-        Ok(())
+        self.followed_nodes.lock().insert(image.id, nodes.clone());
     }
 
     /// Stops a topic that was deleted.
     fn end(&self, topic: &Topic) {
         topic.mark_deleted();
         self.catalog.remove(topic);
-        for partition in topic.state().partitions() {
-            partition.stop_compaction();
-            partition.stop_appends(StopReason::Deleted);
-            partition.abandon();
-        }
+        self.followed_nodes.lock().remove(&topic.id());
+        topic.state().replicas().for_each(|replica| self.close(&replica, StopReason::Deleted));
         topic.wake_all();
     }
 
-    /// Removes the directory of a deleted topic, and reports that to the metadata. On a full disk the metadata forget the topic
-    /// later.
-    fn finish_deletion(&self, id: TopicId) -> Result<(), OpenError> {
-        match remove_dir(&**self.directory.storage(), &self.directory.topic_dir(id)) {
-            Err(error) if error.source.kind() == ErrorKind::NotFound => (),
-            removed => removed?,
-        }
-        match wait(self.metadata.propose(Command::ForgetDeletion { id })) {
-            Err(MetadataError::Unavailable { is_full: true, reason, .. }) => {
-                self.directory.fence_as(&reason, true);
-                tracing::warn!(%reason, "the deletion is finished at the next start");
-            }
-            Err(error) => {
-                self.directory.fence_as(&error, false);
-                let path = self.directory.logs_dir().display().to_string();
-                return Err(OpenError::Metadata { path, detail: error.to_string() });
-            }
-            Ok(_) => (),
-        }
-        Ok(())
+    /// Stops a replica whose files go next.
+    fn close(&self, replica: &Partition, why: StopReason) {
+        self.replicas.remove(replica);
+        replica.stop_compaction();
+        replica.stop_appends(why);
+        replica.abandon();
     }
 
-    /// Drops the retiring partitions of a topic that are empty. Returns the image after that, if there were some.
-    fn drop_empty(&self, name: &TopicName) -> Option<Arc<Image>> {
-        if self.directory.fenced().is_some() {
-            return None;
+    /// Removes the directory of a deleted topic. Returns whether it is gone.
+    fn remove_deleted(&self, name: &TopicName, id: TopicId) -> bool {
+        let removed = directories::remove(&self.directory, &self.directory.topic_dir(id));
+        if let Err(error) = &removed {
+            tracing::warn!(topic = %name, %id, %error, "the directory of a deleted topic may stay until the next start");
         }
-        let topic = self.catalog.get(name)?;
-        let state = topic.state_full();
-        let retiring = state.partitions[state.active_count as usize..].iter().flatten();
-        // Only from the end: Kafka's clients need partition numbers without gaps.
-        let empty: Vec<_> =
-            retiring.rev().take_while(|partition| partition.is_available() && shut_if_empty(partition)).collect();
-        if empty.is_empty() {
-            return None;
-        }
-        let ends = empty.iter().map(|partition| (partition.index(), partition.high_watermark())).collect();
-        let drop = Command::DropPartitions { name: name.clone(), id: topic.id(), ends };
-        match wait(self.metadata.propose(drop)) {
-            Ok(change) => return Some(change.image),
-            Err(error) => {
-                // If it was refused, another command was first, and the topic is made to match that one.
-                if let MetadataError::Unavailable { reason, is_full, .. } = &error {
-                    self.directory.fence_as(reason, *is_full);
-                }
-                tracing::warn!(topic = %name, %error, "its empty partitions could not be dropped");
-            }
-        }
-        empty.iter().for_each(|partition| partition.stop_appends(StopReason::Retiring));
-        None
-    }
-}
-
-impl LockedTopic<'_> {
-    /// Makes the topic match the image, whether it is new, changed or deleted, and drops its retiring partitions that are empty.
-    /// Blocks.
-    ///
-    /// # Errors
-    /// When the topic does not match the image. Failures after that are logged: a later call tries again.
-    pub(super) fn follow(&self) -> Result<(), OpenError> {
-        let Self { reconciler, name, .. } = *self;
-        reconciler.follow_topic(&reconciler.metadata.image(), name)?;
-        while let Some(image) = reconciler.drop_empty(name) {
-            if let Err(error) = reconciler.follow_topic(&image, name) {
-                reconciler.directory.fence(&error);
-                tracing::warn!(topic = %name, %error, "partitions that were dropped may stay until the next start");
-                break;
-            }
-        }
-        Ok(())
+        removed.is_ok()
     }
 }
 
 impl Difference<'_> {
+    fn row(&self, index: PartitionIndex) -> &Arc<PartitionImage> {
+        &self.image.partitions[index.0 as usize]
+    }
+
+    fn assignment(&self, index: PartitionIndex) -> Assignment<'_> {
+        let view = RowView { row: self.row(index), rules: self.rules, nodes: self.nodes };
+        Assignment { node: self.node, incarnation: self.incarnation, view }
+    }
+
     /// The partitions whose logs have to be opened.
-    fn missing(&self, is_clean: bool) -> impl Iterator<Item = PartitionSpec<'_>> {
-        let slots = self.image.partitions.iter().zip((0..).map(PartitionIndex));
-        let missing = slots.filter(move |(slot, index)| {
-            let is_running = self.running.as_ref().is_some_and(|(_, state)| state.partition(*index).is_some());
-            slot.stage != Stage::Dropped && !is_running
-        });
-        missing.map(move |(slot, index)| PartitionSpec {
-            topic: self.image.id,
-            index,
-            config: &self.config,
-            retiring: slot.stage == Stage::Retiring,
-            commit_rule: Arc::new(OnlyReplica),
-            leader_epoch: slot.leader_epoch,
-            start_at: slot.start_at,
-            clean: is_clean,
-        })
+    fn missing(&self) -> Vec<&Arc<PartitionHandle>> {
+        let own = self.handles.iter().flatten().filter(|handle| self.row(handle.index()).replicas.contains(&self.node));
+        own.filter(|handle| handle.replica().is_none()).collect()
     }
 }
 
-/// Stops a retiring partition, if it holds nothing.
-fn shut_if_empty(partition: &Partition) -> bool {
-    if partition.log_start() != partition.high_watermark() {
-        return false;
-    }
-    // Appends may still have come until it accepts nothing at all.
-    partition.stop_appends(StopReason::Dropping);
-    let is_empty = partition.log_start() == partition.high_watermark();
-    if !is_empty {
-        partition.stop_appends(StopReason::Retiring);
-    }
-    is_empty
-}
-
-/// Stops serving partitions as new ones if their logs are in the directories of others. `starts` has the topic, the number
-/// and the first offset of each.
-fn reject_moved(opened: &mut [Arc<Partition>], starts: &[(TopicId, PartitionIndex, Offset)]) {
+/// Stops serving partitions as new ones if their logs are in the directories of others.
+fn reject_moved(opened: &mut [Arc<Partition>]) {
     let found: Vec<_> =
         opened.iter().filter_map(|holder| Some((holder.found_log()?, holder.path().to_owned()))).collect();
     for (log, path) in found {
-        let own = starts.iter().position(|(topic, index, _)| (*topic, *index) == (log.topic, log.partition));
-        if let Some(own) = own {
-            let partition = Arc::get_mut(&mut opened[own]).expect("nothing else knows the partition yet");
-            partition.log_found_at(&path, log.topic, starts[own].2);
+        if let Some(own) = opened.iter_mut().find(|partition| partition.key() == (log.topic, log.partition)) {
+            Arc::get_mut(own).expect("nothing else knows the partition yet").log_found_at(&path);
         }
     }
-}
-
-/// The same error for one owner.
-fn unshared(error: &StorageError) -> StorageError {
-    let source = io::Error::new(error.source.kind(), error.source.to_string());
-    StorageError { operation: error.operation, path: error.path.clone(), source }
 }

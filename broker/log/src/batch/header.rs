@@ -358,7 +358,8 @@ impl BatchBuf {
     }
 
     /// All bytes as they are now.
-    pub(super) fn bytes(&self) -> &[u8] {
+    #[must_use]
+    pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 }

@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
 use bytes::{Buf, BufMut};
 use levada_model::{ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
 
@@ -18,7 +19,7 @@ const KEY_BYTES: usize = 4;
 const VALUE_BYTES: usize = 6;
 
 /// The term of a transaction coordinator; a higher one fences the lower.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CoordinatorEpoch(pub i32);
 
 impl fmt::Display for CoordinatorEpoch {

@@ -15,6 +15,7 @@ mod swap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use serde::{Deserialize, Serialize};
 use levada_model::{Offset, TimeRange, Timestamp};
 use thiserror::Error;
 
@@ -130,7 +131,7 @@ pub struct CompactionState {
 }
 
 /// A stretch that is not compacted yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Uncompacted {
     /// Its first offset.
     pub from: Offset,
@@ -141,7 +142,7 @@ pub struct Uncompacted {
 }
 
 /// Why a stretch is not compacted yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UncompactedReason {
     /// The next pass takes it.
     Due,
@@ -200,6 +201,12 @@ impl CompactionPlan {
 }
 
 impl Compacted {
+    /// The offset after the last tombstone or marker that the pass removes because its time is over.
+    #[must_use]
+    pub fn dropped_end(&self) -> Offset {
+        self.outcome.dropped_end
+    }
+
     /// Whether all its sources are still segments of the log.
     pub(super) fn is_current(&self) -> bool {
         let segments = self.plan.state.segments();

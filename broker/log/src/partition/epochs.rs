@@ -6,6 +6,8 @@ use levada_model::{LeaderEpoch, Offset};
 
 use super::error::ReadError;
 use super::reader::LogReader;
+use super::types::Damage;
+use crate::batch::{Batch, cover};
 
 /// Most epochs that are kept; what lies before the oldest one is read from the log.
 pub(super) const EPOCHS_MAX: usize = 30;
@@ -101,6 +103,16 @@ impl LogReader {
             }
         }
         Ok(found.map(|found| (found, low.min(end))))
+    }
+
+    /// A batch that marks the first offsets of the damage as lost, so that a follower can copy the log beyond them. It has the
+    /// epoch of the batch before it, if its own is not known any more.
+    #[must_use]
+    pub fn cover_damage(&self, damage: Damage, epoch_before: LeaderEpoch) -> Batch {
+        let epochs = self.state().epochs();
+        let to = epochs.end_of(damage.from).map_or(damage.to, |end| end.min(damage.to));
+        let last_offset_delta = i32::try_from(to.0 - damage.from.0 - 1).unwrap_or(i32::MAX).cast_unsigned();
+        cover(damage.from, last_offset_delta, epochs.at(damage.from).unwrap_or(epoch_before), true)
     }
 
     /// The epoch of the last batch, which is read from the log; none if the log is empty.

@@ -1,7 +1,9 @@
 //! The errors of a partition's log: one enum per operation.
 
+use std::io;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use levada_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use thiserror::Error;
 
@@ -9,7 +11,7 @@ use super::identity::LogIdentity;
 use crate::{CoordinatorEpoch, StorageError};
 
 /// Why a batch was rejected; nothing of it was stored.
-#[derive(Clone, Debug, Error)]
+#[derive(Clone, Debug, Error, Serialize, Deserialize)]
 pub enum AppendError {
     /// A gap, or a repeat older than five batches.
     #[error("sequence {got} of producer {producer_id} is out of order; {expected} is next")]
@@ -123,8 +125,19 @@ pub enum OpenError {
     },
 }
 
+impl From<Arc<StorageError>> for OpenError {
+    /// The log keeps the error that stopped it, so this is a copy.
+    fn from(error: Arc<StorageError>) -> Self {
+        let source = match error.source.raw_os_error() {
+            Some(code) => io::Error::from_raw_os_error(code),
+            None => io::Error::new(error.source.kind(), error.source.to_string()),
+        };
+        Self::Storage(StorageError { operation: error.operation, path: error.path.clone(), source })
+    }
+}
+
 /// Why a read failed.
-#[derive(Debug, Error)]
+#[derive(Debug, Error, Serialize, Deserialize)]
 pub enum ReadError {
     /// Below the log start.
     #[error("offset {requested} is below the log start {log_start}")]

@@ -197,6 +197,12 @@ impl LogReader {
         self.state.log_start()
     }
 
+    /// The offset after the last one written, synced or not.
+    #[must_use]
+    pub fn log_end(&self) -> Offset {
+        self.state.log_end()
+    }
+
     /// Syncs the bytes of the newest segment beside the writer, so that the writer's own sync is short. This is
     /// no promise: what is written meanwhile may not be synced.
     ///

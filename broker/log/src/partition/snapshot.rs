@@ -38,6 +38,12 @@ pub struct LogSnapshot {
 }
 
 impl LogSnapshot {
+    /// That of a new log that begins at `start`.
+    #[must_use]
+    pub fn empty(start: Offset) -> Self {
+        Self { start, producers: Producers::default(), dropped_end: Offset(0) }
+    }
+
     /// The first offset: of the batch that holds the leader's log start.
     #[must_use]
     pub fn start(&self) -> Offset {

@@ -1,5 +1,6 @@
 //! The types of a partition's log: options, marks, appends and their results.
 
+use serde::{Deserialize, Serialize};
 use levada_model::{ByteBudget, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use super::compaction::CompactionOptions;
@@ -63,7 +64,7 @@ pub struct OpenTransaction {
 
 /// A transaction that was aborted. Its batches are the transactional ones of its producer from its first offset up to its
 /// marker, and no others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AbortedTransaction {
     /// Its first offset here.
     pub first_offset: Offset,
@@ -86,7 +87,7 @@ impl AbortedTransaction {
 }
 
 /// A stretch of offsets whose bytes are damaged below the recovery point: lost, reported, and skipped by readers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Damage {
     /// First offset lost.
     pub from: Offset,
@@ -109,7 +110,7 @@ pub struct Recovery {
 }
 
 /// How an append's producer sequence is checked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SequenceCheck {
     /// Kafka's rule: contiguous per producer and epoch, the last five batches are recognised as duplicates.
     Producer,
@@ -134,7 +135,7 @@ pub enum SequenceCheck {
 }
 
 /// What a log remembers of one producer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerState {
     /// Its id.
     pub producer_id: ProducerId,
@@ -162,7 +163,7 @@ pub struct Append {
 }
 
 /// The numbers in a batch's header by which a repeated append is recognised.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppendNumbers {
     /// The producer, or the id derived from an idempotency key.
     pub producer_id: ProducerId,

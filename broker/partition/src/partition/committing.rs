@@ -1,41 +1,21 @@
 //! How far a partition is committed: the marks that readers do not pass, and the results of appends that wait for them.
 //!
 //! The owner reports how far the partition's own log is safe. What that means for the high watermark is decided elsewhere, by
-//! a [`CommitRule`]. Not here: the readers that wait (`waiters`).
+//! the leader of the partition. Not here: the readers that wait (`waiters`).
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use levada_log::{LogReader, Marks};
 use levada_model::{Offset, limits};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
+use super::role::{Replica, Role};
 use crate::{AppendResults, Partition, PartitionError};
 
-/// Decides the high watermark of a partition.
-pub trait CommitRule: Send + Sync {
-    /// The partition's own log is as safe as the topic promises up to `safe_end`. Returns the high watermark that follows from
-    /// this. It is called by the owner before the next append, so it must not block.
-    ///
-    /// When something else moves the high watermark, such as another replica, call
-    /// [`Partition::advance_high_watermark`].
-    fn high_watermark(&self, safe_end: Offset) -> Offset;
-}
-
-/// The rule for a partition without other replicas: it is committed as far as its own log is safe.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct OnlyReplica;
-
-impl CommitRule for OnlyReplica {
-    fn high_watermark(&self, safe_end: Offset) -> Offset {
-        safe_end
-    }
-}
-
 /// The marks of a partition, and results that wait for the high watermark.
+#[derive(Default)]
 pub(crate) struct Committing {
-    rule: Arc<dyn CommitRule>,
     /// The own log is as safe as the topic promises up to here.
     safe_end: AtomicU64,
     /// The last stable offset for a high watermark of `safe_end`.
@@ -55,32 +35,34 @@ struct WaitingResults {
 }
 
 impl Committing {
-    pub(crate) fn new(rule: Arc<dyn CommitRule>) -> Self {
-        Self {
-            rule,
-            safe_end: AtomicU64::new(0),
-            safe_stable: AtomicU64::new(0),
-            high_watermark: AtomicU64::new(0),
-            last_stable: AtomicU64::new(0),
-            waiting: Mutex::default(),
-            waiting_count: AtomicUsize::new(0),
-        }
-    }
-
-    /// Notes how far the own log is safe. Returns the high watermark that follows.
-    pub(super) fn report(&self, marks: &Marks, page_cache: bool) -> Offset {
+    /// Notes how far the own log is safe.
+    fn report(&self, marks: &Marks, page_cache: bool) {
         let (safe_end, safe_stable) =
             if page_cache { (marks.log_end, marks.last_stable) } else { (marks.synced_end, marks.synced_stable) };
         // In this order: see `last_stable_at`.
         self.safe_end.fetch_max(safe_end.0, Ordering::AcqRel);
         self.safe_stable.fetch_max(safe_stable.0, Ordering::AcqRel);
-        // What was removed from the log needs no other replica.
-        self.rule.high_watermark(safe_end).max(marks.log_start)
+    }
+
+    /// Moves the marks down to where a follower's log is cut. The caller holds the log, and reports its safe end after the cut.
+    pub(super) fn lower_to(&self, end: Offset, log: &LogReader) {
+        if end < self.high_watermark() {
+            // The cut may remove markers.
+            self.last_stable.fetch_min(log.log_start().min(end).0, Ordering::AcqRel);
+            self.high_watermark.store(end.0, Ordering::Release);
+        }
+        self.safe_stable.fetch_min(self.last_stable().0, Ordering::AcqRel);
+        self.safe_end.fetch_min(end.0, Ordering::AcqRel);
+    }
+
+    /// The own log is as safe as the topic promises up to here.
+    pub(super) fn safe_end(&self) -> Offset {
+        Offset(self.safe_end.load(Ordering::Acquire))
     }
 
     /// Moves the marks up. Returns the new ones, and whether each has moved.
-    pub(super) fn advance(&self, high_watermark: Offset, log: &LogReader) -> [(Offset, bool); 2] {
-        let high_watermark = high_watermark.min(Offset(self.safe_end.load(Ordering::Acquire)));
+    fn advance(&self, high_watermark: Offset, log: &LogReader) -> [(Offset, bool); 2] {
+        let high_watermark = high_watermark.min(self.safe_end()).max(self.high_watermark());
         let last_stable = self.last_stable_at(high_watermark, log);
         // In this order: a reader that loads the last stable offset first never finds it beyond the high watermark.
         [(&self.high_watermark, high_watermark), (&self.last_stable, last_stable)]
@@ -112,7 +94,8 @@ impl Committing {
 
     /// Sends the results of an append when all of it is committed.
     pub(super) fn send_when_committed(&self, results: AppendResults, reply: oneshot::Sender<AppendResults>) {
-        let end = if results.is_empty() { self.waiting_end() } else { end_of(&results) };
+        // An append without records waits for the earlier ones.
+        let end = if results.is_empty() { self.safe_end() } else { end_of(&results) };
         if end > self.high_watermark() {
             let mut waiting = self.waiting.lock();
             // The high watermark may have moved before the lock was held, and then no other call sends these results.
@@ -124,11 +107,6 @@ impl Committing {
         }
         // The client may have disconnected. Its records are stored all the same.
         drop(reply.send(results));
-    }
-
-    /// Where all appends are committed whose results wait. An append without records waits for the earlier ones.
-    fn waiting_end(&self) -> Offset {
-        self.waiting.lock().iter().map(|waiting| waiting.end).max().unwrap_or_default()
     }
 
     /// Sends the results that have waited for the present high watermark.
@@ -150,9 +128,9 @@ impl Committing {
         self.waiting_count.store(0, Ordering::Relaxed);
     }
 
-    /// Whether results wait.
+    /// Whether results wait, or records are not committed.
     pub(super) fn has_waiting(&self) -> bool {
-        self.waiting_count.load(Ordering::Relaxed) > 0
+        self.waiting_count.load(Ordering::Relaxed) > 0 || self.high_watermark() < self.safe_end()
     }
 
     /// Whether so many results wait that no more appends are accepted.
@@ -178,20 +156,33 @@ impl Partition {
         self.committing.last_stable()
     }
 
-    /// Moves the high watermark up to the end of a batch, at most to the end of what is safe in the own log. Readers and
-    /// clients that wait for it are notified. It never goes back.
-    pub fn advance_high_watermark(&self, high_watermark: Offset) {
-        let [(high_watermark, is_higher), (last_stable, is_stabler)] =
-            self.committing.advance(high_watermark, &self.reader);
+    /// Moves the high watermark up to an offset that is known to be committed; a leader, also as far as its followers allow. It
+    /// never passes what is safe in the own log. Readers, clients and followers that wait for it are notified.
+    pub(super) fn advance_high_watermark(&self, mut replica: MutexGuard<'_, Replica>, mut committed: Offset) {
+        if let Role::Leading(leader) = &mut replica.role {
+            committed = committed.max(leader.advance(self.committing.safe_end()));
+        }
+        // Under the lock: a former leader must not move the marks of a log that was cut meanwhile.
+        let [(high_watermark, is_higher), (last_stable, is_stabler)] = self.committing.advance(committed, &self.reader);
+        if is_higher {
+            self.wake_followers(&replica);
+        }
+        let has_followers = !replica.watchers.is_empty();
+        drop(replica);
         self.waiters.wake(high_watermark, last_stable);
-        if let Some(readers) = self.topic_readers.get() {
+        if let Some(readers) = self.topic_readers.get().filter(|_| is_higher || is_stabler) {
             readers.wake_moved(is_higher, is_stabler);
         }
         self.committing.send_committed();
+        if has_followers {
+            self.role_changes.modify(|()| ());
+        }
     }
 
     /// Reports how far the log is written and synced. The caller holds the log.
     pub(super) fn report_safe_end(&self, marks: &Marks) {
-        self.advance_high_watermark(self.committing.report(marks, self.page_cache.load(Ordering::Acquire)));
+        self.committing.report(marks, self.is_safe_unsynced());
+        // What was removed from the log needs no other replica.
+        self.advance_high_watermark(self.replica.lock(), marks.log_start.max(marks.high_watermark));
     }
 }

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use levada_cluster::Leader;
 use levada_log::{Compacted, CompactionError, CompactionPass, CompactionPlan, Damage, PartitionLog, StorageError};
-use levada_model::{Backoff, Tick, Timestamp};
+use levada_model::{Backoff, Offset, Tick, Timestamp};
 use parking_lot::{Condvar, Mutex};
 
 use super::owner::PanicGuard;
@@ -160,8 +161,12 @@ impl Partition {
                 .compaction_state(now.earliest, bound)
                 .map_err(|error| CompactError::Failed(error.to_string().into()))?;
             let plan = self.holding(|log| log.plan_compaction(now, bound, forced))?;
-            let Some(plan) = plan else { return Ok(None) };
+            let Some(mut plan) = plan else { return Ok(None) };
+            if let Some(from) = self.replica.lock().leader().and_then(Leader::compaction_bound) {
+                plan = plan.keep_deletions_from(from);
+            }
             let mut compacted = self.run(if accepts_loss { plan.accept_loss() } else { plan })?;
+            let Some(_dropping) = self.begin_dropping(compacted.dropped_end()) else { continue };
             // Each segment needs some syncs. Appends run between them.
             while self.holding(|log| log.install_next(&mut compacted))? {}
             let installed = self.holding(|log| {
@@ -178,6 +183,17 @@ impl Partition {
             counters.compaction_written_bytes.add(pass.after_bytes);
             return Ok(Some(pass));
         }
+    }
+
+    /// Keeps new followers below `end` waiting while tombstones and markers are removed there. None if a follower that needs them
+    /// has begun to fetch during the pass.
+    fn begin_dropping(&self, end: Offset) -> Option<Dropping<'_>> {
+        let mut replica = self.replica.lock();
+        if replica.leader().and_then(Leader::compaction_bound).is_some_and(|from| from < end) {
+            return None;
+        }
+        replica.dropping_end = end;
+        Some(Dropping(self))
     }
 
     /// The long part, which does not change the log.
@@ -233,6 +249,15 @@ impl Drop for RunningPass<'_> {
     fn drop(&mut self) {
         self.0.passes.lock().running = false;
         self.0.ended.notify_all();
+    }
+}
+
+/// A pass that replaces segments, until this is dropped.
+struct Dropping<'a>(&'a Partition);
+
+impl Drop for Dropping<'_> {
+    fn drop(&mut self) {
+        self.0.replica.lock().dropping_end = Offset(0);
     }
 }
 

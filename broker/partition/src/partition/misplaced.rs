@@ -5,13 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use levada_log::{LogIdentity, OpenError};
-use levada_model::{Offset, PartitionIndex, TopicId};
+use levada_model::{PartitionIndex, TopicId};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::Partition;
 
 /// The partition cannot be used until an operator has moved files. Nothing was stored or changed.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[error("partition {partition} is unavailable: {reason}")]
 pub struct PartitionUnavailable {
     /// The partition.
@@ -29,8 +30,16 @@ pub(crate) struct MisplacedLog {
 }
 
 impl MisplacedLog {
-    /// Converts this error. Any other one is returned.
-    pub(crate) fn of(partition: PartitionIndex, error: OpenError) -> Result<Self, OpenError> {
+    /// Converts this error. Any other one is returned, unless the files contradict each other and there are other replicas: then
+    /// the node must start, so that it can copy the log again.
+    pub(crate) fn of(partition: PartitionIndex, error: OpenError, has_others: bool) -> Result<Self, OpenError> {
+        if has_others && matches!(error, OpenError::Inconsistent { .. }) {
+            tracing::error!(%partition, %error, "a replica is not served: its log cannot be opened");
+            return Ok(Self {
+                error: PartitionUnavailable { partition, reason: error.to_string().into() },
+                found: None,
+            });
+        }
         let OpenError::Misplaced { found, .. } = error else { return Err(error) };
         tracing::error!(%partition, %error, "a partition is not served: its directory holds another partition's log");
         Ok(Self { error: PartitionUnavailable { partition, reason: error.to_string().into() }, found })
@@ -57,17 +66,17 @@ impl Partition {
     }
 
     /// Stops serving this partition, because its log is in another partition's directory, at `path`. This partition looks new: its
-    /// log begins at `start_at` and is empty. If it is not empty, nothing changes.
-    pub fn log_found_at(&mut self, path: &Path, topic: TopicId, start_at: Offset) {
+    /// log is empty. If it is not empty, nothing changes.
+    pub fn log_found_at(&mut self, path: &Path) {
         let log = self.log.get_mut();
-        if log.as_ref().is_none_or(|log| log.marks().log_end > start_at) {
+        if log.as_ref().is_none_or(|log| log.marks().log_end > self.start_at) {
             return;
         }
         *log = None;
         let path = path.display();
         tracing::error!(partition = %self.index, %path, "a partition is not served: its log is in another partition's directory");
         let reason = format!("its log is in {path}: stop the broker and move the files back to their places").into();
-        let found = Some(LogIdentity { topic, partition: self.index });
+        let found = Some(LogIdentity { topic: self.topic, partition: self.index });
         self.misplaced = Some(MisplacedLog { error: PartitionUnavailable { partition: self.index, reason }, found });
     }
 

@@ -12,16 +12,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use levada_log::{
-    AbortedTransaction, Append, AppendError, Appended, Batch, BatchBuf, PartitionLog, SequenceCheck, StorageError,
-    TransactionEnd,
+    AbortedTransaction, Append, AppendError, Appended, Batch, BatchHeader, Marker, PartitionLog, SequenceCheck,
+    StorageError, TransactionEnd,
 };
-use levada_model::{Offset, TimeRange, Timestamp};
+use levada_model::{ClusterError, LeaderEpoch, Offset, TimeRange, Timestamp};
 use parking_lot::MutexGuard;
 use tokio::time::Instant;
 
 use super::queue::{Pending, Queue};
 use crate::log_threads::Job;
-use crate::{AppendResult, AppendResults, NewAppend, Partition, PartitionError, PendingAppend, StopReason};
+use crate::{Acks, AppendResult, AppendResults, NewAppend, Partition, PartitionError, PendingAppend, StopReason};
 
 /// Groups that a producer stores at most on its own thread before a log thread continues.
 const INLINE_GROUPS_MAX: usize = 3;
@@ -73,12 +73,11 @@ impl Partition {
         if self.queue.lock().is_idle() && !self.committing.has_waiting() {
             return None;
         }
-        let nothing =
-            NewAppend { batches: Vec::new(), check: SequenceCheck::Producer, expected_offset: None, keyless: false };
+        let nothing = NewAppend::new(Vec::new(), SequenceCheck::Producer);
         self.push(nothing).ok()
     }
 
-    fn schedule(self: &Arc<Self>, job: Job) {
+    pub(super) fn schedule(self: &Arc<Self>, job: Job) {
         self.directory.run_queue().schedule(self.clone(), job);
     }
 
@@ -157,7 +156,11 @@ impl Partition {
         if let Some(reason) = self.directory.fenced() {
             return reject(group, &fenced(&reason, false));
         }
-        let log = log.expect("a log is closed after its queue has become idle for good");
+        // Roles change only while the log is held.
+        let (Some(log), Some(epoch)) = (log, self.leads_in()) else {
+            return reject(group, &ClusterError::leader_moved(self.index).into());
+        };
+        let in_sync = self.check_in_sync();
         if let Err(error) = self.open_files_for(log, &group) {
             return reject(group, &error);
         }
@@ -165,17 +168,32 @@ impl Partition {
         let mut staged = Staged::default();
         let mut results = Vec::with_capacity(group.len());
         for pending in group {
-            results.push((pending.reply, pending.accepted_at, self.stage(log, pending.append, now, &mut staged)));
+            let NewAppend { acks, leader_epoch, .. } = pending.append;
+            if leader_epoch.is_some_and(|wanted| wanted != epoch) {
+                pending.reject(&ClusterError::leader_moved(self.index).into());
+            } else if let (Acks::All, Err(error)) = (acks, &in_sync) {
+                pending.reject(&error.clone().into());
+            } else {
+                let Pending { reply, accepted_at, append, .. } = pending;
+                results.push((reply, accepted_at, acks, self.stage(log, append, now, &mut staged)));
+            }
         }
-        let written = self.write(log, now.latest, staged);
+        let written = self.write(log, now.latest, staged).map_err(|error| fenced(&self.directory.fence(&error), true));
         let stored_at = Instant::now();
-        for (reply, accepted_at, mut results) in results {
+        for (reply, accepted_at, acks, mut results) in results {
             self.directory.counters().append_latencies.add(stored_at.saturating_duration_since(accepted_at));
             if let Err(error) = &written {
                 results.iter_mut().filter(|result| result.is_ok()).for_each(|result| *result = Err(error.clone()));
             }
-            self.committing.send_when_committed(results, reply);
+            match acks {
+                Acks::All => self.committing.send_when_committed(results, reply),
+                Acks::Leader | Acks::None => drop(reply.send(results)),
+            }
         }
+        self.move_recovery_point_if_due(log);
+    }
+
+    pub(super) fn move_recovery_point_if_due(self: &Arc<Self>, log: &PartitionLog) {
         if log.is_settle_due() && !self.moves_recovery_point.swap(true, Ordering::AcqRel) {
             self.schedule(Job::MoveRecoveryPoint);
         }
@@ -189,18 +207,29 @@ impl Partition {
     ) -> Result<(), PartitionError> {
         let size_bytes: usize = group.iter().map(|pending| pending.size_bytes).sum();
         let offsets = group.iter().map(|pending| pending.offsets).sum();
-        let open_files = self.directory.open_files();
-        open_files.note_use(self);
-        if !log.is_open() {
-            open_files.make_room();
-        }
-        log.ready(size_bytes as u64, offsets, self.leader_epoch()).map_err(|error| {
+        self.open_log_files(log, size_bytes as u64, offsets, self.leader_epoch()).map_err(|error| {
             if error.is_out_of_files() {
                 tracing::warn!(path = %self.path.display(), %error, "appends are rejected until a file can be opened");
                 return PartitionError::OutOfFiles(self.index);
             }
             fenced(&self.directory.fence(&error), false)
         })
+    }
+
+    /// As [`PartitionLog::ready`], within the directory's limit of open files.
+    pub(super) fn open_log_files(
+        self: &Arc<Self>,
+        log: &mut PartitionLog,
+        size_bytes: u64,
+        offsets: u64,
+        epoch: LeaderEpoch,
+    ) -> Result<(), Arc<StorageError>> {
+        let open_files = self.directory.open_files();
+        open_files.note_use(self);
+        if !log.is_open() {
+            open_files.make_room();
+        }
+        log.ready(size_bytes, offsets, epoch)
     }
 
     /// Moves the recovery point to the end after many appends, on a log thread. Appends continue for most of that time.
@@ -222,7 +251,7 @@ impl Partition {
     /// Stages the batches of an append. After the first that is rejected all others are rejected too.
     fn stage(&self, log: &mut PartitionLog, append: NewAppend, now: TimeRange, staged: &mut Staged) -> AppendResults {
         staged.has_end |= append.is_end();
-        let NewAppend { batches, check, mut expected_offset, keyless } = append;
+        let NewAppend { batches, check, mut expected_offset, keyless, .. } = append;
         // The request was checked against the settings of that time. The present ones are known here alone: they change only
         // while the log is held.
         let is_keyless = keyless && self.keyed_only.load(Ordering::Acquire);
@@ -255,14 +284,11 @@ impl Partition {
         if append_time {
             append.batch.set_append_time(now.latest);
         }
-        let aborted = aborted_by(log, &append.batch);
+        let aborted = aborted_by(log, append.batch.control(), append.batch.header());
         match log.stage(append, self.leader_epoch(), now) {
             Ok(Appended::Stored(batch)) => {
                 let base_offset = batch.header().base_offset;
-                staged
-                    .aborted
-                    .extend(aborted.map(|aborted| AbortedTransaction { last_offset: base_offset, ..aborted }));
-                staged.batches.push(batch);
+                staged.push(batch, aborted);
                 Ok(AppendResult { base_offset, appended_at: now.latest, append_time, duplicate: false })
             }
             Ok(Appended::Duplicate { base_offset, timestamp }) => {
@@ -276,63 +302,77 @@ impl Partition {
     }
 
     /// Writes the staged batches, syncs them where the topic promises that, and reports it.
-    fn write(&self, log: &mut PartitionLog, now: Timestamp, staged: Staged) -> Result<(), PartitionError> {
+    fn write(&self, log: &mut PartitionLog, now: Timestamp, staged: Staged) -> Result<(), Arc<StorageError>> {
         let counters = self.directory.counters();
-        if !staged.batches.is_empty() {
-            log.write(now).map_err(|error| self.failed_write(&error))?;
-            counters.groups_written.add(1);
-        }
-        // The result of a retry promises as much as that of the first try.
-        let is_unsynced = !staged.batches.is_empty() || staged.duplicates_end > log.marks().synced_end;
-        // The coordinator forgets a transaction when its marker is stored. If the marker were lost, the transaction would stay
-        // open for ever.
-        if staged.has_end || !self.page_cache.load(Ordering::Acquire) {
-            if is_unsynced {
-                log.sync().map_err(|error| self.failed_write(&error))?;
-                counters.syncs.add(1);
-                self.dirty.store(false, Ordering::Release);
-            }
-        } else {
-            self.dirty.store(true, Ordering::Release);
-        }
         let data = staged.batches.iter().map(Batch::header).filter(|header| !header.is_control());
         let records = data.map(|header| u64::from(header.record_count)).sum();
         let bytes = staged.batches.iter().map(|batch| batch.bytes().len() as u64).sum();
+        if bytes > 0 {
+            log.write(now)?;
+            counters.groups_written.add(1);
+            // Before the marks move: a reader that may read a batch finds there whether it was aborted.
+            self.tail.push(staged.batches, staged.aborted);
+            // Before the sync, so that the followers' disks work at the same time.
+            self.wake_followers(&self.replica.lock());
+        }
+        // The result of a retry promises as much as that of the first try.
+        if bytes > 0 || staged.duplicates_end > log.marks().synced_end {
+            self.sync_as_promised(log, staged.has_end)?;
+        }
         counters.appended_records.add(records);
         counters.appended_bytes.add(bytes);
         self.appended.records.add(records);
         self.appended.bytes.add(bytes);
-        // Before the marks move: a reader that may read a batch finds there whether it was aborted.
-        self.tail.push(staged.batches, staged.aborted);
         self.report_safe_end(&log.marks());
         log.raise_high_watermark(self.high_watermark());
         Ok(())
     }
 
-    /// Fences the directory. The records may be on the disk.
-    fn failed_write(&self, error: &Arc<StorageError>) -> PartitionError {
-        fenced(&self.directory.fence(error), true)
+    /// Syncs what was written, if the topic promises that or it ends a transaction.
+    pub(super) fn sync_as_promised(&self, log: &mut PartitionLog, has_end: bool) -> Result<(), Arc<StorageError>> {
+        // The coordinator forgets a transaction when its marker is stored. If the marker were lost, the transaction would stay
+        // open for ever.
+        let syncs = has_end || !self.is_safe_unsynced();
+        if syncs {
+            log.sync()?;
+            self.directory.counters().syncs.add(1);
+        }
+        self.dirty.store(!syncs, Ordering::Release);
+        Ok(())
     }
 }
 
 /// The transaction that a batch aborts if it is stored. Only its last offset is not known yet.
-fn aborted_by(log: &PartitionLog, batch: &BatchBuf) -> Option<AbortedTransaction> {
-    batch.control().filter(|marker| marker.end == TransactionEnd::Abort)?;
-    let producer_id = batch.header().producer_id?;
+pub(super) fn aborted_by(
+    log: &PartitionLog,
+    marker: Option<Marker>,
+    header: &BatchHeader,
+) -> Option<AbortedTransaction> {
+    marker.filter(|marker| marker.end == TransactionEnd::Abort)?;
+    let producer_id = header.producer_id?;
     let first_offset = log.open_since(producer_id)?;
     Some(AbortedTransaction { first_offset, last_offset: first_offset, producer_id })
 }
 
 /// What a group has added to the log, before it is written.
 #[derive(Default)]
-struct Staged {
-    batches: Vec<Batch>,
+pub(super) struct Staged {
+    pub(super) batches: Vec<Batch>,
     /// The transactions that it aborts.
-    aborted: Vec<AbortedTransaction>,
+    pub(super) aborted: Vec<AbortedTransaction>,
     /// Whether it ends a transaction, or repeats an end.
-    has_end: bool,
+    pub(super) has_end: bool,
     /// After the first offset of the last duplicate.
     duplicates_end: Offset,
+}
+
+impl Staged {
+    /// Adds a batch that has its offset, and the transaction that it aborts.
+    pub(super) fn push(&mut self, batch: Batch, aborted: Option<AbortedTransaction>) {
+        let last_offset = batch.header().base_offset;
+        self.aborted.extend(aborted.map(|aborted| AbortedTransaction { last_offset, ..aborted }));
+        self.batches.push(batch);
+    }
 }
 
 fn reject(group: VecDeque<Pending>, error: &PartitionError) {

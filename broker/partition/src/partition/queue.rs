@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 
 use levada_log::{BatchBuf, SequenceCheck};
-use levada_model::{Offset, PartitionIndex, Timestamp, limits};
+use levada_model::{ClusterError, LeaderEpoch, Offset, PartitionIndex, Timestamp, limits};
+use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -20,9 +21,31 @@ pub struct NewAppend {
     pub expected_offset: Option<Offset>,
     /// Whether one of the records has no key, so that a compacted log cannot store it.
     pub keyless: bool,
+    /// When the results are sent.
+    pub acks: Acks,
+    /// Store only while this replica leads in this epoch.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+/// When a produce returns (Kafka's `acks`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Acks {
+    /// When all in-sync replicas have the records, and there are at least `min.insync.replicas`.
+    #[default]
+    All,
+    /// When the leader has them as durably as the topic requires.
+    Leader,
+    /// At once.
+    None,
 }
 
 impl NewAppend {
+    /// An append without conditions, whose records have keys. Its results are sent when it is committed.
+    #[must_use]
+    pub fn new(batches: Vec<BatchBuf>, check: SequenceCheck) -> Self {
+        Self { batches, check, expected_offset: None, keyless: false, acks: Acks::All, leader_epoch: None }
+    }
+
     /// Whether it ends transactions.
     pub fn is_end(&self) -> bool {
         self.check == SequenceCheck::Marker
@@ -35,7 +58,7 @@ impl NewAppend {
 }
 
 /// Where a batch is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppendResult {
     /// Its first record's offset.
     pub base_offset: Offset,
@@ -133,12 +156,15 @@ pub enum StopReason {
     Retiring,
     /// It is retired and empty, and will be deleted.
     Dropping,
+    /// This node gives up its replica.
+    Moved,
 }
 
 impl StopReason {
     pub(crate) fn error(self, partition: PartitionIndex) -> PartitionError {
         match self {
             Self::Closing => PartitionError::Closing,
+            Self::Moved => ClusterError::leader_moved(partition).into(),
             Self::Deleted => PartitionError::TopicDeleted,
             Self::Retiring | Self::Dropping => PartitionError::Retiring(partition),
         }
@@ -208,8 +234,7 @@ mod tests {
     use super::*;
 
     fn pending(size_bytes: usize) -> Pending {
-        let append =
-            NewAppend { batches: Vec::new(), check: SequenceCheck::Producer, expected_offset: None, keyless: false };
+        let append = NewAppend::new(Vec::new(), SequenceCheck::Producer);
         Pending { size_bytes, ..Pending::new(append).0 }
     }
 

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use levada_cluster::PartitionImage;
 use levada_log::CrashPlan;
 use levada_model::Offset;
-use levada_partition::{Isolation, OnlyReplica, PartitionError, Simulation, StopReason};
+use levada_partition::{Isolation, PartitionError, Simulation, StopReason};
 use tokio::sync::Notify;
 
-use crate::support::{Followers, Node, commit, earlier, idle, record, stored, transactional};
+use crate::support::{Node, commit, earlier, idle, record, row, stored, transactional};
 
 const DURABILITIES: [&str; 2] = ["fsync", "page-cache"];
 
@@ -15,8 +16,7 @@ const DURABILITIES: [&str; 2] = ["fsync", "page-cache"];
 async fn results_and_readers_wait_for_the_high_watermark() {
     let _simulation = Simulation::begin(1);
     for durability in DURABILITIES {
-        let followers = Followers::at(0);
-        let node = Node::new(durability, followers.clone());
+        let node = Node::leader(durability);
         let first = node.append(record(1, 0));
         idle().await;
         let again = node.append(record(1, 0));
@@ -29,17 +29,17 @@ async fn results_and_readers_wait_for_the_high_watermark() {
         assert_eq!(node.partition.high_watermark(), Offset(0));
         assert_eq!(node.read(Isolation::ReadUncommitted).await, [0_u64; 0]);
 
-        followers.reach(1, &node.partition);
+        node.follower_reaches(1);
         reader.notified().await;
         assert_eq!((stored(first).await, stored(again).await), ((0, false), (0, true)));
         idle().await;
         assert!(!second.is_finished() && !all.is_finished());
         assert_eq!(node.read(Isolation::ReadUncommitted).await, [0]);
 
-        followers.reach(100, &node.partition);
+        node.follower_reaches(2);
         assert_eq!(stored(second).await, (1, false));
         assert!(all.await.expect("no panic").is_empty());
-        assert_eq!(node.partition.high_watermark(), Offset(2), "the own log ends there");
+        assert_eq!(node.partition.high_watermark(), Offset(2));
         assert!(earlier(&node).is_none());
     }
 }
@@ -48,16 +48,15 @@ async fn results_and_readers_wait_for_the_high_watermark() {
 async fn a_marker_above_the_high_watermark_commits_nothing() {
     let _simulation = Simulation::begin(1);
     for durability in DURABILITIES {
-        let followers = Followers::at(0);
-        let node = Node::new(durability, followers.clone());
+        let node = Node::leader(durability);
         for append in [transactional(1, 0), commit(1)] {
             drop(node.append(append));
             idle().await;
         }
-        followers.reach(1, &node.partition);
+        node.follower_reaches(1);
         assert_eq!(node.read(Isolation::ReadUncommitted).await, [0]);
         assert_eq!(node.partition.last_stable_offset(), Offset(0));
-        followers.reach(2, &node.partition);
+        node.follower_reaches(2);
         assert_eq!(node.read(Isolation::ReadCommitted).await, [0, 1]);
     }
 }
@@ -65,11 +64,11 @@ async fn a_marker_above_the_high_watermark_commits_nothing() {
 #[tokio::test(start_paused = true)]
 async fn waiting_results_become_errors_when_the_partition_stops_or_its_owner_panics() {
     let _simulation = Simulation::begin(1);
-    let followers = Followers::at(1);
-    let node = Node::new("fsync", followers.clone());
+    let node = Node::leader("fsync");
     let committed = node.append(record(1, 0));
     let waiting = node.append(record(1, 1));
     idle().await;
+    node.follower_reaches(1);
     node.partition.stop_appends(StopReason::Retiring);
     idle().await;
     assert!(committed.is_finished() && !waiting.is_finished(), "the partition still ends transactions");
@@ -77,10 +76,11 @@ async fn waiting_results_become_errors_when_the_partition_stops_or_its_owner_pan
     assert!(matches!(waiting.await.expect("no panic")[..], [Err(PartitionError::Uncommitted(_))]));
     assert_eq!(stored(committed).await, (0, false));
 
-    let node = Node::new("fsync", followers.clone());
+    let node = Node::leader("fsync");
     let waiting = [node.append(record(1, 0)), node.append(record(1, 1))];
     idle().await;
-    followers.break_owner();
+    node.follower_reaches(1);
+    node.break_owner();
     let breaks = node.append(record(1, 2));
     let [committed, waiting] = waiting;
     assert_eq!(stored(committed).await, (0, false));
@@ -94,14 +94,15 @@ async fn waiting_results_become_errors_when_the_partition_stops_or_its_owner_pan
 async fn a_restart_shows_what_is_safe_and_committed() {
     let _simulation = Simulation::begin(1);
     for durability in DURABILITIES {
-        let node = Node::new(durability, Followers::at(1));
+        let node = Node::leader(durability);
         for sequence in 0..3 {
             drop(node.append(record(1, sequence)));
         }
         idle().await;
-        let held = node.reopen(node.disk.restart(), Followers::at(2));
+        let held = node.reopen(node.disk.restart(), &row(0, &[1, 2]));
+        held.follower_reaches(2);
         assert_eq!(held.read(Isolation::ReadUncommitted).await, [0, 1]);
-        let alone = node.reopen(node.disk.restart(), Arc::new(OnlyReplica));
+        let alone = node.reopen(node.disk.restart(), &PartitionImage::default());
         assert_eq!(alone.read(Isolation::ReadCommitted).await, [0, 1, 2]);
     }
 }
@@ -110,8 +111,7 @@ async fn a_restart_shows_what_is_safe_and_committed() {
 async fn a_power_cut_takes_back_no_record_below_the_high_watermark() {
     let _simulation = Simulation::begin(1);
     for seed in 0..50 {
-        let followers = Followers::at(0);
-        let node = Node::new("fsync", followers.clone());
+        let node = Node::leader("fsync");
         let mut appends = Vec::new();
         for sequence in 0..8 {
             appends.push(node.append(record(1, sequence)));
@@ -119,13 +119,13 @@ async fn a_power_cut_takes_back_no_record_below_the_high_watermark() {
             if seed % 3 != 0 || sequence < 6 {
                 idle().await;
             }
-            followers.reach(u64::try_from(sequence / 2).expect("small"), &node.partition);
+            node.follower_reaches(u64::try_from(sequence / 2).expect("small"));
         }
         let committed = node.partition.high_watermark().0;
         let left = node.disk.crash(&CrashPlan::seeded(seed, 512));
         let acknowledged = appends.iter().filter(|append| append.is_finished()).count() as u64;
         assert!(0 < acknowledged && acknowledged <= committed, "{acknowledged} of {committed}");
-        let alone = node.reopen(left, Arc::new(OnlyReplica));
+        let alone = node.reopen(left, &PartitionImage::default());
         let found = alone.read(Isolation::ReadUncommitted).await;
         assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>());
         assert!(found.len() as u64 >= committed, "seed {seed}: {found:?}, and {committed} were committed");

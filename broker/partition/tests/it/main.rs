@@ -1,4 +1,5 @@
 //! Partitions on simulated disks, each test on one thread with paused time.
 
 mod committing;
+mod replicas;
 mod support;

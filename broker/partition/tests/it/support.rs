@@ -1,80 +1,176 @@
-//! A partition on a simulated disk, and the replicas that it waits for.
+//! Replicas on simulated disks. The tests give them their rows, and carry their fetches.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use bytes::Bytes;
+use levada_cluster::{
+    ClusterTiming, FetchVerdict, Membership, NodeDetails, NodeImage, Nodes, PartitionImage, RowView, TopicRules,
+};
 use levada_log::{
-    BatchBuilder, CoordinatorEpoch, Marker, NewBatch, SequenceCheck, SimStorage, Storage, TransactionEnd,
+    Batch, BatchBuilder, CoordinatorEpoch, Marker, NewBatch, SequenceCheck, SimStorage, Storage, TransactionEnd,
 };
 use levada_model::{
-    LeaderEpoch, ManualClock, Offset, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp,
-    TopicConfig, TopicId,
+    Clock, DirectoryId, Incarnation, LeaderEpoch, ManualClock, NodeId, Offset, PartitionIndex, ProducerEpoch,
+    ProducerId, Record, Sequence, Tick, Timestamp, TopicConfig, TopicId,
 };
 use levada_partition::{
-    AppendResults, CommitRule, DirectoryOptions, Isolation, LogDirectory, LogThreads, NewAppend, Partition,
-    PartitionSpec, PendingAppend,
+    AppendResults, Assignment, DirectoryOptions, FetchPosition, FetchReply, Fetcher, Isolation, LogDirectory,
+    LogThreads, NewAppend, Partition, PartitionSpec, PendingAppend,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
-/// Other replicas: they have all records below an offset.
-#[derive(Default)]
-pub(crate) struct Followers {
-    end: AtomicU64,
+const INCARNATION: Incarnation = Incarnation(1);
+
+/// Three live nodes.
+static NODES: LazyLock<Nodes> = LazyLock::new(|| {
+    let node = NodeImage {
+        directory: DirectoryId(Uuid::nil()),
+        incarnation: INCARNATION,
+        registrations: Vec::new(),
+        is_live: true,
+        membership: Membership::Active,
+        details: NodeDetails::default(),
+    };
+    Nodes((1..=3).map(|id| (NodeId(id), node.clone())).collect())
+});
+
+/// Makes serials and the versions of rows rise.
+static COUNTER: AtomicU64 = AtomicU64::new(1);
+
+/// A clock that can make its caller panic.
+pub(crate) struct TestClock {
+    pub(crate) time: ManualClock,
     panics: AtomicBool,
 }
 
-impl Followers {
-    pub(crate) fn at(end: u64) -> Arc<Self> {
-        Arc::new(Self { end: AtomicU64::new(end), panics: AtomicBool::new(false) })
+impl Clock for TestClock {
+    fn now(&self) -> Timestamp {
+        assert!(!self.panics.load(Ordering::Relaxed), "a planted bug");
+        self.time.now()
+    }
+
+    fn tick(&self) -> Tick {
+        self.time.tick()
+    }
+}
+
+/// A running replica.
+pub(crate) struct Node {
+    id: NodeId,
+    pub(crate) disk: SimStorage,
+    pub(crate) clock: Arc<TestClock>,
+    pub(crate) partition: Arc<Partition>,
+    config: TopicConfig,
+    _threads: LogThreads,
+}
+
+/// A reply on its way to a follower.
+pub(crate) struct Delivery {
+    serial: u64,
+    position: FetchPosition,
+    pub(crate) reply: FetchReply,
+    pub(crate) bytes: Bytes,
+}
+
+/// A newer row of a partition on the nodes 1 to 3, of which two must be in sync. The first of `isr` leads.
+pub(crate) fn row(epoch: i32, isr: &[u32]) -> PartitionImage {
+    PartitionImage {
+        leader_epoch: LeaderEpoch(epoch),
+        version: COUNTER.fetch_add(1, Ordering::Relaxed),
+        replicas: NODES.0.keys().copied().collect(),
+        leader: Some(NodeId(isr[0])),
+        isr: isr.iter().copied().map(NodeId).collect(),
+        ..PartitionImage::default()
+    }
+}
+
+fn assignment(node: NodeId, row: &PartitionImage) -> Assignment<'_> {
+    Assignment { node, incarnation: INCARNATION, view: RowView { row, rules: TopicRules::default(), nodes: &NODES } }
+}
+
+fn fetcher(node: NodeId) -> Fetcher {
+    Fetcher { node, incarnation: INCARNATION, serial: COUNTER.fetch_add(1, Ordering::Relaxed) }
+}
+
+impl Node {
+    /// Node 1 as the leader, which waits for node 2.
+    pub(crate) fn leader(durability: &str) -> Self {
+        Self::new(1, &json!({"durability": durability}), &row(0, &[1, 2]))
+    }
+
+    pub(crate) fn new(id: u32, settings: &Value, row: &PartitionImage) -> Self {
+        let config = TopicConfig::new(&serde_json::from_value(settings.clone()).expect("a map")).expect("settings");
+        Self::open(NodeId(id), SimStorage::new(Arc::new(ManualClock::at(Timestamp(1)))), config, row)
+    }
+
+    /// Opens the partition on what a power cut or a kill has left.
+    pub(crate) fn reopen(&self, disk: SimStorage, row: &PartitionImage) -> Self {
+        Self::open(self.id, disk, self.config.clone(), row)
+    }
+
+    pub(crate) fn assign(&self, row: &PartitionImage) {
+        self.partition.assign(&assignment(self.id, row)).expect("the disk works");
     }
 
     /// From now on the partition's owner panics.
     pub(crate) fn break_owner(&self) {
-        self.panics.store(true, Ordering::Relaxed);
+        self.clock.panics.store(true, Ordering::Relaxed);
     }
 
-    /// They now have all records below this offset, and the partition learns it.
-    pub(crate) fn reach(&self, end: u64, partition: &Partition) {
-        self.end.store(end, Ordering::Relaxed);
-        partition.advance_high_watermark(Offset(end));
-    }
-}
-
-impl CommitRule for Followers {
-    fn high_watermark(&self, safe_end: Offset) -> Offset {
-        assert!(!self.panics.load(Ordering::Relaxed), "a planted bug");
-        safe_end.min(Offset(self.end.load(Ordering::Relaxed)))
-    }
-}
-
-/// A running partition.
-pub(crate) struct Node {
-    pub(crate) disk: SimStorage,
-    pub(crate) partition: Arc<Partition>,
-    durability: &'static str,
-    _threads: LogThreads,
-}
-
-impl Node {
-    pub(crate) fn new(durability: &'static str, rule: Arc<dyn CommitRule>) -> Self {
-        Self::open(SimStorage::new(Arc::new(ManualClock::at(Timestamp(1)))), durability, rule)
+    /// Node 2 reports to this leader that it has all records below an offset.
+    pub(crate) fn follower_reaches(&self, end: u64) {
+        let (epoch, from, high_watermark, log_start) = (LeaderEpoch(0), Offset(end), Offset(0), Offset(0));
+        let position =
+            FetchPosition { epoch, from, last_epoch: Some(epoch), high_watermark, log_start, bad_replies: 0 };
+        assert_eq!(
+            self.partition.decide_fetch(fetcher(NodeId(2)), &position, &Arc::default()),
+            Some(FetchVerdict::Batches)
+        );
     }
 
-    /// Opens the partition on what a power cut or a kill has left.
-    pub(crate) fn reopen(&self, disk: SimStorage, rule: Arc<dyn CommitRule>) -> Self {
-        Self::open(disk, self.durability, rule)
+    /// Fetches one batch at most, and returns the leader's reply if there is one.
+    pub(crate) async fn ask(&self, leader: &Self) -> Option<Delivery> {
+        let fetcher = fetcher(self.id);
+        let position = self.partition.begin_fetch(fetcher.serial)?;
+        let verdict = leader.partition.decide_fetch(fetcher, &position, &Arc::default())?;
+        let (reply, bytes) = leader.partition.reply_to_fetch(&position, verdict, 1).await?;
+        Some(Delivery { serial: fetcher.serial, position, reply, bytes })
     }
 
-    fn open(disk: SimStorage, durability: &'static str, rule: Arc<dyn CommitRule>) -> Self {
+    /// Stores a reply. Returns false if that failed.
+    pub(crate) async fn receive(&self, delivery: Delivery) -> bool {
+        self.partition.store_reply(delivery.serial, delivery.position, delivery.reply, delivery.bytes).await
+    }
+
+    /// Fetches until the leader has nothing new. Returns how often the copy began again.
+    pub(crate) async fn catch_up(&self, leader: &Self) -> usize {
+        idle().await;
+        let mut restarts = 0;
+        for _ in 0..100 {
+            let delivery = self.ask(leader).await.expect("the leader replies");
+            let is_last = matches!(delivery.reply, FetchReply::Batches(_)) && delivery.bytes.is_empty();
+            restarts += usize::from(delivery.reply == FetchReply::Restart);
+            assert!(self.receive(delivery).await, "the reply is stored");
+            if is_last {
+                return restarts;
+            }
+        }
+        panic!("node {} does not catch up", self.id);
+    }
+
+    fn open(id: NodeId, disk: SimStorage, config: TopicConfig, row: &PartitionImage) -> Self {
+        let clock = Arc::new(TestClock { time: ManualClock::at(Timestamp(1)), panics: AtomicBool::new(false) });
         let directory = Arc::new(LogDirectory::new(DirectoryOptions {
             storage: Arc::new(disk.clone()),
             data_dir: "data".into(),
-            clock: Arc::new(ManualClock::at(Timestamp(1))),
+            clock: clock.clone(),
+            timing: ClusterTiming::default(),
             producer_expiration: Duration::from_secs(60),
             compaction_memory_bytes: 1 << 20,
             log_files_max: usize::MAX,
@@ -89,19 +185,16 @@ impl Node {
             disk.sync_dir(dir.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new(".")))
                 .expect("the disk works");
         }
-        let config = TopicConfig::new(&[("durability".to_owned(), json!(durability))].into()).expect("a setting");
         let spec = PartitionSpec {
             topic,
             index,
             config: &config,
-            retiring: false,
-            commit_rule: rule,
-            leader_epoch: LeaderEpoch(0),
-            start_at: Offset(0),
+            assignment: assignment(id, row),
+            waiters: Arc::default(),
             clean: false,
         };
         let partition = Partition::open(&directory, &spec).expect("it opens");
-        Self { disk, partition, durability, _threads: directory.start() }
+        Self { id, disk, clock, partition, config, _threads: directory.start() }
     }
 
     /// Appends on a task of its own.
@@ -109,16 +202,25 @@ impl Node {
         tokio::spawn(self.partition.push(append).expect("it is accepted").results())
     }
 
-    /// The offsets of all batches that a reader of this isolation gets.
+    /// The offsets of all batches that a reader of this isolation gets, without aborted ones.
     pub(crate) async fn read(&self, isolation: Isolation) -> Vec<u64> {
+        self.batches(isolation).await.iter().map(|batch| batch.header().base_offset.0).collect()
+    }
+
+    pub(crate) async fn batches(&self, isolation: Isolation) -> Vec<Batch> {
         let bound = self.partition.bound(isolation);
-        let (mut offsets, mut next) = (Vec::new(), Offset(0));
+        let (mut batches, mut next) = (Vec::new(), self.partition.log_start());
         while next < bound {
             let chunk = self.partition.read(next, 1, bound, isolation).await.expect("the disk works");
-            offsets.extend(chunk.batches.iter().map(|batch| batch.header().base_offset.0));
+            batches.extend(
+                chunk
+                    .batches
+                    .into_iter()
+                    .filter(|batch| !chunk.aborted.iter().any(|aborted| aborted.holds(batch.header()))),
+            );
             next = chunk.next_offset;
         }
-        offsets
+        batches
     }
 }
 
@@ -150,14 +252,18 @@ fn batch(producer: i64, sequence: i32, transactional: bool) -> NewAppend {
     let mut builder = BatchBuilder::new(NewBatch { producer, transactional, ..NewBatch::default() }, 0);
     builder.push(Timestamp(1), &Record { value: Some("value".into()), ..Record::default() });
     let batches = vec![builder.finish().expect("nothing to compress")];
-    NewAppend { batches, check: SequenceCheck::Producer, expected_offset: None, keyless: true }
+    NewAppend { keyless: true, ..NewAppend::new(batches, SequenceCheck::Producer) }
 }
 
 /// The marker that commits a producer's transaction.
 pub(crate) fn commit(producer: i64) -> NewAppend {
-    let marker = Marker { end: TransactionEnd::Commit, coordinator_epoch: CoordinatorEpoch(0) };
+    marker(producer, TransactionEnd::Commit)
+}
+
+pub(crate) fn marker(producer: i64, end: TransactionEnd) -> NewAppend {
+    let marker = Marker { end, coordinator_epoch: CoordinatorEpoch(0) };
     let batches = vec![marker.batch(ProducerId(producer), ProducerEpoch(1), Timestamp(1))];
-    NewAppend { batches, check: SequenceCheck::Marker, expected_offset: None, keyless: false }
+    NewAppend::new(batches, SequenceCheck::Marker)
 }
 
 /// Appends an append without records, which waits for the earlier ones.

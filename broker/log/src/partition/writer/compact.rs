@@ -119,6 +119,15 @@ impl PartitionLog {
         Ok(Some(compacted.pass()))
     }
 
+    /// Notes durably that the batches which are copied next lack tombstones or markers below `end`. Call it after
+    /// [`ready`](Self::ready).
+    ///
+    /// # Errors
+    /// When the file system fails; the log then accepts no more writes.
+    pub fn inherit_dropped(&mut self, end: Offset) -> Result<(), Arc<StorageError>> {
+        self.unless_poisoned(|log| log.note_dropped(end))
+    }
+
     /// Notes durably which tombstones and markers are about to go: a crash must not leave a log that lacks some without
     /// a note.
     fn note_dropped(&mut self, end: Offset) -> Result<(), StorageError> {
