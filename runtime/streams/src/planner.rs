@@ -39,6 +39,7 @@ impl WindowOptions {
     /// Whether the operator uses a record. As in Kafka Streams, only some kinds of window count tombstones.
     pub(crate) fn accepts(&self, record: &KeyedRecord<'_>) -> bool {
         (0..=TIME_MS_MAX).contains(&record.time.0)
+            && self.windows.last_end(record.time.0) <= TIME_MS_MAX
             && record.group.len() <= GROUP_KEY_BYTES_MAX
             && (record.value.is_some() || matches!(self.windows, Windows::Hopping { .. } | Windows::Session { .. }))
     }

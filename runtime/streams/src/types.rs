@@ -34,6 +34,17 @@ pub enum Windows {
     },
 }
 
+impl Windows {
+    /// The end of the last window that can have a row with a record of this time.
+    pub(crate) fn last_end(self, time: i64) -> i64 {
+        match self {
+            Self::None | Self::Session { .. } => time,
+            Self::Hopping { size_ms, advance_ms } => time - time % advance_ms + size_ms,
+            Self::Sliding { difference_ms } => time + difference_ms,
+        }
+    }
+}
+
 /// When a window gives a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Emit {
@@ -97,8 +108,8 @@ pub struct Outcome {
     pub failed: Vec<(Row, ModuleCallError)>,
     /// Records that came too late for at least one window.
     pub late: Vec<LateRecord>,
-    /// Records with a time outside 0 to [`TIME_MS_MAX`] or too long a group key, and tombstones with sliding windows or
-    /// without windows.
+    /// Records with a time or a window outside 0 to [`TIME_MS_MAX`] or too long a group key, and tombstones with sliding
+    /// windows or without windows.
     pub skipped: u64,
 }
 

@@ -240,3 +240,13 @@ fn a_block_has_the_documented_bytes() {
 fn many_keys(count: usize) -> Vec<Event> {
     (0..count).map(|number| (format!("{number:06}"), 1, Some("x".to_owned()))).collect()
 }
+
+#[test]
+fn a_record_whose_window_would_end_after_the_largest_time_is_skipped() {
+    let last_start = TIME_MS_MAX - TIME_MS_MAX % 10;
+    for (windows, last) in [(TUMBLING, last_start - 1), (Windows::Sliding { difference_ms: 10 }, TIME_MS_MAX - 10)] {
+        let events = events(&format!("a@{} a@{last}", last + 1));
+        let outcome = Task::new(windows, Emit::Changes).process(&Concat(1), &keyed(&events));
+        assert_eq!((outcome.skipped, outcome.rows.len(), outcome.rows[0].timestamp.0), (1, 1, last));
+    }
+}
