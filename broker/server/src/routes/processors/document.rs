@@ -60,6 +60,14 @@ impl FromRequest<AppState> for DocumentBody {
     }
 }
 
+/// Removes the options of a dry run from the expected fields in the error for an unknown field.
+pub(super) fn without_option_names(mut problem: Problem) -> Problem {
+    for detail in problem.errors.iter_mut().map(|error| &mut error.detail).chain([&mut problem.detail]) {
+        *detail = detail.replace(", `from`, `max_records`, `compare_with`", "");
+    }
+    problem
+}
+
 /// Reads a document.
 ///
 /// # Errors

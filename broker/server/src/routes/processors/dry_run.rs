@@ -7,7 +7,7 @@ use levada_model::{Offset, PartitionIndex, ProcessorName, Record, Timestamp};
 use serde_json::value::RawValue;
 
 use super::conversion::record_out;
-use super::document::{Document, DocumentBody, START_RULE, read};
+use super::document::{Document, DocumentBody, START_RULE, read, without_option_names};
 use crate::problems::invalid_field;
 use crate::problems::processors::problem;
 use crate::request::{NoParams, ProcessorPath};
@@ -64,7 +64,8 @@ fn compared(json: &RawValue, name: ProcessorName) -> Result<CompareWith, Problem
     if !json.get().starts_with('{') {
         return Err(invalid_field("/compare_with", r#"expected "active" or the document of a processor"#));
     }
-    let spec = read(json.get().as_bytes()).and_then(Document::without_options).map_err(|mut problem| {
+    let spec = read(json.get().as_bytes()).map_err(without_option_names);
+    let spec = spec.and_then(Document::without_options).map_err(|mut problem| {
         problem.detail.insert_str(0, "in compare_with: ");
         problem.errors.iter_mut().for_each(|error| error.pointer.insert_str(0, "/compare_with"));
         problem

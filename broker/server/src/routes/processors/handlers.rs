@@ -7,7 +7,7 @@ use levada_engine::{ResetOutcome, StartPosition};
 use levada_model::{Offset, ProcessorName};
 
 use super::conversion::{processor, task};
-use super::document::DocumentBody;
+use super::document::{DocumentBody, without_option_names};
 use crate::problems::invalid_field;
 use crate::problems::processors::problem;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, ProcessorPath, json_integer, next_cursor};
@@ -37,7 +37,8 @@ pub(super) async fn put(
     _: NoParams,
     request: Request,
 ) -> Result<(StatusCode, Json<Processor>), ProblemResponse> {
-    let DocumentBody(document) = DocumentBody::from_request(request, &state).await?;
+    let body = DocumentBody::from_request(request, &state).await;
+    let DocumentBody(document) = body.map_err(|response| without_option_names(response.0))?;
     let spec = document.without_options()?;
     let (info, is_new) = engine.put_processor(&who, &name, spec).await.map_err(problem)?;
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(processor(info))))
