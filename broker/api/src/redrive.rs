@@ -18,7 +18,7 @@ pub struct Redrive {
     #[schema(nullable = false)]
     pub max: Option<u64>,
     /// Send at most this many per second.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "rate", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u32>, minimum = 1)]
     pub rate: Option<NonZeroU32>,
     /// Skip dead letters that were sent back this many times; 3 if absent.
@@ -112,4 +112,10 @@ pub enum RedriveOutcome {
     Skipped,
     /// The target topic rejected it. The run of its partition ends here.
     Refused,
+}
+
+fn rate<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<NonZeroU32>, D::Error> {
+    let rule = "invalid value 0: expected 1 or more dead letters per second; omit the field for no limit";
+    let rate = Option::<crate::strict::Whole<u32>>::deserialize(deserializer)?;
+    rate.map(|rate| NonZeroU32::new(rate.0).ok_or_else(|| serde::de::Error::custom(rule))).transpose()
 }

@@ -78,3 +78,22 @@ async fn a_dry_run_has_at_most_a_thousand_results_and_changes_nothing() {
     assert_eq!(count(&harness, "t").await, 0);
     harness.get("/v1/groups/redrive.dead").await.expect(404);
 }
+
+#[tokio::test]
+async fn the_dead_letter_of_a_window_is_sent_only_to_a_named_topic() {
+    let harness = start().await;
+    store_letters(&harness, 0, &["__processor.p.state", "t"]).await;
+    let first = report(&harness, json!({})).await;
+    assert_eq!(outcomes(&first), ["skipped", "sent"]);
+    assert_eq!(first["results"][0]["reason"], "it comes from the state of a processor, not from a source");
+    store_letters(&harness, 0, &["__processor.p.state"]).await;
+    assert_eq!(outcomes(&report(&harness, json!({ "to": "t" })).await), ["sent"]);
+    assert_eq!(count(&harness, "t").await, 2);
+}
+
+#[tokio::test]
+async fn a_rate_of_zero_is_rejected_with_the_way_to_have_no_limit() {
+    let refused = redrive(&start().await, "dead", json!({ "rate": 0 })).await.expect(422).json();
+    let detail = "invalid value 0: expected 1 or more dead letters per second; omit the field for no limit";
+    assert_eq!(refused["errors"], json!([{ "pointer": "/rate", "detail": detail }]));
+}
