@@ -1,27 +1,30 @@
-//! Uploads, activations and deletions of modules: checked, stored on the disk, and then written to the metadata.
+//! Uploads, activations and deletions of modules: checked, stored on the disk and in the cluster, and then written to the metadata.
 //!
 //! Uses that follow the active version are checked with the new one first. This is done without a lock, since modules
 //! may be slow. Then the change is made if the uses are still the same; otherwise the checks are repeated.
 
 use std::collections::BTreeSet;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use levada_extension::{
     ModuleConfigError, ModuleDescription, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWorld,
 };
 use levada_model::{ModuleName, ModuleRef, Principal, ProcessorName, Timestamp, TopicConfig, limits};
 use levada_partition::run_blocking;
 use serde_json::Value;
+use tokio::time::timeout;
 
+use crate::broadcast::{ANSWER_WAIT_MAX, CatchUp};
 use crate::context::Context;
-use crate::error::{GroupError, ModuleError, TopicError};
+use crate::error::{GroupError, ModuleError};
 use crate::groups::{AssignorVote, Groups};
 use crate::metadata::{
     Command, Image, ModuleImage, ModuleUse, ModuleVersionImage, Refusal, module_uses, topic_modules,
 };
-use crate::modules::{config_error, host_error};
+use crate::module_topic::{ModuleTopic, Upload};
+use crate::modules::{ModuleSource, config_error, host_error};
 use crate::topics::{ProposeError, TopicChanges};
 
 /// A module of the registry.
@@ -67,16 +70,13 @@ pub struct PutModule {
     pub created: bool,
 }
 
-/// The result of an async method of a trait object.
-pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
 /// The processors whose state a module has made.
 pub(crate) trait Aggregations: Send + Sync {
     /// Tests whether a version can take over the state of a processor.
     fn check_version<'a>(
         &'a self,
         name: &'a ProcessorName,
-        version: Arc<dyn ModuleVersion>,
+        version: Arc<ModuleVersionImage>,
     ) -> BoxFuture<'a, Result<(), ModuleError>>;
 
     /// Waits until the tasks of a processor no longer use the earlier version.
@@ -89,17 +89,20 @@ pub(crate) struct ModuleChanges {
     topics: Arc<TopicChanges>,
     groups: Arc<Groups>,
     aggregations: Arc<dyn Aggregations>,
+    pub(crate) topic: Arc<ModuleTopic>,
 }
 
 /// A change of a module.
-#[derive(Clone)]
 struct Change {
     name: ModuleName,
-    /// The new active version, and its number; none if it does not change.
-    active: Option<(Arc<dyn ModuleVersion>, u32)>,
-    /// Bytes to store.
-    wasm: Option<(ModuleDigest, Bytes)>,
-    command: Command,
+    version: Arc<ModuleVersionImage>,
+    number: u32,
+    /// The version, loaded, if it becomes the active one.
+    active: Option<Arc<dyn ModuleVersion>>,
+    /// Who uploads it, and its bytes; none if it is only activated.
+    wasm: Option<(Principal, Bytes)>,
+    /// Its new chunks in the cluster.
+    upload: Option<Upload>,
 }
 
 /// A use that follows the active version, and its config.
@@ -113,7 +116,13 @@ struct Follower {
 
 impl ModuleChanges {
     pub(crate) fn new(topics: Arc<TopicChanges>, groups: Arc<Groups>, aggregations: Arc<dyn Aggregations>) -> Self {
-        Self { context: topics.context().clone(), topics, groups, aggregations }
+        Self {
+            context: topics.context().clone(),
+            topic: ModuleTopic::new(topics.clone()),
+            topics,
+            groups,
+            aggregations,
+        }
     }
 
     /// Adds a version.
@@ -145,10 +154,10 @@ impl ModuleChanges {
     pub(crate) async fn activate(self: &Arc<Self>, name: ModuleName, number: u32) -> Result<ModuleInfo, ModuleError> {
         let module = ModuleRef { name: name.clone(), version: Some(number) };
         let version = self.context.modules.version(&module).await?;
-        let command = Command::ActivateModule { name: name.clone(), version: number };
-        let change = Change { name: name.clone(), active: Some((version, number)), wasm: None, command };
+        let (active, version) = (Some(version), self.context.modules.resolve(&module)?.1);
+        let change = Change { name: name.clone(), version, number, active, wasm: None, upload: None };
         let module = self.change(change).await?;
-        Ok(self.info(&self.groups.known_votes(), &name, &module))
+        Ok(self.info(&self.available_votes().await, &name, &module))
     }
 
     /// Deletes a module that is not in use.
@@ -162,32 +171,32 @@ impl ModuleChanges {
             let by = used_by(&self.context.metadata.image(), &votes, &name);
             return Err(ModuleError::InUse { by, name });
         }
-        let this = self.clone();
-        run_blocking(move || {
-            let _no_joins = no_joins;
-            this.propose(Command::DeleteModule { name }, |_| true)?;
-            this.context.modules.remove_unknown();
-            Ok(())
-        })
-        .await
+        self.propose(Command::DeleteModule { name }, |_| true).await?;
+        drop(no_joins);
+        let modules = self.context.modules.clone();
+        run_blocking(move || modules.remove_unknown()).await;
+        self.topic.sweep().await;
+        self.announce().await;
+        Ok(())
     }
 
     /// All modules that the caller may see, by name.
-    pub(crate) fn list(&self, is_visible: impl Fn(&ModuleName) -> bool) -> Vec<ModuleInfo> {
+    pub(crate) async fn list(&self, is_visible: impl Fn(&ModuleName) -> bool) -> Vec<ModuleInfo> {
         let image = self.context.metadata.image();
-        let votes = self.groups.known_votes();
+        let votes = self.available_votes().await;
         let visible = image.modules.iter().filter(|(name, _)| is_visible(name));
         visible.map(|(name, module)| self.info(&votes, name, module)).collect()
     }
 
-    /// A module. The uses of groups whose coordinator is not loaded are missing.
+    /// A module. The uses of groups whose coordinator is not available are missing.
     ///
     /// # Errors
-    /// [`ModuleError::NotFound`].
-    pub(crate) fn get(&self, name: &ModuleName) -> Result<ModuleInfo, ModuleError> {
+    /// [`ModuleError::NotFound`], [`ModuleError::Cluster`].
+    pub(crate) async fn get(&self, name: &ModuleName) -> Result<ModuleInfo, ModuleError> {
+        self.context.modules.find(&ModuleRef { name: name.clone(), version: None }).await?;
         let image = self.context.metadata.image();
         let module = image.modules.get(name).ok_or_else(|| ModuleError::NotFound(name.clone()))?;
-        Ok(self.info(&self.groups.known_votes(), name, module))
+        Ok(self.info(&self.available_votes().await, name, module))
     }
 
     /// Compiles a version, unless it is known. Blocks.
@@ -201,7 +210,7 @@ impl ModuleChanges {
         let host = modules.host()?;
         let image = self.context.metadata.image();
         let is_known = image.modules.get(name).is_some_and(|module| module.number_of(digest).is_some());
-        match is_known.then(|| modules.load(digest)) {
+        match is_known.then(|| modules.load(digest, None)) {
             Some(Ok(version)) => Ok(version),
             // If its file was lost, the upload restores it.
             Some(Err(_)) | None => host.compile(wasm).map_err(host_error),
@@ -228,65 +237,99 @@ impl ModuleChanges {
         let number = known.unwrap_or_else(|| existing.map_or(0, |module| module.versions.len() as u32) + 1);
         let change = Change {
             name: name.clone(),
-            active: activate.then_some((version, number)),
-            wasm: Some((digest, wasm)),
-            command: Command::PutModule { name: name.clone(), owner: who, version: new, activate },
+            version: Arc::new(new),
+            number,
+            active: activate.then_some(version),
+            wasm: Some((who, wasm)),
+            upload: None,
         };
         let module = self.change(change).await?;
         let number = module.number_of(digest).unwrap_or(number);
-        let module = self.info(&self.groups.known_votes(), &name, &module);
+        let module = self.info(&self.available_votes().await, &name, &module);
         Ok(PutModule { module, version: number, created: known.is_none() })
     }
 
-    /// Makes a change, after the uses that follow the active version were checked.
-    async fn change(self: &Arc<Self>, change: Change) -> Result<Arc<ModuleImage>, ModuleError> {
+    /// Makes a change. Returns when all nodes that answer use it.
+    async fn change(&self, mut change: Change) -> Result<Arc<ModuleImage>, ModuleError> {
         loop {
-            let checked = match &change.active {
-                Some(active) => self.check_followers(&change.name, active.clone()).await?,
-                None => BTreeSet::new(),
-            };
-            let processors: Vec<_> = checked.iter().filter_map(aggregating).collect();
-            if let Some((version, _)) = &change.active {
-                for processor in &processors {
-                    self.aggregations.check_version(processor, version.clone()).await?;
+            match self.try_change(&mut change).await {
+                Ok(None) => {}
+                Ok(Some(image)) => {
+                    self.announce().await;
+                    return image.modules.get(&change.name).cloned().ok_or(ModuleError::NotFound(change.name));
                 }
-            }
-            let (no_joins, votes) = match &change.active {
-                Some(_) => (Some(self.context.modules.joins.clone().write_owned().await), self.votes().await?),
-                None => (None, Vec::new()),
-            };
-            let (this, change) = (self.clone(), change.clone());
-            let changed = run_blocking(move || {
-                let _no_joins = no_joins;
-                this.store_change(&change, &checked, &votes)
-            });
-            if let Some(module) = changed.await? {
-                for processor in &processors {
-                    self.aggregations.clone().follow_version(processor).await;
+                Err(error) => {
+                    if change.upload.is_some() && !matches!(error, ModuleError::Cluster(_)) {
+                        self.topic.sweep().await;
+                    }
+                    return Err(error);
                 }
-                return Ok(module);
             }
         }
     }
 
-    /// Makes a change if the uses that follow the active version are those that were checked; otherwise returns none.
-    /// Blocks.
-    fn store_change(
-        &self,
-        change: &Change,
-        checked: &BTreeSet<Follower>,
-        votes: &[AssignorVote],
-    ) -> Result<Option<Arc<ModuleImage>>, ModuleError> {
-        let _changing = self.context.modules.changing_files.lock();
-        if let Some((digest, wasm)) = &change.wasm {
-            self.context.modules.files().store(*digest, wasm)?;
+    /// Checks the uses that follow the active version, and makes a change if they are still the same; otherwise returns none.
+    async fn try_change(&self, change: &mut Change) -> Result<Option<Arc<Image>>, ModuleError> {
+        let checked = match &change.active {
+            Some(active) => self.check_followers(&change.name, (active.clone(), change.number)).await?,
+            None => BTreeSet::new(),
+        };
+        // First, because the nodes that have the state test the version.
+        self.store_bytes(change).await?;
+        let Change { name, version, number, active, wasm, upload } = &*change;
+        let processors: Vec<_> = checked.iter().filter_map(aggregating).collect();
+        for processor in &processors {
+            self.aggregations.check_version(processor, version.clone()).await?;
         }
-        let changed = self.propose(change.command.clone(), |image| {
-            change.active.is_none() || followers(image, votes, &change.name) == *checked
-        })?;
-        let Some(image) = changed else { return Ok(None) };
-        let module = image.modules.get(&change.name).cloned();
-        module.map(Some).ok_or_else(|| ModuleError::NotFound(change.name.clone()))
+        let (no_joins, votes) = match active {
+            Some(_) => (Some(self.context.modules.joins.write().await), self.votes().await?),
+            None => (None, Vec::new()),
+        };
+        let command = match wasm {
+            Some((who, _)) => {
+                let (version, activate) = (ModuleVersionImage::clone(version), active.is_some());
+                Command::PutModule { name: name.clone(), owner: who.clone(), version, activate }
+            }
+            None => Command::ActivateModule { name: name.clone(), version: *number },
+        };
+        let changed = self.propose(command, |image| {
+            let has_bytes = match upload {
+                Some(upload) => upload.is_valid(image),
+                None => {
+                    wasm.is_none()
+                        || version.chunks.is_empty()
+                        || stored_version(image, change).is_some_and(|it| it.chunks == version.chunks)
+                }
+            };
+            has_bytes && (active.is_none() || followers(image, &votes, name) == checked)
+        });
+        let Some(image) = changed.await? else { return Ok(None) };
+        drop(no_joins);
+        for processor in &processors {
+            self.aggregations.clone().follow_version(processor).await;
+        }
+        Ok(Some(image))
+    }
+
+    /// Stores uploaded bytes in this node's file, and in the cluster unless it has an intact copy.
+    async fn store_bytes(&self, change: &mut Change) -> Result<(), ModuleError> {
+        let (Some((_, wasm)), digest) = (&change.wasm, change.version.digest) else { return Ok(()) };
+        self.context.modules.store_file(digest, wasm.clone()).await?;
+        let image = self.context.metadata.image();
+        let (chunks, upload) = match (stored_version(&image, change), change.upload.take()) {
+            _ if image.was_always_alone() => (Vec::new(), None),
+            (_, Some(upload)) if upload.is_valid(&image) => (upload.chunks.clone(), Some(upload)),
+            (Some(known), _) if self.topic.read(known).await.is_ok() => (known.chunks.clone(), None),
+            _ => self.topic.write(digest, wasm).await.map(|upload| (upload.chunks.clone(), Some(upload)))?,
+        };
+        (Arc::make_mut(&mut change.version).chunks, change.upload) = (chunks, upload);
+        Ok(())
+    }
+
+    /// Waits until the other nodes have the change, since a call of a module does not ask which version is active. A node that
+    /// does not answer gets it later.
+    async fn announce(&self) {
+        self.context.ask_others(&CatchUp, ANSWER_WAIT_MAX).await;
     }
 
     /// Checks whether a version has the worlds, and accepts the configs, of all uses that follow the active one.
@@ -307,8 +350,19 @@ impl ModuleChanges {
         .await
     }
 
+    /// The votes for a description, which does not fail or wait long because of a coordinator.
+    async fn available_votes(&self) -> Vec<AssignorVote> {
+        if !self.context.metadata.image().was_always_alone()
+            && let Ok(Ok(votes)) = timeout(ANSWER_WAIT_MAX, self.groups.votes()).await
+        {
+            return votes;
+        }
+        self.groups.known_votes()
+    }
+
     async fn votes(&self) -> Result<Vec<AssignorVote>, ModuleError> {
         self.groups.votes().await.map_err(|error| match error {
+            GroupError::Cluster(error) => ModuleError::Cluster(error),
             GroupError::Closing => ModuleError::Closing,
             GroupError::Storage(error) => ModuleError::Storage(error),
             error => ModuleError::Busy(format!("the groups that use modules are not known now: {error}")),
@@ -333,39 +387,47 @@ impl ModuleChanges {
         }
     }
 
-    /// Changes the metadata if `condition` is true for them; otherwise returns none. Blocks.
-    fn propose(
+    /// Changes the metadata if `condition` is true for them; otherwise returns none.
+    async fn propose(
         &self,
         command: Command,
-        condition: impl FnOnce(&Image) -> bool,
+        condition: impl Fn(&Image) -> bool + Send + Sync,
     ) -> Result<Option<Arc<Image>>, ModuleError> {
-        let _changes = self.topics.begin_change().map_err(|error| match error {
-            TopicError::Fenced { reason, possible } => ModuleError::Fenced { reason, possible },
-            _ => ModuleError::Closing,
-        })?;
-        match self.topics.propose_if(command, condition) {
-            Ok(change) => Ok(change.map(|change| change.image)),
-            Err(ProposeError::Refused(refusal)) => Err(self.refusal_error(refusal)),
-            Err(ProposeError::Fenced { reason, possible }) => Err(ModuleError::Fenced { reason, possible }),
+        let _change = self.topics.begin_change().await?;
+        match self.topics.propose_if(command, condition).await {
+            Err(ProposeError::Refused(Refusal::ModuleInUse(name))) => {
+                let by = used_by(&self.context.metadata.image(), &self.groups.known_votes(), &name);
+                Err(ModuleError::InUse { by, name })
+            }
+            change => Ok(change?.map(|change| change.image)),
         }
     }
+}
 
-    fn refusal_error(&self, refusal: Refusal) -> ModuleError {
+impl From<ProposeError> for ModuleError {
+    fn from(error: ProposeError) -> Self {
+        let refusal = match error {
+            ProposeError::Refused(refusal) => refusal,
+            ProposeError::Cluster(error) => return Self::Cluster(error),
+            ProposeError::Fenced { reason, possible } => return Self::Fenced { reason, possible },
+        };
         match refusal {
-            Refusal::NoModule(name) => ModuleError::NotFound(name),
-            Refusal::NoModuleVersion { name, version } => ModuleError::NoVersion { name, version },
-            Refusal::ModuleInUse(name) => {
-                let by = used_by(&self.context.metadata.image(), &self.groups.known_votes(), &name);
-                ModuleError::InUse { by, name }
-            }
-            Refusal::TooManyModules => ModuleError::TooMany { what: "modules", limit: limits::MODULES_MAX as u64 },
+            Refusal::NoModule(name) => Self::NotFound(name),
+            Refusal::NoModuleVersion { name, version } => Self::NoVersion { name, version },
+            Refusal::TooManyModules => Self::TooMany { what: "modules", limit: limits::MODULES_MAX as u64 },
             Refusal::TooManyModuleVersions => {
-                ModuleError::TooMany { what: "versions of a module", limit: limits::MODULE_VERSIONS_MAX as u64 }
+                Self::TooMany { what: "versions of a module", limit: limits::MODULE_VERSIONS_MAX as u64 }
             }
             // Refusals of changes of topics and processors.
-            refusal => ModuleError::Fenced { reason: refusal.to_string(), possible: false },
+            refusal => Self::Fenced { reason: refusal.to_string(), possible: false },
         }
     }
+}
+
+/// The version of a change, if the module has it with chunks.
+fn stored_version<'a>(image: &'a Image, change: &Change) -> Option<&'a Arc<ModuleVersionImage>> {
+    let module = image.modules.get(&change.name)?;
+    module.version(module.number_of(change.version.digest)?).filter(|version| !version.chunks.is_empty())
 }
 
 /// The processor, if the use is its aggregate.
@@ -400,6 +462,7 @@ fn version_image(description: &ModuleDescription, now: Timestamp) -> Result<Modu
         worlds: description.worlds.clone(),
         config_schema,
         created_at: now,
+        chunks: Vec::new(),
     })
 }
 

@@ -10,6 +10,6 @@ mod topic_settings;
 mod verdicts;
 
 pub(crate) use extension::{Extension, FromModule, config_error, run_on_host};
-pub(crate) use registry::{Modules, host_error};
+pub(crate) use registry::{ModuleSource, Modules, host_error};
 pub(crate) use topic_settings::CheckedSettings;
 pub(crate) use verdicts::{JudgedFront, TimeSlice, in_parts, judge, judge_front};

@@ -74,7 +74,7 @@ pub struct Group {
 }
 
 /// A window.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct GroupWindow {
     /// Its first millisecond.
     pub start: Timestamp,

@@ -1,16 +1,15 @@
 //! Modules: the calls of authors and operators.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use levada_extension::{HostUsage, LogPage, ModuleStats, ModuleVersion};
+use levada_extension::{HostUsage, LogPage, ModuleDigest, ModuleStats};
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, limits};
-use levada_partition::{run_blocking, run_to_completion};
+use levada_partition::run_to_completion;
 
 use crate::dry_runs::{DryRun, DryRunReport, dry_run_module};
 use crate::engine::Engine;
 use crate::error::ModuleError;
 use crate::module_changes::{ModuleInfo, PutModule};
+use crate::node_reports::LogName;
 use crate::read::RecordFilter;
 
 impl Engine {
@@ -28,6 +27,7 @@ impl Engine {
         activate: bool,
     ) -> Result<PutModule, ModuleError> {
         let context = &self.parts.context;
+        context.catch_up().await?;
         let is_new = !context.metadata.image().modules.contains_key(name);
         let operation = if is_new { Operation::Create } else { Operation::Alter };
         context.authorize(who, operation, Resource::Module(name))?;
@@ -57,21 +57,22 @@ impl Engine {
     ///
     /// # Errors
     /// [`ModuleError::Denied`].
-    pub fn modules(&self, who: &Principal) -> Result<Vec<ModuleInfo>, ModuleError> {
+    pub async fn modules(&self, who: &Principal) -> Result<Vec<ModuleInfo>, ModuleError> {
         let context = &self.parts.context;
         Ok(self
             .parts
             .module_changes
-            .list(|name| context.authorize(who, Operation::Describe, Resource::Module(name)).is_ok()))
+            .list(|name| context.authorize(who, Operation::Describe, Resource::Module(name)).is_ok())
+            .await)
     }
 
     /// Describes a module.
     ///
     /// # Errors
     /// See [`ModuleError`].
-    pub fn module(&self, who: &Principal, name: &ModuleName) -> Result<ModuleInfo, ModuleError> {
+    pub async fn module(&self, who: &Principal, name: &ModuleName) -> Result<ModuleInfo, ModuleError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Module(name))?;
-        self.parts.module_changes.get(name)
+        self.parts.module_changes.get(name).await
     }
 
     /// Changes the active version, also to an earlier one.
@@ -106,9 +107,9 @@ impl Engine {
     /// See [`ModuleError`].
     pub async fn module_wasm(&self, who: &Principal, name: &ModuleName, version: u32) -> Result<Bytes, ModuleError> {
         self.parts.context.authorize(who, Operation::Read, Resource::Module(name))?;
-        let modules = self.parts.context.modules.clone();
-        let (_, digest) = modules.resolve(&ModuleRef { name: name.clone(), version: Some(version) })?;
-        Ok(run_blocking(move || modules.wasm(digest)).await?)
+        let modules = &self.parts.context.modules;
+        let (_, version) = modules.find(&ModuleRef { name: name.clone(), version: Some(version) }).await?;
+        modules.wasm(&version).await
     }
 
     /// Lines of the log of a version (none: of the active one) from number `from` on.
@@ -122,15 +123,16 @@ impl Engine {
         from: u64,
         lines_max: usize,
     ) -> Result<LogPage, ModuleError> {
-        Ok(self.visible_version(who, module).await?.logs(from, lines_max))
+        let name = LogName::Module(self.visible_version(who, module).await?);
+        Ok(self.parts.reports.log(name, from, lines_max).await?)
     }
 
-    /// The statistics of a version (none: the active one) since it was loaded.
+    /// The statistics of a version (none: the active one) since it was loaded, on all nodes that answer.
     ///
     /// # Errors
     /// See [`ModuleError`].
     pub async fn module_stats(&self, who: &Principal, module: &ModuleRef) -> Result<ModuleStats, ModuleError> {
-        Ok(self.visible_version(who, module).await?.stats())
+        Ok(self.parts.reports.module_stats(self.visible_version(who, module).await?).await)
     }
 
     /// What all modules together use now; none if this broker runs none.
@@ -170,13 +172,9 @@ impl Engine {
         RecordFilter::new(&self.parts.context.modules, module, config).await
     }
 
-    /// A version that `who` may see, loaded.
-    async fn visible_version(
-        &self,
-        who: &Principal,
-        module: &ModuleRef,
-    ) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
+    /// Loads a version that `who` may see.
+    async fn visible_version(&self, who: &Principal, module: &ModuleRef) -> Result<ModuleDigest, ModuleError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Module(&module.name))?;
-        self.parts.context.modules.version(module).await
+        Ok(self.parts.context.modules.version(module).await?.describe().digest)
     }
 }

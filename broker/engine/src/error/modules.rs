@@ -3,10 +3,11 @@
 use levada_extension::{ModuleConfigError, ModuleLoadError};
 use levada_log::StorageError;
 use levada_metadata::ModuleUse;
-use levada_model::{Denied, ModuleName, ModuleRef, ProcessorName};
+use levada_model::{ClusterError, Denied, ModuleName, ModuleRef, ProcessorName};
+use levada_partition::PartitionError;
 use thiserror::Error;
 
-use super::FetchError;
+use super::{FetchError, TopicError};
 
 /// Why a call on modules was refused; nothing was changed unless the variant says so.
 #[derive(Debug, Error)]
@@ -84,6 +85,9 @@ pub enum ModuleError {
     /// This broker runs no modules.
     #[error("this broker runs no modules")]
     NoHost,
+    /// The cluster cannot do it now.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
@@ -98,4 +102,25 @@ pub enum ModuleError {
         /// Whether the change may be stored.
         possible: bool,
     },
+}
+
+impl From<TopicError> for ModuleError {
+    fn from(error: TopicError) -> Self {
+        match error {
+            TopicError::Closing => Self::Closing,
+            TopicError::Cluster(error) => Self::Cluster(ClusterError { possible: false, ..error }),
+            TopicError::Fenced { reason, .. } => Self::Fenced { reason, possible: false },
+            error => Self::Busy(error.to_string()),
+        }
+    }
+}
+
+/// An error of the topic of modules. Its records change no module before the metadata name them.
+impl From<PartitionError> for ModuleError {
+    fn from(error: PartitionError) -> Self {
+        match error {
+            PartitionError::Cluster(error) => Self::Cluster(ClusterError { possible: false, ..error }),
+            error => Self::Busy(format!("the topic of modules: {error}")),
+        }
+    }
 }

@@ -102,6 +102,7 @@ impl<E: FromModule + ?Sized> Extension<E> {
         let this = self.clone();
         let version = modules.version(&this.module).await.map_err(|error| match error {
             ModuleError::NoHost => ModuleCallError::Off,
+            ModuleError::Cluster(error) => ModuleBusy { reason: error.to_string() }.into(),
             // Not `Busy`, even if it is the host that cannot load it: a retry would not help.
             error => ModuleCallError::NotLoaded { reason: error.to_string() },
         })?;

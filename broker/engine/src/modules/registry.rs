@@ -4,14 +4,15 @@
 //! A module that cannot be loaded affects only its users. Not here: changes of modules (`module_changes`), and calls
 //! (`extension`).
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion, Moment};
 use levada_log::StorageError;
 use levada_model::{ByteBudget, ModuleName, ModuleRef, Tick, limits};
@@ -21,7 +22,13 @@ use tokio::sync::Semaphore;
 
 use super::files::ModuleFiles;
 use crate::error::ModuleError;
-use crate::metadata::{Image, Metadata, module_uses};
+use crate::metadata::{Image, Metadata, ModuleVersionImage, module_uses};
+
+/// Where a node of a cluster gets the modules that its files do not have.
+pub(crate) trait ModuleSource: Send + Sync {
+    /// Reads the bytes of a version, and checks them against its digest.
+    fn read<'a>(&'a self, version: &'a ModuleVersionImage) -> BoxFuture<'a, Result<Bytes, ModuleError>>;
+}
 
 /// The modules of this node.
 pub(crate) struct Modules {
@@ -29,15 +36,15 @@ pub(crate) struct Modules {
     directory: Arc<LogDirectory>,
     data_dir: PathBuf,
     metadata: Arc<dyn Metadata>,
+    source: OnceLock<Weak<dyn ModuleSource>>,
     versions: Mutex<HashMap<ModuleDigest, Arc<VersionSlot>>>,
     /// Counts uses, to find the version that was not used for the longest time.
     uses: AtomicU64,
     /// The next random seed for a call.
     seeds: AtomicU64,
     closing: AtomicBool,
-    /// Held while unknown modules are removed, and from before bytes are written until the metadata are changed. No module runs
-    /// meanwhile.
-    pub(crate) changing_files: Mutex<()>,
+    /// Held while unknown modules are removed, and while a file is written.
+    changing_files: Mutex<()>,
     /// Modules that are being compiled or stored: they are not removed, although no version may have them yet.
     uploading: Mutex<Vec<ModuleDigest>>,
     pub(crate) uploads: Arc<Semaphore>,
@@ -71,6 +78,7 @@ impl Modules {
             directory,
             data_dir,
             metadata,
+            source: OnceLock::new(),
             versions: Mutex::default(),
             uses: AtomicU64::new(0),
             seeds: AtomicU64::new(first ^ second),
@@ -81,6 +89,10 @@ impl Modules {
             read_permits: Mutex::default(),
             joins: Arc::default(),
         }
+    }
+
+    pub(crate) fn set_source(&self, source: Weak<dyn ModuleSource>) {
+        assert!(self.source.set(source).is_ok(), "an engine has one source of modules");
     }
 
     /// The memory for the reads of all clients.
@@ -100,12 +112,26 @@ impl Modules {
         permits
     }
 
-    /// Makes the modules match the metadata: removes unknown ones, and loads the versions that are in use. Returns true, since a
-    /// call that needs a missing version loads it. Blocks.
-    pub(crate) fn follow_image(&self) -> bool {
-        if !self.closing.load(Ordering::Acquire) {
-            self.remove_unknown();
-            self.load_used();
+    /// Makes the modules match the metadata: removes unknown ones, and loads the versions that are in use. Returns false if the
+    /// cluster may deliver a missing one later.
+    pub(crate) async fn follow_image(self: Arc<Self>) -> bool {
+        let this = self.clone();
+        run_blocking(move || (!this.closing.load(Ordering::Acquire)).then(|| this.remove_unknown())).await;
+        for (digest, version) in used(&self.metadata.image()) {
+            if self.closing.load(Ordering::Acquire) || self.host.is_none() {
+                break;
+            }
+            // A version that could not be loaded is tried again when a call needs it.
+            if self.versions.lock().contains_key(&digest) {
+                continue;
+            }
+            if let Err(error) = self.load_version(&version).await {
+                tracing::warn!(%digest, %error, "a module that is in use cannot be loaded");
+                if matches!(error, ModuleError::Cluster(_)) {
+                    self.versions.lock().remove(&digest);
+                    return false;
+                }
+            }
         }
         true
     }
@@ -115,7 +141,7 @@ impl Modules {
     pub(crate) fn remove_unknown(&self) {
         let _changing = self.changing_files.lock();
         let mut known: BTreeSet<_> = self.uploading.lock().iter().copied().collect();
-        known.extend(digests(&self.metadata.image()));
+        known.extend(self.metadata.image().module_versions().map(|version| version.digest));
         self.versions.lock().retain(|digest, _| known.contains(digest));
         match self.files().remove_unknown(&known) {
             Ok(removed) => {
@@ -147,19 +173,6 @@ impl Modules {
         self.remove_unknown();
     }
 
-    fn load_used(&self) {
-        for digest in used(&self.metadata.image()) {
-            if self.closing.load(Ordering::Acquire) || self.host.is_none() {
-                return;
-            }
-            // A version that could not be loaded is tried again when a call needs it.
-            let is_known = self.versions.lock().contains_key(&digest);
-            if !is_known && let Err(error) = self.load(digest) {
-                tracing::warn!(%digest, %error, "a module that is in use cannot be loaded");
-            }
-        }
-    }
-
     /// Stops loading modules that no call needs.
     pub(crate) fn close(&self) {
         self.closing.store(true, Ordering::Release);
@@ -180,51 +193,70 @@ impl Modules {
         self.host.as_ref().ok_or(ModuleError::NoHost)
     }
 
-    pub(crate) fn files(&self) -> ModuleFiles<'_> {
+    fn files(&self) -> ModuleFiles<'_> {
         ModuleFiles { storage: &**self.directory.storage(), data_dir: &self.data_dir }
     }
 
-    /// The number and the digest of the named version, or of the active one.
-    pub(crate) fn resolve(&self, module: &ModuleRef) -> Result<(u32, ModuleDigest), ModuleError> {
+    /// As [`resolve`](Self::resolve), also for a version that another node has just stored.
+    pub(crate) async fn find(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
+        if let Ok(found) = self.resolve(module) {
+            return Ok(found);
+        }
+        self.metadata.catch_up().await?;
+        self.resolve(module)
+    }
+
+    /// The named version, or the active one, with its number.
+    pub(crate) fn resolve(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
         let image = self.metadata.image();
         let found = image.modules.get(&module.name).ok_or_else(|| ModuleError::NotFound(module.name.clone()))?;
         let number = module.version.unwrap_or(found.active);
         match found.version(number) {
-            Some(version) => Ok((number, version.digest)),
+            Some(version) => Ok((number, version.clone())),
             None => Err(ModuleError::NoVersion { name: module.name.clone(), version: number }),
         }
     }
 
     /// Whether each name still means this version. It does as long as the caller prevents changes, or holds `joins`.
     pub(crate) fn are_active(&self, digests: &[(ModuleRef, ModuleDigest)]) -> bool {
-        digests.iter().all(|(module, digest)| self.resolve(module).is_ok_and(|(_, active)| active == *digest))
+        digests.iter().all(|(module, digest)| self.resolve(module).is_ok_and(|(_, active)| active.digest == *digest))
     }
 
     /// The named version, or the active one, loaded.
     pub(crate) async fn version(self: &Arc<Self>, module: &ModuleRef) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
-        let (_, digest) = self.resolve(module)?;
-        if let Some(version) = self.loaded(digest) {
+        if let Some(version) = self.resolve(module).ok().and_then(|(_, version)| self.loaded(version.digest)) {
             return Ok(version);
         }
-        let slot = self.slot(digest);
+        // Boxed, so that the futures of all calls of modules stay small.
+        let loaded: BoxFuture<'_, _> = Box::pin(async {
+            let loaded = self.load_version(&self.find(module).await?.1).await;
+            // The module may have been deleted meanwhile, with its bytes.
+            loaded.map_err(|error| self.resolve(module).err().unwrap_or(error))
+        });
+        loaded.await
+    }
+
+    /// Loads a version, if it is not loaded. The metadata need not name it yet.
+    pub(crate) async fn load_version(
+        self: &Arc<Self>,
+        version: &Arc<ModuleVersionImage>,
+    ) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
+        self.host()?;
+        let (this, digest, slot) = (self.clone(), version.digest, self.slot(version.digest));
         let _loading = slot.loading.lock().await;
         if let Some(version) = self.loaded(digest) {
             return Ok(version);
         }
-        let this = self.clone();
-        let loaded = run_blocking(move || this.load(digest)).await;
-        // The module may have been deleted meanwhile, with its bytes.
-        loaded.map_err(|error| self.resolve(module).err().unwrap_or(error))
+        let wasm = if self.is_shared(version) { Some(self.wasm(version).await?) } else { None };
+        run_blocking(move || this.load(digest, wasm.as_ref())).await
     }
 
-    /// The same. Blocks.
-    pub(super) fn version_blocking(&self, module: &ModuleRef) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
-        let (_, digest) = self.resolve(module)?;
-        self.load(digest)
-    }
-
-    /// Loads a version, if it is not loaded. Waits if that is in progress. Blocks.
-    pub(crate) fn load(&self, digest: ModuleDigest) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
+    /// The same with its bytes, or else from its file. Waits if a load is in progress. Blocks.
+    pub(crate) fn load(
+        &self,
+        digest: ModuleDigest,
+        wasm: Option<&Bytes>,
+    ) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
         let host = self.host()?;
         let slot = self.slot(digest);
         let mut failed = slot.failed.lock();
@@ -237,8 +269,10 @@ impl Modules {
         {
             return Err(host_error(refusal.clone()));
         }
-        let loaded = host
-            .load(digest, &|| self.files().read(digest).map_err(|error| io::Error::new(error.source.kind(), error)));
+        let loaded = host.load(digest, &|| match wasm {
+            Some(wasm) => Ok(wasm.clone()),
+            None => self.read_file(digest).map_err(|error| io::Error::new(error.source.kind(), error)),
+        });
         match loaded {
             Ok(version) => {
                 *failed = None;
@@ -264,7 +298,7 @@ impl Modules {
             other => return other,
         };
         let (Some(host), digest) = (&self.host, version.describe().digest) else { return Err(lost) };
-        let wasm = self.wasm(digest).map_err(|error| ModuleLoadError::Host { reason: error.to_string() })?;
+        let wasm = self.read_file(digest).map_err(|error| ModuleLoadError::Host { reason: error.to_string() })?;
         // It may be deleted meanwhile.
         self.begin_upload(digest);
         let version = host.compile(&wasm).and_then(|_| version.dry_run());
@@ -280,9 +314,33 @@ impl Modules {
         self.drop_unused();
     }
 
-    /// The bytes of a version. Blocks.
-    pub(crate) fn wasm(&self, digest: ModuleDigest) -> Result<Bytes, StorageError> {
+    /// The bytes of a version. If its file is missing or damaged, the cluster's copy replaces it.
+    pub(crate) async fn wasm(self: &Arc<Self>, version: &ModuleVersionImage) -> Result<Bytes, ModuleError> {
+        let (this, digest) = (self.clone(), version.digest);
+        let file = run_blocking(move || this.read_file(digest)).await;
+        if file.is_ok() || !self.is_shared(version) {
+            return Ok(file?);
+        }
+        let wasm = self.source.get().and_then(Weak::upgrade).ok_or(ModuleError::Closing)?.read(version).await?;
+        if let Err(error) = self.store_file(digest, wasm.clone()).await {
+            tracing::warn!(%digest, %error, "the file of a module was not stored");
+        }
+        Ok(wasm)
+    }
+
+    /// Reads the file of a version. Blocks.
+    pub(crate) fn read_file(&self, digest: ModuleDigest) -> Result<Bytes, StorageError> {
         self.files().read(digest)
+    }
+
+    /// Stores the file of a version durably.
+    pub(crate) async fn store_file(self: &Arc<Self>, digest: ModuleDigest, wasm: Bytes) -> Result<(), StorageError> {
+        let this = self.clone();
+        run_blocking(move || {
+            let _changing = this.changing_files.lock();
+            this.files().store(digest, &wasm)
+        })
+        .await
     }
 
     /// The time and the random seed for a call. With `text`, the seed depends only on it.
@@ -298,11 +356,17 @@ impl Modules {
         Moment { time: self.directory.now(), seed }
     }
 
-    fn loaded(&self, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
+    /// A version, if it is loaded.
+    pub(crate) fn loaded(&self, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
         let versions = self.versions.lock();
         let slot = versions.get(&digest)?;
         slot.last_use.store(self.uses.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
         slot.version.try_read()?.clone()
+    }
+
+    /// Whether the source has the bytes of a version, or will get them.
+    fn is_shared(&self, version: &ModuleVersionImage) -> bool {
+        !version.chunks.is_empty() || !self.metadata.image().was_always_alone()
     }
 
     fn slot(&self, digest: ModuleDigest) -> Arc<VersionSlot> {
@@ -318,7 +382,7 @@ impl Modules {
             return;
         }
         let used = used(&self.metadata.image());
-        let mut unused: Vec<_> = versions.iter().filter(|(digest, _)| !used.contains(digest)).collect();
+        let mut unused: Vec<_> = versions.iter().filter(|(digest, _)| !used.contains_key(digest)).collect();
         unused.sort_by_key(|(_, slot)| slot.last_use.load(Ordering::Relaxed));
         let surplus = unused.len().saturating_sub(limits::MODULES_LOADED_UNUSED_MAX);
         let surplus: Vec<_> = unused.into_iter().take(surplus).map(|(digest, _)| *digest).collect();
@@ -334,15 +398,10 @@ pub(crate) fn host_error(refusal: ModuleLoadError) -> ModuleError {
     }
 }
 
-/// The digests of all versions of all modules.
-fn digests(image: &Image) -> impl Iterator<Item = ModuleDigest> {
-    image.modules.values().flat_map(|module| module.versions.iter().map(|version| version.digest))
-}
-
-/// The digests of the versions that are active, or named by a use.
-fn used(image: &Image) -> BTreeSet<ModuleDigest> {
+/// The versions that are active, or named by a use.
+fn used(image: &Image) -> BTreeMap<ModuleDigest, Arc<ModuleVersionImage>> {
     let active = image.modules.values().filter_map(|module| module.version(module.active));
     let named = module_uses(image).filter_map(|(module, _)| image.modules.get(&module.name)?.version(module.version?));
     let named: Vec<_> = named.collect();
-    active.chain(named).map(|version| version.digest).collect()
+    active.chain(named).map(|version| (version.digest, version.clone())).collect()
 }

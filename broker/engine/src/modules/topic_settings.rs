@@ -1,11 +1,14 @@
 //! The modules in a topic's settings: whether they exist, have the right world, and accept their configs.
 
+use std::sync::Arc;
+
 use levada_extension::{ModuleConfigError, ModuleDigest, ModuleVersion};
 use levada_model::{ModuleRef, TopicConfig, TopicModule};
+use levada_partition::run_blocking;
 
 use super::extension::config_error;
 use super::registry::Modules;
-use crate::error::TopicError;
+use crate::error::{ModuleError, TopicError};
 use crate::metadata::ModuleSetting;
 
 /// Modules that a topic's settings name, as they were at the check.
@@ -29,22 +32,35 @@ impl CheckedSettings {
 }
 
 impl Modules {
-    /// Checks the modules in a topic's settings. Blocks.
-    pub(crate) fn check_topic_settings(&self, config: &TopicConfig) -> Result<CheckedSettings, TopicError> {
+    /// Checks the modules in a topic's settings.
+    pub(crate) async fn check_topic_settings(
+        self: &Arc<Self>,
+        config: &TopicConfig,
+    ) -> Result<CheckedSettings, TopicError> {
         let settings = [config.partitioner.clone(), config.validator.clone()];
         let mut digests = Vec::new();
         for (setting, named) in [ModuleSetting::Partitioner, ModuleSetting::Validator].into_iter().zip(&settings) {
             let Some(named) = named else { continue };
-            let checked = self.version_blocking(&named.module).and_then(|version| {
-                let checked = check(setting, &*version, &named.config);
-                checked.map_err(|error| config_error(named.module.clone(), error))?;
-                Ok(version.describe().digest)
-            });
-            let digest =
-                checked.map_err(|error| TopicError::Module { setting: setting.name(), error: Box::new(error) })?;
+            let digest = self.check_setting(setting, named.clone()).await.map_err(|error| match error {
+                ModuleError::Cluster(error) => TopicError::Cluster(error),
+                error => TopicError::Module { setting: setting.name(), error: Box::new(error) },
+            })?;
             digests.push((named.module.clone(), digest));
         }
         Ok(CheckedSettings { settings, digests })
+    }
+
+    async fn check_setting(
+        self: &Arc<Self>,
+        setting: ModuleSetting,
+        named: TopicModule,
+    ) -> Result<ModuleDigest, ModuleError> {
+        let version = self.version(&named.module).await?;
+        run_blocking(move || {
+            check(setting, &*version, &named.config).map_err(|error| config_error(named.module, error))?;
+            Ok(version.describe().digest)
+        })
+        .await
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use levada_model::Timestamp;
 
 /// The severity of a line in a module's log, the lowest first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub enum LogLevel {
     /// For the module's author.
     Debug,
@@ -19,7 +19,7 @@ pub enum LogLevel {
 }
 
 /// A line of a module's log.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct LogLine {
     /// Its number. Numbers start at 0 and never repeat while the host runs.
     pub number: u64,
@@ -32,7 +32,7 @@ pub struct LogLine {
 }
 
 /// A part of a module's log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct LogPage {
     /// The lines, in order.
     pub lines: Vec<LogLine>,
@@ -43,7 +43,7 @@ pub struct LogPage {
 }
 
 /// The statistics of a module since it was loaded, for all its instances.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ModuleStats {
     /// Calls, including failed ones.
     pub calls: u64,

@@ -70,7 +70,7 @@ pub(super) async fn list(
 ) -> Result<Json<ModuleList>, ProblemResponse> {
     let page = Page::<ModuleName>::read(&mut params)?;
     params.finish()?;
-    let (modules, next_cursor) = page.of(engine.modules(&who).map_err(problem)?, |info| &info.name, module);
+    let (modules, next_cursor) = page.of(engine.modules(&who).await.map_err(problem)?, |info| &info.name, module);
     Ok(Json(ModuleList { modules, next_cursor }))
 }
 
@@ -87,7 +87,7 @@ pub(super) async fn describe(
     ModulePath(name): ModulePath,
     _: NoParams,
 ) -> Result<Json<Module>, ProblemResponse> {
-    Ok(Json(module(engine.module(&who, &name).map_err(problem)?)))
+    Ok(Json(module(engine.module(&who, &name).await.map_err(problem)?)))
 }
 
 /// Make a version the active one
@@ -150,7 +150,7 @@ pub(super) async fn wasm(
     VersionPath(name, version): VersionPath,
     _: NoParams,
 ) -> Result<Response, ProblemResponse> {
-    let versions = engine.module(&who, &name).map_err(problem)?.versions;
+    let versions = engine.module(&who, &name).await.map_err(problem)?.versions;
     let size_bytes = versions.iter().find(|it| it.version == version).map_or(0, |it| it.size_bytes);
     // Reserved before the module is read, since many clients may request it at once.
     let size_bytes = usize::try_from(size_bytes).unwrap_or(usize::MAX);

@@ -116,7 +116,7 @@ fn version(params: &mut Params) -> Result<Option<u32>, Problem> {
 
 /// The requested version, or else the active one.
 fn resolve(engine: &Engine, who: &Principal, name: &ModuleName, version: Option<u32>) -> Result<u32, ModuleError> {
-    let active = engine.module(who, name)?.active_version;
+    let active = engine.module(who, name).await?.active_version;
     Ok(version.unwrap_or(active))
 }
 
