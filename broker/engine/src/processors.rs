@@ -13,6 +13,7 @@ mod scan;
 
 // What all tasks share.
 mod bisection;
+mod definition;
 mod halt;
 mod log;
 mod positions;
@@ -37,6 +38,7 @@ mod changes;
 mod check;
 mod control;
 mod generations;
+mod notices;
 mod queries;
 mod runner;
 mod status;
@@ -59,23 +61,28 @@ use crate::produce::RecordWriter;
 use crate::topics::TopicChanges;
 use crate::transactions::Transactions;
 use control::Control;
+use definition::Definition;
 use memory::StateMemory;
-use runner::{Definition, Runner};
+use runner::Runner;
 
 pub(crate) use aggregation::{Aggregation, LoadedAggregator};
 pub(crate) use input::Input;
+pub(crate) use log::LineLog;
+pub(crate) use notices::NotifyRunner;
 pub(crate) use outcome::{BatchOutcome, Output, StepError};
 pub(crate) use pipeline::{Pipeline, StepResult, Versions};
 pub(crate) use positions::resolve_position;
+pub(crate) use queries::ReadWindows;
 pub(crate) use regrouped::partition_of;
 pub(crate) use scratch::remove_scratch_files;
 pub(crate) use state_log::UsedModule;
+pub(crate) use status::ReadTasks;
 pub use types::{
     FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting, ResetOutcome,
 };
 pub(crate) use window_output::{describe_window, source_location};
 
-/// The processors of this node.
+/// The processors on this node. Each node has a runner for each processor, which runs the tasks that have their place there.
 ///
 /// Their tasks hold only weak references to it while they wait, so that they do not keep an engine alive.
 pub(crate) struct Processors {
@@ -142,7 +149,7 @@ impl Processors {
     }
 
     /// Makes the runners match the metadata, if there is a runtime: starts the missing ones, and notifies those whose processor
-    /// was changed or deleted. Returns true, since runners retry by themselves.
+    /// was changed, moved or deleted. Returns true, since runners retry by themselves.
     pub(crate) fn follow_image(self: &Arc<Self>) -> bool {
         let mut registry = self.registry.lock();
         let Some(runtime) = Handle::try_current().ok().filter(|_| !registry.closing) else { return true };
@@ -158,7 +165,11 @@ impl Processors {
         for name in image.processors.keys() {
             let definition = Definition::find(&image, name).expect("the image has it");
             match registry.running.get_mut(name).filter(|running| !running.has_ended()) {
-                Some(running) if running.definition.is_same(&definition) => (),
+                Some(running)
+                    if running.definition.is_same(&definition) && running.definition.places == definition.places =>
+                {
+                    ()
+                }
                 Some(running) => {
                     running.definition = definition;
                     running.control.notify(false);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_extension::{GroupWindow, ModuleCallError};
 use levada_model::{Offset, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use crate::operator::WindowOperator;
 use crate::plan::{Plan, PlanRows};
@@ -19,7 +20,7 @@ const STEP_ITEMS_MAX: usize = 20_000;
 const FAILED_WINDOWS_MAX: usize = 16;
 
 /// The windows that a search returns. They meet all conditions. Keys are ordered by their bytes.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StateQuery {
     /// Only this key.
     pub key: Option<String>,
@@ -44,7 +45,7 @@ pub struct StateQuery {
 }
 
 /// A window at the last commit.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateEntry {
     /// The group key.
     pub key: Arc<str>,
@@ -53,6 +54,7 @@ pub struct StateEntry {
     /// The latest time of its records.
     pub timestamp: Timestamp,
     /// JSON text; none if the aggregator returns no row, or fails.
+    #[serde(with = "levada_model::base64_bytes::option")]
     pub value: Option<Bytes>,
     /// Why the aggregator failed.
     pub error: Option<String>,

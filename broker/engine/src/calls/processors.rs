@@ -8,6 +8,7 @@ use crate::dry_runs::{CompareWith, Explanation, ProcessorDryRun, dry_run_process
 use crate::engine::Engine;
 use crate::error::ProcessorError;
 use crate::metadata::{ProcessorSpec, StartPosition};
+use crate::node_reports::LogName;
 use crate::processors::{ProcessorInfo, ProcessorReset, ResetOutcome};
 
 impl Engine {
@@ -25,9 +26,10 @@ impl Engine {
         name: &ProcessorName,
         spec: ProcessorSpec,
     ) -> Result<(ProcessorInfo, bool), ProcessorError> {
+        self.parts.context.catch_up().await?;
         let is_new = !self.parts.context.metadata.image().processors.contains_key(name);
         let operation = if is_new { Operation::Create } else { Operation::Alter };
-        self.authorize_processor(who, operation, name)?;
+        self.authorize_processor(who, operation, name).await?;
         self.parts.processors.put(who, name, spec).await
     }
 
@@ -55,7 +57,7 @@ impl Engine {
     /// # Errors
     /// See [`ProcessorError`].
     pub async fn processor(&self, who: &Principal, name: &ProcessorName) -> Result<ProcessorInfo, ProcessorError> {
-        self.authorize_processor(who, Operation::Describe, name)?;
+        self.authorize_processor(who, Operation::Describe, name).await?;
         self.parts.processors.get(name).await
     }
 
@@ -70,7 +72,7 @@ impl Engine {
         name: &ProcessorName,
         paused: bool,
     ) -> Result<ProcessorInfo, ProcessorError> {
-        self.authorize_processor(who, Operation::Alter, name)?;
+        self.authorize_processor(who, Operation::Alter, name).await?;
         self.parts.processors.pause(name, paused).await
     }
 
@@ -84,7 +86,7 @@ impl Engine {
         name: &ProcessorName,
         reset: ProcessorReset,
     ) -> Result<ResetOutcome, ProcessorError> {
-        self.authorize_processor(who, Operation::Alter, name)?;
+        self.authorize_processor(who, Operation::Alter, name).await?;
         self.parts.processors.reset(name, reset).await
     }
 
@@ -98,7 +100,7 @@ impl Engine {
         name: &ProcessorName,
         keep_state: bool,
     ) -> Result<(), ProcessorError> {
-        self.authorize_processor(who, Operation::Delete, name)?;
+        self.authorize_processor(who, Operation::Delete, name).await?;
         self.parts.processors.delete(name, keep_state).await
     }
 
@@ -112,7 +114,7 @@ impl Engine {
         name: &ProcessorName,
         query: StateQuery,
     ) -> Result<(Vec<StateEntry>, bool), ProcessorError> {
-        self.authorize_processor(who, Operation::Read, name)?;
+        self.authorize_processor(who, Operation::Read, name).await?;
         self.parts.processors.query(who, name, query).await
     }
 
@@ -127,8 +129,11 @@ impl Engine {
         from: u64,
         lines_max: usize,
     ) -> Result<LogPage, ProcessorError> {
-        self.authorize_processor(who, Operation::Read, name)?;
-        self.parts.processors.logs(who, name, from, lines_max).await
+        self.authorize_processor(who, Operation::Read, name).await?;
+        for module in self.parts.processors.image(name)?.spec.modules() {
+            self.parts.context.authorize(who, Operation::Read, Resource::Module(&module.name))?;
+        }
+        Ok(self.parts.reports.log(LogName::Processor(name.clone()), from, lines_max).await?)
     }
 
     /// Runs a document on stored records, and stores nothing.
@@ -151,7 +156,7 @@ impl Engine {
             None => None,
             Some(CompareWith::Document(other)) => Some(*other),
             Some(CompareWith::Active(name)) => {
-                self.authorize_processor(who, Operation::Read, &name)?;
+                self.authorize_processor(who, Operation::Read, &name).await?;
                 Some(ProcessorSpec::clone(&self.parts.processors.image(&name)?.spec))
             }
         };
@@ -177,17 +182,24 @@ impl Engine {
         key: String,
         window_start: Option<Timestamp>,
     ) -> Result<Explanation, ProcessorError> {
-        self.authorize_processor(who, Operation::Read, name)?;
+        self.authorize_processor(who, Operation::Read, name).await?;
         explain_window(&self.parts.context, &self.parts.processors, who, name, key, window_start).await
     }
 
-    fn authorize_processor(
+    /// Also gets the newest metadata for a change, and for a name that this node does not know.
+    async fn authorize_processor(
         &self,
         who: &Principal,
         operation: Operation,
         name: &ProcessorName,
     ) -> Result<(), ProcessorError> {
         self.parts.context.authorize(who, operation, Resource::Processor(name))?;
-        if self.parts.context.is_closing() { Err(ProcessorError::Closing) } else { Ok(()) }
+        if self.parts.context.is_closing() {
+            return Err(ProcessorError::Closing);
+        }
+        if matches!(operation, Operation::Alter | Operation::Delete) || self.parts.processors.image(name).is_err() {
+            self.parts.context.catch_up().await?;
+        }
+        Ok(())
     }
 }

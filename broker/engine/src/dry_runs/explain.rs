@@ -7,7 +7,7 @@ use levada_extension::{ModuleCallError, ModuleWork};
 use levada_model::{
     ModuleDigest, ModuleName, Offset, Operation, Principal, ProcessorName, Resource, Timestamp, limits,
 };
-use levada_streams::{Calls, ProcessError, Recomputation, Search, StateQuery};
+use levada_streams::{Calls, ProcessError, Recomputation, StateQuery};
 
 use super::history::{History, MOMENT, Steps, load_aggregator};
 use super::types::{ExplainedRecord, Explanation};
@@ -38,16 +38,13 @@ pub(crate) async fn explain_window(
     for topic in image.spec.sources.iter().map(|source| &source.topic).chain([&image.spec.sink]) {
         context.authorize(who, Operation::Read, Resource::Topic(topic))?;
     }
-    let (stores, aggregation) = processors.stores(name).await?;
-    let store = stores.of_key(&key);
     let (from, to, limit) = (window_start, window_start, limits::EXPLAINED_RECORDS_MAX);
-    let mut search = Search::new(StateQuery { key: Some(key.clone()), from, to, limit, ..StateQuery::default() });
-    let found = store.read(context, &aggregation, move |state, calls| {
-        search
-            .step(&state.operator, calls)
-            .map(|_| (search.finish().pop(), state.operator.needs_merge(), state.note.clone()))
-    });
-    let (entry, needs_merge, note) = found.await?.map_err(ProcessorError::busy)?;
+    let query = StateQuery { key: Some(key.clone()), from, to, limit, ..StateQuery::default() };
+    let mut found = processors.find_windows(name, query).await?;
+    let (Some((note, needs_merge)), Some(spec)) = (found.commit, &image.spec.aggregation) else {
+        return Err(ProcessorError::Stateless(name.clone()));
+    };
+    let (entry, aggregation) = (found.entries.pop(), Aggregation::new(spec));
     let entry = entry.filter(|entry| entry.window.map(|window| window.start) == window_start);
     let entry = entry.ok_or(ProcessorError::NoWindow { key })?;
 
@@ -62,11 +59,12 @@ pub(crate) async fn explain_window(
         truncated: false,
         expired: true,
     };
-    let topic = context.catalog.get(&stores.shared.input).filter(|topic| topic.id() == stores.shared.input_id);
-    let log_start = topic.as_ref().and_then(|topic| Some(topic.state().partition(store.index)?.log_start()));
-    let (Some(offsets), Some(topic), Some(log_start)) = (offsets, topic, log_start) else { return Ok(explanation) };
+    let topic = context.catalog.topics().by_id(note.input().topic).cloned();
+    let partition = topic.as_ref().and_then(|topic| topic.state().partition(note.input().partition).cloned());
+    let (Some(offsets), Some(topic), Some(partition)) = (offsets, topic, partition) else { return Ok(explanation) };
+    partition.refresh().await?;
     let until = offsets.end().advance(1);
-    let mut history = History::new(topic, store.index, log_start.clamp(*offsets.start(), until));
+    let mut history = History::new(topic, partition.index(), partition.log_start().clamp(*offsets.start(), until));
     history
         .read(context, Some(until), limits::DRY_RUN_RECORDS_MAX, limits::DRY_RUN_BYTES_MAX)
         .await
@@ -75,9 +73,9 @@ pub(crate) async fn explain_window(
     let first = history.batches.front().and_then(|batch| Some(batch.records().next()?.ok()?.offset));
     (explanation.expired, explanation.truncated) = (first != Some(*offsets.start()), history.next < until);
 
-    let pipeline = match stores.shared.layout.groups {
-        Some(_) => Pipeline::regrouped(&aggregation.spec),
-        None => Pipeline::new(&image.spec),
+    let pipeline = match history.topic.name().is_internal() {
+        true => Pipeline::regrouped(&aggregation.spec),
+        false => Pipeline::new(&image.spec),
     };
     let steps = Steps::new(context, pipeline).await?;
     let aggregator = load_aggregator(context, &aggregation.spec, note.aggregator()).await?;

@@ -1,13 +1,14 @@
 //! Why calls on processors are refused.
 
 use levada_log::StorageError;
-use levada_model::{Denied, ProcessorName};
+use levada_model::{ClusterError, Denied, ProcessorName};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::{GroupError, TransactionError};
 
 /// Why a call on processors was refused; nothing was changed unless the variant says so.
-#[derive(Debug, Error)]
+#[derive(Debug, Error, Serialize, Deserialize)]
 pub enum ProcessorError {
     /// Not allowed.
     #[error(transparent)]
@@ -57,6 +58,9 @@ pub enum ProcessorError {
         /// Whether the change may be stored.
         possible: bool,
     },
+    /// The cluster cannot do it now.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
@@ -83,6 +87,7 @@ impl ProcessorError {
     pub(crate) fn possible(self) -> Self {
         match self {
             Self::Busy { reason, .. } => Self::Busy { reason, possible: true },
+            Self::Cluster(error) => Self::Cluster(error.or_possible(true)),
             other => other,
         }
     }

@@ -1,21 +1,22 @@
 //! Changes of processors.
 //!
-//! A change is a command to the metadata; then its caller waits until the runner has followed it. Each change continues if the
-//! future of the caller is dropped.
+//! A change is a command to the metadata; then its caller waits until the runners of all live nodes have followed it. Each change
+//! continues if the future of the caller is dropped.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_extension::ModuleDigest;
 use levada_model::{Backoff, GroupName, ModuleRef, Principal, ProcessorName, limits};
-use levada_partition::{run_blocking, run_to_completion};
+use levada_partition::run_to_completion;
 use tokio::time::{sleep, timeout};
 
 use super::Processors;
 use super::check::check;
 use super::control::Control;
+use super::definition::Definition;
 use super::generations::state_conflict;
-use super::runner::Definition;
+use super::notices::{Notice, NotifyRunner};
 use super::types::{ProcessorInfo, ProcessorReset, ResetOutcome};
 use crate::error::{GroupError, ProcessorError, TopicError};
 use crate::metadata::{Applied, Change, Command, ProcessorImage, ProcessorSpec, Refusal};
@@ -53,7 +54,7 @@ impl Processors {
         let (this, who, name) = (self.clone(), who.clone(), name.clone());
         complete(async move {
             let changes = this.lock_changes(&name).await;
-            let before = this.image(&name).ok();
+            let before = this.definition(&name).ok();
             let spec = Arc::new(spec);
             this.follow_image();
             let (definition, is_new) = loop {
@@ -70,10 +71,12 @@ impl Processors {
                     None => checked = this.check(&who, &spec).await?,
                 }
             };
-            let change = this.notify(&name, before.is_some_and(|before| Arc::ptr_eq(&before, &definition.image)));
+            let retries = before.as_ref().is_some_and(|before| Arc::ptr_eq(&before.image, &definition.image));
+            this.notify(&name, retries);
             drop(changes);
-            let this = followed(this, change).await?;
-            Ok((this.info(&name, &definition).await?, is_new))
+            let this = followed(this, name, retries).await?;
+            this.fence_removed(before, Some(&definition)).await?;
+            Ok((this.info(&definition).await?, is_new))
         })
         .await
     }
@@ -95,10 +98,10 @@ impl Processors {
             let command = Command::PauseProcessor { name: name.clone(), paused };
             this.propose(command, Vec::new()).await?;
             let definition = this.definition(&name)?;
-            let change = this.notify(&name, !paused && Arc::ptr_eq(&before, &definition.image));
+            let retries = !paused && Arc::ptr_eq(&before, &definition.image);
+            this.notify(&name, retries);
             drop(changes);
-            let this = followed(this, change).await?;
-            this.info(&name, &definition).await
+            followed(this, name, retries).await?.info(&definition).await
         })
         .await
     }
@@ -119,8 +122,7 @@ impl Processors {
             this.follow_image();
             let outcome = this.begin_again(&name, reset).await?;
             if !reset.dry_run {
-                let change = this.notify(&name, false);
-                followed(this, change).await?;
+                followed(this, name, false).await?;
             }
             Ok(outcome)
         })
@@ -138,9 +140,15 @@ impl Processors {
         let (this, name) = (self.clone(), name.clone());
         complete(async move {
             let _changes = this.lock_changes(&name).await;
+            let before = this.definition(&name).ok();
             this.propose(Command::DeleteProcessor { name: name.clone(), keep_state }, Vec::new()).await?;
-            let change = this.notify(&name, false);
-            let this = followed(this, change).await?;
+            // A node that does not answer must not keep the positions alive: its tasks are fenced instead.
+            let weak = Arc::downgrade(&this);
+            let this = match followed(this, name.clone(), false).await {
+                Err(ProcessorError::Cluster(_)) => weak.upgrade().ok_or(ProcessorError::Closing)?,
+                followed => followed?,
+            };
+            this.fence_removed(before, None).await?;
             if keep_state { Ok(()) } else { this.delete_positions(&name).await }
         })
         .await
@@ -156,7 +164,13 @@ impl Processors {
     }
 
     pub(crate) fn image(&self, name: &ProcessorName) -> Result<Arc<ProcessorImage>, ProcessorError> {
-        self.definition(name).map(|definition| definition.image)
+        self.context
+            .metadata
+            .image()
+            .processors
+            .get(name)
+            .cloned()
+            .ok_or_else(|| ProcessorError::NotFound(name.clone()))
     }
 
     pub(super) fn definition(&self, name: &ProcessorName) -> Result<Definition, ProcessorError> {
@@ -170,27 +184,36 @@ impl Processors {
         command: Command,
         checked: Vec<(ModuleRef, ModuleDigest)>,
     ) -> Result<Option<Change>, ProcessorError> {
-        let this = self.clone();
-        run_blocking(move || {
-            let changes = this.topics.begin_change().map_err(|error| match error {
-                TopicError::Fenced { reason, possible } => ProcessorError::Fenced { reason, possible },
-                _ => ProcessorError::Closing,
-            })?;
-            let spec = if let Command::PutProcessor { spec, .. } = &command { Some(spec.clone()) } else { None };
-            let states = this.context.metadata.image().states.clone();
-            match this.topics.propose_if(command, |_| this.context.modules.are_active(&checked)) {
-                Ok(change) => {
-                    drop(changes);
-                    if change.as_ref().is_some_and(|change| change.image.states != states) {
-                        this.topics.follow_image();
-                    }
-                    Ok(change)
-                }
-                Err(ProposeError::Refused(refusal)) => Err(refusal_error(refusal, spec.as_deref())),
-                Err(ProposeError::Fenced { reason, possible }) => Err(ProcessorError::Fenced { reason, possible }),
-            }
-        })
-        .await
+        let changes = self.topics.begin_change().await.map_err(|error| match error {
+            TopicError::Fenced { reason, possible } => ProcessorError::Fenced { reason, possible },
+            _ => ProcessorError::Closing,
+        })?;
+        let spec = if let Command::PutProcessor { spec, .. } = &command { Some(spec.clone()) } else { None };
+        let before = self.context.metadata.image();
+        let change = self.topics.propose_if(command, |_| self.context.modules.are_active(&checked)).await;
+        let change = change.map_err(|error| match error {
+            ProposeError::Refused(refusal) => refusal_error(refusal, spec.as_deref()),
+            ProposeError::Cluster(error) => ProcessorError::Cluster(error),
+            ProposeError::Fenced { reason, possible } => ProcessorError::Fenced { reason, possible },
+        })?;
+        drop(changes);
+        if change.as_ref().is_some_and(|change| change.image.states != before.states) {
+            self.topics.follow_image().await;
+        }
+        Ok(change)
+    }
+
+    /// Fences the tasks that a change has removed. If their node is dead, no later task aborts their transactions.
+    async fn fence_removed(
+        &self,
+        before: Option<Definition>,
+        after: Option<&Definition>,
+    ) -> Result<(), ProcessorError> {
+        let Some(before) = before.filter(|_| !self.context.metadata.image().was_always_alone()) else { return Ok(()) };
+        for task in &before.transactional_tasks() - &after.map(Definition::transactional_tasks).unwrap_or_default() {
+            self.fence(&before.name, task).await.map_err(|error| ProcessorError::from(error).possible())?;
+        }
+        Ok(())
     }
 
     /// Deletes the positions of a deleted processor.
@@ -230,16 +253,29 @@ pub(super) async fn complete<T: Send + 'static>(
     }
 }
 
-/// Waits until the tasks have followed a change. Keeps no engine alive meanwhile.
+/// Notifies the runners of all live nodes, and waits until their tasks have followed. With `retries`, failed tasks of the other nodes
+/// start again. Keeps no engine alive while it waits for this node's tasks.
 pub(super) async fn followed(
-    processors: Arc<Processors>,
-    change: Option<(Arc<Control>, u64)>,
+    mut processors: Arc<Processors>,
+    name: ProcessorName,
+    mut retries: bool,
 ) -> Result<Arc<Processors>, ProcessorError> {
-    let Some((control, change)) = change else { return Ok(processors) };
-    let weak = Arc::downgrade(&processors);
-    drop(processors);
-    control.followed(change).await;
-    weak.upgrade().ok_or(ProcessorError::Closing)
+    loop {
+        let (nodes, change) = (processors.context.other_nodes(), processors.notify(&name, false));
+        let call =
+            NotifyRunner { name: name.clone(), notice: Notice::Follow { retries: std::mem::take(&mut retries) } };
+        call.deliver(&processors.context).await.map_err(|error| error.or_possible(true))?;
+        let weak = Arc::downgrade(&processors);
+        drop(processors);
+        if let Some((control, change)) = change {
+            control.followed(change).await;
+        }
+        processors = weak.upgrade().ok_or(ProcessorError::Closing)?;
+        // Otherwise the tasks of a node that died meanwhile have moved to nodes that had answered already.
+        if processors.context.other_nodes() == nodes {
+            return Ok(processors);
+        }
+    }
 }
 
 fn refusal_error(refusal: Refusal, spec: Option<&ProcessorSpec>) -> ProcessorError {

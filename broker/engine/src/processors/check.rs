@@ -43,10 +43,18 @@ pub(crate) async fn check(
     if let Then::DeadLetter(Some(topic)) = &spec.on_error.then {
         context.authorize(who, Operation::Write, Resource::Topic(topic))?;
     }
+    if names_unknown_topic(context, spec) {
+        context.catch_up().await?;
+    }
     let mut wrong = check_values(spec);
     check_topics(context, spec, &mut wrong);
     let checked = check_modules(context, who, spec, &mut wrong).await?;
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
+}
+
+fn names_unknown_topic(context: &Context, spec: &ProcessorSpec) -> bool {
+    let mut topics = spec.sources.iter().map(|source| &source.topic).chain([&spec.sink]).chain(spec.late_topic());
+    topics.any(|topic| context.catalog.get(topic).is_none())
 }
 
 fn check_topics(context: &Context, spec: &ProcessorSpec, wrong: &mut WrongFields) {
@@ -135,6 +143,7 @@ async fn check_module<E: FromModule + ?Sized>(
         Ok(digest) => return Ok(Some((extension, digest))),
         Err(ModuleError::Closing) => return Err(ProcessorError::Closing),
         Err(ModuleError::Storage(error)) => return Err(ProcessorError::Storage(error)),
+        Err(ModuleError::Cluster(error)) => return Err(error.into()),
         Err(ModuleError::NoHost) => return Err(ProcessorError::NoHost),
         Err(ModuleError::Busy(reason)) => return Err(ProcessorError::busy(reason)),
         Err(ModuleError::Config { error: error @ ModuleConfigError::World { .. }, .. }) => {

@@ -1,17 +1,20 @@
 //! What the runner of a processor shares with the requests of operators.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
+use levada_model::PartitionIndex;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::log::ProcessorLog;
-use super::progress::{Progress, Report};
+use super::definition::Definition;
+use super::halt::Failure;
+use super::log::LineLog;
+use super::progress::Progress;
 use super::stores::Stores;
-use super::types::{ProcessorState, ProcessorWaiting};
+use super::types::ProcessorState;
 use crate::read::PartitionKey;
 
 /// The state of a processor, and requests to its runner.
@@ -26,7 +29,11 @@ pub(crate) struct Control {
     pub(super) progress: Mutex<BTreeMap<PartitionKey, Arc<Progress>>>,
     /// The state of its window tasks, after it was restored.
     pub(super) stores: watch::Sender<Option<Arc<Stores>>>,
-    pub(super) log: ProcessorLog,
+    /// The failure of a task on another node, until the runner takes it.
+    pub(super) failed_elsewhere: Mutex<Option<(Definition, Failure)>>,
+    /// The window tasks of this node that have not checked the groups of their first batch yet.
+    pub(super) unchecked: watch::Sender<BTreeSet<PartitionIndex>>,
+    pub(super) log: LineLog,
 }
 
 #[derive(Clone, Debug)]
@@ -49,7 +56,9 @@ impl Control {
             closing: Notify::new(),
             progress: Mutex::default(),
             stores: watch::Sender::new(None),
-            log: ProcessorLog::default(),
+            failed_elsewhere: Mutex::default(),
+            unchecked: watch::Sender::default(),
+            log: LineLog::default(),
         }
     }
 
@@ -62,10 +71,10 @@ impl Control {
         self.status.borrow().waiting.clone()
     }
 
-    /// What a partition's task has committed, and why it waits.
-    pub(super) fn report(&self, partition: PartitionKey) -> Report {
-        let report = self.progress.lock().get(&partition).map(|progress| progress.lock().clone()).unwrap_or_default();
-        Report { waiting: report.waiting.or_else(|| self.waiting().map(ProcessorWaiting::because)), ..report }
+    /// Waits until the window tasks of this node have checked the groups of their first batches.
+    pub(super) async fn first_batches_checked(&self) {
+        // The sender is in `self`.
+        let _ = self.unchecked.subscribe().wait_for(BTreeSet::is_empty).await;
     }
 
     /// Publishes the state. The tasks have followed a change when all have started.
@@ -80,6 +89,7 @@ impl Control {
     /// number of this change.
     pub(crate) fn notify(&self, retries: bool) -> u64 {
         if retries {
+            *self.failed_elsewhere.lock() = None;
             self.retries.store(true, Ordering::Release);
             self.status.send_if_modified(|status| {
                 let is_failed = matches!(status.state, ProcessorState::Failed { .. });

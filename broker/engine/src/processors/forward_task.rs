@@ -2,9 +2,8 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 
-use levada_model::TransactionalId;
-
 use super::Processors;
+use super::definition::TaskId;
 use super::halt::Halt;
 use super::outcome::{Output, Rejection};
 use super::positions::Position;
@@ -12,7 +11,7 @@ use super::session::{CommitSession, Stored, portion_len};
 use super::source::Batch;
 use super::task::{Task, Turn, Work};
 use super::turn::FailedPart;
-use crate::metadata::{Guarantee, Then};
+use crate::metadata::Then;
 use crate::produce::ProduceRecord;
 
 /// The work of a task without state.
@@ -22,10 +21,7 @@ impl Work for ForwardTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         let (plan, source) = (&task.plan, &mut task.sources[0]);
         let (topic, partition) = (source.topic.id(), source.partition.index());
-        if plan.spec.guarantee == Guarantee::ExactlyOnce {
-            let id = TransactionalId::of_processor(&plan.name, topic, partition);
-            task.session = CommitSession::open(processors, &id, plan.spec.guarantee).await?;
-        }
+        task.session = CommitSession::open(processors, &plan.definition, TaskId::Forward((topic, partition))).await?;
         let committed = processors.groups.positions(&plan.group).await?;
         source.begin_at(Position::find(&committed, None, topic, partition).ok_or(Halt::Finished)?);
         Ok(())

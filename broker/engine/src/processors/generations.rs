@@ -3,22 +3,26 @@
 
 use std::sync::Arc;
 
-use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, TopicId, TransactionalId, limits};
-use levada_partition::{Partition, random_id};
+use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, TopicId};
+use levada_partition::random_id;
 
 use super::Processors;
+use super::changes::followed;
+use super::definition::TaskId;
+use super::halt::Failure;
+use super::notices::{Notice, NotifyRunner};
 use super::positions::{Position, PositionError, resolve_position};
 use super::progress::Report;
 use super::status::describe_task;
 use super::types::{ProcessorReset, ProcessorState, ResetOutcome};
-use crate::catalog::Topic;
+use crate::catalog::{PartitionHandle, Topic};
 use crate::error::ProcessorError;
 use crate::metadata::{Command, Guarantee, ProcessorSpec, ProcessorStep, SourcePosition, StartPosition, StateLayout};
 
 /// Where a partition of a source begins.
 struct Start {
     topic: Arc<Topic>,
-    partition: Arc<Partition>,
+    partition: Arc<PartitionHandle>,
     next: Offset,
 }
 
@@ -28,7 +32,7 @@ impl Processors {
     /// # Errors
     /// [`ProcessorError::StateConflict`] if the state does not fit it.
     pub(super) async fn layout_for(
-        &self,
+        self: &Arc<Self>,
         name: &ProcessorName,
         spec: &ProcessorSpec,
     ) -> Result<Option<StateLayout>, ProcessorError> {
@@ -45,7 +49,7 @@ impl Processors {
             },
             None if spec.aggregation.is_none() => return Ok(None),
             None if !exists => self.starts(spec, |_, _| None).await?,
-            None if self.is_running(name) => {
+            None if self.is_running(name).await? => {
                 let reason = "the windows begin at the processor's positions: pause it first, and reset it for others"
                     .to_owned();
                 return Err(ProcessorError::StateConflict { field: "/aggregate".to_owned(), reason });
@@ -72,11 +76,11 @@ impl Processors {
     ) -> Result<ResetOutcome, ProcessorError> {
         let spec = self.image(name)?.spec.clone();
         let has_state = spec.aggregation.is_some();
-        if self.is_running(name) && !(has_state && reset.dry_run) {
+        if !(has_state && reset.dry_run) && self.is_running(name).await? {
             return Err(ProcessorError::Running);
         }
         let starts = self.starts(&spec, |_, _| Some(reset.start)).await?;
-        let outcome = self.preview(name, &spec, &starts);
+        let outcome = self.preview(name, &spec, &starts).await?;
         if reset.dry_run {
             return Ok(outcome);
         }
@@ -89,26 +93,42 @@ impl Processors {
         } else if spec.guarantee == Guarantee::ExactlyOnce {
             // An open transaction could still commit the old position.
             for Start { topic, partition, .. } in &starts {
-                let id = TransactionalId::of_processor(name, topic.id(), partition.index());
-                self.transactions.start_producer(&id, limits::PROCESSOR_TRANSACTION_TIMEOUT_MS).await?;
+                self.fence(name, TaskId::Forward((topic.id(), partition.index()))).await?;
             }
         }
         self.commit_starts(name, &starts).await.map_err(ProcessorError::possible)?;
         Ok(outcome)
     }
 
-    fn is_running(&self, name: &ProcessorName) -> bool {
-        self.control(name).is_some_and(|control| control.state() == ProcessorState::Running)
+    /// Whether the processor runs. If not, its tasks on all live nodes have stopped when this returns.
+    async fn is_running(self: &Arc<Self>, name: &ProcessorName) -> Result<bool, ProcessorError> {
+        let definition = self.definition(name)?;
+        match self.gather(&definition).await.state {
+            ProcessorState::Running => return Ok(true),
+            _ if self.context.metadata.image().was_always_alone() => return Ok(false),
+            ProcessorState::Paused => {}
+            // A node may have missed the failure.
+            ProcessorState::Failed { reason, at } => {
+                let notice = Notice::Failed { version: definition.image.version, failure: Failure { reason, at } };
+                let call = NotifyRunner { name: name.clone(), notice };
+                call.deliver(&self.context).await?;
+                self.serve_notice(call).await?;
+            }
+        }
+        followed(self.clone(), name.clone(), false).await.map(|_| false)
     }
 
-    fn preview(&self, name: &ProcessorName, spec: &ProcessorSpec, starts: &[Start]) -> ResetOutcome {
-        let control = self.control(name);
-        let stores = control.as_ref().and_then(|control| control.stores.borrow().clone());
-        let entries = stores.iter().flat_map(|stores| &stores.all).map(|store| store.progress.lock().state_entries);
-        // The counts of a processor with state begin again.
-        let counting = control.filter(|_| spec.aggregation.is_none());
+    async fn preview(
+        &self,
+        name: &ProcessorName,
+        spec: &ProcessorSpec,
+        starts: &[Start],
+    ) -> Result<ResetOutcome, ProcessorError> {
+        let reports = self.gather(&self.definition(name)?).await.reports;
+        let entries = reports.values().map(|report| report.state_entries);
         let tasks = starts.iter().map(|Start { topic, partition, next }| {
-            let report = counting.as_ref().map(|control| control.report((topic.id(), partition.index())));
+            // The counts of a processor with state begin again.
+            let report = reports.get(&(topic.id(), partition.index())).filter(|_| spec.aggregation.is_none()).cloned();
             describe_task(
                 spec,
                 topic,
@@ -116,7 +136,7 @@ impl Processors {
                 Report { position: Some(Position::at(*next)), ..report.unwrap_or_default() },
             )
         });
-        ResetOutcome { tasks: tasks.collect(), discarded_entries: entries.sum() }
+        Ok(ResetOutcome { tasks: tasks.collect(), discarded_entries: entries.sum() })
     }
 
     /// The start of each partition of the existing sources: the selected one, or else that of the document.

@@ -2,13 +2,14 @@
 
 use levada_partition::PartitionError;
 use levada_streams::ScratchError;
+use serde::{Deserialize, Serialize};
 
 use super::types::FailedRecord;
 use crate::dead_letters::DeadLetterError;
-use crate::error::{FetchError, GroupError, ProduceError, StoreError, TopicError, TransactionError};
+use crate::error::{ClusterError, FetchError, GroupError, ProduceError, StoreError, TopicError, TransactionError};
 
 /// Why a processor stopped.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Failure {
     pub(super) reason: String,
     /// The record that failed, if it is one.
@@ -34,8 +35,8 @@ pub(super) enum Halt {
     Backoff(String),
     /// The processor must stop.
     Failed(Failure),
-    /// It has nothing left to do: the partition was dropped, or has no committed position. The runner decides what
-    /// follows.
+    /// It has nothing left to do: the partition was dropped or has no committed position, or the task has moved. The
+    /// runner decides what follows.
     Finished,
     /// The next records have a group that belongs to another task.
     Regroup,
@@ -114,7 +115,10 @@ impl From<DeadLetterError> for Halt {
         match error {
             DeadLetterError::Topic(TopicError::Closing) => Self::Shutdown,
             DeadLetterError::Topic(
-                error @ (TopicError::OutOfFiles | TopicError::Storage(_) | TopicError::Fenced { .. }),
+                error @ (TopicError::Cluster(_)
+                | TopicError::OutOfFiles
+                | TopicError::Storage(_)
+                | TopicError::Fenced { .. }),
             ) => Self::Restart(error.to_string()),
             error @ (DeadLetterError::Topic(_) | DeadLetterError::Keyless(_)) => Self::failed(error),
             DeadLetterError::Produce(error) => error.into(),
@@ -133,5 +137,11 @@ impl From<ScratchError> for Halt {
 impl From<PartitionError> for Halt {
     fn from(error: PartitionError) -> Self {
         Self::from(&StoreError::from(error))
+    }
+}
+
+impl From<ClusterError> for Halt {
+    fn from(error: ClusterError) -> Self {
+        Self::Restart(error.to_string())
     }
 }

@@ -6,16 +6,16 @@ use levada_extension::{LogLevel, LogLine, LogPage, ModuleDigest, ModuleVersion};
 use levada_model::{ModuleName, Timestamp, limits};
 use parking_lot::Mutex;
 
-/// The log of a processor.
+/// Numbered lines.
 #[derive(Default)]
-pub(super) struct ProcessorLog {
+pub(crate) struct LineLog {
     lines: Mutex<VecDeque<LogLine>>,
     /// For each version of a module, the next line to copy.
     copied: Mutex<BTreeMap<ModuleDigest, u64>>,
 }
 
-impl ProcessorLog {
-    pub(super) fn write(&self, time: Timestamp, level: LogLevel, message: &str) {
+impl LineLog {
+    pub(crate) fn write(&self, time: Timestamp, level: LogLevel, message: &str) {
         let message = message[..message.floor_char_boundary(limits::MODULE_LOG_LINE_BYTES_MAX)].to_owned();
         let mut lines = self.lines.lock();
         let number = lines.back().map_or(0, |last| last.number + 1);
@@ -38,7 +38,7 @@ impl ProcessorLog {
     }
 
     /// Lines starting with number `from`.
-    pub(super) fn page(&self, from: u64, lines_max: usize) -> LogPage {
+    pub(crate) fn page(&self, from: u64, lines_max: usize) -> LogPage {
         let all = self.lines.lock();
         let lines: Vec<_> = all.iter().filter(|line| line.number >= from).take(lines_max).cloned().collect();
         let end = all.back().map_or(0, |last| last.number + 1);

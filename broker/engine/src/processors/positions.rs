@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use levada_coordinator::Committed;
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, Timestamp, TopicId, TransactionalId};
-use levada_partition::{Isolation, Partition};
-use uuid::Uuid;
+use levada_model::{GroupName, Offset, PartitionIndex, Timestamp, TopicId};
+use levada_partition::Isolation;
+use serde::{Deserialize, Serialize};
 
 use super::halt::Halt;
-use crate::catalog::Topic;
+use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
 use crate::error::{FetchError, GroupError, ProcessorError};
 use crate::groups::Groups;
@@ -21,7 +21,7 @@ use crate::metadata::{StartPosition, StateLayout};
 use crate::read::PartitionReader;
 
 /// The position of a task. It is a committed offset of the processor's group, with the stream time as metadata.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Position {
     /// Next to process.
     pub(super) next: Offset,
@@ -55,7 +55,7 @@ impl Position {
         self,
         context: &Context,
         topic: &Topic,
-        partition: &Partition,
+        partition: &PartitionHandle,
         mark: Option<TopicId>,
     ) -> (TopicPartition, Committed) {
         let time = self.stream_time.map_or(String::new(), |time| time.0.to_string());
@@ -69,19 +69,8 @@ impl Position {
     }
 }
 
-/// The transactional id of a window task. It is the same in all generations and for all inputs, so that a task fences all earlier
-/// ones.
-pub(super) fn window_task_id(name: &ProcessorName, task: PartitionIndex) -> TransactionalId {
-    TransactionalId::of_processor(name, TopicId(Uuid::nil()), task)
-}
-
-/// The same for the regroup task.
-pub(super) fn regroup_task_id(name: &ProcessorName) -> TransactionalId {
-    TransactionalId::of_processor(name, TopicId(Uuid::max()), PartitionIndex(0))
-}
-
 /// Commits the first position in each partition of a source that has none. In a new source, the partitions begin where
-/// the document says. Partitions that were added later begin at their start.
+/// the document says. Partitions that were added later begin at their start. Of several nodes, the first one decides.
 pub(super) async fn begin_positions(
     context: &Context,
     groups: &Groups,
@@ -104,16 +93,19 @@ pub(super) async fn begin_positions(
     if commits.is_empty() {
         return Ok(());
     }
-    Ok(groups.commit_positions(group, commits).await?)
+    Ok(groups.commit_first_positions(group, commits).await?)
 }
 
 /// The offset of a start position, between the log start and the high watermark.
 pub(crate) async fn resolve_position(
     context: &Context,
     topic: &Topic,
-    partition: &Arc<Partition>,
+    partition: &Arc<PartitionHandle>,
     start: StartPosition,
 ) -> Result<Offset, FetchError> {
+    if let StartPosition::Offset(offset) = start {
+        partition.refresh_if_beyond(offset).await?;
+    }
     let reader = PartitionReader { context, topic, partition, isolation: Isolation::ReadCommitted };
     let offset = reader.resolve(start).await?;
     Ok(offset.min(partition.high_watermark()).max(partition.log_start()))
@@ -145,6 +137,7 @@ impl From<PositionError> for ProcessorError {
             PositionError::Group(error) => error.into(),
             PositionError::Fetch(FetchError::Closing) => Self::Closing,
             PositionError::Fetch(FetchError::Storage(error)) => Self::Storage(error),
+            PositionError::Fetch(FetchError::Cluster(error)) => Self::Cluster(error),
             PositionError::Fetch(error) => Self::busy(error),
         }
     }

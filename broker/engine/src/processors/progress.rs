@@ -10,11 +10,11 @@ use super::types::ProcessorWaiting;
 pub(super) type Progress = Mutex<Report>;
 
 /// What is committed for a partition, and why its task waits.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Report {
     /// None while only the processor's group knows it.
     pub(super) position: Option<Position>,
-    /// For a window task since the last reset, for other tasks since the broker started.
+    /// For a window task since the last reset, for other tasks since the task came to this node, or the node started.
     pub(super) counts: Counts,
     /// Whether closed windows still wait for their final rows.
     pub(super) has_backlog: bool,

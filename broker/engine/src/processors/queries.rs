@@ -1,38 +1,67 @@
-//! What a processor answers while it runs or is stopped: the committed values of its windows, and its log.
+//! What a processor answers while it runs or is stopped: the committed values of its windows, from the nodes that have them, and
+//! this node's lines of its log.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use levada_extension::LogPage;
-use levada_model::{Operation, Principal, ProcessorName, Resource};
+use levada_model::{NodeId, Operation, PartitionIndex, Principal, ProcessorName, Resource, TopicId};
 use levada_streams::{Search, StateEntry, StateQuery};
-use tokio::time::timeout;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Processors;
 use super::aggregation::Aggregation;
-use super::stores::{RESTORING, Stores};
-use crate::error::ProcessorError;
+use super::definition::{Definition, TaskId};
+use super::regrouped::partition_of;
+use super::state_log::Note;
+use super::stores::{RESTORING, Store, Stores};
+use crate::catalog::leader_deadline;
+use crate::error::{ClusterError, ProcessorError};
+use crate::metadata::ModuleVersionImage;
+use crate::peers::PeerCall;
 
 /// How long a query waits for a restore.
 const RESTORE_WAIT_MAX: Duration = Duration::from_secs(5);
+/// How long a node may take for a query.
+const QUERY_WAIT_MAX: Duration = Duration::from_secs(30);
+/// How long a node may take to compile a module and to test it with all its windows.
+const TEST_WAIT_MAX: Duration = Duration::from_secs(600);
+/// The wait before the nodes are asked again, while a task moves.
+const RETRY_WAIT: Duration = Duration::from_millis(100);
+
+/// Reads the windows of tasks that a node runs.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadWindows {
+    name: ProcessorName,
+    change_log: Option<TopicId>,
+    tasks: Vec<PartitionIndex>,
+    purpose: Purpose,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Purpose {
+    Query(StateQuery),
+    /// Tests whether this version of the aggregator can take them over.
+    Takeover(Arc<ModuleVersionImage>),
+}
+
+/// The result of a query.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct FoundWindows {
+    pub(crate) entries: Vec<StateEntry>,
+    /// Of the last task that was read: its last commit, and whether its windows need merges.
+    pub(crate) commit: Option<(Note, bool)>,
+}
+
+impl PeerCall for ReadWindows {
+    const NAME: &'static str = "read-windows";
+    type Response = Result<FoundWindows, ProcessorError>;
+}
 
 impl Processors {
-    /// The windows of a processor, and the aggregate of its document.
-    ///
-    /// # Errors
-    /// If it has none, or they are being restored.
-    pub(crate) async fn stores(&self, name: &ProcessorName) -> Result<(Arc<Stores>, Aggregation), ProcessorError> {
-        let definition = self.definition(name)?;
-        let Some(aggregation) = &definition.image.spec.aggregation else {
-            return Err(ProcessorError::Stateless(name.clone()));
-        };
-        let mut offered = self.control(name).ok_or_else(|| ProcessorError::busy(RESTORING))?.stores.subscribe();
-        let restored =
-            offered.wait_for(|stores| stores.as_ref().is_some_and(|it| it.is_of(definition.state.as_deref())));
-        let stores = timeout(RESTORE_WAIT_MAX, restored).await.ok().and_then(|stores| stores.ok()?.clone());
-        Ok((stores.ok_or_else(|| ProcessorError::busy(RESTORING))?, Aggregation::new(aggregation)))
-    }
-
     /// A page of committed values, and whether more follow. It is no snapshot: the tasks take turns between its slices.
     ///
     /// # Errors
@@ -44,45 +73,135 @@ impl Processors {
         query: StateQuery,
     ) -> Result<(Vec<StateEntry>, bool), ProcessorError> {
         self.context.authorize(who, Operation::Read, Resource::Topic(&self.image(name)?.spec.sink))?;
-        let (stores, aggregation) = self.stores(name).await?;
-        let (limit, mut entries) = (query.limit, Vec::new());
-        let query = StateQuery { limit: limit.saturating_add(1), ..query };
-        for store in query.key.as_ref().map_or(&stores.all[..], |key| std::slice::from_ref(stores.of_key(key))) {
-            let (mut search, mut is_complete) = (Search::new(query.clone()), false);
-            while !is_complete {
-                let step = store.read(&self.context, &aggregation, move |state, calls| {
-                    search.step(&state.operator, calls).map(|is_complete| (search, is_complete))
-                });
-                (search, is_complete) = step.await?.map_err(ProcessorError::busy)?;
-            }
-            entries.extend(search.finish());
-            query.keep_first(&mut entries);
-        }
+        let limit = query.limit;
+        let mut entries =
+            self.find_windows(name, StateQuery { limit: limit.saturating_add(1), ..query }).await?.entries;
         let has_more = entries.len() > limit;
         entries.truncate(limit);
         Ok((entries, has_more))
     }
 
-    /// Lines of the log. `who` must be allowed to read the modules, whose lines are in it.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
-    pub(crate) async fn logs(
+    /// The first windows of all tasks that meet a query.
+    pub(crate) async fn find_windows(
         &self,
-        who: &Principal,
         name: &ProcessorName,
-        from: u64,
-        lines_max: usize,
-    ) -> Result<LogPage, ProcessorError> {
-        let modules: Vec<_> = self.image(name)?.spec.modules().cloned().collect();
-        let Some(control) = self.control(name) else { return Ok(LogPage::default()) };
-        for module in modules {
-            self.context.authorize(who, Operation::Read, Resource::Module(&module.name))?;
-            // A module that cannot be loaded has no lines, and the tasks log the reason.
-            if let Ok(version) = self.context.modules.version(&module).await {
+        query: StateQuery,
+    ) -> Result<FoundWindows, ProcessorError> {
+        let mut all = FoundWindows::default();
+        for found in self.read_windows(name, &Purpose::Query(query.clone())).await? {
+            all.entries.extend(found.entries);
+            all.commit = found.commit;
+        }
+        query.keep_first(&mut all.entries);
+        Ok(all)
+    }
+
+    /// Returns one result for each node. In a cluster it waits for tasks that move.
+    pub(super) async fn read_windows(
+        &self,
+        name: &ProcessorName,
+        purpose: &Purpose,
+    ) -> Result<Vec<FoundWindows>, ProcessorError> {
+        let deadline = leader_deadline();
+        loop {
+            match self.ask_tasks(&self.definition(name)?, purpose).await {
+                Err(ProcessorError::Busy { .. } | ProcessorError::Cluster(_) | ProcessorError::Closing)
+                    if Instant::now() < deadline
+                        && !self.context.is_closing()
+                        && !self.context.metadata.image().was_always_alone() => {}
+                found => return found,
+            }
+            sleep_until(Instant::now() + RETRY_WAIT).await;
+        }
+    }
+
+    pub(crate) async fn serve_windows(&self, call: ReadWindows) -> Result<FoundWindows, ProcessorError> {
+        // A node that has lost a task must not return its old values.
+        self.context.metadata.catch_up().await?;
+        let (definition, node) = (self.definition(&call.name)?, Some(self.context.node()));
+        let is_here = definition.change_log() == call.change_log
+            && call.tasks.iter().all(|task| definition.node_of(TaskId::Window(*task)) == node);
+        let spec = definition.image.spec.aggregation.as_ref().filter(|_| is_here);
+        let aggregation = Aggregation::new(spec.ok_or_else(|| ProcessorError::busy(RESTORING))?);
+        let stores = self.stores(&definition).await?;
+        let stores: Vec<_> = call.tasks.iter().map(|task| &*stores.all[task.0 as usize]).collect();
+        match &call.purpose {
+            Purpose::Query(query) => self.search(&stores, &aggregation, query).await,
+            Purpose::Takeover(version) => {
+                self.test_version(&stores, &aggregation, version).await.map(|()| FoundWindows::default())
+            }
+        }
+    }
+
+    /// This node's lines of the log, with those of the processor's modules.
+    pub(crate) fn own_lines(&self, name: &ProcessorName, from: u64, lines_max: usize) -> Option<LogPage> {
+        let (control, modules) = (self.control(name)?, &self.context.modules);
+        for module in self.image(name).ok()?.spec.modules() {
+            // A module that is not loaded has no lines.
+            if let Some(version) = modules.resolve(module).ok().and_then(|(_, version)| modules.loaded(version.digest))
+            {
                 control.log.copy_from(&module.name, &*version);
             }
         }
-        Ok(control.log.page(from, lines_max))
+        Some(control.log.page(from, lines_max))
+    }
+
+    async fn ask_tasks(&self, definition: &Definition, purpose: &Purpose) -> Result<Vec<FoundWindows>, ProcessorError> {
+        let state = definition.state.as_ref().ok_or_else(|| ProcessorError::Stateless(definition.name.clone()))?;
+        let tasks = match purpose {
+            Purpose::Query(StateQuery { key: Some(key), .. }) => {
+                vec![partition_of(key.as_bytes(), state.layout.task_count)]
+            }
+            _ => (0..state.layout.task_count).map(PartitionIndex).collect(),
+        };
+        let mut by_node = BTreeMap::<_, Vec<_>>::new();
+        for task in tasks {
+            let node = definition.node_of(TaskId::Window(task)).ok_or_else(|| ClusterError::no_leader(task))?;
+            by_node.entry(node).or_default().push(task);
+        }
+        let (name, change_log) = (&definition.name, definition.change_log());
+        let calls = by_node.into_iter().map(|(node, tasks)| {
+            self.ask_node(node, ReadWindows { name: name.clone(), change_log, tasks, purpose: purpose.clone() })
+        });
+        try_join_all(calls).await
+    }
+
+    async fn ask_node(&self, node: NodeId, call: ReadWindows) -> Result<FoundWindows, ProcessorError> {
+        if node == self.context.node() {
+            return self.serve_windows(call).await;
+        }
+        let wait = if matches!(call.purpose, Purpose::Query(_)) { QUERY_WAIT_MAX } else { TEST_WAIT_MAX };
+        self.context.ask(node, &call, wait).await?
+    }
+
+    /// Waits until this node has restored its windows of a processor.
+    async fn stores(&self, definition: &Definition) -> Result<Arc<Stores>, ProcessorError> {
+        let control = self.control(&definition.name).ok_or_else(|| ProcessorError::busy(RESTORING))?;
+        let mut offered = control.stores.subscribe();
+        let restored = offered.wait_for(|stores| stores.as_ref().is_some_and(|it| it.is_of(definition.change_log())));
+        let stores = timeout(RESTORE_WAIT_MAX, restored).await.ok().and_then(|stores| stores.ok()?.clone());
+        stores.ok_or_else(|| ProcessorError::busy(RESTORING))
+    }
+
+    async fn search(
+        &self,
+        stores: &[&Store],
+        aggregation: &Aggregation,
+        query: &StateQuery,
+    ) -> Result<FoundWindows, ProcessorError> {
+        let mut found = FoundWindows::default();
+        for store in stores {
+            let (mut search, mut is_complete) = (Search::new(query.clone()), false);
+            while !is_complete {
+                let step = store.read(&self.context, aggregation, move |state, calls| {
+                    let commit = Some((state.note.clone(), state.operator.needs_merge()));
+                    search.step(&state.operator, calls).map(|is_complete| (search, is_complete, commit))
+                });
+                (search, is_complete, found.commit) = step.await?.map_err(ProcessorError::busy)?;
+            }
+            found.entries.extend(search.finish());
+            query.keep_first(&mut found.entries);
+        }
+        Ok(found)
     }
 }

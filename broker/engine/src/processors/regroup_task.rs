@@ -17,9 +17,10 @@ use levada_partition::{CpuWork, run_cpu_work};
 use tokio::time::Instant;
 
 use super::Processors;
+use super::definition::TaskId;
 use super::halt::Halt;
 use super::outcome::Output;
-use super::positions::{Position, regroup_task_id};
+use super::positions::Position;
 use super::regrouped::{partition_of, wrap};
 use super::session::CommitSession;
 use super::source::{Batch, Source};
@@ -63,15 +64,22 @@ impl RegroupTask {
 
     /// Reads the next batch of each source that has none. Returns the turn if it is over.
     async fn fill(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Turn>, Halt> {
-        for source in 0..task.sources.len() {
-            if !self.batches.contains_key(&source) && task.sources[source].has_news() {
-                match task.next_batch(processors, source).await? {
-                    Continue(batch) => drop(self.batches.insert(source, batch)),
-                    Break(turn) => return Ok(Some(turn)),
+        loop {
+            // Also after the last read: a source then shows all records that were stored before those of the batches.
+            task.refresh_sources().await?;
+            let filled = self.batches.len();
+            for source in 0..task.sources.len() {
+                if !self.batches.contains_key(&source) && task.sources[source].has_news() {
+                    match task.next_batch(processors, source).await? {
+                        Continue(batch) => drop(self.batches.insert(source, batch)),
+                        Break(turn) => return Ok(Some(turn)),
+                    }
                 }
             }
+            if self.batches.len() == filled {
+                return Ok(None);
+            }
         }
-        Ok(None)
     }
 
     /// Writes the earliest records of the batches, and moves the positions.
@@ -107,6 +115,7 @@ impl RegroupTask {
             self.time_records_at = Instant::now() + TIME_RECORD_INTERVAL;
             // Before the check, so that no unread record is older.
             let now = processors.context.directory.now();
+            task.refresh_sources().await?;
             if task.sources.iter().all(Source::is_at_end) {
                 let silent =
                     (0..self.layout.task_count).map(PartitionIndex).filter(|index| !self.written.contains(index));
@@ -136,7 +145,8 @@ impl Work for RegroupTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         self.batches.clear();
         let plan = &task.plan;
-        task.session = CommitSession::open(processors, &regroup_task_id(&plan.name), plan.spec.guarantee).await?;
+        task.session = CommitSession::open(processors, &plan.definition, TaskId::Regroup).await?;
+        task.refresh_sources().await?;
         let committed = processors.groups.positions(&plan.group).await?;
         for source in &mut task.sources {
             let position = Position::find(&committed, Some(&self.layout), source.topic.id(), source.partition.index());

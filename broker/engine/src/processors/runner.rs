@@ -1,5 +1,5 @@
-//! Runs the tasks of a processor. They are started again when the document or the version of its aggregator changes, and stopped
-//! when the processor is paused or one of them fails. Not here: which tasks it has (`start`).
+//! Runs this node's tasks of a processor. They are started again when the document or the version of its aggregator changes or a
+//! task leaves, and stopped when the processor is paused or one of them fails. Not here: how they start (`start`).
 //!
 //! A runner keeps no engine alive while it waits.
 
@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use levada_extension::{LogLevel, ModuleDigest};
+use levada_extension::LogLevel;
 use levada_model::ProcessorName;
 use levada_partition::WaitingReader;
 use tokio::sync::watch;
@@ -19,42 +19,20 @@ use tokio::time::Instant;
 
 use super::Processors;
 use super::control::Control;
+use super::definition::{Definition, TaskId};
 use super::halt::{Failure, Halt, TaskEnd};
+use super::notices::{Notice, NotifyRunner};
+use super::progress::Report;
 use super::stores::Stores;
 use super::task::reached;
 use super::types::ProcessorState;
-use crate::metadata::{Image, ProcessorImage, StateImage, find_cycle};
+use crate::broadcast::ANSWER_WAIT_MAX;
+use crate::context::Context;
+use crate::metadata::{ProcessorImage, find_cycle};
 use crate::read::PartitionKey;
 
 /// The wait before tasks are started again after an error.
 const RETRY_WAIT: Duration = Duration::from_millis(100);
-
-/// Everything in the metadata that the tasks of a processor depend on.
-#[derive(Clone)]
-pub(super) struct Definition {
-    pub(super) image: Arc<ProcessorImage>,
-    pub(super) state: Option<Arc<StateImage>>,
-    /// The version of its aggregator's module.
-    pub(super) aggregator: Option<ModuleDigest>,
-}
-
-impl Definition {
-    pub(super) fn find(metadata: &Image, name: &ProcessorName) -> Option<Self> {
-        let image = metadata.processors.get(name)?.clone();
-        let aggregator = image.spec.aggregator().and_then(|(named, _)| {
-            let module = metadata.modules.get(&named.name)?;
-            Some(module.version(named.version.unwrap_or(module.active))?.digest)
-        });
-        Some(Self { image, state: metadata.states.get(name).cloned(), aggregator })
-    }
-
-    /// Whether no command has changed it.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.image, &other.image)
-            && self.state.as_ref().map(Arc::as_ptr) == other.state.as_ref().map(Arc::as_ptr)
-            && self.aggregator == other.aggregator
-    }
-}
 
 /// Runs the tasks of a processor.
 pub(super) struct Runner {
@@ -69,6 +47,10 @@ pub(super) struct Runner {
     running: BTreeSet<PartitionKey>,
     stop: watch::Sender<bool>,
     failure: Option<Failure>,
+    /// Whether the other nodes must be notified of the failure.
+    is_failure_new: bool,
+    /// The tasks that came to this node, and may have an open transaction from before.
+    unfenced: BTreeSet<TaskId>,
     stores: Option<Arc<Stores>>,
     /// Whether a window task has found a group of another task.
     must_regroup: bool,
@@ -87,6 +69,8 @@ impl Runner {
             running: BTreeSet::new(),
             stop: watch::Sender::new(false),
             failure: None,
+            is_failure_new: false,
+            unfenced: BTreeSet::new(),
             stores: None,
             must_regroup: false,
             waiters: Vec::new(),
@@ -118,7 +102,9 @@ impl Runner {
                     _ => return,
                 }
             };
+            self.release_moved(&processors.context, &definition).await;
             self.follow(&processors, &definition).await;
+            self.take_failure(&definition);
             let mut waiting = None;
             match self.start(&processors, &definition).await {
                 Ok(()) => {}
@@ -131,6 +117,7 @@ impl Runner {
                     waiting = Some(reason);
                 }
             }
+            self.share_failure(&processors.context, &definition).await;
             drop(processors);
             if self.failure.is_some() {
                 self.stop_tasks().await;
@@ -141,6 +128,44 @@ impl Runner {
         }
     }
 
+    /// If tasks have left this node, stops all tasks, and forgets those that have left.
+    async fn release_moved(&mut self, context: &Context, next: &Definition) {
+        let (node, current) = (context.node(), self.current.clone());
+        let moved = BTreeSet::from_iter(current.iter().flat_map(|current| current.moved_tasks(node, Some(next))));
+        self.unfenced.retain(|task| !moved.contains(task));
+        self.unfenced.extend(next.moved_tasks(node, current.as_ref()));
+        let Some(current) = current.filter(|_| !moved.is_empty() && !context.metadata.image().was_always_alone())
+        else {
+            return;
+        };
+        tracing::debug!(%node, processor = %self.name, ?moved, "tasks of a processor leave this node");
+        self.stop_tasks().await;
+        self.control.progress.lock().retain(|partition, _| !moved.contains(&current.reader_of(*partition)));
+        for task in moved {
+            if let (TaskId::Window(index), Some(stores)) = (task, &self.stores) {
+                let store = &stores.all[index.0 as usize];
+                store.drop_windows().await;
+                *store.progress.lock() = Report::default();
+            }
+        }
+    }
+
+    /// Takes the failure that another node has reported, unless the processor was changed since.
+    fn take_failure(&mut self, definition: &Definition) {
+        let reported = self.control.failed_elsewhere.lock().take_if(|(of, _)| of.is_same(definition));
+        self.failure = self.failure.take().or(reported.map(|(_, failure)| failure));
+    }
+
+    /// Stops the tasks of the other nodes after a failure. Those of a node that does not answer continue.
+    async fn share_failure(&mut self, context: &Context, definition: &Definition) {
+        if let Some(failure) = self.failure.clone().filter(|_| std::mem::take(&mut self.is_failure_new))
+            && definition.confirm(context, None).await.is_ok()
+        {
+            let notice = Notice::Failed { version: definition.image.version, failure };
+            context.ask_others(&NotifyRunner { name: self.name.clone(), notice }, ANSWER_WAIT_MAX).await;
+        }
+    }
+
     /// Stops the tasks if the processor was changed or has failed.
     async fn follow(&mut self, processors: &Processors, next: &Definition) {
         let retries = self.control.retries.swap(false, Ordering::AcqRel) && self.failure.is_some();
@@ -148,6 +173,7 @@ impl Runner {
         if is_changed || self.failure.is_some() {
             self.stop_tasks().await;
         }
+        let before = self.current.replace(next.clone());
         if !is_changed {
             return;
         }
@@ -156,8 +182,9 @@ impl Runner {
             (self.stores, self.must_regroup) = (None, false);
             self.control.stores.send_replace(None);
             self.control.progress.lock().clear();
+            self.control.unchecked.send_modify(BTreeSet::clear);
         }
-        if self.current.replace(next.clone()).is_some_and(|before| before.image.spec.steps != next.image.spec.steps) {
+        if before.is_some_and(|before| before.image.spec.steps != next.image.spec.steps) {
             let of_stores = self.stores.iter().flat_map(|stores| &stores.all).map(|store| &store.progress);
             for progress in self.control.progress.lock().values().chain(of_stores) {
                 progress.lock().counts.steps_out.clear();
@@ -210,7 +237,7 @@ impl Runner {
         if self.failure.is_none() {
             tracing::warn!(processor = %self.name, reason = %failure.reason, "a processor stopped");
             self.log(LogLevel::Error, &format!("the processor stopped: {}", failure.reason));
-            self.failure = Some(failure);
+            (self.failure, self.is_failure_new) = (Some(failure), true);
         }
     }
 

@@ -9,14 +9,15 @@ use std::sync::Arc;
 use levada_coordinator::{Committed, Producer, TransactionHandle, TransactionOutcome};
 use levada_extension::{ModuleCallError, TopicPartition};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
-use levada_model::{GroupName, Principal, Record, Sequence, Timestamp, TransactionalId, limits};
-use levada_partition::{CpuWork, NewAppend, Partition, PendingAppend, run_cpu_work};
+use levada_model::{GroupName, Offset, Principal, ProcessorName, Record, Sequence, Timestamp, limits};
+use levada_partition::{CpuWork, NewAppend, run_cpu_work};
 
 use super::Processors;
+use super::definition::{Definition, TaskId};
 use super::halt::Halt;
 use super::outcome::Rejection;
-use crate::catalog::Topic;
-use crate::error::{ProduceError, RecordFault};
+use crate::catalog::{AcceptedAppend, PartitionHandle, Topic};
+use crate::error::{ProduceError, RecordFault, TransactionError};
 use crate::metadata::Guarantee;
 use crate::produce::{Accepted, Idempotence, ProduceRecord, ProduceRequest};
 
@@ -50,22 +51,34 @@ pub(super) struct CommitSession {
     has_outputs: bool,
     pending: Vec<PendingWrite>,
     pending_bytes: usize,
+    /// The offset after the last records of an internal topic that are known to be stored.
+    pub(super) appended_end: Option<Offset>,
 }
 
 enum PendingWrite {
     Outputs(Accepted),
-    Internal(PendingAppend),
+    /// With the number of its records.
+    Internal(AcceptedAppend, u64),
+}
+
+impl Processors {
+    /// Aborts the open transaction of a task, wherever it runs. It can store nothing more before it starts again.
+    pub(super) async fn fence(&self, name: &ProcessorName, task: TaskId) -> Result<Producer, TransactionError> {
+        self.transactions.start_producer(&task.transactional_id(name), limits::PROCESSOR_TRANSACTION_TIMEOUT_MS).await
+    }
 }
 
 impl CommitSession {
-    /// Fences earlier tasks with this id. Returns when their last transaction has ended.
-    pub(super) async fn open(
-        processors: &Processors,
-        id: &TransactionalId,
-        guarantee: Guarantee,
-    ) -> Result<Self, Halt> {
-        let producer = processors.transactions.start_producer(id, limits::PROCESSOR_TRANSACTION_TIMEOUT_MS).await?;
-        Ok(Self { producer: Some(producer), has_outputs: guarantee == Guarantee::ExactlyOnce, ..Self::default() })
+    /// Fences the earlier runs of a task, on all nodes. Returns when their last transaction has ended.
+    pub(super) async fn open(processors: &Processors, definition: &Definition, task: TaskId) -> Result<Self, Halt> {
+        definition.confirm(&processors.context, Some(task)).await?;
+        if !definition.is_transactional() {
+            return Ok(Self::default());
+        }
+        let producer = Some(processors.fence(&definition.name, task).await?);
+        // Again, so that a change of the metadata and a fence after it stop the task for certain.
+        definition.confirm(&processors.context, Some(task)).await?;
+        Ok(Self { producer, has_outputs: definition.image.spec.guarantee == Guarantee::ExactlyOnce, ..Self::default() })
     }
 
     /// Whether it has something to commit.
@@ -137,7 +150,7 @@ impl CommitSession {
     /// come from records that were accepted once.
     pub(super) async fn append(
         &mut self,
-        partition: &Arc<Partition>,
+        partition: &Arc<PartitionHandle>,
         records: Vec<(Timestamp, Record)>,
     ) -> Result<(), Halt> {
         let transaction = self.transaction.expect("the partition was added to the transaction");
@@ -155,8 +168,8 @@ impl CommitSession {
                 builder.finish().expect("it is not compressed")
             });
             let (batches, check) = (vec![batch.await], SequenceCheck::Assigned);
-            let append = partition.push(NewAppend { batches, check, expected_offset: None, keyless })?;
-            self.add_pending(PendingWrite::Internal(append), bytes, partition.waiting_appends()).await?;
+            let append = partition.push(NewAppend { keyless, ..NewAppend::new(batches, check) })?;
+            self.add_pending(PendingWrite::Internal(append, count as u64), bytes, partition.waiting_appends()).await?;
         }
         Ok(())
     }
@@ -218,7 +231,9 @@ impl CommitSession {
         self.pending_bytes = 0;
         for pending in std::mem::take(&mut self.pending) {
             match pending {
-                PendingWrite::Internal(append) => _ = append.result().await?,
+                PendingWrite::Internal(append, count) => {
+                    self.appended_end = Some(append.result().await?.base_offset.advance(count))
+                }
                 PendingWrite::Outputs(accepted) => {
                     if let Some(error) = accepted.produced().await.records.into_iter().find_map(Result::err) {
                         return Err((&*error).into());

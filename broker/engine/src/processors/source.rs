@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use levada_model::Offset;
-use levada_partition::{Isolation, Partition};
+use levada_partition::Isolation;
 
 use super::bisection::Bisection;
 use super::halt::Halt;
@@ -14,7 +14,7 @@ use super::outcome::{BatchOutcome, Output};
 use super::pipeline::Versions;
 use super::positions::Position;
 use super::progress::{Counts, Progress, Report};
-use crate::catalog::Topic;
+use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
 use crate::counters::Counters;
 use crate::read::PartitionReader;
@@ -22,7 +22,7 @@ use crate::read::PartitionReader;
 /// A partition that a task reads.
 pub(super) struct Source {
     pub(super) topic: Arc<Topic>,
-    pub(super) partition: Arc<Partition>,
+    pub(super) partition: Arc<PartitionHandle>,
     pub(super) progress: Arc<Progress>,
     pub(super) position: Position,
     committed: Position,
@@ -44,7 +44,7 @@ pub(super) struct Batch {
 }
 
 impl Source {
-    pub(super) fn new(topic: Arc<Topic>, partition: Arc<Partition>, progress: Arc<Progress>) -> Self {
+    pub(super) fn new(topic: Arc<Topic>, partition: Arc<PartitionHandle>, progress: Arc<Progress>) -> Self {
         let (position, counts, bisection) = (Position::at(Offset(0)), Counts::default(), Bisection::default());
         Self { topic, partition, progress, position, committed: position, counts, is_whole: true, bisection }
     }

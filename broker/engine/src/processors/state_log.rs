@@ -3,11 +3,12 @@
 //!
 //! The change log always uses the transaction. Otherwise the blocks of a killed task would count with the next commit.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use levada_extension::{ModuleDigest, ModuleWork, TopicPartition};
 use levada_model::{ModuleName, Offset, Record, limits};
-use levada_partition::{Isolation, Partition, run_blocking};
+use levada_partition::{Isolation, run_blocking};
 use levada_streams::{
     Changes, CommitReader, Emit, ProcessError, RestoreError, WindowOperator, Windows, supports_merge,
 };
@@ -16,14 +17,13 @@ use serde::{Deserialize, Serialize};
 use super::Processors;
 use super::aggregation::Aggregation;
 use super::halt::Halt;
-use super::positions::window_task_id;
 use super::progress::Counts;
 use super::scratch::ScratchFile;
-use super::session::CommitSession;
 use super::stores::{StateGuard, Store, WindowState};
 use super::task::Task;
+use crate::catalog::PartitionHandle;
 use crate::context::Context;
-use crate::metadata::{Guarantee, SourcePosition};
+use crate::metadata::SourcePosition;
 use crate::read::{Fetched, PartitionReader};
 
 /// Most versions of each step's module, and of the aggregator, that a note remembers.
@@ -69,6 +69,11 @@ impl WrittenChanges {
 }
 
 impl Note {
+    /// The partition that the task reads, and its position there.
+    pub(crate) fn input(&self) -> SourcePosition {
+        self.positions[0]
+    }
+
     /// The next offset of the task's input.
     pub(crate) fn position(&self) -> Offset {
         self.positions[0].next
@@ -124,6 +129,7 @@ impl Store {
         let mut locked = self.state.lock().await;
         let mut state = locked.take().expect("the task has restored it");
         task.session.commit(processors).await?;
+        state.log_end = task.session.appended_end.expect("a commit has at least one block");
         let state = run_blocking(move || {
             written.apply(&mut state);
             WindowState { note, is_migrating: false, ..state }
@@ -161,10 +167,11 @@ impl Store {
         note: &Note,
     ) -> Result<WrittenChanges, Halt> {
         let text = serde_json::to_vec(note).expect("plain data has a JSON form");
+        let known_end = state.log_end;
         let changes = run_blocking(move || state.operator.changes(&text)).await?;
 
         let (log, now) = (self.log(), processors.context.directory.now());
-        let log_end = log.high_watermark();
+        let log_end = log.high_watermark().max(known_end);
         let blocks = changes
             .blocks
             .iter()
@@ -175,7 +182,7 @@ impl Store {
         Ok(WrittenChanges { changes, log_end })
     }
 
-    fn log(&self) -> Arc<Partition> {
+    fn log(&self) -> Arc<PartitionHandle> {
         self.shared.change_log.state().partition(self.index).expect("it has one for each task").clone()
     }
 
@@ -196,27 +203,27 @@ impl Store {
 
 /// The restore.
 impl Store {
-    /// Reads the windows from the change log, unless they are there and usable. No task of this node may use them meanwhile.
+    /// Reads the windows from the change log, unless they are there and have its last commit. The caller has fenced the task.
     pub(super) async fn restore(
         self: &Arc<Self>,
         processors: &Processors,
         aggregation: &Aggregation,
     ) -> Result<(), Halt> {
-        if self.lock().await.is_some_and(|state| !state.is_migrating && state.operator.scratch_failure().is_none()) {
+        if self.is_usable().await && !self.is_outdated(&processors.context).await? {
             return Ok(());
         }
-        let failed = self.state.lock().await.take();
-        if failed.is_some() {
-            run_blocking(move || drop(failed)).await;
-        }
-        self.release_memory();
-        // After this, the log has no open transaction.
-        CommitSession::open(processors, &window_task_id(&self.shared.name, self.index), Guarantee::ExactlyOnce).await?;
+        self.drop_windows().await;
         let _permit = processors.restores.acquire().await.expect("it is never closed");
         let mut operator = WindowOperator::new(aggregation.options, can_merge(&processors.context, aggregation).await?);
         operator.set_scratch(Box::new(ScratchFile::new(&processors.context)));
-        let empty =
-            WindowState { operator, note: self.first_note(), sweep_start: None, swept: None, is_migrating: false };
+        let empty = WindowState {
+            operator,
+            note: self.first_note(),
+            log_end: Offset(0),
+            sweep_start: None,
+            swept: None,
+            is_migrating: false,
+        };
         let mut state = self.read_log(&processors.context, empty).await.inspect_err(|_| self.release_memory())?;
         let input_version = self.shared.layout.input_version();
         if state.note.input_version < input_version {
@@ -233,25 +240,54 @@ impl Store {
         Ok(())
     }
 
+    /// Whether another node has run the task since the last commit of these windows.
+    async fn is_outdated(&self, context: &Context) -> Result<bool, Halt> {
+        if context.metadata.image().was_always_alone() {
+            return Ok(false);
+        }
+        let (log, topic, offsets) = (self.log(), &self.shared.change_log, self.stable_offsets().await?);
+        let reader = PartitionReader { context, topic, partition: &log, isolation: Isolation::ReadCommitted };
+        let mut next = self.lock().await.expect("it is usable").log_end;
+        while offsets.contains(&next) {
+            let fetched = reader.read(next, 1, limits::READ_BYTES_DEFAULT).await?;
+            if fetched.records().next().is_some() {
+                return Ok(true);
+            }
+            next = advance(next, &fetched)?;
+        }
+        Ok(next != offsets.end)
+    }
+
+    /// The offsets of the log, from its leader.
+    async fn stable_offsets(&self) -> Result<Range<Offset>, Halt> {
+        let log = self.log();
+        log.refresh().await?;
+        log.check_available().map_err(|error| self.damaged(error))?;
+        let offsets = log.log_start()..log.high_watermark();
+        if log.last_stable_offset() < offsets.end {
+            return Err(Halt::Restart(format!("{} has an open transaction", self.shared.change_log.name())));
+        }
+        Ok(offsets)
+    }
+
     async fn read_log(self: &Arc<Self>, context: &Context, mut state: WindowState) -> Result<WindowState, Halt> {
         let (log, topic) = (self.log(), &self.shared.change_log);
-        log.check_available().map_err(|error| self.damaged(error))?;
-        let (mut next, end) = (log.log_start(), log.high_watermark());
-        if log.last_stable_offset() < end {
-            return Err(Halt::Restart(format!("{} has an open transaction", topic.name())));
-        }
+        let Range { start: mut next, end } = self.stable_offsets().await?;
         let reader = PartitionReader { context, topic, partition: &log, isolation: Isolation::ReadCommitted };
         let mut commits = CommitReader::default();
         while next < end {
             let fetched = reader.read(next, limits::MODULE_CALL_RECORDS_MAX, limits::READ_BYTES_DEFAULT).await?;
-            next = fetched.next_offset;
+            next = advance(next, &fetched)?;
+            if next > end {
+                return Err(Halt::Restart(format!("another node has written to {}", topic.name())));
+            }
             let this = self.clone();
             let applied =
                 run_blocking(move || this.apply(&fetched, &mut commits, &mut state).map(|()| (commits, state)));
             (commits, state) = applied.await?;
         }
         state.operator.finish_restore(commits).map_err(|error| self.damaged(error))?;
-        Ok(state)
+        Ok(WindowState { log_end: end, ..state })
     }
 
     /// Applies the commits that the blocks of a read complete.
@@ -288,19 +324,22 @@ impl Store {
     }
 }
 
+/// The offset after a read below the known end of a change log. If there is none, an unclean election has cut the log.
+fn advance(from: Offset, fetched: &Fetched) -> Result<Offset, Halt> {
+    Some(fetched.next_offset)
+        .filter(|next| *next > from)
+        .ok_or_else(|| Halt::Restart("its change log has become shorter".to_owned()))
+}
+
 /// Deletes records of an internal topic that no task needs. After an error they stay until the next time.
-pub(super) async fn delete_before(processors: &Processors, partition: Arc<Partition>, before: Offset) {
-    let topics = processors.topics.clone();
-    run_blocking(move || {
-        let Ok(_changes) = topics.begin_change() else { return };
-        if let Err(error) = partition.truncate_front(before) {
-            tracing::warn!(path = %partition.path().display(), %error, "old records of a processor were not deleted");
-            if !error.is_out_of_files() {
-                topics.context().directory.fence(&error);
-            }
-        }
-    })
-    .await;
+pub(super) async fn delete_before(processors: &Processors, partition: Arc<PartitionHandle>, before: Offset) {
+    if processors.context.is_closing() || processors.context.directory.fenced().is_some() {
+        return;
+    }
+    if let Err(error) = partition.truncate_front(before).await {
+        let (topic, partition) = (partition.topic_id(), partition.index());
+        tracing::warn!(%topic, %partition, %error, "old records of a processor were not deleted");
+    }
 }
 
 /// Whether the aggregator can merge. It is asked only if the answer matters: for final rows of windows that overlap.

@@ -1,31 +1,66 @@
 //! The description of processors. A position is shown only when the outputs before it can be read: a lag of 0 in all tasks means
 //! that the sink is complete.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_model::{GroupName, ProcessorName, TransactionalId};
-use levada_partition::{Isolation, Partition};
+use futures_util::future::try_join_all;
+use levada_model::{GroupName, PartitionIndex, ProcessorName, TopicId};
+use levada_partition::Isolation;
+use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::Processors;
-use super::control::Control;
-use super::positions::{Position, regroup_task_id};
+use super::definition::{Definition, TaskId};
+use super::positions::Position;
 use super::progress::Report;
-use super::runner::Definition;
-use super::stores::{RESTORING, Stores};
-use super::types::{ProcessorInfo, ProcessorState, ProcessorTask};
-use crate::catalog::Topic;
-use crate::error::ProcessorError;
-use crate::metadata::{ProcessorSpec, StateLayout};
+use super::stores::RESTORING;
+use super::types::{ProcessorInfo, ProcessorState, ProcessorTask, ProcessorWaiting};
+use crate::broadcast::ANSWER_WAIT_MAX;
+use crate::catalog::{PartitionHandle, Topic, refresh_marks};
+use crate::error::{ClusterError, ProcessorError};
+use crate::metadata::ProcessorSpec;
+use crate::peers::PeerCall;
+use crate::read::PartitionKey;
 
+/// Most processors of a list that are described at the same time.
+const DESCRIBED_AT_ONCE_MAX: usize = 32;
 /// How long a description waits for the markers of a transaction.
 const MARKERS_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A partition with the report of its task.
-type Reported = (Arc<Topic>, Arc<Partition>, Report);
+type Reported = (Arc<Topic>, Arc<PartitionHandle>, Report);
+
+/// Asks a node about its tasks of a processor. There is no report before it has a runner.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadTasks {
+    name: ProcessorName,
+    change_log: Option<TopicId>,
+}
+
+/// What a node reports about a processor.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RunnerReport {
+    state: ProcessorState,
+    waiting: Option<String>,
+    low_memory: Option<String>,
+    reports: Vec<(PartitionKey, Report)>,
+}
+
+impl PeerCall for ReadTasks {
+    const NAME: &'static str = "read-tasks";
+    type Response = Option<RunnerReport>;
+}
+
+/// The reports of all nodes that have answered.
+pub(super) struct ClusterReport {
+    pub(super) state: ProcessorState,
+    waiting: Option<String>,
+    low_memory: Option<String>,
+    pub(super) reports: BTreeMap<PartitionKey, Report>,
+}
 
 impl Processors {
     /// A page of the processors after a name, and whether there are more.
@@ -41,12 +76,14 @@ impl Processors {
         let image = self.context.metadata.image();
         let after = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = image.processors.range((after, Bound::Unbounded));
-        let mut visible = rest.filter(|(name, _)| is_visible(name));
-        let mut infos = Vec::new();
-        for (name, _) in visible.by_ref().take(limit) {
-            infos.push(self.info(name, &Definition::find(&image, name).expect("the image has it")).await?);
+        let visible = rest.filter(|(name, _)| is_visible(name)).take(limit.saturating_add(1));
+        let mut page: Vec<_> = visible.filter_map(|(name, _)| Definition::find(&image, name)).collect();
+        let (has_more, mut infos) = (page.len() > limit, Vec::new());
+        page.truncate(limit);
+        for definitions in page.chunks(DESCRIBED_AT_ONCE_MAX) {
+            infos.extend(try_join_all(definitions.iter().map(|definition| self.info(definition))).await?);
         }
-        Ok((infos, visible.next().is_some()))
+        Ok((infos, has_more))
     }
 
     /// A processor.
@@ -54,77 +91,121 @@ impl Processors {
     /// # Errors
     /// See [`ProcessorError`].
     pub(crate) async fn get(&self, name: &ProcessorName) -> Result<ProcessorInfo, ProcessorError> {
-        self.info(name, &self.definition(name)?).await
+        self.info(&self.definition(name)?).await
     }
 
-    /// Describes a processor; without tasks while its positions are being loaded.
-    pub(super) async fn info(
-        &self,
-        name: &ProcessorName,
-        definition: &Definition,
-    ) -> Result<ProcessorInfo, ProcessorError> {
-        let image = &definition.image;
-        let control = self.control(name).unwrap_or_else(|| Arc::new(Control::new(image.paused)));
-        // First, so that the tasks of a processor that has stopped are final.
-        let state = control.state();
-        let (tasks, warning) = match self.tasks(name, definition, &control).await {
-            Err(ProcessorError::Busy { reason, .. }) => {
-                (Vec::new(), (!matches!(state, ProcessorState::Failed { .. })).then_some(reason))
+    /// Describes a processor; without tasks while its positions or the ends of its sources are not known.
+    pub(super) async fn info(&self, definition: &Definition) -> Result<ProcessorInfo, ProcessorError> {
+        // Tasks may have moved while the caller waited for a change.
+        let definition = &self
+            .definition(&definition.name)
+            .ok()
+            .filter(|now| now.is_same(definition))
+            .unwrap_or_else(|| definition.clone());
+        let ClusterReport { state, waiting, low_memory, reports } = self.gather(definition).await;
+        let (tasks, warning) = match self.tasks(definition, reports).await {
+            Err(error @ (ProcessorError::Busy { .. } | ProcessorError::Cluster(_))) => {
+                (Vec::new(), (!matches!(state, ProcessorState::Failed { .. })).then(|| error.to_string()))
             }
-            tasks => (tasks?, (definition.state.is_some() && self.memory.is_low()).then(|| self.memory.describe())),
+            tasks => (tasks?, low_memory),
         };
         Ok(ProcessorInfo {
-            name: name.clone(),
-            owner: image.owner.clone(),
-            version: image.version,
-            document: image.spec.document.clone(),
+            name: definition.name.clone(),
+            owner: definition.image.owner.clone(),
+            version: definition.image.version,
+            document: definition.image.spec.document.clone(),
             state,
-            warning: control.waiting().or(warning),
+            warning: waiting.or(warning),
             tasks,
         })
     }
 
+    /// Asks all live nodes. The processor has failed if it has on one node, and is paused if it is on all.
+    pub(super) async fn gather(&self, definition: &Definition) -> ClusterReport {
+        let call = ReadTasks { name: definition.name.clone(), change_log: definition.change_log() };
+        let mut answers = self.context.ask_others(&call, ANSWER_WAIT_MAX).await;
+        answers.push((self.context.node(), Ok(self.serve_tasks(&call))));
+        let state = if definition.image.paused { ProcessorState::Paused } else { ProcessorState::Running };
+        let mut all = ClusterReport { state, waiting: None, low_memory: None, reports: BTreeMap::new() };
+        for (node, answer) in answers {
+            let Ok(Some(RunnerReport { state, waiting, low_memory, reports })) = answer else {
+                all.waiting = all.waiting.or(answer.err().map(|error| error.to_string()));
+                continue;
+            };
+            if state != ProcessorState::Paused && !matches!(all.state, ProcessorState::Failed { .. }) {
+                all.state = state;
+            }
+            (all.waiting, all.low_memory) = (all.waiting.or(waiting), all.low_memory.or(low_memory));
+            let own =
+                reports.into_iter().filter(|(key, _)| definition.node_of(definition.reader_of(*key)) == Some(node));
+            all.reports.extend(own);
+        }
+        all
+    }
+
+    pub(crate) fn serve_tasks(&self, ReadTasks { name, change_log }: &ReadTasks) -> Option<RunnerReport> {
+        let control = self.control(name)?;
+        // First, so that the tasks of a processor that has stopped are final.
+        let (state, waiting) = (control.state(), control.waiting());
+        let stores = control.stores.borrow().clone().filter(|stores| stores.is_of(*change_log));
+        let mut all = control.progress.lock().clone();
+        match stores {
+            Some(stores) => {
+                all.extend(stores.all.iter().map(|it| ((it.shared.input_id, it.index), it.progress.clone())))
+            }
+            None if change_log.is_some() => all.clear(),
+            None => {}
+        }
+        let reports = all.into_iter().map(|(partition, progress)| {
+            let report = progress.lock().clone();
+            (partition, Report { waiting: report.waiting.or(waiting.clone().map(ProcessorWaiting::because)), ..report })
+        });
+        let low_memory = (change_log.is_some() && self.memory.is_low()).then(|| self.memory.describe());
+        Some(RunnerReport { state, reports: reports.collect(), waiting, low_memory })
+    }
+
     async fn tasks(
         &self,
-        name: &ProcessorName,
         definition: &Definition,
-        control: &Control,
+        mut reports: BTreeMap<PartitionKey, Report>,
     ) -> Result<Vec<ProcessorTask>, ProcessorError> {
-        let spec = &definition.image.spec;
-        let stores = control.stores.borrow().clone().filter(|stores| stores.is_of(definition.state.as_deref()));
-        if definition.state.is_some() && stores.is_none() {
-            return Err(ProcessorError::busy(RESTORING));
+        let (spec, catalog) = (&definition.image.spec, &self.context.catalog);
+        let mut topics: Vec<_> = spec.sources.iter().filter_map(|source| catalog.get(&source.topic)).collect();
+        if let Some(layout) = definition.state.as_ref().map(|state| &state.layout) {
+            for index in (0..layout.task_count).map(PartitionIndex) {
+                definition.node_of(TaskId::Window(index)).ok_or_else(|| ClusterError::no_leader(index))?;
+                let position = reports.get(&(layout.input(), index)).and_then(|report| report.position);
+                position.ok_or_else(|| ProcessorError::busy(RESTORING))?;
+            }
+            if let Some(id) = layout.groups {
+                topics.push(catalog.topics().by_id(id).cloned().ok_or_else(|| ProcessorError::busy(RESTORING))?);
+            }
         }
-        let (stores, layout) = (stores.as_deref(), stores.as_ref().map(|stores| &stores.shared.layout));
-        let topics = spec.sources.iter().filter_map(|source| self.context.catalog.get(&source.topic));
-        let mut all: Vec<_> = topics.flat_map(|topic| reports(&topic, control, stores)).collect();
-        self.add_positions(name, layout, &mut all).await?;
-        // After the sources: what the regroup task has committed is then in the lag of the window tasks.
-        if let Some(id) = layout.and_then(|layout| layout.groups) {
-            let groups = self.context.catalog.topics().by_id(id).cloned();
-            all.extend(reports(&groups.ok_or_else(|| ProcessorError::busy(RESTORING))?, control, stores));
+        let mut all = Vec::new();
+        for topic in topics {
+            all.extend(topic.state().partitions().map(|partition| {
+                (topic.clone(), partition.clone(), reports.remove(&(topic.id(), partition.index())).unwrap_or_default())
+            }));
         }
+        self.add_positions(definition, &mut all).await?;
+        // After the positions: what the regroup task has committed is then in the lag of the window tasks.
+        let refreshed = refresh_marks(all.iter().map(|(_, partition, _)| partition));
+        let refreshed = timeout(ANSWER_WAIT_MAX, refreshed).await;
+        refreshed.map_err(|_| ProcessorError::busy("a partition that it reads has no leader that answers"))??;
         Ok(all.into_iter().map(|(topic, partition, report)| describe_task(spec, &topic, &partition, report)).collect())
     }
 
     /// Reads the positions of partitions without a running task from the processor's group.
-    async fn add_positions(
-        &self,
-        name: &ProcessorName,
-        layout: Option<&StateLayout>,
-        all: &mut [Reported],
-    ) -> Result<(), ProcessorError> {
+    async fn add_positions(&self, definition: &Definition, all: &mut [Reported]) -> Result<(), ProcessorError> {
         if all.iter().all(|(.., report)| report.position.is_some()) {
             return Ok(());
         }
+        let (name, layout) = (&definition.name, definition.state.as_ref().map(|state| &state.layout));
         let committed = self.groups.positions(&GroupName::of_processor(name)).await?;
         let mut ids = BTreeSet::new();
         for (topic, partition, report) in all.iter_mut().filter(|(.., report)| report.position.is_none()) {
             report.position = Position::find(&committed, layout, topic.id(), partition.index());
-            ids.insert(match layout {
-                Some(_) => regroup_task_id(name),
-                None => TransactionalId::of_processor(name, topic.id(), partition.index()),
-            });
+            ids.insert(definition.reader_of((topic.id(), partition.index())).transactional_id(name));
         }
         // The group may have the marker of a transaction before the sink has it, above all after a restart.
         for id in ids {
@@ -141,7 +222,7 @@ impl Processors {
 pub(super) fn describe_task(
     spec: &ProcessorSpec,
     topic: &Topic,
-    partition: &Partition,
+    partition: &PartitionHandle,
     report: Report,
 ) -> ProcessorTask {
     let Report { position, mut counts, has_backlog, state_entries, state_bytes, evicted_bytes, waiting } = report;
@@ -167,16 +248,4 @@ pub(super) fn describe_task(
         evicted_bytes,
         waiting,
     }
-}
-
-fn reports(topic: &Arc<Topic>, control: &Control, stores: Option<&Stores>) -> Vec<Reported> {
-    let (state, stores) = (topic.state(), stores.filter(|stores| stores.shared.input_id == topic.id()));
-    let reports = state.partitions().map(|partition| {
-        let report = match stores.and_then(|stores| stores.all.get(partition.index().0 as usize)) {
-            Some(store) => store.progress.lock().clone(),
-            None => control.report((topic.id(), partition.index())),
-        };
-        (topic.clone(), partition.clone(), report)
-    });
-    reports.collect()
 }

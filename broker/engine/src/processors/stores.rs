@@ -16,7 +16,6 @@ use super::aggregation::{Aggregation, LoadedAggregator};
 use super::memory::{MemoryShare, StateMemory};
 use super::positions::Position;
 use super::progress::{Progress, Report};
-use super::regrouped::partition_of;
 use super::state_log::Note;
 use crate::catalog::Topic;
 use crate::context::Context;
@@ -29,29 +28,28 @@ const LOCK_WAIT_MAX: Duration = Duration::from_secs(20);
 pub(super) const RESTORING: &str = "the state of the processor is being restored";
 
 /// The state of all window tasks of a processor, for one layout.
-pub(crate) struct Stores {
-    pub(crate) shared: Arc<SharedState>,
-    /// By task.
-    pub(crate) all: Vec<Arc<Store>>,
+pub(super) struct Stores {
+    pub(super) shared: Arc<SharedState>,
+    /// By task. Only those of this node have windows.
+    pub(super) all: Vec<Arc<Store>>,
 }
 
 /// What the stores of a processor have in common.
-pub(crate) struct SharedState {
-    pub(super) name: ProcessorName,
+pub(super) struct SharedState {
     pub(super) generation: u64,
-    pub(crate) layout: StateLayout,
+    pub(super) layout: StateLayout,
     /// The topic that the window tasks read.
-    pub(crate) input: TopicName,
-    pub(crate) input_id: TopicId,
+    pub(super) input: TopicName,
+    pub(super) input_id: TopicId,
     pub(super) change_log: Arc<Topic>,
     pub(super) memory: MemoryShare,
 }
 
 /// The state of one window task.
-pub(crate) struct Store {
-    pub(crate) shared: Arc<SharedState>,
+pub(super) struct Store {
+    pub(super) shared: Arc<SharedState>,
     /// Its partition of the input and of the change log.
-    pub(crate) index: PartitionIndex,
+    pub(super) index: PartitionIndex,
     pub(super) progress: Arc<Progress>,
     /// None before the restore, and after a commit whose outcome is not known.
     pub(super) state: Arc<Mutex<Option<WindowState>>>,
@@ -59,10 +57,12 @@ pub(crate) struct Store {
 }
 
 /// The windows of a task.
-pub(crate) struct WindowState {
-    pub(crate) operator: WindowOperator,
+pub(super) struct WindowState {
+    pub(super) operator: WindowOperator,
     /// Of the last commit.
-    pub(crate) note: Note,
+    pub(super) note: Note,
+    /// The windows have all commits of the change log before this offset.
+    pub(super) log_end: Offset,
     /// The end of the change log when the running sweep began.
     pub(super) sweep_start: Option<Offset>,
     /// The same for a sweep that has ended, until the log before it is deleted.
@@ -83,12 +83,11 @@ impl Stores {
         memory: Arc<StateMemory>,
     ) -> Self {
         let layout = state.layout.clone();
-        let (input, input_id) = match layout.groups {
-            Some(id) => (StateLayout::groups_name(name), id),
-            None => (state.spec.sources[0].topic.clone(), layout.positions[0].topic),
-        };
-        let (name, generation, memory) = (name.clone(), state.generation, MemoryShare::new(memory));
-        let shared = Arc::new(SharedState { name, generation, layout, input, input_id, change_log, memory });
+        let input =
+            layout.groups.map_or_else(|| state.spec.sources[0].topic.clone(), |_| StateLayout::groups_name(name));
+        let input_id = layout.input();
+        let (generation, memory) = (state.generation, MemoryShare::new(memory));
+        let shared = Arc::new(SharedState { generation, layout, input, input_id, change_log, memory });
         let all = (0..state.layout.task_count).map(|index| Store {
             shared: shared.clone(),
             index: PartitionIndex(index),
@@ -99,9 +98,9 @@ impl Stores {
         Self { all: all.map(Arc::new).collect(), shared }
     }
 
-    /// Whether it is of this generation.
-    pub(super) fn is_of(&self, state: Option<&StateImage>) -> bool {
-        state.is_some_and(|state| state.layout.change_log == self.shared.layout.change_log)
+    /// Whether it is of the generation with this change log.
+    pub(super) fn is_of(&self, change_log: Option<TopicId>) -> bool {
+        change_log == Some(self.shared.layout.change_log)
     }
 
     /// Evicts groups if the processor uses too much memory. The largest task is first, even an idle one. The caller has no lock.
@@ -118,11 +117,6 @@ impl Stores {
             }
         }
     }
-
-    /// The store that has a group.
-    pub(crate) fn of_key(&self, key: &str) -> &Arc<Store> {
-        &self.all[partition_of(key.as_bytes(), self.shared.layout.task_count).0 as usize]
-    }
 }
 
 impl Store {
@@ -130,7 +124,7 @@ impl Store {
     ///
     /// # Errors
     /// [`ProcessorError::Busy`].
-    pub(crate) async fn read<R: Send + 'static>(
+    pub(super) async fn read<R: Send + 'static>(
         &self,
         context: &Context,
         aggregation: &Aggregation,
@@ -172,6 +166,20 @@ impl Store {
         let bytes = state.operator.memory_bytes() as u64;
         self.shared.memory.replace(self.memory_bytes.swap(bytes, Ordering::Relaxed), bytes);
         bytes
+    }
+
+    /// Whether it has windows that need no restore, unless another node has committed since.
+    pub(super) async fn is_usable(&self) -> bool {
+        self.lock().await.is_some_and(|state| !state.is_migrating && state.operator.scratch_failure().is_none())
+    }
+
+    /// Drops the windows. No task may use them.
+    pub(super) async fn drop_windows(&self) {
+        let windows = self.state.lock().await.take();
+        if windows.is_some() {
+            run_blocking(move || drop(windows)).await;
+        }
+        self.release_memory();
     }
 
     /// Notes that the windows were dropped.

@@ -3,15 +3,19 @@
 
 use std::sync::Arc;
 
-use levada_extension::{ModuleCallError, ModuleVersion};
+use futures_util::future::BoxFuture;
+use levada_extension::ModuleCallError;
 use levada_model::ProcessorName;
 use levada_streams::{Calls, ProcessError, WindowOperator, supports_merge};
 
 use super::Processors;
+use super::aggregation::Aggregation;
 use super::changes::{complete, followed};
+use super::queries::Purpose;
+use super::stores::Store;
 use crate::error::{ModuleError, ProcessorError};
-use crate::metadata::ProcessorSpec;
-use crate::module_changes::{Aggregations, BoxFuture};
+use crate::metadata::{AggregateSpec, ModuleVersionImage, ProcessorSpec};
+use crate::module_changes::Aggregations;
 
 impl Processors {
     /// Tests the version that a new document names.
@@ -21,24 +25,33 @@ impl Processors {
         spec: &ProcessorSpec,
     ) -> Result<(), ProcessorError> {
         let Some((module, _)) = spec.aggregator() else { return Ok(()) };
-        self.check_takeover(name, self.context.modules.version(module).await.map_err(ProcessorError::busy)?).await
+        self.check_takeover(name, self.context.modules.resolve(module).map_err(ProcessorError::busy)?.1).await
     }
 
     /// Migrates all accumulators of all tasks and back again, and stores nothing.
     async fn check_takeover(
         &self,
         name: &ProcessorName,
-        version: Arc<dyn ModuleVersion>,
+        version: Arc<ModuleVersionImage>,
     ) -> Result<(), ProcessorError> {
-        let Ok(definition) = self.definition(name) else { return Ok(()) };
-        let aggregator = definition.image.spec.aggregator();
-        let Some((_, config)) = aggregator.filter(|_| definition.aggregator != Some(version.describe().digest)) else {
-            return Ok(());
-        };
-        let (stores, aggregation) = self.stores(name).await?;
-        for store in &stores.all {
+        if self.definition(name).is_ok_and(|it| it.aggregator.is_some_and(|digest| digest != version.digest)) {
+            self.read_windows(name, &Purpose::Takeover(version)).await?;
+        }
+        Ok(())
+    }
+
+    /// The same for tasks of this node. The metadata may not name the version yet.
+    pub(super) async fn test_version(
+        &self,
+        stores: &[&Store],
+        aggregation: &Aggregation,
+        version: &Arc<ModuleVersionImage>,
+    ) -> Result<(), ProcessorError> {
+        let AggregateSpec::Module { config, .. } = &aggregation.spec.aggregate else { return Ok(()) };
+        let version = self.context.modules.load_version(version).await.map_err(ProcessorError::busy)?;
+        for store in stores {
             let (version, config) = (version.clone(), config.to_owned());
-            let tested = store.read(&self.context, &aggregation, move |state, old| {
+            let tested = store.read(&self.context, aggregation, move |state, old| {
                 let new = version.aggregator(&config)?;
                 find_obstacle(&state.operator, old, Calls { aggregator: &*new, ..old })
             });
@@ -60,7 +73,7 @@ impl Aggregations for Processors {
     fn check_version<'a>(
         &'a self,
         name: &'a ProcessorName,
-        version: Arc<dyn ModuleVersion>,
+        version: Arc<ModuleVersionImage>,
     ) -> BoxFuture<'a, Result<(), ModuleError>> {
         Box::pin(async move {
             self.check_takeover(name, version).await.map_err(|error| match error {
@@ -73,9 +86,9 @@ impl Aggregations for Processors {
     }
 
     fn follow_version(self: Arc<Self>, name: &ProcessorName) -> BoxFuture<'static, ()> {
-        let change = self.notify(name, false);
+        let name = name.clone();
         // The version is active, also if the tasks need more time.
-        Box::pin(async move { drop(complete(followed(self, change)).await) })
+        Box::pin(async move { drop(complete(followed(self, name, false)).await) })
     }
 }
 

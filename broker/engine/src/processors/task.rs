@@ -8,19 +8,20 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_extension::LogLevel;
-use levada_model::{Backoff, GroupName, Offset, Principal, ProcessorName, TopicId, limits};
+use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
 use levada_partition::Isolation;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Processors;
 use super::control::Control;
+use super::definition::Definition;
 use super::halt::{Halt, TaskEnd};
 use super::pipeline::Pipeline;
 use super::session::CommitSession;
 use super::source::Source;
 use super::types::ProcessorWaiting;
-use crate::catalog::Topic;
+use crate::catalog::{Topic, refresh_marks};
 use crate::metadata::ProcessorSpec;
 
 /// The longest wait before a retry.
@@ -37,7 +38,7 @@ const FEW_COMMITS: usize = 4;
 
 /// A processor's document, prepared for its tasks.
 pub(super) struct Plan {
-    pub(super) name: ProcessorName,
+    pub(super) definition: Definition,
     /// The group with the positions.
     pub(super) group: GroupName,
     /// The principal for which records are read and written.
@@ -127,7 +128,7 @@ impl Task {
                 Err(Halt::Failed(failure)) => break TaskEnd::Failed(failure),
                 Err(Halt::Restart(reason) | Halt::Backoff(reason)) => {
                     let (topic, partition) = (self.sources[0].topic.name(), self.sources[0].partition.index());
-                    tracing::warn!(processor = %self.plan.name, %topic, %partition, %reason, "a task of a processor restarts");
+                    tracing::warn!(processor = %self.plan.definition.name, %topic, %partition, %reason, "a task of a processor restarts");
                     self.set_waiting(Some(reason));
                 }
             }
@@ -146,6 +147,16 @@ impl Task {
     pub(super) fn note_change(&mut self) {
         let interval = Duration::from_millis(self.plan.spec.commit_interval_ms);
         self.due.get_or_insert_with(|| Instant::now() + interval);
+    }
+
+    /// Gets the ends of the sources from their leaders. Only after this, a source without news has no further records.
+    pub(super) async fn refresh_sources(&self) -> Result<(), Halt> {
+        let refreshed = refresh_marks(self.sources.iter().map(|source| &source.partition));
+        tokio::select! {
+            biased;
+            refreshed = refreshed => refreshed.map_err(|error| Halt::Backoff(error.to_string())),
+            () = self.plan.stopped() => Err(Halt::Finished),
+        }
     }
 
     /// Prepares the commit of the session with the positions that have moved. For `mark`, see `positions`.
@@ -190,6 +201,7 @@ impl Task {
         let processors = self.plan.processors.upgrade().ok_or(Halt::Shutdown)?;
         work.open(self, &processors).await?;
         drop(processors);
+        self.refresh_sources().await?;
         let mut backoff = BACKOFF;
         loop {
             let processors = self.plan.processors.upgrade().ok_or(Halt::Shutdown)?;
@@ -205,7 +217,7 @@ impl Task {
                     self.sleep(wait).await;
                 }
                 Err(Halt::Backoff(reason)) if self.is_whole() => {
-                    tracing::debug!(processor = %self.plan.name, %reason, "a task of a processor waits");
+                    tracing::debug!(processor = %self.plan.definition.name, %reason, "a task of a processor waits");
                     self.set_waiting(Some(reason));
                     self.sleep(backoff.next_wait()).await;
                 }

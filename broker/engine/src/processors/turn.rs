@@ -211,7 +211,7 @@ impl Task {
                 | FetchError::BeyondEnd { high_watermark: next, .. },
             ) => {
                 let message = "records were removed before they were processed";
-                tracing::warn!(processor = %self.plan.name, %topic, %partition, %from, %next, message);
+                tracing::warn!(processor = %self.plan.definition.name, %topic, %partition, %from, %next, message);
                 self.plan.log(
                     LogLevel::Warn,
                     &format!("{message}: {topic} partition {partition}, offsets {from} to {next}"),

@@ -1,6 +1,7 @@
 //! Requests and results of the calls on processors. Not here: what a processor's document says (the metadata).
 
 use levada_model::{Offset, PartitionIndex, Principal, ProcessorName, Record, Timestamp, TopicName};
+use serde::{Deserialize, Serialize};
 
 use crate::metadata::StartPosition;
 
@@ -25,7 +26,7 @@ pub struct ProcessorInfo {
 }
 
 /// The state of a processor.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProcessorState {
     /// It runs.
     Running,
@@ -41,7 +42,7 @@ pub enum ProcessorState {
 }
 
 /// The record because of which a processor stopped.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedRecord {
     /// Its topic.
     pub topic: TopicName,
@@ -54,7 +55,7 @@ pub struct FailedRecord {
 }
 
 /// Why a task waits.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessorWaiting {
     /// The reason.
     pub reason: String,

@@ -70,7 +70,7 @@ impl FailedWindows {
         let letter =
             Record { value: Some(row.accumulator.clone()), ..sink_records(std::slice::from_ref(row), false).remove(0) };
         // It is no record of the source, so a redrive must not send it there.
-        let topic = StateLayout::change_log_name(&task.plan.name);
+        let topic = StateLayout::change_log_name(&task.plan.definition.name);
         let failed = FailedRecord { topic, record: Some((row.timestamp, letter)), ..task.at_position(0) };
         task.apply_rule(processors, 0, &failed, &rejection).await
     }

@@ -9,14 +9,15 @@ use levada_extension::{LogLevel, ModuleDigest, Moment};
 use levada_model::{Offset, Timestamp, limits};
 use levada_partition::run_blocking;
 use levada_streams::{Calls, ProcessError};
-use tokio::sync::Barrier;
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use super::Processors;
 use super::aggregation::Aggregation;
+use super::definition::TaskId;
 use super::halt::Halt;
+use super::notices::{Notice, NotifyRunner};
 use super::outcome::{Output, Rejection};
-use super::positions::window_task_id;
 use super::regrouped::partition_of;
 use super::session::CommitSession;
 use super::source::{Batch, Source};
@@ -41,8 +42,8 @@ pub(super) struct WindowTask {
     aggregation: Arc<Aggregation>,
     /// The version of the aggregator's module. For another one, the runner starts another task.
     digest: Option<ModuleDigest>,
-    /// Until the first turn, if several tasks read the source itself: where they wait for each other.
-    first_batches: Option<Arc<Barrier>>,
+    /// Until the first turn, if several tasks read the source itself: set when those of all nodes have checked it.
+    first_batches: Option<Arc<OnceCell<()>>>,
     /// For the next commit.
     modules: Vec<UsedModule>,
     /// The batch whose first records are done.
@@ -66,9 +67,8 @@ enum FoldOutcome {
 
 impl Work for WindowTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        task.session = CommitSession::open(processors, &task.plan.definition, TaskId::Window(self.store.index)).await?;
         self.store.restore(processors, &self.aggregation).await?;
-        let id = window_task_id(&task.plan.name, self.store.index);
-        task.session = CommitSession::open(processors, &id, task.plan.spec.guarantee).await?;
         let mut state = self.state().await;
         state.operator.reconfigure(self.aggregation.options.grace_ms, self.aggregation.options.emit);
         task.sources[0].begin_at(state.position());
@@ -92,6 +92,9 @@ impl Work for WindowTask {
         let turn = if has_backlog || task.sources[0].has_news() {
             self.process(task, processors, has_backlog).await?
         } else {
+            if self.aggregation.spec.idle_ms.is_some() {
+                task.refresh_sources().await?;
+            }
             self.follow_clock(&task.sources[0], processors).await
         };
         let state = self.state().await;
@@ -143,7 +146,7 @@ impl WindowTask {
         store: Arc<Store>,
         aggregation: Arc<Aggregation>,
         digest: Option<ModuleDigest>,
-        first_batches: Option<Arc<Barrier>>,
+        first_batches: Option<Arc<OnceCell<()>>>,
     ) -> Self {
         let (modules, failed_windows) = (Vec::new(), FailedWindows::default());
         Self {
@@ -198,7 +201,7 @@ impl WindowTask {
         &mut self,
         task: &mut Task,
         processors: &Processors,
-        first_batches: &Barrier,
+        first_batches: &OnceCell<()>,
     ) -> Result<Turn, Halt> {
         let mut turn = Ok(Turn::Done);
         if task.sources[0].has_news()
@@ -209,10 +212,18 @@ impl WindowTask {
         }
         // After the other errors, the runner stops all tasks.
         if matches!(turn, Ok(_) | Err(Halt::Backoff(_) | Halt::Restart(_))) {
+            task.plan.control.unchecked.send_modify(|tasks| _ = tasks.remove(&self.store.index));
+            let all_checked = first_batches.get_or_init(|| async {
+                task.plan.control.first_batches_checked().await;
+                // As after the timeout, the task continues without the others.
+                _ = NotifyRunner { name: task.plan.definition.name.clone(), notice: Notice::FirstBatches }
+                    .deliver(&processors.context)
+                    .await;
+            });
             tokio::select! {
                 biased;
                 () = task.plan.stopped() => {}
-                _ = timeout(FIRST_BATCHES_WAIT_MAX, first_batches.wait()) => {}
+                _ = timeout(FIRST_BATCHES_WAIT_MAX, all_checked) => {}
             }
         }
         turn

@@ -4,21 +4,22 @@
 use std::sync::Arc;
 
 use levada_extension::{JsonPointerError, LogLevel};
-use levada_model::{GroupName, Offset, TopicId, TopicName, limits};
-use levada_partition::{Isolation, random_id, run_blocking};
-use tokio::sync::{Barrier, Semaphore};
+use levada_model::{GroupName, Offset, PartitionIndex, TopicId, TopicName, limits};
+use levada_partition::{Isolation, random_id};
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::task::JoinSet;
 
-use super::{Definition, Runner};
+use super::Runner;
 use crate::catalog::Topic;
-use crate::metadata::{Command, ProcessorImage, SourcePosition, StateImage, StateLayout};
+use crate::metadata::{Command, StateImage, StateLayout};
 use crate::processors::Processors;
 use crate::processors::aggregation::Aggregation;
+use crate::processors::definition::{Definition, TaskId};
 use crate::processors::forward_task::ForwardTask;
 use crate::processors::generations::has_partitions;
 use crate::processors::halt::{Halt, TaskEnd};
 use crate::processors::pipeline::Pipeline;
-use crate::processors::positions::{begin_positions, regroup_task_id};
+use crate::processors::positions::begin_positions;
 use crate::processors::regroup_task::RegroupTask;
 use crate::processors::session::CommitSession;
 use crate::processors::source::Source;
@@ -36,44 +37,70 @@ impl Runner {
         if let Some((state, aggregation)) = &stateful
             && self.tasks.is_empty()
         {
-            self.restore(processors, state, aggregation).await?;
+            self.restore(processors, definition, state, aggregation).await?;
         }
         if image.paused || self.failure.is_some() {
-            return Ok(());
+            return self.fence_stopped(processors, definition).await;
         }
         let sources = spec.sources.iter().map(|source| self.watch_topic(processors, "source", &source.topic));
         let topics = sources.collect::<Result<Vec<_>, _>>()?;
         let Some((state, aggregation)) = stateful else {
-            return self.start_forward_tasks(processors, image, &topics).await;
+            return self.start_forward_tasks(processors, definition, &topics).await;
         };
         let sources: Vec<_> = topics.iter().flat_map(|topic| self.sources_of(topic)).collect();
         let layout = &state.layout;
         let fits = has_partitions(&topics[0], layout.task_count)
             && layout.positions.iter().all(|at| at.topic == topics[0].id());
-        let must_regroup = layout.groups.is_none() && (self.must_regroup || !fits);
-        if !must_regroup && sources.iter().all(|source| self.running.contains(&key_of(source))) {
+        let must_regroup = layout.groups.is_none() && (self.must_regroup || state.is_regrouping || !fits);
+        let inputs = (0..layout.task_count).map(|index| (layout.input(), PartitionIndex(index)));
+        let all_run = inputs
+            .chain(sources.iter().map(key_of))
+            .all(|partition| !self.is_missing(processors, definition, partition));
+        if !must_regroup && all_run {
             return Ok(());
         }
         self.stop_tasks().await;
-        let stores = self.restore(processors, state, &aggregation).await?;
+        let stores = self.restore(processors, definition, state, &aggregation).await?;
         if must_regroup {
-            return self.regroup(processors, &stores).await;
+            return self.regroup(processors, definition, &stores, &aggregation).await;
         }
         self.start_window_tasks(processors, definition, &stores, &aggregation, sources).await
+    }
+
+    /// Whether this node must read a partition, and no task does.
+    fn is_missing(&self, processors: &Processors, definition: &Definition, partition: PartitionKey) -> bool {
+        runs_here(processors, definition, definition.reader_of(partition)) && !self.running.contains(&partition)
+    }
+
+    /// Aborts the transactions that a dead node has left of tasks that do not run, so that no reader waits for their timeout.
+    async fn fence_stopped(&mut self, processors: &Processors, definition: &Definition) -> Result<(), Halt> {
+        if processors.context.metadata.image().was_always_alone() {
+            return Ok(());
+        }
+        self.stop_tasks().await;
+        // The restore fences the other kinds of tasks, which sort after these.
+        while let Some(&task @ TaskId::Forward(_)) = self.unfenced.first() {
+            CommitSession::open(processors, definition, task).await?;
+            self.unfenced.remove(&task);
+        }
+        Ok(())
     }
 
     async fn start_forward_tasks(
         &mut self,
         processors: &Processors,
-        image: &ProcessorImage,
+        definition: &Definition,
         topics: &[Arc<Topic>],
     ) -> Result<(), Halt> {
-        let plan = self.plan(processors, image)?;
+        let (plan, image) = (self.plan(processors, definition)?, &definition.image);
         let pipeline = Arc::new(Pipeline::new(&image.spec)?);
         for (topic, spec) in topics.iter().zip(&image.spec.sources) {
             let mut missing = self.sources_of(topic);
-            missing.retain(|source| source.partition.is_available() && !self.running.contains(&key_of(source)));
+            missing.retain(|source| {
+                source.partition.is_available() && self.is_missing(processors, definition, key_of(source))
+            });
             if !missing.is_empty() {
+                definition.confirm(&processors.context, None).await?;
                 begin_positions(&processors.context, &processors.groups, &plan.group, topic, spec.start).await?;
             }
             for source in missing {
@@ -83,7 +110,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Starts all tasks of a processor with state.
+    /// Starts this node's tasks of a processor with state.
     async fn start_window_tasks(
         &mut self,
         processors: &Processors,
@@ -92,21 +119,27 @@ impl Runner {
         aggregation: &Arc<Aggregation>,
         sources: Vec<Source>,
     ) -> Result<(), Halt> {
-        let (plan, layout) = (self.plan(processors, &definition.image)?, &stores.shared.layout);
+        let (plan, layout) = (self.plan(processors, definition)?, &stores.shared.layout);
         let steps = Arc::new(Pipeline::new(&plan.spec)?);
         let (pipeline, inputs) = match layout.groups {
             None => (steps, sources),
             Some(id) => {
                 let groups = internal_topic(processors, id).await?;
                 let regrouped = (Arc::new(Pipeline::regrouped(&aggregation.spec)?), self.sources_of(&groups));
-                self.spawn(Task::new(plan.clone(), steps, sources), |task| {
-                    task.run(RegroupTask::new(layout.clone(), groups))
-                });
+                if runs_here(processors, definition, TaskId::Regroup) {
+                    self.spawn(Task::new(plan.clone(), steps, sources), |task| {
+                        task.run(RegroupTask::new(layout.clone(), groups))
+                    });
+                }
                 regrouped
             }
         };
-        let first_batches = (layout.groups.is_none() && inputs.len() > 1).then(|| Arc::new(Barrier::new(inputs.len())));
-        for (store, mut input) in stores.all.iter().zip(inputs) {
+        let first_batches = (layout.groups.is_none() && inputs.len() > 1).then(|| Arc::new(OnceCell::new()));
+        let mut own: Vec<_> = stores.all.iter().zip(inputs).collect();
+        own.retain(|(store, _)| runs_here(processors, definition, TaskId::Window(store.index)));
+        let unchecked = own.iter().filter(|_| first_batches.is_some()).map(|(store, _)| store.index);
+        self.control.unchecked.send_replace(unchecked.collect());
+        for (store, mut input) in own {
             input.progress = store.progress.clone();
             let work =
                 WindowTask::new(store.clone(), aggregation.clone(), definition.aggregator, first_batches.clone());
@@ -119,20 +152,29 @@ impl Runner {
     async fn restore(
         &mut self,
         processors: &Arc<Processors>,
+        definition: &Definition,
         state: &StateImage,
         aggregation: &Arc<Aggregation>,
     ) -> Result<Arc<Stores>, Halt> {
-        if self.stores.is_none() && state.layout.groups.is_some() {
-            // Also for a paused processor, so that no reader waits for a transaction from before the restart.
-            CommitSession::open(processors, &regroup_task_id(&self.name), state.spec.guarantee).await?;
+        if self.unfenced.contains(&TaskId::Regroup) {
+            // Also for a paused processor, so that no reader waits for a transaction from before.
+            CommitSession::open(processors, definition, TaskId::Regroup).await?;
+            self.unfenced.remove(&TaskId::Regroup);
         }
         let log = internal_topic(processors, state.layout.change_log).await?;
         let stores =
             self.stores.get_or_insert_with(|| Arc::new(Stores::new(&self.name, state, log, processors.memory.clone())));
         let mut restores = JoinSet::new();
         for store in &stores.all {
-            let (store, processors, aggregation) = (store.clone(), processors.clone(), aggregation.clone());
-            restores.spawn(async move { store.restore(&processors, &aggregation).await });
+            let task = TaskId::Window(store.index);
+            if runs_here(processors, definition, task) && !store.is_usable().await {
+                let (store, processors) = (store.clone(), processors.clone());
+                let (definition, aggregation) = (definition.clone(), aggregation.clone());
+                restores.spawn(async move {
+                    CommitSession::open(&processors, &definition, task).await?;
+                    store.restore(&processors, &aggregation).await
+                });
+            }
         }
         restores.join_all().await.into_iter().collect::<Result<(), _>>()?;
         stores.evict().await;
@@ -140,15 +182,34 @@ impl Runner {
         Ok(stores.clone())
     }
 
-    /// Changes to regrouped records. The window tasks have stopped, and the outcomes of their commits are known. One command stores
-    /// their positions, at which the regroup task begins.
-    async fn regroup(&mut self, processors: &Arc<Processors>, stores: &Stores) -> Result<(), Halt> {
-        // If the outcome of the command is not known, no task may read the source again.
+    /// Changes to regrouped records. One command stops the window tasks of all nodes. Then the node of the first task fences them,
+    /// and a second command stores their positions, at which the regroup task begins.
+    async fn regroup(
+        &mut self,
+        processors: &Arc<Processors>,
+        definition: &Definition,
+        stores: &Stores,
+        aggregation: &Aggregation,
+    ) -> Result<(), Halt> {
+        // If the outcome of a command is not known, no task may read the source again.
         self.must_regroup = true;
+        if definition.state.as_ref().is_some_and(|state| !state.is_regrouping) {
+            let command =
+                Command::BeginRegroup { name: self.name.clone(), change_log: stores.shared.layout.change_log };
+            processors.propose(command, Vec::new()).await.map_err(|error| Halt::Restart(error.to_string()))?;
+            return Err(Halt::Regroup);
+        }
+        if !runs_here(processors, definition, TaskId::Window(PartitionIndex(0))) {
+            return Ok(());
+        }
         let mut positions = Vec::new();
         for store in &stores.all {
-            let next = store.lock().await.expect("it was restored").note.position();
-            positions.push(SourcePosition { topic: stores.shared.input_id, partition: store.index, next });
+            CommitSession::open(processors, definition, TaskId::Window(store.index)).await?;
+            store.restore(processors, aggregation).await?;
+            positions.push(store.lock().await.expect("it was restored").note.input());
+            if !runs_here(processors, definition, TaskId::Window(store.index)) {
+                store.drop_windows().await;
+            }
         }
         let layout = StateLayout { groups: Some(TopicId(random_id())), positions, ..stores.shared.layout };
         let command = Command::RegroupProcessor { name: self.name.clone(), layout };
@@ -160,9 +221,10 @@ impl Runner {
         Err(Halt::Regroup)
     }
 
-    fn plan(&mut self, processors: &Processors, image: &ProcessorImage) -> Result<Arc<Plan>, Halt> {
+    fn plan(&mut self, processors: &Processors, definition: &Definition) -> Result<Arc<Plan>, Halt> {
+        let image = &definition.image;
         Ok(Arc::new(Plan {
-            name: self.name.clone(),
+            definition: definition.clone(),
             group: GroupName::of_processor(&self.name),
             owner: image.owner.clone(),
             spec: image.spec.clone(),
@@ -210,6 +272,10 @@ impl From<JsonPointerError> for Halt {
     }
 }
 
+fn runs_here(processors: &Processors, definition: &Definition, task: TaskId) -> bool {
+    definition.node_of(task) == Some(processors.context.node())
+}
+
 fn key_of(source: &Source) -> PartitionKey {
     (source.topic.id(), source.partition.index())
 }
@@ -218,7 +284,7 @@ fn key_of(source: &Source) -> PartitionKey {
 async fn internal_topic(processors: &Processors, id: TopicId) -> Result<Arc<Topic>, Halt> {
     let (catalog, topics) = (&processors.context.catalog, processors.topics.clone());
     if catalog.topics().by_id(id).is_none() {
-        run_blocking(move || topics.follow_image()).await;
+        topics.follow_image().await;
     }
     catalog.topics().by_id(id).cloned().ok_or_else(|| Halt::Backoff("its internal topics are being opened".to_owned()))
 }
