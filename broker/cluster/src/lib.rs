@@ -1,1 +1,26 @@
-//! The cluster.
+//! The rules of replication as state machines: the row of a partition, its [`Leader`], its [`Follower`]s, and the controller.
+//! The engine and the model checker run the same code.
+//!
+//! Not here: I/O, clocks, random numbers, and Raft.
+
+mod controller;
+mod faults;
+mod follower;
+mod leader;
+mod nodes;
+mod placement;
+mod row;
+mod sessions;
+mod timing;
+mod transitions;
+
+pub use controller::{Controller, TopicRows};
+pub use faults::PlantedFault;
+pub use follower::{Cut, Follower, FollowerLog};
+pub use leader::{Divergence, Fetch, FetchVerdict, Leader, LeaderLog};
+pub use nodes::{FEATURE_LEVEL, FIRST_NODE, Membership, NodeDetails, NodeImage, Nodes};
+pub use placement::Placement;
+pub use row::{PartitionImage, RowView, Stage, TopicRules};
+pub use sessions::{DeathCause, Sessions};
+pub use timing::ClusterTiming;
+pub use transitions::{Departure, IsrProposal, ReplicaChange, RowChange};

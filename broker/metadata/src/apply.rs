@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_model::{
-    LeaderEpoch, ModuleName, ModuleRef, Offset, PartitionIndex, Principal, ProcessorName, ProducerId, TopicId,
+    LeaderEpoch, ModuleName, ModuleRef, NodeId, Offset, PartitionIndex, Principal, ProcessorName, ProducerId, TopicId,
     TopicName, limits,
 };
 use serde_json::Value;
 
+use crate::image::REPLICATION_FACTOR;
 use crate::{
-    Applied, Command, Image, ModuleImage, ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, Refusal,
-    Stage, StateLayout, TopicImage, find_cycle, module_uses, topic_modules,
+    Applied, Command, Image, ModuleImage, ModuleVersionImage, ProcessorImage, ProcessorSpec, Refusal, Stage,
+    StateLayout, TopicImage, find_cycle, module_uses, topic_modules,
 };
 
 impl Image {
@@ -21,19 +22,12 @@ impl Image {
     /// When the state does not allow it; the image does not change.
     pub fn apply(&mut self, command: &Command) -> Result<Applied, Refusal> {
         match command {
-            Command::CreateTopic { name, id, partitions, config } => {
-                if self.topics.contains_key(name) {
-                    return Err(Refusal::Exists(name.clone()));
-                }
-                check_count(*partitions)?;
-                self.check_modules(config)?;
-                let mut topic = TopicImage { id: *id, version: 1, config: config.clone(), partitions: Vec::new() };
-                topic.resize(*partitions);
-                self.topics.insert(name.clone(), Arc::new(topic));
-                Ok(Applied::Done)
+            Command::CreateTopic { name, id, partitions, config, assignments } => {
+                let topic = TopicImage { id: *id, version: 1, config: config.clone(), partitions: Vec::new() };
+                self.create(name, topic, *partitions, assignments)
             }
-            Command::AlterTopic { name, if_version, partitions, config } => {
-                self.alter(name, *if_version, *partitions, config)
+            Command::AlterTopic { name, if_version, partitions, config, assignments } => {
+                self.alter(name, *if_version, *partitions, config, assignments)
             }
             Command::DropPartitions { name, id, ends } => self.drop_partitions(name, *id, ends),
             Command::DeleteTopic { name } => {
@@ -68,10 +62,16 @@ impl Image {
                 self.modules.remove(name);
                 Ok(Applied::Done)
             }
+            Command::SweepModules => {
+                let name = ModuleImage::topic_name();
+                Arc::make_mut(self.topics.get_mut(&name).ok_or(Refusal::NotFound(name))?).version += 1;
+                Ok(Applied::Done)
+            }
             Command::PutProcessor { name, owner, spec, layout } => {
                 self.put_processor(name, owner, spec, layout.as_ref())
             }
             Command::ResetProcessor { name, layout } => self.reset_state(name, layout),
+            Command::BeginRegroup { name, change_log } => self.begin_regroup(name, *change_log),
             Command::RegroupProcessor { name, layout } => self.regroup_state(name, layout),
             Command::PauseProcessor { name, paused } => self.pause_processor(name, *paused),
             Command::DeleteProcessor { name, keep_state } => {
@@ -81,6 +81,16 @@ impl Image {
                 self.processors.remove(name);
                 Ok(Applied::Done)
             }
+            Command::AddNode { directory, details } => self.add_node(*directory, details),
+            Command::RegisterNode(registration) => self.register_node(registration),
+            Command::EndNode { node, incarnation } => Ok(self.end_node(*node, *incarnation)),
+            Command::DrainNode { node, draining } => self.drain_node(*node, *draining),
+            Command::RemoveNode { node } => self.remove_node(*node),
+            Command::ChangeReplicas(all) => {
+                Ok(self.change_rows(all, |view, one| view.change_replicas(one.version, &one.change)))
+            }
+            Command::AlterIsr(all) => Ok(self.change_rows(all, |view, one| view.alter_isr(one.version, &one.change))),
+            Command::Resign(all) => Ok(self.change_rows(all, |view, one| view.resign(one.version, one.change))),
         }
     }
 
@@ -96,27 +106,55 @@ impl Image {
         Ok(Applied::Done)
     }
 
+    fn create(
+        &mut self,
+        name: &TopicName,
+        mut topic: TopicImage,
+        count: u32,
+        assignments: &[Vec<NodeId>],
+    ) -> Result<Applied, Refusal> {
+        if self.topics.contains_key(name) {
+            return Err(Refusal::Exists(name.clone()));
+        }
+        check_count(count)?;
+        self.check_modules(&topic.config)?;
+        self.check_factor(topic.rules().replication_factor)?;
+        if let Some(first) = assignments.first() {
+            topic.config.entry(REPLICATION_FACTOR.to_owned()).or_insert(first.len().max(1).into());
+        }
+        self.check_assignments(&topic, count, assignments)?;
+        self.resize(&mut topic, count, assignments);
+        self.topics.insert(name.clone(), Arc::new(topic));
+        Ok(Applied::Done)
+    }
+
     fn alter(
         &mut self,
         name: &TopicName,
         if_version: Option<u64>,
         partitions: Option<u32>,
         config: &BTreeMap<String, Option<Value>>,
+        assignments: &[Vec<NodeId>],
     ) -> Result<Applied, Refusal> {
         let old = self.topic(name)?;
         if if_version.is_some_and(|version| version != old.version) {
             return Err(Refusal::VersionMismatch { name: name.clone(), version: old.version });
         }
         let mut topic = TopicImage::clone(&old);
-        if let Some(count) = partitions {
-            check_count(count)?;
-            topic.resize(count);
-        }
         for (setting, value) in config {
             match value {
                 Some(value) => topic.config.insert(setting.clone(), value.clone()),
                 None => topic.config.remove(setting),
             };
+        }
+        if topic.rules().replication_factor != old.rules().replication_factor {
+            self.check_factor(topic.rules().replication_factor)?;
+        }
+        self.follow_minimum(&old, &mut topic);
+        if let Some(count) = partitions {
+            check_count(count)?;
+            self.check_assignments(&topic, count, assignments)?;
+            self.resize(&mut topic, count, assignments);
         }
         if topic == *old {
             return Ok(Applied::Done);
@@ -131,17 +169,17 @@ impl Image {
         &mut self,
         name: &TopicName,
         id: TopicId,
-        ends: &[(PartitionIndex, Offset)],
+        ends: &[(PartitionIndex, LeaderEpoch, Offset)],
     ) -> Result<Applied, Refusal> {
         let mut topic = TopicImage::clone(&*self.topic(name)?);
         if topic.id != id {
             return Err(Refusal::NotFound(name.clone()));
         }
-        for (index, end) in ends {
+        for (index, epoch, end) in ends {
             let partition = topic.partitions.get_mut(index.0 as usize);
-            let partition = partition.filter(|partition| partition.stage == Stage::Retiring);
-            let partition = partition.ok_or(Refusal::NotRetiring(*index))?;
-            *partition = Arc::new(PartitionImage { stage: Stage::Dropped, start_at: *end, ..**partition });
+            let partition = partition.filter(|row| row.stage == Stage::Retiring && row.leader_epoch == *epoch);
+            let partition = Arc::make_mut(partition.ok_or(Refusal::NotRetiring(*index))?);
+            (partition.stage, partition.start_at, partition.version) = (Stage::Dropped, *end, partition.version + 1);
         }
         topic.version += 1;
         self.topics.insert(name.clone(), Arc::new(topic));
@@ -161,7 +199,11 @@ impl Image {
             None => ModuleImage { owner: owner.clone(), active: 1, versions: Vec::new() },
         };
         let number = match module.number_of(version.digest) {
-            Some(number) => number,
+            Some(number) if version.chunks.is_empty() => number,
+            Some(number) => {
+                Arc::make_mut(&mut module.versions[number as usize - 1]).chunks.clone_from(&version.chunks);
+                number
+            }
             None if module.versions.len() >= limits::MODULE_VERSIONS_MAX => return Err(Refusal::TooManyModuleVersions),
             None => {
                 module.versions.push(Arc::new(version.clone()));
@@ -230,25 +272,6 @@ impl Image {
 
     fn topic(&self, name: &TopicName) -> Result<Arc<TopicImage>, Refusal> {
         self.topics.get(name).cloned().ok_or_else(|| Refusal::NotFound(name.clone()))
-    }
-}
-
-impl TopicImage {
-    /// Makes the first `count` partitions active and all others retire. One that becomes active again gets a new epoch.
-    pub(crate) fn resize(&mut self, count: u32) {
-        let count = count as usize;
-        for (index, partition) in self.partitions.iter_mut().enumerate() {
-            let PartitionImage { stage, leader_epoch, .. } = **partition;
-            if index < count && stage != Stage::Active {
-                let leader_epoch = LeaderEpoch(leader_epoch.0 + 1);
-                *partition = Arc::new(PartitionImage { stage: Stage::Active, leader_epoch, ..**partition });
-            } else if index >= count && stage == Stage::Active {
-                *partition = Arc::new(PartitionImage { stage: Stage::Retiring, ..**partition });
-            }
-        }
-        let new = PartitionImage { stage: Stage::Active, leader_epoch: LeaderEpoch(0), start_at: Offset(0) };
-        let len = self.partitions.len().max(count);
-        self.partitions.resize_with(len, || Arc::new(new));
     }
 }
 

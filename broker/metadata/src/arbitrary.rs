@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use levada_model::{
-    ModuleDigest, ModuleName, ModuleRef, Offset, PartitionIndex, Principal, ProcessorName, Timestamp, TopicId,
-    TopicName,
+    LeaderEpoch, ModuleDigest, ModuleName, ModuleRef, Offset, PartitionIndex, Principal, ProcessorName, Timestamp,
+    TopicId, TopicName,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -68,6 +68,7 @@ fn version() -> impl Strategy<Value = ModuleVersionImage> {
         worlds: Vec::new(),
         config_schema: None,
         created_at: Timestamp(0),
+        chunks: Vec::new(),
     })
 }
 
@@ -88,20 +89,28 @@ fn id(name: &TopicName, is_second: bool) -> TopicId {
     TopicId(Uuid::from_u128(u128::from(name.as_str().as_bytes()[0]) * 2 + u128::from(is_second)))
 }
 
-/// Any command. Names are short and few, so that commands meet; a module that is a `partitioner` has one letter, and each
+/// Any command of a client. Names are short and few, so that commands meet; a module that is a `partitioner` has one letter, and each
 /// processor has one step and passes records from topic `a` to topic `b` or back.
 pub fn command() -> impl Strategy<Value = Command> {
     let config = vec(setting(), 0..2).prop_map(|settings| settings.into_iter().collect());
     let change = (setting(), any::<bool>()).prop_map(|((name, value), sets)| (name, sets.then_some(value)));
     let change = vec(change, 0..2).prop_map(|settings| settings.into_iter().collect());
-    let ends = vec((0..6_u32, 1..100_u64), 1..3);
-    let ends = ends.prop_map(|ends| ends.into_iter().map(|(p, end)| (PartitionIndex(p), Offset(end))).collect());
+    let ends = vec((0..6_u32, 0..4, 1..100_u64), 1..3);
+    let ends = ends.prop_map(|ends| {
+        ends.into_iter().map(|(p, epoch, end)| (PartitionIndex(p), LeaderEpoch(epoch / 3), Offset(end))).collect()
+    });
     prop_oneof![
         (name(), any::<bool>(), 0..6_u32, config).prop_map(|(name, second, partitions, config)| {
-            Command::CreateTopic { id: id(&name, second), name, partitions, config }
+            Command::CreateTopic { id: id(&name, second), name, partitions, config, assignments: Vec::new() }
         }),
         (name(), option::weighted(0.2, 1..5_u64), option::of(0..6_u32), change).prop_map(
-            |(name, if_version, partitions, config)| Command::AlterTopic { name, if_version, partitions, config }
+            |(name, if_version, partitions, config)| Command::AlterTopic {
+                name,
+                if_version,
+                partitions,
+                config,
+                assignments: Vec::new()
+            }
         ),
         (name(), any::<bool>(), ends).prop_map(|(name, second, ends)| Command::DropPartitions {
             id: id(&name, second),

@@ -4,15 +4,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_cluster::{IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use levada_model::{
-    ModuleName, ModuleRef, Offset, PartitionIndex, Principal, ProcessorName, ProducerId, TopicId, TopicName, limits,
+    DirectoryId, Incarnation, LeaderEpoch, ModuleName, ModuleRef, NodeId, Offset, PartitionIndex, Principal,
+    ProcessorName, ProducerId, TopicId, TopicName, limits,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::serialized::{principal, shared};
-use crate::{Cycle, ModuleSetting, ModuleVersionImage, ProcessorSpec, StateLayout};
+use crate::{Cycle, ModuleSetting, ModuleVersionImage, NodeRefusal, ProcessorSpec, Registration, StateLayout};
 
 /// A change of the metadata. The names of variants and fields are part of the serialized form.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -28,6 +29,9 @@ pub enum Command {
         partitions: u32,
         /// The settings that differ from the defaults; checked by the proposer.
         config: BTreeMap<String, Value>,
+        /// The replicas of each partition, which also set `replication.factor`; empty: chosen by load and rack.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        assignments: Vec<Vec<NodeId>>,
     },
     /// Changes settings and the number of active partitions.
     AlterTopic {
@@ -39,6 +43,9 @@ pub enum Command {
         partitions: Option<u32>,
         /// Settings to set, or (none) to reset.
         config: BTreeMap<String, Option<Value>>,
+        /// The replicas of each partition that becomes active; empty: chosen by load and rack.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        assignments: Vec<Vec<NodeId>>,
     },
     /// Drops retiring partitions that are empty.
     DropPartitions {
@@ -46,8 +53,8 @@ pub enum Command {
         name: TopicName,
         /// Its identity: a topic that was created later under the same name does not change.
         id: TopicId,
-        /// The partitions, each with the offset after its last record.
-        ends: Vec<(PartitionIndex, Offset)>,
+        /// The partitions, each with the epoch of the leader that found it empty, and the offset after its last record.
+        ends: Vec<(PartitionIndex, LeaderEpoch, Offset)>,
     },
     /// Deletes a topic. Its identity is kept until its directories are deleted.
     DeleteTopic {
@@ -64,12 +71,11 @@ pub enum Command {
         /// The number of ids.
         count: u32,
     },
-    /// Adds a version to a module; the first one creates the module. Bytes that the module already has add nothing.
+    /// Adds a version to a module; the first one creates the module. Bytes that the module already has only get new chunks.
     PutModule {
         /// Its name.
         name: ModuleName,
         /// The user who stores it; the owner, if the module is new.
-        #[serde(with = "principal")]
         owner: Principal,
         /// The version, whose bytes are on the disk.
         version: ModuleVersionImage,
@@ -88,15 +94,16 @@ pub enum Command {
         /// The module.
         name: ModuleName,
     },
+    /// Raises the version of the topic of modules. An upload that began before this must write its chunks again, so those that
+    /// no module names can be deleted.
+    SweepModules,
     /// Creates a processor, or replaces its document. The same document again changes nothing.
     PutProcessor {
         /// Its name.
         name: ProcessorName,
         /// The user who stores it; the owner, if the processor is new.
-        #[serde(with = "principal")]
         owner: Principal,
         /// What it does; checked by the proposer.
-        #[serde(with = "shared")]
         spec: Arc<ProcessorSpec>,
         /// For the new generation, if the document has an aggregate and no state fits it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -108,6 +115,13 @@ pub enum Command {
         name: ProcessorName,
         /// With topic ids that were never used before.
         layout: StateLayout,
+    },
+    /// Stops the window tasks of a processor on all nodes, until [`RegroupProcessor`](Self::RegroupProcessor).
+    BeginRegroup {
+        /// The processor.
+        name: ProcessorName,
+        /// The change log of its present generation.
+        change_log: TopicId,
     },
     /// Makes the window tasks of a processor read regrouped records. They keep their state.
     RegroupProcessor {
@@ -131,6 +145,40 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keep_state: bool,
     },
+    /// Gives a data directory its node id, the same one each time. The node is not live before it registers.
+    AddNode {
+        /// The directory.
+        directory: DirectoryId,
+        /// Its addresses, rack and version.
+        details: NodeDetails,
+    },
+    /// Begins an incarnation of a node, and ends the one before.
+    RegisterNode(Registration),
+    /// Ends an incarnation, unless it has ended. The node leaves the in-sync sets, and other replicas lead.
+    EndNode {
+        /// The node.
+        node: NodeId,
+        /// The incarnation.
+        incarnation: Incarnation,
+    },
+    /// Begins or stops moving all work away from a node.
+    DrainNode {
+        /// The node.
+        node: NodeId,
+        /// Whether it is draining from now on.
+        draining: bool,
+    },
+    /// Removes a dead or drained node for ever, with the replicas that it still has.
+    RemoveNode {
+        /// The node.
+        node: NodeId,
+    },
+    /// Elections and reassignments of the controller or of an operator.
+    ChangeReplicas(Vec<RowChange<ReplicaChange>>),
+    /// The in-sync sets that a leader proposes.
+    AlterIsr(Vec<RowChange<IsrProposal>>),
+    /// Replicas that give up their copies.
+    Resign(Vec<RowChange<NodeId>>),
 }
 
 /// The result of a command that was applied. What the command changed is in the image.
@@ -148,6 +196,18 @@ pub enum Applied {
     Processor {
         /// Whether it is new.
         is_new: bool,
+    },
+    /// The directory belongs to a node.
+    Node {
+        /// Its id.
+        id: NodeId,
+    },
+    /// The registration came from an old copy of the node's directory. Its replicas have left all lists; the node must stop.
+    OldCopy,
+    /// The entries were applied that fitted their rows.
+    Rows {
+        /// Their number.
+        changed: usize,
     },
 }
 
@@ -175,7 +235,7 @@ pub enum Refusal {
         /// The requested number.
         got: u32,
     },
-    /// Only a retiring partition can be dropped.
+    /// Only a retiring partition can be dropped, and only by its present leader.
     #[error("partition {0} is not retiring")]
     NotRetiring(PartitionIndex),
     /// No module has that name.
@@ -227,4 +287,18 @@ pub enum Refusal {
     /// The command was made for another state of the processor.
     #[error("the state of processor {0} has changed")]
     StateChanged(ProcessorName),
+    /// The cluster has too few nodes.
+    #[error("invalid value {factor} for replication.factor: expected at most {nodes}, the number of nodes")]
+    ReplicationFactor {
+        /// The requested number of replicas.
+        factor: u32,
+        /// The number of nodes.
+        nodes: usize,
+    },
+    /// The replicas that a client has chosen are not possible.
+    #[error("invalid assignment of replicas: {0}")]
+    Assignment(String),
+    /// A command about a node is not possible.
+    #[error(transparent)]
+    Node(#[from] NodeRefusal),
 }

@@ -4,22 +4,29 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_cluster::{Nodes, PartitionImage, RowView, Stage, TopicRules};
 use levada_model::{
-    ClusterId, LeaderEpoch, ModuleDigest, ModuleName, ModuleWorld, Offset, Principal, ProcessorName, ProducerId,
-    Timestamp, TopicId, TopicName,
+    ClusterId, ModuleDigest, ModuleName, ModuleWorld, Offset, PartitionIndex, Principal, ProcessorName, ProducerId,
+    Timestamp, TopicConfig, TopicId, TopicName,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{ProcessorSpec, StateImage};
 
+pub(crate) const REPLICATION_FACTOR: &str = "replication.factor";
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+
 /// All metadata at one moment.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Image {
     /// The cluster's identity.
     pub cluster_id: ClusterId,
     /// The first producer id that belongs to no block yet.
     pub next_producer_id: ProducerId,
+    /// The nodes.
+    pub nodes: Arc<Nodes>,
     /// Topics by name.
     pub topics: BTreeMap<TopicName, Arc<TopicImage>>,
     /// Deleted topics whose directories may still exist.
@@ -33,11 +40,12 @@ pub struct Image {
 }
 
 /// A topic in the metadata.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct TopicImage {
     /// Its identity.
     pub id: TopicId,
-    /// Counts its changes from 1.
+    /// Counts its changes from 1, without those of leaders and replicas.
     pub version: u64,
     /// The settings that differ from the defaults.
     pub config: BTreeMap<String, Value>,
@@ -46,38 +54,15 @@ pub struct TopicImage {
     pub partitions: Vec<Arc<PartitionImage>>,
 }
 
-/// A partition in the metadata.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct PartitionImage {
-    /// Whether it accepts writes, or has a log at all.
-    pub stage: Stage,
-    /// The leader's epoch.
-    pub leader_epoch: LeaderEpoch,
-    /// Where a new log of this partition begins: after all offsets of an earlier, dropped one.
-    pub start_at: Offset,
-}
-
-/// The stages of a partition's life. From the last two it can become active again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Stage {
-    /// Accepts writes.
-    Active,
-    /// Can only be read, until retention has emptied it.
-    Retiring,
-    /// Its log was deleted.
-    Dropped,
-}
-
 /// A module in the metadata.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct ModuleImage {
     /// The user who stored its first version.
     pub owner: Principal,
     /// The version that its name alone means.
     pub active: u32,
-    /// Never empty; the first is version 1. Versions are added and never changed.
+    /// Never empty; the first is version 1. Versions are added, and only their chunks change.
     pub versions: Vec<Arc<ModuleVersionImage>>,
 }
 
@@ -95,10 +80,15 @@ pub struct ModuleVersionImage {
     pub config_schema: Option<Value>,
     /// When it was stored.
     pub created_at: Timestamp,
+    /// The records of the [topic of modules](ModuleImage::topic_name) that have its bytes, in order. Empty while only the file of
+    /// a single node has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chunks: Vec<Offset>,
 }
 
 /// A processor in the metadata.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct ProcessorImage {
     /// The user who stored it first; it reads and writes with this user's permissions.
     pub owner: Principal,
@@ -110,7 +100,66 @@ pub struct ProcessorImage {
     pub spec: Arc<ProcessorSpec>,
 }
 
+impl Image {
+    /// The image of a cluster without nodes and topics.
+    #[must_use]
+    pub fn new(cluster_id: ClusterId) -> Self {
+        Self {
+            cluster_id,
+            next_producer_id: ProducerId(0),
+            nodes: Arc::default(),
+            topics: BTreeMap::new(),
+            deletions: BTreeMap::new(),
+            modules: BTreeMap::new(),
+            processors: BTreeMap::new(),
+            states: BTreeMap::new(),
+        }
+    }
+
+    /// A partition of one of this image's topics, if it has a log.
+    #[must_use]
+    pub fn view<'a>(&'a self, topic: &'a TopicImage, partition: PartitionIndex) -> Option<RowView<'a>> {
+        let row = topic.partitions.get(partition.0 as usize).filter(|row| row.stage != Stage::Dropped)?;
+        Some(RowView { row, rules: topic.rules(), nodes: &self.nodes })
+    }
+
+    /// Whether the cluster has never had a second node.
+    #[must_use]
+    pub fn was_always_alone(&self) -> bool {
+        self.nodes.0.len() <= 1
+    }
+
+    /// All versions of all modules.
+    pub fn module_versions(&self) -> impl Iterator<Item = &Arc<ModuleVersionImage>> {
+        self.modules.values().flat_map(|module| &module.versions)
+    }
+}
+
 impl TopicImage {
+    /// The settings on which replication depends.
+    #[must_use]
+    pub fn rules(&self) -> TopicRules {
+        let [replication_factor, min_insync_replicas] =
+            [REPLICATION_FACTOR, MIN_INSYNC_REPLICAS].map(|name| u32::try_from(self.config.get(name)?.as_u64()?).ok());
+        let is_page_cache = self.config.get("durability").is_some_and(|value| value == "page-cache");
+        TopicRules { replication_factor, min_insync_replicas, is_page_cache }
+    }
+
+    /// All settings with the values in use. The defaults of replication are those of the first partition.
+    #[must_use]
+    pub fn effective_config(&self) -> BTreeMap<String, Value> {
+        let replicas = self.partitions.first().map_or(1, |row| row.replicas.len() - row.adding.len());
+        let mut set = self.config.clone();
+        set.entry(REPLICATION_FACTOR.to_owned()).or_insert(replicas.into());
+        set.entry(MIN_INSYNC_REPLICAS.to_owned()).or_insert(self.rules().minimum_of(replicas).into());
+        TopicConfig::effective(&set)
+    }
+
+    /// The partitions that have a log.
+    pub fn rows(&self) -> impl Iterator<Item = (PartitionIndex, &Arc<PartitionImage>)> {
+        (0..).map(PartitionIndex).zip(&self.partitions).filter(|(_, row)| row.stage != Stage::Dropped)
+    }
+
     /// The number of active partitions; they are the first ones.
     #[must_use]
     pub fn active_count(&self) -> u32 {
@@ -120,6 +169,12 @@ impl TopicImage {
 }
 
 impl ModuleImage {
+    /// The topic with the bytes of all modules of a cluster.
+    #[must_use]
+    pub fn topic_name() -> TopicName {
+        TopicName::new("__modules").expect("it is a valid name")
+    }
+
     /// The version of this number.
     #[must_use]
     pub fn version(&self, number: u32) -> Option<&Arc<ModuleVersionImage>> {

@@ -1,4 +1,4 @@
-//! What the broker knows besides records: topics with their settings and partitions, modules, processors, the cluster's
+//! What the broker knows besides records: nodes, topics with their settings and partitions, modules, processors, the cluster's
 //! identity, producer ids. A deterministic state machine: a [`Command`] changes the [`Image`], and the same commands give
 //! the same image everywhere.
 //!
@@ -12,7 +12,9 @@ pub mod arbitrary;
 mod command;
 mod cycle;
 mod image;
+mod nodes;
 mod processor;
+mod replicas;
 mod serialized;
 mod state;
 mod uses;
@@ -20,7 +22,9 @@ mod uses;
 pub use aggregation::{AggregateSpec, AggregationSpec, EmitSpec, KeyPointers, SinkKey, WindowShape, WindowSpec};
 pub use command::{Applied, Command, Refusal};
 pub use cycle::{Cycle, find_cycle};
-pub use image::{Image, ModuleImage, ModuleVersionImage, PartitionImage, ProcessorImage, Stage, TopicImage};
+pub use image::{Image, ModuleImage, ModuleVersionImage, ProcessorImage, TopicImage};
+pub use levada_cluster::{PartitionImage, Stage};
+pub use nodes::{NodeRefusal, Registration};
 pub use processor::{FieldSource, Guarantee, OnError, ProcessorSpec, ProcessorStep, SourceSpec, StartPosition, Then};
 pub use serialized::{SerializedError, decode_result, encode_result};
 pub use state::{SourcePosition, StateImage, StateLayout};

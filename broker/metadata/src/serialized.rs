@@ -9,8 +9,8 @@ use thiserror::Error;
 
 use crate::{Applied, Command, Refusal};
 
-/// The format that this version writes, and the newest one that it reads. Format 2 added the states of processors.
-const FORMAT: u32 = 2;
+/// The format that this version writes and reads. Formats 1 and 2 were never stored or sent.
+const FORMAT: u32 = 3;
 
 /// Bytes that are no command or result that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -92,7 +92,7 @@ pub fn decode_result(bytes: &[u8]) -> Result<Result<Applied, Refusal>, Serialize
 
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, SerializedError> {
     match parse(bytes)? {
-        FormatOnly { format: 1..=FORMAT } => parse(bytes),
+        FormatOnly { format: FORMAT } => parse(bytes),
         FormatOnly { format } if format > FORMAT => Err(SerializedError::NewerFormat { format }),
         FormatOnly { format } => Err(SerializedError::Invalid(format!("format {format} was never used"))),
     }
@@ -100,35 +100,4 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, SerializedError> {
 
 fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, SerializedError> {
     serde_json::from_slice(bytes).map_err(|error| SerializedError::Invalid(error.to_string()))
-}
-
-/// A principal as the text of its name.
-pub(crate) mod principal {
-    use levada_model::Principal;
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub(crate) fn serialize<S: Serializer>(principal: &Principal, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(principal.as_str())
-    }
-
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Principal, D::Error> {
-        String::deserialize(deserializer).map(|name| Principal::named(&name))
-    }
-}
-
-/// Shared data as the data themselves.
-pub(crate) mod shared {
-    use std::sync::Arc;
-
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    pub(crate) fn serialize<T: Serialize, S: Serializer>(shared: &Arc<T>, serializer: S) -> Result<S::Ok, S::Error> {
-        T::serialize(shared, serializer)
-    }
-
-    pub(crate) fn deserialize<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<Arc<T>, D::Error> {
-        T::deserialize(deserializer).map(Arc::new)
-    }
 }

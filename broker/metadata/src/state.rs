@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::apply::check_count;
-use crate::serialized::shared;
 use crate::{AggregationSpec, Applied, Image, ProcessorSpec, Refusal, TopicImage, WindowShape};
 
 /// The state of a processor with an aggregate.
@@ -24,8 +23,10 @@ pub struct StateImage {
     pub layout: StateLayout,
     /// Whether the processor was paused since the generation began. Then every document may follow.
     pub is_empty: bool,
+    /// Whether the window tasks must stay stopped, because the change to regrouped records has begun.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_regrouping: bool,
     /// The last document. It stays if the processor is deleted and its state is kept.
-    #[serde(with = "shared")]
     pub spec: Arc<ProcessorSpec>,
 }
 
@@ -66,6 +67,12 @@ impl StateLayout {
     #[must_use]
     pub fn groups_name(processor: &ProcessorName) -> TopicName {
         internal_name(processor, "groups")
+    }
+
+    /// The topic that the window tasks read.
+    #[must_use]
+    pub fn input(&self) -> TopicId {
+        self.groups.unwrap_or_else(|| self.positions[0].topic)
     }
 
     /// Says to which topic the offsets of the window tasks belong: 0 for the source, 1 for the regrouped records.
@@ -143,6 +150,17 @@ impl Image {
         self.pause_processor(name, true)
     }
 
+    /// Stops the window tasks that read the source.
+    pub(crate) fn begin_regroup(&mut self, name: &ProcessorName, change_log: TopicId) -> Result<Applied, Refusal> {
+        let state = self.states.get_mut(name);
+        let state = state.filter(|state| state.layout.groups.is_none() && state.layout.change_log == change_log);
+        let state = state.ok_or_else(|| Refusal::StateChanged(name.clone()))?;
+        if !state.is_regrouping {
+            Arc::make_mut(state).is_regrouping = true;
+        }
+        Ok(Applied::Done)
+    }
+
     /// Puts the topic for regrouped records between the source and the window tasks.
     pub(crate) fn regroup_state(&mut self, name: &ProcessorName, layout: &StateLayout) -> Result<Applied, Refusal> {
         let state = self.states.get_mut(name).filter(|state| {
@@ -152,8 +170,14 @@ impl Image {
         let (Some(state), Some(groups)) = (state, layout.groups) else {
             return Err(Refusal::StateChanged(name.clone()));
         };
-        Arc::make_mut(state).layout = layout.clone();
-        self.create_internal(StateLayout::groups_name(name), groups, layout.task_count);
+        let state = Arc::make_mut(state);
+        (state.layout, state.is_regrouping) = (layout.clone(), false);
+        self.create_internal(
+            StateLayout::groups_name(name),
+            groups,
+            layout.task_count,
+            Some(&StateLayout::change_log_name(name)),
+        );
         Ok(Applied::Done)
     }
 
@@ -176,23 +200,34 @@ impl Image {
     ) -> Result<(), Refusal> {
         check_count(layout.task_count)?;
         let generation = self.remove_state(name).map_or(1, |old| old.generation + 1);
-        self.create_internal(StateLayout::change_log_name(name), layout.change_log, layout.task_count);
+        let source = spec.sources.first().filter(|_| layout.groups.is_none()).map(|source| &source.topic);
+        self.create_internal(StateLayout::change_log_name(name), layout.change_log, layout.task_count, source);
         if let Some(groups) = layout.groups {
-            self.create_internal(StateLayout::groups_name(name), groups, layout.task_count);
+            self.create_internal(
+                StateLayout::groups_name(name),
+                groups,
+                layout.task_count,
+                Some(&StateLayout::change_log_name(name)),
+            );
         }
-        let state = StateImage { generation, layout: layout.clone(), is_empty, spec: spec.clone() };
+        let state =
+            StateImage { generation, layout: layout.clone(), is_empty, is_regrouping: false, spec: spec.clone() };
         self.states.insert(name.clone(), Arc::new(state));
         Ok(())
     }
 
-    /// Creates a topic without retention: the tasks remove what they no longer need.
-    fn create_internal(&mut self, name: TopicName, id: TopicId, partitions: u32) {
+    /// Creates a topic without retention: the tasks remove what they no longer need. Its partitions begin on the nodes of
+    /// those of `beside`, so that a task reads and writes on its own node.
+    fn create_internal(&mut self, name: TopicName, id: TopicId, partitions: u32, beside: Option<&TopicName>) {
         let config = BTreeMap::from([
             ("retention.ms".to_owned(), json!(-1)),
             ("segment.bytes".to_owned(), json!(limits::PROCESSOR_SEGMENT_BYTES)),
         ]);
         let mut topic = TopicImage { id, version: 1, config, partitions: Vec::new() };
-        topic.resize(partitions);
+        let rows = beside.and_then(|beside| self.topics.get(beside)).into_iter().flat_map(|topic| &topic.partitions);
+        let fitting = rows.take_while(|row| self.check_assignment(&topic, &row.replicas).is_ok());
+        let assignments: Vec<_> = fitting.map(|row| row.replicas.clone()).collect();
+        self.resize(&mut topic, partitions, &assignments);
         self.topics.insert(name, Arc::new(topic));
     }
 }

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Tick, Timestamp};
 
 /// The time of day is for what is stored or shown. Sessions and other leases count ticks, so that a change of the time of day
@@ -21,7 +23,7 @@ pub trait Clock: Send + Sync + 'static {
 ///
 /// New data is stored with the latest time, and ages count up to the earliest. So a wrong clock never makes data older than it
 /// is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeRange {
     /// The earliest possible time.
     pub earliest: Timestamp,

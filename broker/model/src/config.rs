@@ -97,7 +97,7 @@ pub struct TopicModule {
     pub config: String,
 }
 
-/// The values of all settings that are in use.
+/// The values of all settings that are in use, except the two of replication, whose defaults depend on the cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
     /// `cleanup.policy`.
@@ -122,8 +122,6 @@ pub struct TopicConfig {
     pub min_cleanable_dirty_ratio: f64,
     /// `min.compaction.lag.ms`: younger records are not compacted.
     pub min_compaction_lag_ms: i64,
-    /// `min.insync.replicas`: with fewer, `acks=all` is rejected.
-    pub min_insync_replicas: u32,
     /// `partitioner` and `partitioner.config`; none means murmur2.
     pub partitioner: Option<TopicModule>,
     /// `retention.bytes` of each partition; none means no limit.
@@ -174,7 +172,7 @@ fn module_config(value: &Value) -> bool {
 const JSON_MAX: i64 = limits::JSON_INTEGER_MAX.cast_signed();
 
 /// All settings, in order of name.
-static KEYS: [ConfigKey; 20] = [
+static KEYS: [ConfigKey; 21] = [
     ConfigKey {
         name: "cleanup.policy",
         rule: "one of \"delete\", \"compact\", \"compact,delete\", \"delete,compact\"",
@@ -255,7 +253,7 @@ static KEYS: [ConfigKey; 20] = [
     ConfigKey {
         name: "min.insync.replicas",
         rule: "an integer from 1 to 100",
-        effect: "with fewer in-sync replicas, acks=all is rejected",
+        effect: "with fewer in-sync replicas, acks=all is rejected; if not set, all but one, and at least 1",
         default: || json!(1),
         check: |v| integer_in(v, 1, 100),
     },
@@ -272,6 +270,13 @@ static KEYS: [ConfigKey; 20] = [
         effect: "the config of the partitioner, if it is a module",
         default: || json!({}),
         check: module_config,
+    },
+    ConfigKey {
+        name: "replication.factor",
+        rule: "an integer from 1 to the number of nodes",
+        effect: "how many nodes have a copy of each partition; if not set, 3, or all nodes of a smaller cluster",
+        default: || json!(1),
+        check: |v| integer_in(v, 1, limits::NODES_MAX as i64),
     },
     ConfigKey {
         name: "retention.bytes",
@@ -336,7 +341,7 @@ impl ConfigKey {
         KEYS.iter().any(|key| key.name == name) || KafkaSetting::named(name).is_some()
     }
 
-    /// The value in use if the setting is not set.
+    /// The value in use on a single node if the setting is not set.
     #[must_use]
     pub fn default_value(&self) -> Value {
         (self.default)()
@@ -427,7 +432,6 @@ impl TopicConfig {
             },
             min_cleanable_dirty_ratio: all["min.cleanable.dirty.ratio"].as_f64().expect("checked to be a number"),
             min_compaction_lag_ms: number(all, "min.compaction.lag.ms"),
-            min_insync_replicas: u32::try_from(number(all, "min.insync.replicas")).expect("checked to be small"),
             partitioner: topic_module(all, "partitioner", "partitioner.config"),
             retention_bytes: u64::try_from(number(all, "retention.bytes")).ok(),
             retention_ms: Some(number(all, "retention.ms")).filter(|ms| *ms >= 0),

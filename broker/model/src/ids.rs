@@ -56,6 +56,10 @@ number! {
     /// A node of the cluster; 1 on a single node.
     NodeId(u32)
 }
+number! {
+    /// Counts the registrations of a node: one at each start, and one after each pause that looked like its death.
+    Incarnation(u64)
+}
 
 impl Offset {
     /// The offset `count` records later.
@@ -97,6 +101,14 @@ uuid! {
 uuid! {
     /// The identity of the cluster, generated when its first node starts.
     ClusterId
+}
+uuid! {
+    /// The identity of a data directory, generated before it founds or joins a cluster.
+    DirectoryId
+}
+uuid! {
+    /// Drawn for each incarnation. Two copies of a data directory reach the same incarnation with different ids.
+    RegistrationId
 }
 
 #[cfg(test)]

@@ -3,8 +3,10 @@
 //! Not here: I/O, async code, wire types, and the behaviour of single components.
 
 mod backoff;
+pub mod base64_bytes;
 mod budget;
 mod clock;
+mod cluster_error;
 mod config;
 pub mod dead_letter;
 mod ids;
@@ -20,12 +22,13 @@ mod transaction;
 pub use backoff::Backoff;
 pub use budget::{ByteBudget, HeldBytes};
 pub use clock::{Clock, ManualClock, SystemClock, TimeRange};
+pub use cluster_error::{ClusterCause, ClusterError};
 pub use config::{
     CleanupPolicy, Compression, ConfigError, ConfigKey, Durability, TimestampType, TopicConfig, TopicModule,
 };
 pub use ids::{
-    ClusterId, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Tick, Timestamp,
-    TopicId,
+    ClusterId, DirectoryId, Incarnation, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId,
+    RegistrationId, Sequence, Tick, Timestamp, TopicId,
 };
 pub use json_test::JsonTest;
 pub use kafka_settings::KafkaSetting;

@@ -96,6 +96,12 @@ pub const IDEMPOTENCY_KEYS_MAX: usize = 10_000_000;
 pub const PRODUCER_MEMORY_BYTES_MAX: usize = 256 << 20;
 /// Longest `Idempotency-Key`, in bytes.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+/// How long a request waits for the leader of a partition, over all its tries. A silent node is replaced within this time.
+pub const LEADER_WAIT_MS: u64 = 20_000;
+/// Most bytes of batches in one call that forwards appends or returns a read; a single append or batch is always sent.
+pub const FORWARD_CALL_BYTES_MAX: usize = 4 << 20;
+/// Most bytes of all appends that wait on this node for leaders on other nodes; the next one is rejected with 503.
+pub const FORWARD_QUEUE_BYTES_MAX: usize = 256 << 20;
 /// Most waiting appends of one partition; the next one is rejected with 503.
 pub const PARTITION_QUEUE_APPENDS_MAX: usize = 4_096;
 /// Most bytes of waiting appends of one partition; a single append is always accepted.
@@ -141,6 +147,9 @@ pub const MARKER_ANSWER_MS_MAX: u64 = 30_000;
 pub const MARKERS_IN_FLIGHT_MAX: usize = 16_384;
 /// Time-out of a transaction of one request.
 pub const EXECUTE_TIMEOUT_MS: u64 = 60_000;
+/// In a cluster, how long such a transaction waits for an earlier one with its id before it aborts that one. The node of the
+/// earlier one may be dead.
+pub const EXECUTE_TAKEOVER_MS: u64 = 3_000;
 /// Most transactions of one request at once; more must wait.
 pub const EXECUTE_AT_ONCE_MAX: usize = 1_024;
 /// How long the response to a transaction of one request is stored for its `Idempotency-Key`: 24 hours.
@@ -378,6 +387,8 @@ pub const KAFKA_IDLE_MS_MAX: u64 = 10 * 60 * 1000;
 pub const KAFKA_WAIT_MS_MAX: u64 = 5 * 60 * 1000;
 /// Most topics of one CreateTopics request: the response has all settings of each.
 pub const KAFKA_NEW_TOPICS_MAX: usize = 10_000;
+/// Most topics that one Metadata request creates. The client asks again for the others.
+pub const KAFKA_AUTO_CREATED_TOPICS_MAX: usize = 100;
 /// Longest value of a topic setting that only Kafka has.
 pub const KAFKA_SETTING_BYTES_MAX: usize = 4 << 10;
 /// Most subscriptions of one WebSocket.
@@ -421,3 +432,24 @@ pub const REDRIVE_RESULTS_MAX: usize = 1_000;
 pub const REDRIVE_WAIT_MS_DEFAULT: u64 = 30_000;
 /// How often a record is sent back from the dead letters, if the request names no number.
 pub const REDRIVES_DEFAULT: u32 = 3;
+
+/// Largest request or response between nodes. Its memory grows with the bytes that arrive.
+pub const PEER_BODY_BYTES_MAX: usize = 1 << 30;
+/// Most connections from other nodes that do not count towards `--max-connections`.
+pub const PEER_CONNECTIONS_MAX: u32 = 4_096;
+
+/// Most nodes of a cluster.
+pub const NODES_MAX: usize = 100;
+/// The replicas of a partition without `replication.factor`, if there are as many nodes.
+pub const REPLICATION_FACTOR_DEFAULT: u32 = 3;
+/// How many registrations of a node the metadata remember. An older one counts as an old copy of its directory.
+pub const REGISTRATIONS_KEPT: usize = 16;
+/// Most partitions that the controller changes at once.
+pub const CONTROLLER_CHANGES_MAX: usize = 1_000;
+/// Most leaderships that return to their preferred replicas at once.
+pub const PREFERRED_ELECTIONS_MAX: usize = 100;
+
+/// Most bytes of batches in the response to a follower's fetch. The last batch may exceed it.
+pub const REPLICA_FETCH_BYTES_MAX: usize = 8 << 20;
+/// Most partitions of a node that are not in sync and store batches at the same time. The other log threads stay free for appends.
+pub const CATCH_UP_PARTITIONS_MAX: usize = 8;

@@ -4,12 +4,13 @@
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::{GroupName, ModuleName, ProcessorName, TopicName};
 
 /// The identity of a client.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Principal(Arc<str>);
 
 impl Principal {
@@ -45,7 +46,7 @@ impl fmt::Display for Principal {
 }
 
 /// An operation that needs a permission (Kafka's ACL operations).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Operation {
     /// Create a topic.
     Create,
@@ -77,7 +78,7 @@ pub enum Resource<'a> {
 }
 
 /// The principal lacks the permission for an operation.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[error("{principal} may not {operation:?} {resource}")]
 pub struct Denied {
     /// The principal.

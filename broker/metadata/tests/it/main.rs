@@ -1,6 +1,7 @@
 //! The metadata from outside.
 
 mod naive;
+mod nodes;
 mod serialized;
 mod sharing;
 mod states;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use levada_metadata::{Command, Image, Stage, StateLayout, decode_result, encode_result};
-use levada_model::{ClusterId, ProducerId, limits};
+use levada_model::{ClusterId, limits};
 use proptest::collection::vec;
 use proptest::prelude::proptest;
 use serde_json::Value;
@@ -60,7 +60,7 @@ impl Naive {
     /// Whether the command is taken.
     fn apply(&mut self, command: &Command) -> bool {
         match command {
-            Command::CreateTopic { name, id, partitions, config } => {
+            Command::CreateTopic { name, id, partitions, config, .. } => {
                 let fits = (1..=limits::PARTITIONS_MAX).contains(partitions);
                 if self.topics.contains_key(name.as_str()) || !fits || !self.has_modules_of(config) {
                     return false;
@@ -75,7 +75,7 @@ impl Naive {
                 self.topics.insert(name.to_string(), topic);
                 true
             }
-            Command::AlterTopic { name, if_version, partitions, config } => {
+            Command::AlterTopic { name, if_version, partitions, config, .. } => {
                 let Some(topic) = self.topics.get_mut(name.as_str()) else { return false };
                 let count = partitions.unwrap_or(topic.active);
                 if if_version.is_some_and(|version| version != topic.version) || count == 0 {
@@ -109,12 +109,14 @@ impl Naive {
             Command::DropPartitions { name, id, ends } => {
                 let topic = self.topics.get_mut(name.as_str()).filter(|topic| topic.id == id.0.as_u128());
                 let Some(topic) = topic else { return false };
-                let mut places: Vec<_> = ends.iter().map(|(partition, _)| partition.0).collect();
+                let current =
+                    ends.iter().filter(|(place, epoch, _)| epoch.0 == *topic.returns.get(&place.0).unwrap_or(&0));
+                let mut places: Vec<_> = current.map(|(partition, ..)| partition.0).collect();
                 places.dedup();
                 if places.len() < ends.len() || !places.iter().all(|place| topic.retiring.contains(place)) {
                     return false;
                 }
-                for (partition, end) in ends {
+                for (partition, _, end) in ends {
                     topic.retiring.remove(&partition.0);
                     topic.ends.insert(partition.0, end.0);
                 }
@@ -201,6 +203,7 @@ impl Naive {
                 state.layout = layout.clone();
                 true
             }
+            other => unreachable!("{other:?} is not drawn"),
         }
     }
 
@@ -303,15 +306,7 @@ fn has_modules_of(modules: &BTreeMap<String, (u32, Vec<u8>)>, config: &BTreeMap<
 
 /// The metadata of a new cluster.
 pub(crate) fn nothing() -> Image {
-    Image {
-        cluster_id: ClusterId(Uuid::nil()),
-        next_producer_id: ProducerId(0),
-        topics: BTreeMap::new(),
-        deletions: BTreeMap::new(),
-        modules: BTreeMap::new(),
-        processors: BTreeMap::new(),
-        states: BTreeMap::new(),
-    }
+    Image::new(ClusterId(Uuid::nil()))
 }
 
 proptest! {

@@ -9,8 +9,8 @@ use levada_metadata::{
     SerializedError, SourceSpec, StartPosition, Then, decode_result, encode_result,
 };
 use levada_model::{
-    JsonTest, ModuleDigest, ModuleName, ModuleRef, ModuleWorld, Offset, PartitionIndex, Principal, ProcessorName,
-    ProducerId, Timestamp, TopicId, TopicName,
+    JsonTest, LeaderEpoch, ModuleDigest, ModuleName, ModuleRef, ModuleWorld, Offset, PartitionIndex, Principal,
+    ProcessorName, ProducerId, Timestamp, TopicId, TopicName,
 };
 use serde_json::json;
 use uuid::Uuid;
@@ -58,12 +58,19 @@ fn commands() -> Vec<(Command, &'static str)> {
         worlds: vec![ModuleWorld::Transform],
         config_schema: Some(json!({"type": "object"})),
         created_at: Timestamp(5),
+        chunks: Vec::new(),
     };
     let config = BTreeMap::from([("retention.ms".to_owned(), json!(-1))]);
     let change = BTreeMap::from([("retention.ms".to_owned(), None), ("segment.bytes".to_owned(), Some(json!(1024)))]);
-    let create = Command::CreateTopic { name: topic("orders"), id, partitions: 3, config };
-    let alter = Command::AlterTopic { name: topic("orders"), if_version: Some(2), partitions: None, config: change };
-    let ends = vec![(PartitionIndex(2), Offset(7))];
+    let create = Command::CreateTopic { name: topic("orders"), id, partitions: 3, config, assignments: Vec::new() };
+    let alter = Command::AlterTopic {
+        name: topic("orders"),
+        if_version: Some(2),
+        partitions: None,
+        config: change,
+        assignments: Vec::new(),
+    };
+    let ends = vec![(PartitionIndex(2), LeaderEpoch(4), Offset(7))];
     vec![
         (
             create,
@@ -75,7 +82,7 @@ fn commands() -> Vec<(Command, &'static str)> {
         ),
         (
             Command::DropPartitions { name: topic("orders"), id, ends },
-            r#"{"drop_partitions":{"name":"orders","id":"00000000-0000-0000-0000-000000000001","ends":[[2,7]]}}"#,
+            r#"{"drop_partitions":{"name":"orders","id":"00000000-0000-0000-0000-000000000001","ends":[[2,4,7]]}}"#,
         ),
         (Command::DeleteTopic { name: topic("orders") }, r#"{"delete_topic":{"name":"orders"}}"#),
         (Command::ForgetDeletion { id }, r#"{"forget_deletion":{"id":"00000000-0000-0000-0000-000000000001"}}"#),
@@ -101,8 +108,7 @@ fn commands() -> Vec<(Command, &'static str)> {
 #[test]
 fn the_bytes_of_each_command_stay_as_they_are() {
     for (command, bytes) in commands() {
-        let [earlier, bytes] = [1, 2].map(|format| format!(r#"{{"format":{format},"command":{bytes}}}"#));
-        assert_eq!(Command::from_bytes(earlier.as_bytes()).as_ref(), Ok(&command));
+        let bytes = format!(r#"{{"format":3,"command":{bytes}}}"#);
         assert_eq!(String::from_utf8(command.to_bytes()).expect("JSON"), bytes);
         assert_eq!(Command::from_bytes(bytes.as_bytes()), Ok(command));
     }
@@ -118,7 +124,29 @@ fn the_bytes_of_commands_about_state_stay_as_they_are() {
         ("regroup_processor", format!(r#""layout":{layout}"#)),
         ("delete_processor", r#""keep_state":true"#.to_owned()),
     ] {
-        let bytes = format!(r#"{{"format":2,"command":{{"{command}":{{"name":"p",{fields}}}}}}}"#);
+        let bytes = format!(r#"{{"format":3,"command":{{"{command}":{{"name":"p",{fields}}}}}}}"#);
+        let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
+        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+    }
+}
+
+#[test]
+fn the_bytes_of_commands_about_nodes_and_replicas_stay_as_they_are() {
+    for command in [
+        r#"{"add_node":{"directory":ID,DETAILS}}"#,
+        r#"{"register_node":{"node":2,"incarnation":3,"id":ID,DETAILS,"kept":true}}"#,
+        r#"{"end_node":{"node":2,"incarnation":3}}"#,
+        r#"{"drain_node":{"node":2,"draining":true}}"#,
+        r#"{"remove_node":{"node":2}}"#,
+        r#"{"change_replicas":[{ROW:{"elect":2}},{ROW:{"elect_unclean":2}},{ROW:{"reassign":[2,1]}},{ROW:"complete"}]}"#,
+        r#"{"alter_isr":[{ROW:{"epoch":4,"members":[[2,3]]}}]}"#,
+        r#"{"resign":[{ROW:2}]}"#,
+        r#"{"create_topic":{"name":"a","id":ID,"partitions":1,"config":{},"assignments":[[2,1]]}}"#,
+    ] {
+        let bytes = format!(r#"{{"format":3,"command":{command}}}"#)
+            .replace("ROW", r#""topic":ID,"partition":0,"version":7,"change""#)
+            .replace("DETAILS", r#""details":{"address":"a:1","kafka_address":"a:2","rack":null,"feature_level":1}"#)
+            .replace("ID", r#""00000000-0000-0000-0000-000000000001""#);
         let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
         assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
     }
@@ -143,8 +171,7 @@ fn the_bytes_of_results_stay_as_they_are() {
         (Err(Refusal::TooManyModules), r#"{"refused":"too_many_modules"}"#),
     ];
     for (result, bytes) in results {
-        let [earlier, bytes] = [1, 2].map(|format| format!(r#"{{"format":{format},"result":{bytes}}}"#));
-        assert_eq!(decode_result(earlier.as_bytes()).as_ref(), Ok(&result));
+        let bytes = format!(r#"{{"format":3,"result":{bytes}}}"#);
         assert_eq!(String::from_utf8(encode_result(&result)).expect("JSON"), bytes);
         assert_eq!(decode_result(bytes.as_bytes()), Ok(result));
     }
@@ -152,12 +179,12 @@ fn the_bytes_of_results_stay_as_they_are() {
 
 #[test]
 fn an_unknown_form_is_an_error() {
-    let newer = Command::from_bytes(br#"{"format":3,"anything":[]}"#);
-    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 3 }));
+    let newer = Command::from_bytes(br#"{"format":4,"anything":[]}"#);
+    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 4 }));
     for unknown in [
-        r#"{"format":1,"command":{"rename_topic":{"name":"a"}}}"#,
-        r#"{"format":1,"command":{"delete_topic":{"name":"a","force":true}}}"#,
-        r#"{"format":1,"command":{"delete_topic":{"name":"a"}},"then":{}}"#,
+        r#"{"format":3,"command":{"rename_topic":{"name":"a"}}}"#,
+        r#"{"format":3,"command":{"delete_topic":{"name":"a","force":true}}}"#,
+        r#"{"format":3,"command":{"delete_topic":{"name":"a"}},"then":{}}"#,
         r#"{"format":0,"command":{"delete_topic":{"name":"a"}}}"#,
         r#"{"command":{"delete_topic":{"name":"a"}}}"#,
         "",

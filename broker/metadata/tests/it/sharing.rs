@@ -13,10 +13,21 @@ use crate::naive::nothing;
 fn a_change_of_one_partition_shares_all_others() {
     let (name, id) = (TopicName::new("a").expect("a name"), TopicId(Uuid::from_u128(1)));
     let mut image = nothing();
-    let create = Command::CreateTopic { name: name.clone(), id, partitions: 10, config: BTreeMap::new() };
+    let create = Command::CreateTopic {
+        name: name.clone(),
+        id,
+        partitions: 10,
+        config: BTreeMap::new(),
+        assignments: Vec::new(),
+    };
     image.apply(&create).expect("created");
-    let retire =
-        Command::AlterTopic { name: name.clone(), if_version: None, partitions: Some(9), config: BTreeMap::new() };
+    let retire = Command::AlterTopic {
+        name: name.clone(),
+        if_version: None,
+        partitions: Some(9),
+        config: BTreeMap::new(),
+        assignments: Vec::new(),
+    };
     image.apply(&retire).expect("changed");
     let before = image.clone();
     let ends = vec![(PartitionIndex(9), Offset(5))];

@@ -71,7 +71,13 @@ fn a_conflict_names_the_field_on_which_the_state_depends() {
         cases.push((SHAPE, json!({ kind: { field: 1 } }), json!({ kind: { field: 2 } }), Some(conflict)));
     }
     for (pointer, old, new, conflict) in cases {
-        let state = StateImage { generation: 1, layout: layout(1), is_empty: false, spec: spec(pointer, old) };
+        let state = StateImage {
+            generation: 1,
+            layout: layout(1),
+            is_empty: false,
+            is_regrouping: false,
+            spec: spec(pointer, old),
+        };
         assert_eq!(state.conflict(&spec(pointer, new.clone())).as_deref(), conflict, "{pointer} = {new}");
     }
 }
@@ -92,4 +98,18 @@ fn any_document_may_follow_a_reset_until_the_processor_runs_again() {
     assert_eq!(put(&mut image, 20), Ok(3));
     image.apply(&Command::DeleteProcessor { name: name(), keep_state: false }).expect("it exists");
     assert_eq!((image.states.len(), image.topics.len(), image.deletions.len()), (0, 0, 3));
+}
+
+#[test]
+fn a_regrouping_begins_only_in_its_own_generation_and_only_once() {
+    let mut image = nothing();
+    assert_eq!(put(&mut image, 10), Ok(1));
+    let [old, begin] = [9, 10].map(|id| Command::BeginRegroup { name: name(), change_log: layout(id).change_log });
+    assert_eq!(image.apply(&old), Err(Refusal::StateChanged(name())));
+    image.apply(&begin).expect("it is this generation");
+    assert!(image.states[&name()].is_regrouping);
+    let layout = StateLayout { groups: Some(TopicId(Uuid::from_u128(11))), ..layout(10) };
+    image.apply(&Command::RegroupProcessor { name: name(), layout }).expect("it is this generation");
+    assert_eq!(image.apply(&begin), Err(Refusal::StateChanged(name())));
+    assert!(!image.states[&name()].is_regrouping);
 }

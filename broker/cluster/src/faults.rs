@@ -1,0 +1,68 @@
+//! Mistakes that a test plants, to show that its checks find them. Without the feature `sim` none can be planted, and the
+//! compiler removes them.
+
+/// A rule that is broken on purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlantedFault {
+    /// A follower reports records that it has not synced.
+    AckBeforeSync,
+    /// The leader counts its own records before it has synced them.
+    UnsyncedLeaderEnd,
+    /// A follower that has diverged cuts to its own high watermark.
+    CutToHighWatermark,
+    /// The high watermark does not wait for the members of a pending proposal.
+    PendingMemberIgnored,
+    /// The high watermark moves with too few in-sync replicas.
+    MinimumIgnored,
+    /// The members of a pending proposal count for the minimum.
+    PendingMemberInMinimum,
+    /// A follower is added that lacks records which the leader had at its election.
+    AddedBelowElectionEnd,
+    /// A leader's proposal is applied to another version of the row.
+    OldAlterIsr,
+    /// A change of the controller is applied to another version of the row.
+    OldChangeReplicas,
+    /// A leader forgets a proposal that got no result, instead of repeating it.
+    ProposalForgotten,
+    /// A leader keeps the progress of a follower's former incarnation.
+    FormerIncarnation,
+    /// Replicas stay eligible when the minimum falls.
+    EligibleAfterLowerMinimum,
+    /// Replicas stay eligible after an unclean election.
+    EligibleAfterUnclean,
+    /// The removal of a replica begins no new epoch.
+    RemovalKeepsEpoch,
+    /// A resignation begins no new epoch.
+    ResignationKeepsEpoch,
+    /// A follower accepts the response to an earlier fetch.
+    LateResponse,
+    /// A new leader does not sync its log.
+    NewLeaderUnsynced,
+    /// A follower continues although it has missed a tombstone that compaction removed.
+    DroppedIgnored,
+    /// A new leader is settled at once, so coordinators load before all that is committed can be read.
+    SettledEarly,
+}
+
+#[cfg(feature = "sim")]
+thread_local! {
+    static PLANTED: std::cell::Cell<Option<PlantedFault>> = const { std::cell::Cell::new(None) };
+}
+
+impl PlantedFault {
+    /// Plants a fault, or none, for all code that runs on this thread.
+    #[cfg(feature = "sim")]
+    pub fn plant(fault: Option<Self>) {
+        PLANTED.set(fault);
+    }
+
+    /// Whether this fault is planted on this thread.
+    #[inline]
+    #[must_use]
+    pub fn is_planted(self) -> bool {
+        #[cfg(feature = "sim")]
+        return PLANTED.get() == Some(self);
+        #[cfg(not(feature = "sim"))]
+        false
+    }
+}

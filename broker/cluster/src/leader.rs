@@ -1,0 +1,272 @@
+//! The leader of one partition in one epoch: it answers fetches, moves the high watermark, and proposes the in-sync set.
+//!
+//! Not here: the log. The caller says what the log has, and sends the batches.
+
+use std::cmp::Ordering;
+
+use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, Tick};
+use serde::{Deserialize, Serialize};
+
+use crate::faults::PlantedFault;
+use crate::row::RowView;
+use crate::timing::ClusterTiming;
+use crate::transitions::IsrProposal;
+
+/// The state of a leader. Without followers it allocates nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Leader {
+    node: NodeId,
+    /// None if it has ended.
+    incarnation: Option<Incarnation>,
+    epoch: LeaderEpoch,
+    version: u64,
+    minimum: usize,
+    /// The end of the log at the election. An earlier leader may have committed all of it.
+    election_end: Offset,
+    high_watermark: Offset,
+    followers: Vec<Progress>,
+    /// It can be applied at any time until the row has a higher version. So no response and no time-out ends it.
+    pending: Option<IsrProposal>,
+}
+
+/// A follower's request for one partition. It also acknowledges all records below `from`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Fetch {
+    /// The follower.
+    pub node: NodeId,
+    /// Its incarnation.
+    pub incarnation: Incarnation,
+    /// Rises with each request of this incarnation.
+    pub serial: u64,
+    /// The leader's epoch in the follower's image.
+    pub epoch: LeaderEpoch,
+    /// The end of the follower's log, all of which is as safe as the topic promises.
+    pub from: Offset,
+    /// The epoch of its last batch; none if its log is empty.
+    pub last_epoch: Option<LeaderEpoch>,
+}
+
+/// What the leader's log has at a fetch.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaderLog {
+    /// The log start.
+    pub start: Offset,
+    /// The end of what is written, synced or not.
+    pub end: Offset,
+    /// The highest offset of a tombstone or marker that compaction has removed.
+    pub dropped: Option<Offset>,
+    /// The newest epoch that is not newer than the fetch's `last_epoch`, and where it ends.
+    pub epoch_end: Option<(LeaderEpoch, Offset)>,
+}
+
+/// How the leader answers a fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum FetchVerdict {
+    /// With the batches from `from` to the log's end. The progress is noted, so the high watermark may move.
+    Batches,
+    /// The follower must cut its log.
+    Diverged(Divergence),
+    /// The follower must drop its log and begin at the leader's log start.
+    Restart,
+    /// The fetch has an old epoch, incarnation or serial.
+    Stale,
+    /// The follower's image is newer than the leader's.
+    Ahead,
+    /// The node is no replica in the leader's image.
+    NotReplica,
+}
+
+/// Up to where a follower's log can equal the leader's (KIP-101, KIP-279, KIP-320).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Divergence {
+    /// The leader's newest epoch that is not newer than the follower's last one.
+    pub epoch: Option<LeaderEpoch>,
+    /// Where that epoch ends; without one, the leader's log start.
+    pub end: Offset,
+}
+
+/// What the leader knows of one incarnation of a follower.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Progress {
+    node: NodeId,
+    incarnation: Incarnation,
+    is_live: bool,
+    is_draining: bool,
+    is_in_sync: bool,
+    serial: u64,
+    from: Option<Offset>,
+    fetched_at: Tick,
+    /// The follower has all that the log had at this time.
+    complete_at: Tick,
+    /// A time, and the log's end at that time. Under steady load no follower reaches the present end.
+    goal: (Tick, Offset),
+}
+
+impl Leader {
+    /// Begins to lead in the row's epoch. The caller syncs the log: else nothing makes its tail safe until the next append.
+    #[must_use]
+    pub fn new(node: NodeId, view: RowView<'_>, log_end: Offset, high_watermark: Offset, now: Tick) -> Self {
+        let mut leader = Self {
+            node,
+            incarnation: None,
+            epoch: view.row.leader_epoch,
+            version: view.row.version,
+            minimum: 1,
+            election_end: log_end,
+            high_watermark,
+            followers: Vec::new(),
+            pending: None,
+        };
+        leader.update(view, now);
+        leader
+    }
+
+    /// Follows a newer image with the same epoch: another row, minimum or node. The high watermark may move after it.
+    pub fn update(&mut self, view: RowView<'_>, now: Tick) {
+        let RowView { row, rules, nodes } = view;
+        debug_assert!(row.leader_epoch == self.epoch && row.version >= self.version);
+        if row.version > self.version {
+            self.pending = None;
+        }
+        self.version = row.version;
+        self.minimum = row.minimum(rules);
+        self.incarnation = nodes.live_incarnation(self.node);
+        let others = row.replicas.iter().copied().filter(|node| *node != self.node);
+        let followers = others.map(|node| {
+            let incarnation = nodes.get(node).map(|node| node.incarnation).unwrap_or_default();
+            let (is_live, is_in_sync) = (nodes.is_live(node), row.isr.contains(&node));
+            let known = (self.follower(node).copied())
+                .filter(|known| {
+                    (is_live && known.incarnation == incarnation) || PlantedFault::FormerIncarnation.is_planted()
+                })
+                .unwrap_or(Progress { node, fetched_at: now, ..Progress::default() });
+            let complete_at = if known.is_in_sync { known.complete_at } else { now };
+            Progress { incarnation, is_live, is_draining: nodes.is_draining(node), is_in_sync, complete_at, ..known }
+        });
+        self.followers = followers.collect();
+    }
+
+    /// Decides the response to a fetch. It may be called again for the same fetch.
+    pub fn on_fetch(&mut self, fetch: &Fetch, log: &LeaderLog, now: Tick) -> FetchVerdict {
+        let follower = self.followers.iter_mut().find(|follower| follower.node == fetch.node);
+        let Some(follower) = follower else { return FetchVerdict::NotReplica };
+        match fetch.epoch.cmp(&self.epoch).then(fetch.incarnation.cmp(&follower.incarnation)) {
+            Ordering::Greater => return FetchVerdict::Ahead,
+            Ordering::Equal if follower.is_live && fetch.serial >= follower.serial => follower.serial = fetch.serial,
+            Ordering::Equal | Ordering::Less => return FetchVerdict::Stale,
+        }
+        let (epoch, end) = log.epoch_end.map_or((None, log.start), |(epoch, end)| (Some(epoch), end));
+        let differs = fetch.last_epoch.is_some() && (epoch < fetch.last_epoch || end < fetch.from);
+        if differs && fetch.from > log.start {
+            return FetchVerdict::Diverged(Divergence { epoch, end });
+        }
+        // Other batches below the log start have left other states of producers.
+        let cannot_continue = !(log.start..=log.end).contains(&fetch.from) || (differs && epoch.is_some());
+        // Once `from` is noted, compaction keeps what the follower still needs.
+        let has_missed = follower.from.is_none() && fetch.from > log.start && Some(fetch.from) <= log.dropped;
+        if cannot_continue || (has_missed && !PlantedFault::DroppedIgnored.is_planted()) {
+            follower.from = None;
+            return FetchVerdict::Restart;
+        }
+        follower.note(fetch.from, log.end, now);
+        FetchVerdict::Batches
+    }
+
+    /// Moves the high watermark as far as the replicas allow, and returns it. The own log is safe up to `safe_end`.
+    pub fn advance(&mut self, safe_end: Offset) -> Offset {
+        let counted = self.followers.iter().filter(|follower| {
+            follower.is_in_sync || (self.is_proposed(follower.node) && !PlantedFault::PendingMemberIgnored.is_planted())
+        });
+        let has_minimum = self.has_minimum()
+            || PlantedFault::MinimumIgnored.is_planted()
+            || (PlantedFault::PendingMemberInMinimum.is_planted() && counted.clone().count() + 1 >= self.minimum);
+        if has_minimum {
+            let least = counted.map(|follower| follower.from.unwrap_or_default()).fold(safe_end, Offset::min);
+            self.high_watermark = self.high_watermark.max(least);
+        }
+        self.high_watermark
+    }
+
+    /// The proposal to send, with the version of the row: the pending one again, or a new one if the set should change.
+    pub fn propose(&mut self, now: Tick, timing: &ClusterTiming) -> Option<(u64, IsrProposal)> {
+        if PlantedFault::ProposalForgotten.is_planted() && self.pending.take().is_some() {
+            return None;
+        }
+        if self.pending.is_none() && self.wants_change(now, timing) {
+            let followers = self.followers.iter().filter(|follower| self.belongs_in_sync(follower, now, timing));
+            let mut members = vec![(self.node, self.incarnation?)];
+            members.extend(followers.map(|follower| (follower.node, follower.incarnation)));
+            self.pending = Some(IsrProposal { epoch: self.epoch, members });
+        }
+        Some((self.version, self.pending.clone()?))
+    }
+
+    /// Whether a follower should join or leave the in-sync set.
+    #[must_use]
+    pub fn wants_change(&self, now: Tick, timing: &ClusterTiming) -> bool {
+        self.followers.iter().any(|follower| follower.is_in_sync != self.belongs_in_sync(follower, now, timing))
+    }
+
+    /// Whether the leader may say that nothing is committed above its high watermark.
+    #[must_use]
+    pub fn is_settled(&self, now: Tick, timing: &ClusterTiming) -> bool {
+        let in_sync = self.followers.iter().filter(|follower| follower.is_in_sync);
+        let last_contact = in_sync.map(|follower| follower.fetched_at).max();
+        (self.high_watermark >= self.election_end || PlantedFault::SettledEarly.is_planted())
+            && last_contact.is_none_or(|at| now.0 < at.0 + timing.contact_ms)
+    }
+
+    /// Whether enough replicas are in sync for `acks=all`.
+    #[must_use]
+    pub fn has_minimum(&self) -> bool {
+        self.in_sync_count() >= self.minimum
+    }
+
+    /// The size of the in-sync set, the leader included.
+    #[must_use]
+    pub fn in_sync_count(&self) -> usize {
+        1 + self.followers.iter().filter(|follower| follower.is_in_sync).count()
+    }
+
+    /// Compaction must keep the tombstones and markers at or above this offset.
+    #[must_use]
+    pub fn compaction_bound(&self) -> Option<Offset> {
+        self.followers.iter().filter_map(|follower| follower.from).min()
+    }
+
+    /// The epoch in which it leads.
+    #[must_use]
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.epoch
+    }
+
+    fn belongs_in_sync(&self, follower: &Progress, now: Tick, timing: &ClusterTiming) -> bool {
+        // A silent follower leaves even if it lacks nothing: else the leader of an idle partition would never settle again.
+        if follower.is_in_sync {
+            return now.0 < follower.complete_at.0 + timing.replica_lag_ms;
+        }
+        !follower.is_draining
+            && now.0 < follower.fetched_at.0 + timing.contact_ms.min(timing.replica_lag_ms)
+            && follower.from >= Some(self.high_watermark)
+            && (follower.from >= Some(self.election_end) || PlantedFault::AddedBelowElectionEnd.is_planted())
+    }
+
+    fn is_proposed(&self, node: NodeId) -> bool {
+        self.pending.as_ref().is_some_and(|pending| pending.members.iter().any(|(member, _)| *member == node))
+    }
+
+    fn follower(&self, node: NodeId) -> Option<&Progress> {
+        self.followers.iter().find(|follower| follower.node == node)
+    }
+}
+
+impl Progress {
+    fn note(&mut self, from: Offset, log_end: Offset, now: Tick) {
+        self.from = Some(from);
+        self.fetched_at = now;
+        if from >= self.goal.1 {
+            self.complete_at = self.complete_at.max(if from >= log_end { now } else { self.goal.0 });
+            self.goal = (now, log_end);
+        }
+    }
+}

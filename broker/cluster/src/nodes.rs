@@ -1,0 +1,116 @@
+//! The nodes of a cluster as the metadata know them. Not here: the commands that change them.
+
+use std::collections::BTreeMap;
+
+use levada_model::{DirectoryId, Incarnation, NodeId, RegistrationId};
+use serde::{Deserialize, Serialize};
+
+/// The node that founds a cluster. It has all partitions of a data directory from before there were clusters.
+pub const FIRST_NODE: NodeId = NodeId(1);
+
+/// Says which commands and peer calls this version knows. A version that adds one raises it.
+pub const FEATURE_LEVEL: u32 = 1;
+
+/// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Nodes(pub BTreeMap<NodeId, NodeImage>);
+
+/// A node in the metadata.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NodeImage {
+    /// The identity of its data directory.
+    pub directory: DirectoryId,
+    /// Its newest registration; 0 before the first.
+    pub incarnation: Incarnation,
+    /// Its last registrations, oldest first. They distinguish a late request from an old copy of the directory.
+    pub registrations: Vec<(Incarnation, RegistrationId)>,
+    /// False when the incarnation has ended.
+    pub is_live: bool,
+    /// What an operator has decided.
+    pub membership: Membership,
+    /// What it has reported about itself.
+    pub details: NodeDetails,
+}
+
+/// What a node reports about itself when it registers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NodeDetails {
+    /// `HOST:PORT` for peers and HTTP clients.
+    pub address: String,
+    /// `HOST:PORT` for Kafka clients.
+    pub kafka_address: Option<String>,
+    /// Nodes of one rack can fail together.
+    pub rack: Option<String>,
+    /// The [`FEATURE_LEVEL`] of its version.
+    pub feature_level: u32,
+}
+
+/// Whether a node is meant to stay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Membership {
+    /// It gets replicas and leaderships.
+    Active,
+    /// Its leaderships, replicas and vote move to other nodes.
+    Draining,
+    /// It can never register again.
+    Removed,
+}
+
+impl Nodes {
+    /// A node, also a removed one.
+    #[must_use]
+    pub fn get(&self, node: NodeId) -> Option<&NodeImage> {
+        self.0.get(&node)
+    }
+
+    /// The nodes that are not removed, in order of id.
+    pub fn members(&self) -> impl Iterator<Item = (NodeId, &NodeImage)> {
+        self.0.iter().filter(|(_, node)| node.membership != Membership::Removed).map(|(id, node)| (*id, node))
+    }
+
+    /// Whether the node exists and is not removed.
+    #[must_use]
+    pub fn is_member(&self, node: NodeId) -> bool {
+        self.get(node).is_some_and(|node| node.membership != Membership::Removed)
+    }
+
+    /// Whether the node's newest incarnation has not ended.
+    #[must_use]
+    pub fn is_live(&self, node: NodeId) -> bool {
+        self.live_incarnation(node).is_some()
+    }
+
+    /// The node's newest incarnation, if it has not ended.
+    #[must_use]
+    pub fn live_incarnation(&self, node: NodeId) -> Option<Incarnation> {
+        self.get(node).filter(|node| node.is_live).map(|node| node.incarnation)
+    }
+
+    /// Whether the node is draining.
+    #[must_use]
+    pub fn is_draining(&self, node: NodeId) -> bool {
+        self.get(node).is_some_and(|node| node.membership == Membership::Draining)
+    }
+
+    /// Whether the node is live and not draining.
+    #[must_use]
+    pub fn accepts_work(&self, node: NodeId) -> bool {
+        self.get(node).is_some_and(|node| node.is_live && node.membership == Membership::Active)
+    }
+
+    /// The rack of a node.
+    #[must_use]
+    pub fn rack(&self, node: NodeId) -> Option<&str> {
+        self.get(node)?.details.rack.as_deref()
+    }
+
+    /// The lowest feature level of all members. No command or peer call of a higher level may be used.
+    #[must_use]
+    pub fn feature_level(&self) -> u32 {
+        self.members().map(|(_, node)| node.details.feature_level).min().unwrap_or_default()
+    }
+}

@@ -1,0 +1,103 @@
+//! Which nodes get a replica: different racks first, then the nodes with the least load.
+
+use std::collections::BTreeMap;
+
+use levada_model::NodeId;
+
+use crate::nodes::Nodes;
+use crate::row::{PartitionImage, Stage};
+
+/// The load of all nodes. It counts each replica that it places.
+#[derive(Debug)]
+pub struct Placement<'a> {
+    nodes: &'a Nodes,
+    loads: BTreeMap<NodeId, Load>,
+    /// How often a node was placed second after a leader. So the leaderships of a dead node go to many others.
+    successions: BTreeMap<(NodeId, NodeId), usize>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Load {
+    replicas: usize,
+    leaders: usize,
+    /// Leaders that this placement has chosen. They count first, so that each topic is spread even if the cluster is uneven.
+    new_leaders: usize,
+}
+
+impl<'a> Placement<'a> {
+    /// Counts the load of these rows, as it is after their reassignments.
+    pub fn new<'r>(nodes: &'a Nodes, rows: impl Iterator<Item = &'r PartitionImage>) -> Self {
+        let mut loads: BTreeMap<_, _> = nodes.members().map(|(node, _)| (node, Load::default())).collect();
+        if loads.len() > 1 {
+            for row in rows.filter(|row| row.stage != Stage::Dropped) {
+                for (place, node) in row.replicas.iter().filter(|node| !row.removing.contains(node)).enumerate() {
+                    if let Some(load) = loads.get_mut(node) {
+                        load.replicas += 1;
+                        load.leaders += usize::from(place == 0);
+                    }
+                }
+            }
+        }
+        Self { nodes, loads, successions: BTreeMap::new() }
+    }
+
+    /// The replicas of a new partition, leader first; fewer than `factor` if there are fewer nodes. Draining and dead nodes
+    /// are the last choice.
+    pub fn place(&mut self, factor: usize) -> Vec<NodeId> {
+        let nodes = self.nodes;
+        let leader = (self.loads.iter_mut())
+            .min_by_key(|(node, load)| (unfitness(nodes, **node), load.new_leaders, load.leaders, load.replicas));
+        let Some((&leader, load)) = leader else { return Vec::new() };
+        *load = Load { replicas: load.replicas + 1, leaders: load.leaders + 1, new_leaders: load.new_leaders + 1 };
+        let mut replicas = vec![leader];
+        while replicas.len() < factor
+            && let Some(node) = self.best_beside(&replicas)
+        {
+            self.loads.entry(node).or_default().replicas += 1;
+            replicas.push(node);
+        }
+        replicas[1..].sort_by_key(|node| self.successions.get(&(leader, *node)));
+        if let Some(second) = replicas.get(1) {
+            *self.successions.entry((leader, *second)).or_default() += 1;
+        }
+        replicas
+    }
+
+    /// One more replica beside these, on a node that accepts work.
+    pub fn add(&mut self, replicas: &[NodeId]) -> Option<NodeId> {
+        let node = self.best_beside(replicas).filter(|node| self.nodes.accepts_work(*node))?;
+        self.loads.entry(node).or_default().replicas += 1;
+        Some(node)
+    }
+
+    /// Moves the replica that is the preferred leader of the fewest partitions to the front. `former` was there before.
+    pub fn choose_leader(&mut self, former: NodeId, replicas: &mut [NodeId]) {
+        if let Some(load) = self.loads.get_mut(&former) {
+            load.leaders = load.leaders.saturating_sub(1);
+        }
+        let best = (replicas.iter().copied().enumerate())
+            .min_by_key(|(_, node)| (unfitness(self.nodes, *node), self.loads.get(node).map(|load| load.leaders)));
+        if let Some((place, node)) = best {
+            replicas[..=place].rotate_right(1);
+            self.loads.entry(node).or_default().leaders += 1;
+        }
+    }
+
+    /// How many of these replicas are in the rack of a node. A node without a rack shares none.
+    pub(crate) fn rack_mates(&self, node: NodeId, replicas: &[NodeId]) -> usize {
+        let rack = self.nodes.rack(node);
+        replicas.iter().filter(|other| rack.is_some() && **other != node && self.nodes.rack(**other) == rack).count()
+    }
+
+    fn best_beside(&self, replicas: &[NodeId]) -> Option<NodeId> {
+        let free = self.loads.iter().filter(|(node, _)| !replicas.contains(node));
+        free.min_by_key(|(node, load)| {
+            (unfitness(self.nodes, **node), self.rack_mates(**node, replicas), load.replicas)
+        })
+        .map(|(node, _)| *node)
+    }
+}
+
+fn unfitness(nodes: &Nodes, node: NodeId) -> (bool, bool) {
+    (!nodes.is_live(node), nodes.is_draining(node))
+}

@@ -1,0 +1,261 @@
+//! How the row of a partition changes. Each method of [`RowView`] here returns the next row, or none if the row stays.
+//!
+//! Every change ends in `finish`, which also elects a leader if there is none. So a failover is a single command.
+
+use levada_model::{Incarnation, LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use serde::{Deserialize, Serialize};
+
+use crate::faults::PlantedFault;
+use crate::row::{PartitionImage, RowView};
+
+/// The image of a recovered node can be old. Its epochs rise by this much, to pass all that it has missed.
+const RECOVERY_EPOCHS: i32 = 1_000;
+
+/// One entry of a command that changes many rows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RowChange<T> {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The version of the row from which the change was computed. With another version the entry is skipped.
+    pub version: u64,
+    /// The change.
+    pub change: T,
+}
+
+/// The in-sync set that a leader proposes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct IsrProposal {
+    /// The leader's epoch.
+    pub epoch: LeaderEpoch,
+    /// The new set, each member with the incarnation whose progress the leader knows (KIP-903).
+    pub members: Vec<(NodeId, Incarnation)>,
+}
+
+/// A decision of the controller or of an operator.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReplicaChange {
+    /// Makes an in-sync replica the leader.
+    Elect(NodeId),
+    /// Makes a replica the leader that may lack committed records.
+    ElectUnclean(NodeId),
+    /// Begins to move the partition to these replicas (KIP-455). It replaces a running reassignment.
+    Reassign(Vec<NodeId>),
+    /// Ends a reassignment: removes the replicas in `removing`.
+    Complete,
+}
+
+/// What a node has when its incarnation ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Departure {
+    /// All that it wrote, as far as is known.
+    Intact,
+    /// Only what it synced.
+    UnsyncedLost,
+    /// An old copy of its directory.
+    OldCopy,
+}
+
+impl RowView<'_> {
+    /// An incarnation of a node has ended, and maybe a new one has begun. `nodes` shows that already.
+    #[must_use]
+    pub fn depart(&self, node: NodeId, departure: Departure) -> Option<PartitionImage> {
+        let has_lost = match departure {
+            Departure::Intact => false,
+            Departure::UnsyncedLost => self.rules.is_page_cache,
+            Departure::OldCopy => true,
+        };
+        // No other replica can take over, or have a record that this one has lost. So a single node starts with one small commit.
+        let is_alone = self.row.replicas == [node] && self.row.leader == Some(node);
+        if !self.row.replicas.contains(&node) || (is_alone && !has_lost) {
+            return None;
+        }
+        let mut next = self.row.clone();
+        next.isr.retain(|member| *member != node);
+        let next = self.finish(next, has_lost.then_some(node));
+        (PartitionImage { version: self.row.version, ..next.clone() } != *self.row).then_some(next)
+    }
+
+    /// A leader's proposal. One with an unfit member only raises the version, which ends it for the leader.
+    #[must_use]
+    pub fn alter_isr(&self, version: u64, proposal: &IsrProposal) -> Option<PartitionImage> {
+        let is_current = version == self.row.version || PlantedFault::OldAlterIsr.is_planted();
+        if !is_current || proposal.epoch != self.row.leader_epoch {
+            return None;
+        }
+        let mut next = self.row.clone();
+        // A draining node that is in sync may stay: else the replica that replaces it could never join.
+        let are_fit = proposal.members.iter().all(|(node, incarnation)| {
+            self.nodes.live_incarnation(*node) == Some(*incarnation)
+                && (next.isr.contains(node) || !self.nodes.is_draining(*node))
+        });
+        if are_fit {
+            next.isr = proposal.members.iter().map(|(node, _)| *node).collect();
+        }
+        Some(self.finish(next, None))
+    }
+
+    /// A replica gives up its copy. A new epoch begins, so that no leader counts what the replica has reported before.
+    #[must_use]
+    pub fn resign(&self, version: u64, node: NodeId) -> Option<PartitionImage> {
+        if version != self.row.version || !self.row.can_resign(node) {
+            return None;
+        }
+        let mut next = self.row.clone();
+        next.isr.retain(|member| *member != node);
+        if !PlantedFault::ResignationKeepsEpoch.is_planted() {
+            next.leader_epoch = self.next_epoch();
+        }
+        Some(self.finish(next, Some(node)))
+    }
+
+    /// A decision that was computed from this version of the row. The version does not cover the nodes, so they are checked here.
+    #[must_use]
+    pub fn change_replicas(&self, version: u64, change: &ReplicaChange) -> Option<PartitionImage> {
+        if version != self.row.version && !PlantedFault::OldChangeReplicas.is_planted() {
+            return None;
+        }
+        let mut next = self.row.clone();
+        match change {
+            ReplicaChange::Elect(node) | ReplicaChange::ElectUnclean(node) if !self.nodes.is_live(*node) => {
+                return None;
+            }
+            ReplicaChange::Elect(node) => self.make_leader(&mut next, *node),
+            ReplicaChange::ElectUnclean(node) => self.make_unclean_leader(&mut next, *node),
+            ReplicaChange::Reassign(target) => {
+                if target.is_empty() || !target.iter().all(|node| self.nodes.is_member(*node)) {
+                    return None;
+                }
+                self.reassign(&mut next, target);
+            }
+            ReplicaChange::Complete => {
+                next.replicas.retain(|node| !self.row.removing.contains(node));
+                next.adding.clear();
+            }
+        }
+        Some(self.finish(next, None))
+    }
+
+    /// The minimum has changed. `rules` has the new one.
+    #[must_use]
+    pub fn change_minimum(&self) -> PartitionImage {
+        let mut next = self.finish(self.row.clone(), None);
+        if PlantedFault::EligibleAfterLowerMinimum.is_planted() {
+            next.eligible.clone_from(&self.row.eligible);
+        }
+        next
+    }
+
+    /// A node leaves the cluster. The caller has checked [`PartitionImage::can_resign`].
+    #[must_use]
+    pub fn remove_replica(&self, node: NodeId) -> Option<PartitionImage> {
+        if !self.row.replicas.contains(&node) {
+            return None;
+        }
+        let mut next = self.row.clone();
+        next.replicas.retain(|replica| *replica != node);
+        // A reassignment that has lost a part of its target must not remove other copies too.
+        if !next.removing.contains(&node) {
+            next.removing.clear();
+        }
+        if next.replicas.iter().all(|replica| next.adding.contains(replica)) {
+            next.adding.clear();
+        }
+        Some(self.finish(next, None))
+    }
+
+    /// The cluster is founded again from one node, which leads with whatever it has.
+    #[must_use]
+    pub fn recover(&self, node: NodeId) -> PartitionImage {
+        let leader_epoch = LeaderEpoch(self.row.leader_epoch.0 + RECOVERY_EPOCHS);
+        PartitionImage {
+            stage: self.row.stage,
+            start_at: self.row.start_at,
+            version: self.row.version + 1,
+            leader_epoch,
+            unclean: Some(leader_epoch),
+            leader: Some(node),
+            replicas: vec![node],
+            isr: vec![node],
+            ..PartitionImage::default()
+        }
+    }
+
+    fn reassign(&self, next: &mut PartitionImage, target: &[NodeId]) {
+        let old = self.row;
+        // An unfinished copy that is no longer wanted goes at once. All others stay until the target is in sync.
+        next.removing.clone_from(&old.replicas);
+        next.removing.retain(|node| !target.contains(node) && (!old.adding.contains(node) || old.has_committed(*node)));
+        next.replicas = [target, &next.removing].concat();
+        next.adding.clone_from(&next.replicas);
+        next.adding.retain(|node| old.adding.contains(node) || !old.replicas.contains(node));
+    }
+
+    /// Makes the lists, the leader, the epoch and the version follow from a change. `lost` may lack committed records.
+    fn finish(&self, mut next: PartitionImage, lost: Option<NodeId>) -> PartitionImage {
+        let old = self.row;
+        next.version = old.version + 1;
+        // The high watermark does not move below the minimum, so a replica that leaves then has all that is committed.
+        if next.unclean == old.unclean {
+            next.eligible.extend(&old.isr);
+        }
+        for list in [&mut next.isr, &mut next.eligible, &mut next.adding, &mut next.removing] {
+            *list = next.replicas.iter().copied().filter(|node| list.contains(node)).collect();
+        }
+        next.eligible.retain(|node| Some(*node) != lost);
+        let is_deserted = next.isr.is_empty() && next.eligible.is_empty();
+        next.last = lost.filter(|node| old.has_committed(*node)).or(old.last).filter(|_| is_deserted);
+        // Else a replica that is added again soon could be in sync while its node still deletes the copy.
+        let has_removed = old.replicas.iter().any(|node| !next.replicas.contains(node));
+        if has_removed && !PlantedFault::RemovalKeepsEpoch.is_planted() {
+            next.leader_epoch = self.next_epoch();
+        }
+        next.leader = next.leader.filter(|leader| next.isr.contains(leader));
+        if next.leader.is_none() {
+            self.elect(&mut next);
+        }
+        let is_below_minimum = next.isr.len() < next.minimum(self.rules);
+        next.eligible.retain(|node| is_below_minimum && !next.isr.contains(node));
+        next
+    }
+
+    fn elect(&self, next: &mut PartitionImage) {
+        let list = if next.isr.is_empty() { &next.eligible } else { &next.isr };
+        let live = list.iter().copied().filter(|node| self.nodes.is_live(*node));
+        if let Some(node) = live.min_by_key(|node| self.nodes.is_draining(*node)) {
+            self.make_leader(next, node);
+        } else if let Some(last) = next.last
+            && self.rules.is_page_cache
+            && self.nodes.is_live(last)
+            && next.replicas.contains(&last)
+        {
+            self.make_unclean_leader(next, last);
+        }
+    }
+
+    fn make_leader(&self, next: &mut PartitionImage, node: NodeId) {
+        next.leader = Some(node);
+        next.leader_epoch = self.next_epoch();
+        if !next.isr.contains(&node) {
+            next.isr.push(node);
+        }
+    }
+
+    fn make_unclean_leader(&self, next: &mut PartitionImage, node: NodeId) {
+        next.isr.clear();
+        if !PlantedFault::EligibleAfterUnclean.is_planted() {
+            next.eligible.clear();
+        }
+        self.make_leader(next, node);
+        next.unclean = Some(next.leader_epoch);
+        next.last = None;
+    }
+
+    fn next_epoch(&self) -> LeaderEpoch {
+        LeaderEpoch(self.row.leader_epoch.0 + 1)
+    }
+}

@@ -1,0 +1,6 @@
+//! The rules of replication from outside.
+
+mod controller;
+mod model;
+mod replicas;
+mod support;

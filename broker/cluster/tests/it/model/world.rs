@@ -1,0 +1,374 @@
+//! The state of the model and its steps: one partition, its nodes, the images of the metadata, and messages on their way.
+//!
+//! Raft is not modelled: commands apply in one order, and each node learns the images late and may skip some.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use levada_cluster::{
+    ClusterTiming, Controller, Departure, Fetch, IsrProposal, Membership, Nodes, PartitionImage, ReplicaChange,
+    RowView, TopicRows, TopicRules,
+};
+use levada_model::{Incarnation, LeaderEpoch, NodeId, Tick, TopicId};
+use uuid::Uuid;
+
+use super::replica::{Record, Replica, Response, Role, index};
+use crate::support::{node_mut, nodes};
+
+/// Rounds without faults after which all replicas must be in sync.
+const HEALING_ROUNDS: usize = 20;
+
+/// A broken guarantee.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Violation {
+    /// An in-sync or eligible replica lacks a committed record, or a node serves another record at its offset.
+    CommittedRecordLost,
+    /// Two nodes lead in one epoch.
+    TwoLeaders,
+    /// A follower must cut below its high watermark, without an unclean election.
+    CutBelowHighWatermark,
+    /// A replica has the records of a transaction, and has missed its marker.
+    MarkerMissed,
+    /// The newest leader is settled, and does not return all committed records.
+    SettledTooEarly,
+    /// Without faults, the replicas do not get in sync, or the log is not committed.
+    NoRecovery,
+}
+
+/// What can happen. Its number is a node, a message, or a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Append,
+    Sync,
+    Compact,
+    SendFetch,
+    /// A fetch and its response, without a delay.
+    Replicate,
+    Propose,
+    LearnNext,
+    LearnLatest,
+    Kill,
+    PowerCut,
+    Register,
+    FindDamage,
+    Deliver,
+    /// Delivers a message and keeps it, to arrive again.
+    Repeat,
+    Lose,
+    /// The controller takes a node for dead, whether it is or not.
+    EndNode,
+    Control,
+    PassTime,
+    Reassign,
+    ElectUnclean,
+    Drain,
+    Remove,
+    SetMinimum,
+    SetFactor,
+    /// All nodes but this one do their work, without a delay.
+    WorkWithout,
+    Heal,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Image {
+    pub(super) row: Arc<PartitionImage>,
+    rules: TopicRules,
+    nodes: Nodes,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Message {
+    Fetch(NodeId, Fetch),
+    Response(Response),
+    AlterIsr(u64, IsrProposal),
+    ChangeReplicas(u64, ReplicaChange),
+    Resign(u64, NodeId),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct World {
+    images: Vec<Arc<Image>>,
+    pub(super) replicas: Vec<Replica>,
+    pub(super) network: Vec<Message>,
+    now: Tick,
+    pub(super) appended: u8,
+    /// The ids below any high watermark since each unclean election.
+    committed: BTreeMap<Option<LeaderEpoch>, Vec<u8>>,
+    leaders: BTreeMap<LeaderEpoch, NodeId>,
+    pub(super) violation: Option<Violation>,
+}
+
+impl Image {
+    fn view(&self) -> RowView<'_> {
+        RowView { row: &self.row, rules: self.rules, nodes: &self.nodes }
+    }
+}
+
+impl World {
+    pub(super) fn new(node_count: u32, rules: TopicRules) -> Self {
+        let nodes = nodes(node_count);
+        let row = Arc::new(PartitionImage::new(nodes.0.keys().copied().take(rules.factor()).collect(), &nodes));
+        let image = Image { row, rules, nodes };
+        let replicas = image.nodes.0.keys().map(|&id| {
+            let is_page_cache = rules.is_page_cache;
+            let mut replica = Replica { id, incarnation: Incarnation(1), is_page_cache, ..Replica::default() };
+            replica.follow_image(image.view(), Tick(0));
+            replica.sync();
+            replica
+        });
+        Self { replicas: replicas.collect(), images: vec![Arc::new(image)], ..Self::default() }
+    }
+
+    pub(super) fn image(&self) -> &Image {
+        self.images.last().expect("there is a first image")
+    }
+
+    /// Makes a step, if it is possible, and checks the guarantees.
+    pub(super) fn step(&mut self, step: Step, number: usize) {
+        let (id, value) = (NodeId(number as u32 + 1), Some(number as u32).filter(|value| *value > 0));
+        match step {
+            Step::Deliver | Step::Repeat | Step::Lose if number >= self.network.len() => (),
+            Step::Deliver => {
+                let message = self.network.remove(number);
+                self.deliver(message);
+            }
+            Step::Repeat => self.deliver(self.network[number].clone()),
+            Step::Lose => drop(self.network.remove(number)),
+            Step::Control => self.control(number == 0),
+            Step::PassTime => self.now.0 += ClusterTiming::default().replica_lag_ms,
+            Step::SetMinimum => self.apply(|image| {
+                image.rules.min_insync_replicas = value;
+                Some(image.view().change_minimum())
+            }),
+            Step::SetFactor => self.apply(|image| {
+                image.rules.replication_factor = value;
+                None
+            }),
+            Step::WorkWithout => self.work(Some(number)),
+            Step::Heal => self.heal(),
+            _ if !self.image().nodes.is_member(id) => (),
+            Step::Register => self.register(number),
+            Step::EndNode | Step::Reassign | Step::ElectUnclean | Step::Drain | Step::Remove => self.decide(step, id),
+            _ if self.replicas[number].is_down => (),
+            _ => self.step_node(step, number),
+        }
+        self.check();
+    }
+
+    fn step_node(&mut self, step: Step, number: usize) {
+        let (replica, latest) = (&mut self.replicas[number], self.images.len() - 1);
+        let row = &self.images[replica.image].row;
+        match (step, &mut replica.role) {
+            (Step::Append, Role::Leader(leader)) => {
+                self.appended += 1;
+                replica.log.push(Record { epoch: leader.epoch(), id: self.appended, is_compacted: false });
+                replica.is_syncing = true;
+            }
+            (Step::Sync, _) if replica.is_syncing => replica.sync(),
+            (Step::Compact, _) => replica.compact(),
+            (Step::SendFetch | Step::Replicate, _) => {
+                let earlier = self.network.len();
+                self.network.extend(row.leader.and_then(|leader| Some(Message::Fetch(leader, replica.begin_fetch()?))));
+                if step == Step::Replicate {
+                    self.deliver_from(earlier);
+                }
+            }
+            (Step::Propose, Role::Leader(leader)) => {
+                let proposal = leader.propose(self.now, &ClusterTiming::default());
+                self.network.extend(proposal.map(|(version, proposal)| Message::AlterIsr(version, proposal)));
+            }
+            (Step::Propose, Role::Resigning(_)) => self.network.push(Message::Resign(row.version, replica.id)),
+            (Step::FindDamage, Role::Leader(_) | Role::Follower(_)) if row.can_resign(replica.id) => {
+                replica.role = Role::Resigning(row.leader_epoch);
+            }
+            (Step::LearnNext | Step::LearnLatest, _) if replica.image < latest => {
+                replica.image = if step == Step::LearnNext { replica.image + 1 } else { latest };
+                replica.follow_image(self.images[replica.image].view(), self.now);
+            }
+            (Step::Kill | Step::PowerCut, _) => replica.stop(step == Step::PowerCut),
+            _ => (),
+        }
+    }
+
+    /// A verdict of the controller, or a request of an operator.
+    fn decide(&mut self, step: Step, id: NodeId) {
+        let Image { row, nodes, .. } = self.image().clone();
+        match step {
+            Step::EndNode if nodes.is_live(id) => self.apply(|image| {
+                node_mut(&mut image.nodes, id).is_live = false;
+                image.view().depart(id, Departure::Intact)
+            }),
+            Step::Drain => self.apply(|image| {
+                let membership = if nodes.is_draining(id) { Membership::Active } else { Membership::Draining };
+                node_mut(&mut image.nodes, id).membership = membership;
+                None
+            }),
+            Step::Remove if !nodes.accepts_work(id) && row.can_resign(id) => self.apply(|image| {
+                let node = node_mut(&mut image.nodes, id);
+                (node.is_live, node.membership) = (false, Membership::Removed);
+                image.view().remove_replica(id)
+            }),
+            Step::Reassign => {
+                let others = row.replicas.iter().copied().filter(|node| *node != id);
+                let target = others.take(self.image().rules.factor() - 1).chain([id]).collect();
+                self.deliver(Message::ChangeReplicas(row.version, ReplicaChange::Reassign(target)));
+            }
+            Step::ElectUnclean => {
+                let change = self.image().view().unclean_candidate().map(ReplicaChange::ElectUnclean);
+                self.network.extend(change.map(|change| Message::ChangeReplicas(row.version, change)));
+            }
+            _ => (),
+        }
+    }
+
+    fn control(&mut self, replaces_dead: bool) {
+        let replace_dead_ms = u64::from(!replaces_dead);
+        let timing = ClusterTiming { preferred_leader_ms: 0, replace_dead_ms, ..ClusterTiming::default() };
+        let Image { row, rules, nodes } = self.image();
+        let topic = TopicRows { id: TopicId(Uuid::nil()), rules: *rules, partitions: std::slice::from_ref(row) };
+        let entries = Controller::new(timing).react(nodes, &[topic], self.now);
+        self.network.extend(entries.into_iter().map(|entry| Message::ChangeReplicas(entry.version, entry.change)));
+    }
+
+    fn register(&mut self, number: usize) {
+        let Replica { id, is_down, has_lost_power, .. } = self.replicas[number];
+        if !is_down && self.image().nodes.is_live(id) {
+            return;
+        }
+        self.apply(|image| {
+            let node = node_mut(&mut image.nodes, id);
+            (node.is_live, node.incarnation) = (true, Incarnation(node.incarnation.0 + 1));
+            image.view().depart(id, if has_lost_power { Departure::UnsyncedLost } else { Departure::Intact })
+        });
+        let replica = &mut self.replicas[number];
+        (replica.is_down, replica.has_lost_power) = (false, false);
+        replica.incarnation.0 += 1;
+        self.step_node(Step::LearnLatest, number);
+    }
+
+    fn deliver(&mut self, message: Message) {
+        match message {
+            Message::Fetch(leader, fetch) => {
+                let response = self.replicas[leader.0 as usize - 1].answer(fetch, self.now);
+                self.network.extend(response.map(Message::Response));
+            }
+            Message::Response(response) => {
+                let is_possible = self.replicas[response.fetch.node.0 as usize - 1].receive(&response);
+                self.require(is_possible, Violation::CutBelowHighWatermark);
+            }
+            Message::AlterIsr(version, proposal) => self.apply(|image| image.view().alter_isr(version, &proposal)),
+            Message::ChangeReplicas(version, change) => {
+                self.apply(|image| image.view().change_replicas(version, &change))
+            }
+            Message::Resign(version, node) => self.apply(|image| image.view().resign(version, node)),
+        }
+    }
+
+    /// Delivers the messages from this place on, and those that they cause.
+    fn deliver_from(&mut self, first: usize) {
+        while self.network.len() > first {
+            self.step(Step::Deliver, first);
+        }
+    }
+
+    fn apply(&mut self, command: impl FnOnce(&mut Image) -> Option<PartitionImage>) {
+        let mut image = self.image().clone();
+        if let Some(row) = command(&mut image) {
+            image.row = Arc::new(row);
+        }
+        if image != *self.image() {
+            self.images.push(Arc::new(image));
+        }
+    }
+
+    fn work(&mut self, except: Option<usize>) {
+        let earlier = self.network.len();
+        for step in [Step::LearnLatest, Step::Sync, Step::Replicate, Step::Propose] {
+            (0..self.replicas.len())
+                .filter(|number| Some(*number) != except)
+                .for_each(|number| self.step(step, number));
+        }
+        self.control(false);
+        self.deliver_from(earlier);
+    }
+
+    fn heal(&mut self) {
+        for number in 0..self.replicas.len() {
+            if self.image().nodes.is_draining(self.replicas[number].id) {
+                self.step(Step::Drain, number);
+            }
+            self.step(Step::Register, number);
+        }
+        let has_recovered = (0..HEALING_ROUNDS).any(|_| {
+            self.work(None);
+            self.is_healthy()
+        });
+        self.require(has_recovered, Violation::NoRecovery);
+    }
+
+    fn is_healthy(&self) -> bool {
+        let Image { row, rules, nodes } = self.image();
+        let mut replicas = self.replicas.iter().filter(|replica| row.replicas.contains(&replica.id));
+        row.leader.is_some()
+            && row.isr == row.replicas
+            && !row.is_reassigning()
+            && row.replicas.len() == rules.factor().min(nodes.members().count())
+            && replicas.all(|replica| replica.high_watermark == replica.end())
+    }
+
+    fn check(&mut self) {
+        (0..self.replicas.len()).for_each(|number| self.note_commits(number));
+        let row = &self.image().row;
+        let committed = self.committed.get(&row.unclean).map_or(&[][..], Vec::as_slice);
+        let found = self.replicas.iter().find_map(|replica| {
+            // Such a node does nothing before its registration takes it out of both lists.
+            let may_lack = replica.is_page_cache && replica.has_lost_power;
+            let has_all = replica.safe().len() >= committed.len() && agrees(&replica.log, committed);
+            let is_settled = replica.leader().is_some_and(|leader| {
+                leader.epoch() == row.leader_epoch && leader.is_settled(self.now, &ClusterTiming::default())
+            });
+            if row.has_committed(replica.id) && !has_all && !may_lack {
+                Some(Violation::CommittedRecordLost)
+            } else if is_settled && index(replica.high_watermark) < committed.len() {
+                Some(Violation::SettledTooEarly)
+            } else {
+                let has_missed =
+                    replica.log.chunks(2).any(|pair| !pair[0].is_compacted && pair[pair.len() - 1].is_compacted);
+                has_missed.then_some(Violation::MarkerMissed)
+            }
+        });
+        self.violation = self.violation.or(found);
+    }
+
+    /// Notes what a leader commits, and checks what a node serves.
+    fn note_commits(&mut self, number: usize) {
+        let replica = &mut self.replicas[number];
+        replica.advance();
+        let unclean = self.images[replica.image].row.unclean;
+        let (served, committed) =
+            (&replica.log[..index(replica.high_watermark)], self.committed.entry(unclean).or_default());
+        let mut is_only_leader = true;
+        if let Some(leader) = replica.leader() {
+            is_only_leader = *self.leaders.entry(leader.epoch()).or_insert(replica.id) == replica.id;
+            committed.extend(served.iter().skip(committed.len()).map(|record| record.id));
+        } else if served.last().map(|record| record.epoch) < unclean {
+            // It has not yet cut what an unclean election has lost.
+            return;
+        }
+        let is_committed = served.len() <= committed.len() && agrees(served, committed);
+        self.require(is_only_leader, Violation::TwoLeaders);
+        self.require(is_committed, Violation::CommittedRecordLost);
+    }
+
+    fn require(&mut self, holds: bool, violation: Violation) {
+        if !holds {
+            self.violation.get_or_insert(violation);
+        }
+    }
+}
+
+/// Whether both have the same records as far as both reach.
+fn agrees(log: &[Record], ids: &[u8]) -> bool {
+    log.iter().zip(ids).all(|(record, id)| record.id == *id)
+}

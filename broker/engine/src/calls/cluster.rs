@@ -1,0 +1,192 @@
+//! The cluster: describe it, drain and remove nodes, reassign partitions, elect leaders. These calls also reach internal topics.
+
+use std::sync::Arc;
+
+use levada_cluster::{ReplicaChange, RowChange};
+use levada_metadata::NodeRefusal;
+use levada_model::{NodeId, Operation, PartitionIndex, Principal, Resource, TopicName};
+
+use crate::cluster::{ClusterDescription, Election, ElectionOutcome, PartitionReplicas};
+use crate::engine::Engine;
+use crate::error::{AdminError, ClusterError};
+use crate::metadata::{Applied, Command, Image, MetadataError, Refusal};
+
+/// How often a change is computed, if its rows change before it is applied.
+const ATTEMPTS: usize = 10;
+
+impl Engine {
+    /// The cluster as this node knows it. [`confirm_metadata`](Self::confirm_metadata) before it makes it current.
+    #[must_use]
+    pub fn describe_cluster(&self) -> ClusterDescription {
+        ClusterDescription::new(&*self.parts.context.metadata)
+    }
+
+    /// Waits until this node has all changes of the metadata that were complete at the call.
+    ///
+    /// # Errors
+    /// Without a quorum. The message says what is missing.
+    pub async fn confirm_metadata(&self) -> Result<(), ClusterError> {
+        self.parts.context.catch_up().await
+    }
+
+    /// The error of [`confirm_metadata`](Self::confirm_metadata), for a caller that stops waiting earlier.
+    #[must_use]
+    pub fn no_quorum(&self) -> ClusterError {
+        self.parts.context.metadata.no_quorum()
+    }
+
+    /// Begins or stops moving leaderships and replicas away from a node. A replica stays if no other node can take it.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn drain_node(&self, who: &Principal, node: NodeId, draining: bool) -> Result<(), AdminError> {
+        self.begin_admin(who).await?;
+        self.propose_admin(Command::DrainNode { node, draining }).await.map(drop)
+    }
+
+    /// Removes a dead or drained node for ever.
+    ///
+    /// # Errors
+    /// See [`AdminError`]. A removal that would lose committed records is rejected.
+    pub async fn remove_node(&self, who: &Principal, node: NodeId) -> Result<(), AdminError> {
+        self.begin_admin(who).await?;
+        self.propose_admin(Command::RemoveNode { node }).await.map(drop)
+    }
+
+    /// Begins to move a partition to these replicas. Without replicas it cancels the running reassignment.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn reassign_partition(
+        &self,
+        who: &Principal,
+        topic: &TopicName,
+        partition: PartitionIndex,
+        replicas: Option<&[NodeId]>,
+    ) -> Result<PartitionReplicas, AdminError> {
+        self.begin_admin(who).await?;
+        for _ in 0..ATTEMPTS {
+            let image = self.image();
+            let old = select(&image, Some((topic, Some(partition))))?.remove(0);
+            let change = ReplicaChange::Reassign(target_of(&image, &old, replicas)?);
+            if self.change_replicas(vec![entry(&old, change)]).await? {
+                return Ok(select(&self.image(), Some((topic, Some(partition))))?.remove(0));
+            }
+        }
+        Err(ClusterError::leader_moved(partition).into())
+    }
+
+    /// Elects leaders in all partitions, in those of a topic, or in one. Returns each of them as it is afterwards.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn elect_leaders(
+        &self,
+        who: &Principal,
+        election: Election,
+        only: Option<(&TopicName, Option<PartitionIndex>)>,
+    ) -> Result<Vec<(PartitionReplicas, ElectionOutcome)>, AdminError> {
+        self.begin_admin(who).await?;
+        let before = self.describe_cluster();
+        for _ in 0..ATTEMPTS {
+            let image = self.image();
+            let entries = select(&image, only)?.iter().filter_map(|old| election_of(&image, old, election)).collect();
+            if self.change_replicas(entries).await? {
+                break;
+            }
+        }
+        let outcomes = select(&self.image(), only)?.into_iter().map(|new| {
+            let outcome = match before.partition(&new.topic, new.partition) {
+                _ if needs(&new, election) => ElectionOutcome::NoCandidate,
+                Some(old) if needs(&old, election) => ElectionOutcome::Elected,
+                _ => ElectionOutcome::NotNeeded,
+            };
+            (new, outcome)
+        });
+        Ok(outcomes.collect())
+    }
+
+    async fn begin_admin(&self, who: &Principal) -> Result<(), AdminError> {
+        self.parts.context.authorize(who, Operation::Alter, Resource::Cluster)?;
+        Ok(self.parts.context.metadata.catch_up().await?)
+    }
+
+    /// Returns whether all entries were applied.
+    async fn change_replicas(&self, entries: Vec<RowChange<ReplicaChange>>) -> Result<bool, AdminError> {
+        let all = Applied::Rows { changed: entries.len() };
+        Ok(entries.is_empty() || self.propose_admin(Command::ChangeReplicas(entries)).await? == all)
+    }
+
+    async fn propose_admin(&self, command: Command) -> Result<Applied, AdminError> {
+        let change = self.parts.context.metadata.propose(command).await.map_err(|error| match error {
+            MetadataError::Refused(Refusal::Node(NodeRefusal::Unknown(node) | NodeRefusal::Removed(node))) => {
+                AdminError::NoNode(node)
+            }
+            MetadataError::Refused(Refusal::Node(refusal)) => AdminError::NodeNeeded(refusal),
+            MetadataError::Unavailable { reason, possible, .. } => AdminError::Unavailable { reason, possible },
+            MetadataError::Cluster(error) => AdminError::Cluster(error),
+            other => AdminError::Unavailable { reason: other.to_string(), possible: false },
+        })?;
+        Ok(change.applied)
+    }
+
+    fn image(&self) -> Arc<Image> {
+        self.parts.context.metadata.image()
+    }
+}
+
+/// All partitions, those of a topic, or exactly one.
+fn select(
+    image: &Image,
+    only: Option<(&TopicName, Option<PartitionIndex>)>,
+) -> Result<Vec<PartitionReplicas>, AdminError> {
+    let mut topics = image.topics.range::<TopicName, _>(..);
+    if let Some((name, partition)) = only {
+        let topic = image.topics.get(name).ok_or_else(|| AdminError::NoTopic(name.clone()))?;
+        if let Some(partition) = partition {
+            image.view(topic, partition).ok_or_else(|| AdminError::NoPartition(name.clone(), partition))?;
+            return Ok(vec![PartitionReplicas::new(image, name, topic, partition)]);
+        }
+        topics = image.topics.range::<TopicName, _>(name..=name);
+    }
+    let partitions = topics.flat_map(|(name, topic)| {
+        topic.rows().map(move |(partition, _)| PartitionReplicas::new(image, name, topic, partition))
+    });
+    Ok(partitions.collect())
+}
+
+/// The requested replicas, checked; without a request, those from before the running reassignment.
+fn target_of(image: &Image, old: &PartitionReplicas, requested: Option<&[NodeId]>) -> Result<Vec<NodeId>, AdminError> {
+    let row = &old.row;
+    let Some(replicas) = requested else {
+        if !row.is_reassigning() {
+            return Err(AdminError::NotReassigning(old.topic.clone(), old.partition));
+        }
+        return Ok(row.replicas.iter().copied().filter(|node| !row.adding.contains(node)).collect());
+    };
+    let checked = match replicas.iter().find(|node| image.nodes.is_draining(**node) && !row.replicas.contains(node)) {
+        Some(node) => Err(Refusal::Assignment(format!("node {node} is draining"))),
+        None => image.check_assignment(&image.topics[&old.topic], replicas),
+    };
+    checked.map(|()| replicas.to_vec()).map_err(|refusal| AdminError::InvalidReplicas(refusal.to_string()))
+}
+
+fn election_of(image: &Image, old: &PartitionReplicas, election: Election) -> Option<RowChange<ReplicaChange>> {
+    let view = image.view(&image.topics[&old.topic], old.partition)?;
+    let change = match election {
+        Election::Preferred => ReplicaChange::Elect(view.preferred_candidate()?),
+        Election::Unclean => ReplicaChange::ElectUnclean(view.unclean_candidate()?),
+    };
+    Some(entry(old, change))
+}
+
+fn needs(partition: &PartitionReplicas, election: Election) -> bool {
+    match election {
+        Election::Preferred => partition.leader.as_ref() != partition.row.replicas.first(),
+        Election::Unclean => partition.leader.is_none(),
+    }
+}
+
+fn entry(old: &PartitionReplicas, change: ReplicaChange) -> RowChange<ReplicaChange> {
+    RowChange { topic: old.topic_id, partition: old.partition, version: old.row.version, change }
+}

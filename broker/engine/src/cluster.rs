@@ -1,0 +1,11 @@
+//! This node's part in the control of the cluster: heartbeats, the work of the controller, and what operators see.
+//!
+//! Not here: the rules (`levada_cluster`), and the election of the controller (`metadata`).
+
+mod controller;
+mod heartbeats;
+mod types;
+
+pub(crate) use controller::run_controller;
+pub(crate) use heartbeats::{Heartbeat, Heartbeats, Ping};
+pub use types::{ClusterDescription, Election, ElectionOutcome, NodeDescription, PartitionReplicas};

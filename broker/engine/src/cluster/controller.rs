@@ -1,0 +1,60 @@
+//! The task that proposes the controller's changes of replicas and leaders, while this node is the controller.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_cluster::{Controller, TopicRows};
+use levada_model::Tick;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::context::Context;
+use crate::metadata::{Command, Image};
+
+/// The least time between two visits of all partitions, so that many changes of the image share one.
+const ROUND_PAUSE: Duration = Duration::from_millis(20);
+
+/// Runs until the metadata close. It costs nothing while the image stays and no time runs.
+pub(crate) async fn run_controller(context: Arc<Context>) {
+    let (timing, changes, started) = (context.cluster.timing, context.metadata.changes(), Instant::now());
+    let mut controller = Controller::new(timing);
+    while let Some(seen) = changes.read(|count| *count) {
+        let mut has_failed = false;
+        if controls_others(&context) {
+            let image = context.metadata.image();
+            let entries = controller.react(&image.nodes, &topics_by_urgency(&image), tick_since(started));
+            if !entries.is_empty() {
+                tracing::info!(node = %context.node(), partitions = entries.len(), "changing replicas or leaders");
+                if let Err(error) = context.metadata.propose(Command::ChangeReplicas(entries)).await {
+                    tracing::warn!(%error, "replicas and leaders were not changed");
+                    has_failed = true;
+                }
+            }
+            sleep(ROUND_PAUSE).await;
+        } else {
+            controller = Controller::new(timing);
+        }
+        let changed = changes.wait_for(|count| (*count != Some(seen)).then_some(()));
+        if has_failed || controller.is_waiting() {
+            let _ = timeout(Duration::from_millis(timing.heartbeat_ms), changed).await;
+        } else {
+            changed.await;
+        }
+    }
+}
+
+/// Whether this node is the controller of a cluster of several nodes.
+pub(super) fn controls_others(context: &Context) -> bool {
+    context.metadata.controller() == Some(context.node()) && context.metadata.image().nodes.members().count() > 1
+}
+
+/// The time of the runtime. A jump of the system's clock does not move it.
+pub(super) fn tick_since(started: Instant) -> Tick {
+    Tick(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX))
+}
+
+/// Internal topics first: groups and transactions of all other topics depend on them.
+fn topics_by_urgency(image: &Image) -> Vec<TopicRows<'_>> {
+    let (internal, others): (Vec<_>, Vec<_>) = image.topics.iter().partition(|(name, _)| name.is_internal());
+    let topics = internal.into_iter().chain(others);
+    topics.map(|(_, topic)| TopicRows { id: topic.id, rules: topic.rules(), partitions: &topic.partitions }).collect()
+}

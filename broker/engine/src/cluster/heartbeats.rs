@@ -1,0 +1,204 @@
+//! Heartbeats: each node sends them to the controller, which ends the incarnations of dead nodes. A single node sends none.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use levada_cluster::Sessions;
+use levada_model::{Incarnation, NodeId};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::controller::{controls_others, tick_since};
+use crate::context::Context;
+use crate::metadata::Command;
+use crate::peers::{PeerCall, PeerError};
+
+/// How often the controller checks the sessions between two heartbeats.
+const CHECKS_PER_HEARTBEAT: u32 = 5;
+
+/// Both ends of the heartbeats.
+pub(crate) struct Heartbeats {
+    context: Arc<Context>,
+    /// While this node is the controller.
+    sessions: Mutex<Option<Sessions>>,
+}
+
+/// A node reports that it runs.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Heartbeat {
+    node: NodeId,
+    incarnation: Incarnation,
+    /// Whether it cannot write to its disk.
+    is_fenced: bool,
+}
+
+/// The controller's response to a heartbeat.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum HeartbeatResponse {
+    Received,
+    /// The node must register again.
+    IncarnationEnded,
+    /// The heartbeat does not count, because the controller cannot call the node, for this reason.
+    Unreachable(String),
+}
+
+/// The controller checks that it can call a node.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Ping;
+
+impl PeerCall for Heartbeat {
+    const NAME: &'static str = "heartbeat";
+    type Response = HeartbeatResponse;
+}
+
+impl PeerCall for Ping {
+    const NAME: &'static str = "heartbeat-ping";
+    type Response = ();
+}
+
+impl Heartbeats {
+    pub(crate) fn new(context: Arc<Context>) -> Self {
+        Self { context, sessions: Mutex::new(None) }
+    }
+
+    /// Starts the tasks of both ends. The node has registered.
+    pub(crate) fn start(self: &Arc<Self>) {
+        self.context.spawn(self.clone().send_heartbeats());
+        self.context.spawn(self.clone().watch_sessions());
+    }
+
+    /// Answers a heartbeat. It counts only if the link works in both directions: a node that the controller cannot call gets no
+    /// metadata, and must not lead.
+    pub(crate) async fn receive(&self, heartbeat: Heartbeat) -> HeartbeatResponse {
+        let Heartbeat { node, incarnation, is_fenced } = heartbeat;
+        let nodes = self.context.metadata.image().nodes.clone();
+        if nodes.is_member(node)
+            && let Err(error) = self.ping(node, self.call_timeout() / 2).await
+        {
+            return HeartbeatResponse::Unreachable(error.to_string());
+        }
+        if let Some(sessions) = &mut *self.sessions.lock() {
+            sessions.on_heartbeat(node, incarnation, is_fenced);
+        }
+        let has_ended = nodes.get(node).is_some_and(|known| (known.incarnation, !known.is_live) > (incarnation, false));
+        if has_ended { HeartbeatResponse::IncarnationEnded } else { HeartbeatResponse::Received }
+    }
+
+    async fn send_heartbeats(self: Arc<Self>) {
+        let (context, mut was_unreachable) = (&self.context, false);
+        while self.wait_until(needs_heartbeats).await {
+            let next = Instant::now() + self.interval();
+            let (node, incarnation) = (context.node(), context.incarnation());
+            let heartbeat = Heartbeat { node, incarnation, is_fenced: context.directory.fenced().is_some() };
+            let response = self.send(heartbeat).await;
+            match &response {
+                Some(HeartbeatResponse::IncarnationEnded) if !heartbeat.is_fenced && !context.is_closing() => {
+                    context.metadata.register_again(incarnation).await;
+                }
+                Some(HeartbeatResponse::Unreachable(reason)) if !was_unreachable => {
+                    tracing::warn!(%node, %reason, "the controller cannot call this node; check --advertise and the network");
+                }
+                _ => (),
+            }
+            was_unreachable = matches!(response, Some(HeartbeatResponse::Unreachable(_)));
+            sleep_until(next).await;
+        }
+    }
+
+    async fn send(&self, heartbeat: Heartbeat) -> Option<HeartbeatResponse> {
+        let controller = self.context.metadata.controller()?;
+        if controller == heartbeat.node {
+            return Some(self.receive(heartbeat).await);
+        }
+        self.context.peers.call(controller, &heartbeat, Instant::now() + self.call_timeout()).await.ok()
+    }
+
+    async fn watch_sessions(self: Arc<Self>) {
+        let (context, started) = (&self.context, Instant::now());
+        while self.wait_until(controls_others).await {
+            let sessions = Sessions::new(&context.metadata.image().nodes, context.cluster.timing, tick_since(started));
+            *self.sessions.lock() = Some(sessions);
+            loop {
+                self.probe_suspects(started).await;
+                let is_confirmed = self.end_dead_nodes().await;
+                sleep(self.interval() / CHECKS_PER_HEARTBEAT).await;
+                if !is_confirmed || !controls_others(context) {
+                    break;
+                }
+            }
+            *self.sessions.lock() = None;
+        }
+    }
+
+    async fn probe_suspects(&self, started: Instant) {
+        let suspects = self.with_sessions(|sessions| {
+            sessions.update(&self.context.metadata.image().nodes, tick_since(started));
+            sessions.suspects()
+        });
+        let probes = suspects.into_iter().map(|(node, incarnation)| async move {
+            if matches!(self.ping(node, self.interval()).await, Err(PeerError::Refused)) {
+                self.with_sessions(|sessions| sessions.on_refused(node, incarnation));
+            }
+        });
+        join_all(probes).await;
+    }
+
+    /// Returns false if this node may no longer be the controller. Then its sessions mean nothing.
+    async fn end_dead_nodes(&self) -> bool {
+        let metadata = &self.context.metadata;
+        if self.with_sessions(|sessions| sessions.dead().is_empty()) {
+            return true;
+        }
+        // A controller that is cut off hears no node. Its verdicts must not reach the next controller.
+        if metadata.catch_up().await.is_err() || !controls_others(&self.context) {
+            return false;
+        }
+        for (node, incarnation, cause) in self.with_sessions(|sessions| sessions.dead()) {
+            if metadata.propose(Command::EndNode { node, incarnation }).await.is_err() {
+                return false;
+            }
+            tracing::warn!(%node, %incarnation, ?cause, "a node is dead; other replicas take over");
+        }
+        true
+    }
+
+    async fn ping(&self, node: NodeId, timeout: Duration) -> Result<(), PeerError> {
+        if node == self.context.node() {
+            return Ok(());
+        }
+        self.context.peers.call(node, &Ping, Instant::now() + timeout).await
+    }
+
+    /// Waits for a condition on the metadata. Returns false when they have closed.
+    async fn wait_until(&self, condition: fn(&Context) -> bool) -> bool {
+        let changes = self.context.metadata.changes();
+        while let Some(seen) = changes.read(|count| *count) {
+            if condition(&self.context) {
+                return true;
+            }
+            changes.wait_for(|count| (*count != Some(seen)).then_some(())).await;
+        }
+        false
+    }
+
+    fn with_sessions<T>(&self, call: impl FnOnce(&mut Sessions) -> T) -> T {
+        call(self.sessions.lock().as_mut().expect("only the task that has set the sessions calls this"))
+    }
+
+    fn interval(&self) -> Duration {
+        Duration::from_millis(self.context.cluster.timing.heartbeat_ms)
+    }
+
+    /// One lost call must not cost a session.
+    fn call_timeout(&self) -> Duration {
+        Duration::from_millis(self.context.cluster.timing.session_ms / 3)
+    }
+}
+
+fn needs_heartbeats(context: &Context) -> bool {
+    let nodes = &context.metadata.image().nodes;
+    nodes.members().count() > 1 || !nodes.is_live(context.node())
+}

@@ -1,0 +1,93 @@
+//! Why the cluster cannot serve a request now. Partitions, coordinators and the metadata all report this one error, so that
+//! each protocol translates it once.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::{NodeId, PartitionIndex};
+
+/// The cluster cannot serve a request now; a retry can succeed.
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
+#[error("{message}")]
+pub struct ClusterError {
+    /// What is missing.
+    pub cause: ClusterCause,
+    /// Whether the request may have had its effect, or may still have it.
+    pub possible: bool,
+    /// What happened, where, and what to do.
+    pub message: Arc<str>,
+}
+
+/// The kinds of [`ClusterError`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ClusterCause {
+    /// No replica that has all committed records is alive.
+    NoLeader,
+    /// The node does not lead the partition, or not any more.
+    LeaderMoved,
+    /// The leader does not know yet how far its log is committed.
+    LeaderSettling,
+    /// Fewer replicas are in sync than `min.insync.replicas`.
+    NotEnoughReplicas,
+    /// No majority of the voters answers.
+    NoQuorum,
+    /// The node that has to answer did not.
+    NodeUnreachable,
+}
+
+impl ClusterError {
+    /// An error of a request that had no effect.
+    #[must_use]
+    pub fn new(cause: ClusterCause, message: String) -> Self {
+        Self { cause, possible: false, message: message.into() }
+    }
+
+    /// See [`ClusterCause::NoLeader`].
+    #[must_use]
+    pub fn no_leader(partition: PartitionIndex) -> Self {
+        let message = format!(
+            "partition {partition} has no leader, because no replica with all its records is alive; \
+             `levada cluster describe` shows which nodes to start"
+        );
+        Self::new(ClusterCause::NoLeader, message)
+    }
+
+    /// See [`ClusterCause::LeaderMoved`].
+    #[must_use]
+    pub fn leader_moved(partition: PartitionIndex) -> Self {
+        Self::new(ClusterCause::LeaderMoved, format!("the leader of partition {partition} has changed; try again"))
+    }
+
+    /// See [`ClusterCause::LeaderSettling`].
+    #[must_use]
+    pub fn leader_settling(partition: PartitionIndex) -> Self {
+        let message = format!("the leader of partition {partition} waits for its followers; try again");
+        Self::new(ClusterCause::LeaderSettling, message)
+    }
+
+    /// See [`ClusterCause::NotEnoughReplicas`].
+    #[must_use]
+    pub fn not_enough_replicas(partition: PartitionIndex, in_sync: usize, needed: usize) -> Self {
+        let message = format!(
+            "{in_sync} replicas of partition {partition} are in sync, min.insync.replicas is {needed}; \
+             `levada cluster describe` shows which nodes are missing"
+        );
+        Self::new(ClusterCause::NotEnoughReplicas, message)
+    }
+
+    /// See [`ClusterCause::NodeUnreachable`].
+    #[must_use]
+    pub fn unreachable(node: NodeId, reason: &dyn Display) -> Self {
+        Self::new(ClusterCause::NodeUnreachable, format!("node {node} cannot be reached: {reason}"))
+    }
+
+    /// The same error, with a possible effect if `possible` is true or it had one before.
+    #[must_use]
+    pub fn or_possible(self, possible: bool) -> Self {
+        Self { possible: self.possible || possible, ..self }
+    }
+}
