@@ -15,7 +15,7 @@ use crate::support::{
 };
 
 /// Tests by the setting whose effect they show.
-const SHOWN: [(&str, &str); 20] = [
+const SHOWN: [(&str, &str); 21] = [
     ("cleanup.policy", "compaction::schedule::each_cleanup_policy_does_what_it_names"),
     ("compression.type", "compression_applies_to_batches_that_the_broker_builds"),
     ("delete.retention.ms", "compaction::customers::a_tombstone_stays_for_its_time_and_its_customer_never_comes_back"),
@@ -30,6 +30,10 @@ const SHOWN: [(&str, &str); 20] = [
     ("min.insync.replicas", "too_few_replicas_reject_acks_all"),
     ("partitioner", "produce_and_fetch::keys_have_the_same_partitions_as_in_kafka_and_keyless_requests_rotate"),
     ("partitioner.config", "modules::producing::the_partitioner_places_records_without_a_partition"),
+    (
+        "replication.factor",
+        "cluster::operations::replicas_follow_the_factor_of_their_topic_and_stay_in_different_racks",
+    ),
     ("retention.bytes", "retention_removes_segments_beyond_the_bytes"),
     ("retention.ms", "retention_removes_old_segments"),
     ("segment.bytes", "segments_roll_by_size_and_age"),
@@ -88,8 +92,8 @@ async fn durability_decides_whether_an_append_syncs() {
     alter(&engine, "durability", json!("page-cache")).await;
     assert_eq!(syncs_of_one_append(&engine).await, 0);
     let before = engine.stats().syncs;
-    engine.run_maintenance();
-    engine.run_maintenance();
+    engine.run_maintenance().await;
+    engine.run_maintenance().await;
     assert_eq!(engine.stats().syncs - before, 1, "housekeeping flushes what is dirty, once");
 }
 
@@ -178,7 +182,7 @@ async fn retention_removes_old_segments() {
     for _ in 0..3 {
         produce(&engine, "t", vec![record("", "x")]).await;
         bench.clock.advance(600);
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     assert_eq!(engine.stats().segments_removed, 2, "those of 1,800 and 1,200 ms ago");
     let topic = engine.describe_topic(&me(), &name("t")).expect("there");
@@ -186,7 +190,7 @@ async fn retention_removes_old_segments() {
     let kept = segments(&disk, &id);
     alter(&engine, "retention.ms", json!(-1)).await;
     bench.clock.advance(1_000_000);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     assert_eq!(segments(&disk, &id), kept);
 }
 
@@ -199,7 +203,7 @@ async fn retention_removes_segments_beyond_the_bytes() {
         produce(&engine, "t", vec![record("", &"x".repeat(500))]).await;
     }
     assert!(engine.stats().log_bytes > 8_000);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     let size_bytes = engine.describe_topic(&me(), &name("t")).expect("there").partitions[0].size_bytes;
     assert!((2_000..=4_000).contains(&size_bytes), "{size_bytes}");
 }
@@ -215,7 +219,7 @@ async fn segments_roll_by_size_and_age() {
     produce(&engine, "t", vec![record("", &"x".repeat(600))]).await;
     assert_eq!(segments(&disk, &id), 2, "by size");
     bench.clock.advance(101);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     produce(&engine, "t", vec![record("", "x")]).await;
     assert_eq!(segments(&disk, &id), 3, "by age");
 }
@@ -290,10 +294,10 @@ async fn producers_are_forgotten_after_the_expiration() {
     };
     assert!(!is_duplicate(&engine, keyed_request()).await && !is_duplicate(&engine, sequenced(0)).await);
     bench.clock.advance(59_000);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     assert!(is_duplicate(&engine, keyed_request()).await && is_duplicate(&engine, sequenced(0)).await);
     bench.clock.advance(2_000);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     assert!(
         !is_duplicate(&engine, keyed_request()).await && !is_duplicate(&engine, sequenced(0)).await,
         "the partition has forgotten the producer and the key"

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_metadata::Command;
-use levada_model::{Offset, PartitionIndex, TopicId, TopicName};
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 use uuid::Uuid;
 
 use crate::naive::nothing;
@@ -30,7 +30,7 @@ fn a_change_of_one_partition_shares_all_others() {
     };
     image.apply(&retire).expect("changed");
     let before = image.clone();
-    let ends = vec![(PartitionIndex(9), Offset(5))];
+    let ends = vec![(PartitionIndex(9), LeaderEpoch(0), Offset(5))];
     image.apply(&Command::DropPartitions { name: name.clone(), id, ends }).expect("dropped");
     let (before, after) = (&before.topics[&name].partitions, &image.topics[&name].partitions);
     let shared: Vec<_> = before.iter().zip(after).map(|(before, after)| Arc::ptr_eq(before, after)).collect();

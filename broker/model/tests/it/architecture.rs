@@ -14,9 +14,11 @@ use serde_json::Value;
 /// What each crate may depend on within the workspace (dependencies point one way).
 const ARROWS: &[(&str, &[&str])] = &[
     ("levada-model", &[]),
-    ("levada-metadata", &["levada-model"]),
+    ("levada-cluster", &["levada-model"]),
+    ("levada-metadata", &["levada-cluster", "levada-model"]),
+    ("levada-quorum", &["levada-model", "levada-partition"]),
     ("levada-log", &["levada-model"]),
-    ("levada-partition", &["levada-log", "levada-model"]),
+    ("levada-partition", &["levada-cluster", "levada-log", "levada-model"]),
     ("levada-extension", &["levada-model"]),
     ("levada-coordinator", &["levada-extension", "levada-model"]),
     ("levada-history", &["levada-coordinator", "levada-model"]),
@@ -26,12 +28,14 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "levada-engine",
         &[
+            "levada-cluster",
             "levada-coordinator",
             "levada-extension",
             "levada-log",
             "levada-metadata",
             "levada-model",
             "levada-partition",
+            "levada-quorum",
             "levada-streams",
         ],
     ),
@@ -89,6 +93,7 @@ const RESERVED: &[(&str, &[&str])] = &[
         "tokio",
         &[
             "levada-partition",
+            "levada-quorum",
             "levada-engine",
             "levada-server",
             "levada-kafka",
@@ -97,6 +102,7 @@ const RESERVED: &[(&str, &[&str])] = &[
             "levada-cli",
         ],
     ),
+    ("openraft", &["levada-quorum"]),
     ("wasmtime", &["levada-host"]),
     ("anyhow", &["levada-cli"]),
 ];
