@@ -7,18 +7,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use levada_model::{Authorizer, Denied, NodeId, Operation, Principal, Resource, TopicName};
-use levada_partition::LogDirectory;
+use futures_util::future::BoxFuture;
+use levada_model::{
+    Authorizer, ClusterError, Denied, Incarnation, NodeId, Operation, PartitionIndex, Principal, Resource, TopicName,
+};
+use levada_partition::{LogDirectory, WatchedValue};
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
 
 use crate::catalog::{Catalog, Topic};
 use crate::counters::Counters;
-use crate::error::FetchError;
+use crate::error::{FetchError, TopicError};
 use crate::metadata::Metadata;
 use crate::modules::Modules;
+use crate::options::ClusterOptions;
+use crate::peers::PeerClient;
 use crate::producer_ids::ProducerIds;
-
-/// The only node.
-pub(crate) const NODE: NodeId = NodeId(1);
 
 /// What all parts of the engine share.
 pub(crate) struct Context {
@@ -32,9 +36,62 @@ pub(crate) struct Context {
     pub(crate) counters: Counters,
     /// Set once, when the engine begins to close.
     pub(crate) closing: AtomicBool,
+    pub(crate) cluster: ClusterOptions,
+    pub(crate) peers: Arc<PeerClient>,
+    /// Set when the node is registered and its topics are open.
+    pub(crate) ready: AtomicBool,
+    /// The count of [`Metadata::changes`] that the catalog has followed; the largest number after the close.
+    pub(crate) followed: WatchedValue<u64>,
+    /// None after the close.
+    pub(crate) tasks: Mutex<Option<JoinSet<()>>>,
 }
 
 impl Context {
+    /// This node.
+    pub(crate) fn node(&self) -> NodeId {
+        self.metadata.node()
+    }
+
+    /// This node's last registration.
+    pub(crate) fn incarnation(&self) -> Incarnation {
+        self.metadata.incarnation()
+    }
+
+    /// Whether the node is registered and its topics are open.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.ready.load(Ordering::Acquire)
+    }
+
+    /// Starts a task that is dropped when the engine closes or is dropped.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        // Boxed, so that the code of a task is compiled once.
+        let task: BoxFuture<'static, ()> = Box::pin(task);
+        if let Some(tasks) = &mut *self.tasks.lock() {
+            while tasks.try_join_next().is_some() {}
+            tasks.spawn(task);
+        }
+    }
+
+    /// Waits until the image and the catalog have every change that any node had completed before the call.
+    pub(crate) async fn catch_up(&self) -> Result<(), ClusterError> {
+        if !self.is_alone() {
+            self.metadata.catch_up().await?;
+            self.reconciled().await;
+        }
+        Ok(())
+    }
+
+    /// Whether the cluster has no other node.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.metadata.image().nodes.members().all(|(node, _)| node == self.node())
+    }
+
+    /// Waits until the catalog has followed the present image, as far as the disk allows.
+    pub(crate) async fn reconciled(&self) {
+        let count = self.metadata.changes().read(|count| count.unwrap_or(0));
+        self.followed.wait_for(|followed| (*followed >= count).then_some(())).await;
+    }
+
     /// Whether the engine is closing or closed.
     pub(crate) fn is_closing(&self) -> bool {
         self.closing.load(Ordering::Acquire)
@@ -50,8 +107,35 @@ impl Context {
         self.authorizer.authorize(who, operation, resource)
     }
 
+    /// The topic of this name, also if another node has just created it.
+    pub(crate) async fn find_topic(&self, name: &TopicName) -> Result<Option<Arc<Topic>>, ClusterError> {
+        if let Some(topic) = self.catalog.get(name) {
+            return Ok(Some(topic));
+        }
+        self.catch_up().await?;
+        Ok(self.catalog.get(name))
+    }
+
+    /// As [`find_topic`](Self::find_topic), for the calls on topics.
+    pub(crate) async fn existing_topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
+        self.find_topic(name).await?.ok_or_else(|| TopicError::NotFound(name.clone()))
+    }
+
+    /// After this the topic has the partition, also if another node has just added it.
+    pub(crate) async fn learn_partition(&self, topic: &Topic, index: PartitionIndex) -> Result<(), ClusterError> {
+        if topic.state().partition(index).is_some() { Ok(()) } else { self.catch_up().await }
+    }
+
     /// The topic, if `who` may read it.
-    pub(crate) fn readable_topic(&self, who: &Principal, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
+    pub(crate) async fn readable_topic(&self, who: &Principal, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
+        match self.known_readable_topic(who, name) {
+            Err(FetchError::NotFound(name)) => self.find_topic(&name).await?.ok_or(FetchError::NotFound(name)),
+            known => known,
+        }
+    }
+
+    /// The same among the topics that this node knows now.
+    pub(crate) fn known_readable_topic(&self, who: &Principal, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
         self.authorize(who, Operation::Read, Resource::Topic(name))?;
         if self.is_closing() {
             return Err(FetchError::Closing);

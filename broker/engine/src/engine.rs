@@ -1,6 +1,7 @@
-//! The engine as a whole: options, opening, health, closing. Not here: the calls of clients (`calls`).
+//! The engine as a whole: options, health, closing. Not here: opening (`open`), and the calls of clients (`calls`).
 
 mod activity;
+mod open;
 mod stats;
 
 use std::path::PathBuf;
@@ -11,27 +12,25 @@ use std::time::Duration;
 use levada_extension::ModuleHost;
 use levada_log::Storage;
 use levada_model::{Authorizer, Clock, ClusterId, NodeId, Operation, Principal, Resource};
-use levada_partition::{DirectoryOptions, LogDirectory, LogThreads, StopReason, run_blocking, run_in_parallel};
+use levada_partition::{DirectoryOptions, LogThreads, StopReason, run_blocking, run_in_parallel, run_to_completion};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
-use crate::catalog::Catalog;
+use crate::cluster::Heartbeats;
 use crate::compaction::Compaction;
-use crate::context::{Context, NODE};
-use crate::counters::Counters;
+use crate::context::Context;
 use crate::dead_letters::DeadLetters;
-use crate::error::{CloseError, OpenError};
+use crate::error::{CloseError, NodeFailure};
 use crate::execute::Executor;
-use crate::groups::{GroupKind, GroupOptions, Groups};
-use crate::metadata::{Metadata, RedbMetadata, follow_image};
+use crate::groups::{GroupOptions, Groups};
+use crate::membership::Membership;
 use crate::module_changes::ModuleChanges;
-use crate::modules::Modules;
-use crate::processors::{Processors, remove_scratch_files};
+use crate::node_reports::NodeReports;
+use crate::options::ClusterOptions;
+use crate::processors::Processors;
 use crate::produce::RecordWriter;
-use crate::producer_ids::ProducerIds;
-use crate::shards::{start_ticker, update_topic_config};
-use crate::topics::{Reconciler, Reserve, TopicChanges};
-use crate::transactions::{TransactionKind, Transactions};
+use crate::replicas::Replicas;
+use crate::topics::TopicChanges;
+use crate::transactions::Transactions;
 use crate::{maintenance, start};
 
 pub use activity::{Activity, TopicActivity};
@@ -69,6 +68,8 @@ pub struct EngineOptions {
     /// Runs modules. Without a host, modules are stored and not run; a call that needs one uses its fallback or is
     /// refused.
     pub modules: Option<Arc<dyn ModuleHost>>,
+    /// How the node takes part in a cluster.
+    pub cluster: ClusterOptions,
 }
 
 impl EngineOptions {
@@ -82,6 +83,7 @@ impl EngineOptions {
             log_files_max: self.log_files_max,
             file_bytes_max: self.file_bytes_max,
             linger: self.linger,
+            timing: self.cluster.timing,
         }
     }
 }
@@ -120,104 +122,40 @@ pub(crate) struct Parts {
     pub(crate) executor: Executor,
     pub(crate) module_changes: Arc<ModuleChanges>,
     pub(crate) processors: Arc<Processors>,
+    pub(crate) reports: NodeReports,
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) heartbeats: Arc<Heartbeats>,
+    pub(crate) membership: Arc<Membership>,
+    /// Whether a clean close leaves all logs clean: they were at the start, or they have been recovered.
+    are_logs_sound: AtomicBool,
     closed: tokio::sync::Mutex<bool>,
-    /// Ends the maintenance task.
-    stop: Arc<Notify>,
     log_threads: Mutex<Option<LogThreads>>,
 }
 
 impl Engine {
-    /// Opens the data directory, or creates a new one, and recovers it. Blocks. Needs a Tokio runtime only for its own
-    /// tasks: without one, maintenance and timers run on demand.
+    /// Waits until the node is registered and its topics are open. No client may use the engine before that.
     ///
     /// # Errors
-    /// When a person has to decide something; then nothing is changed.
-    pub fn open(options: EngineOptions) -> Result<Self, OpenError> {
-        let directory = LogDirectory::new(options.directory_options());
-        Self::open_in(options, directory)
+    /// When it never will be.
+    pub async fn ready(&self) -> Result<(), NodeFailure> {
+        self.parts.membership.ready().await
     }
 
-    /// As [`open`](Self::open), with planted bugs in its logs that a test must find.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
-    #[cfg(feature = "sim")]
-    pub fn open_with_faults(options: EngineOptions, faults: levada_log::PlantedFaults) -> Result<Self, OpenError> {
-        let directory = LogDirectory::new(options.directory_options()).with_faults(faults);
-        Self::open_in(options, directory)
+    /// Why the node is not [ready](Self::ready).
+    #[must_use]
+    pub fn waiting_for(&self) -> Option<String> {
+        self.parts.membership.waiting_for()
     }
 
-    fn open_in(options: EngineOptions, directory: LogDirectory) -> Result<Self, OpenError> {
-        let directory = Arc::new(directory);
-        let start = start::prepare(&*options.storage, &options.data_dir, &directory)?;
-        directory
-            .clock()
-            .load(&*options.storage, &options.data_dir, || start.newest_change(&*options.storage, &directory))?;
-        // Before the reserve, which may need their space.
-        remove_scratch_files(&*options.storage, &options.data_dir);
-        let reserve = Reserve::new(options.storage.clone(), &options.data_dir);
-        match reserve.take() {
-            Err(error) if error.is_out_of_space() => drop(directory.fence(&error)),
-            other => other?,
-        }
-        let metadata = RedbMetadata::open(&*options.storage, &options.data_dir, start.may_be_new)?;
-        let updated = update_topic_config::<GroupKind>(&metadata)
-            .and_then(|()| update_topic_config::<TransactionKind>(&metadata));
-        updated.map_err(|error| OpenError::Metadata {
-            path: options.data_dir.display().to_string(),
-            detail: error.to_string(),
-        })?;
-        let metadata: Arc<dyn Metadata> = Arc::new(metadata);
-        start.report_unknown(&metadata.image());
-        let catalog = Arc::<Catalog>::default();
-        let reconciler = Reconciler::new(directory.clone(), metadata.clone(), catalog.clone());
-        reconciler.start(start.clean)?;
-        let modules = Modules::new(options.modules, directory.clone(), options.data_dir.clone(), metadata.clone());
-        modules.remove_unknown();
-        let log_threads = directory.start();
-        let context = Arc::new(Context {
-            data_dir: options.data_dir,
-            directory,
-            producer_ids: ProducerIds::new(metadata.image().next_producer_id),
-            metadata,
-            catalog,
-            modules: Arc::new(modules),
-            authorizer: options.authorizer,
-            counters: Counters::default(),
-            closing: AtomicBool::new(false),
-        });
-        let topics = Arc::new(TopicChanges::new(context.clone(), reconciler, reserve));
-        let groups = Arc::new(Groups::new(&options.groups, topics.clone()));
-        let transactions = Arc::new(Transactions::new(topics.clone(), groups.clone()));
-        let writer = RecordWriter::new(topics.clone(), transactions.clone(), options.auto_create_topics);
-        let writer = Arc::new(writer);
-        let dead_letters = Arc::new(DeadLetters::new(topics.clone(), groups.clone(), transactions.clone()));
-        let processors = Processors::new(
-            topics.clone(),
-            groups.clone(),
-            transactions.clone(),
-            writer.clone(),
-            dead_letters.clone(),
-            options.streams_memory_bytes,
-        );
-        let processors = Arc::new(processors);
-        let parts = Parts {
-            compaction: Compaction::start(&context, options.maintenance_interval),
-            executor: Executor::new(groups.clone(), transactions.clone(), writer.clone()),
-            module_changes: Arc::new(ModuleChanges::new(topics.clone(), groups.clone(), processors.clone())),
-            processors,
-            context,
-            topics,
-            groups,
-            transactions,
-            writer,
-            dead_letters,
-            closed: tokio::sync::Mutex::new(false),
-            stop: Arc::new(Notify::new()),
-            log_threads: Mutex::new(Some(log_threads)),
-        };
-        parts.start(options.maintenance_interval);
-        Ok(Self { parts: Arc::new(parts) })
+    /// Waits until the node cannot continue.
+    pub async fn failed(&self) -> NodeFailure {
+        self.parts.membership.failed().await
+    }
+
+    /// Before a stop, lets other nodes lead this node's partitions. It still answers all calls. Waits for five election
+    /// timeouts at most, and not at all if no other node is live.
+    pub async fn hand_over(&self) {
+        self.parts.membership.hand_over().await;
     }
 
     /// Whether the authorizer allows an operation.
@@ -253,14 +191,14 @@ impl Engine {
     /// This node.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
-        NODE
+        self.parts.context.node()
     }
 
-    /// Runs the maintenance of all topics now, as at every interval, and the timers of groups and transactions. Blocks.
-    pub fn run_maintenance(&self) {
+    /// Runs the maintenance of all topics now, as at every interval, and the timers of groups and transactions.
+    pub async fn run_maintenance(&self) {
         self.parts.groups.shards().tick();
         self.parts.transactions.shards().tick();
-        maintenance::run(&self.parts.topics);
+        maintenance::run(&self.parts.topics).await;
     }
 
     /// Compacts the logs that need it now, as at every interval. Blocks.
@@ -268,7 +206,7 @@ impl Engine {
         self.parts.compaction.run();
     }
 
-    /// Refuses new appends, writes and syncs the accepted ones, wakes waiting readers, closes every log and creates the
+    /// Hands over, refuses new appends, writes and syncs the accepted ones, wakes waiting readers, closes every log and creates the
     /// marker of a clean shutdown.
     ///
     /// # Errors
@@ -278,50 +216,50 @@ impl Engine {
         if *closed {
             return Ok(());
         }
+        self.hand_over().await;
         self.parts.processors.stop().await;
-        let parts = self.parts.clone();
-        let result = run_blocking(move || parts.close()).await;
+        self.parts.context.catalog.routes().drain().await;
+        let result = run_to_completion(self.parts.clone().close()).await;
         *closed = true;
         result
     }
 }
 
 impl Parts {
-    /// Starts the tasks.
-    fn start(&self, maintenance_interval: Duration) {
-        let groups = Arc::downgrade(self.groups.shards());
-        let transactions = Arc::downgrade(self.transactions.shards());
-        // Coordinators that were loaded on a full disk could not store the records that complete a load.
-        self.topics.after_full_disk(move || {
-            if let (Some(groups), Some(transactions)) = (groups.upgrade(), transactions.upgrade()) {
-                groups.reload_all();
-                transactions.reload_all();
+    async fn close(self: Arc<Self>) -> Result<(), CloseError> {
+        self.context.closing.store(true, Ordering::Release);
+        let tasks = self.context.tasks.lock().take();
+        if let Some(mut tasks) = tasks {
+            tasks.shutdown().await;
+        }
+        let parts = self.clone();
+        let stopped = run_blocking(move || {
+            parts.groups.shards().close();
+            parts.transactions.shards().close();
+            parts.stop_work();
+            // Otherwise a change could wait for a quorum that is gone.
+            if parts.context.metadata.voters() != [parts.context.node()] {
+                parts.context.metadata.close();
             }
         });
-        maintenance::start(&self.topics, maintenance_interval, self.stop.clone());
-        start_ticker(self.groups.shards());
-        start_ticker(self.transactions.shards());
-        // Each has its own task: a topic may take long to open, and a module to compile.
-        let metadata = &*self.context.metadata;
-        follow_image(metadata, &self.topics, |topics| topics.follow_image());
-        follow_image(metadata, &self.context.modules, |modules| modules.follow_image());
-        follow_image(metadata, &self.processors, Processors::follow_image);
+        stopped.await;
+        // No topic is created or deleted after this, since changes are rejected while the engine closes.
+        let _changes = self.topics.lock().await;
+        run_blocking(move || self.close_logs()).await
     }
 
-    fn close(&self) -> Result<(), CloseError> {
-        let context = &self.context;
-        context.closing.store(true, Ordering::Release);
-        self.groups.shards().close();
-        self.transactions.shards().close();
-        context.modules.close();
-        self.stop.notify_one();
+    fn stop_work(&self) {
+        self.context.followed.modify(|followed| *followed = u64::MAX);
+        self.context.catalog.routes().close();
+        self.context.modules.close();
         self.compaction.stop();
-        // No topic is created or deleted after this, since changes are rejected while the engine closes.
-        let _changes = self.topics.lock();
+    }
+
+    fn close_logs(&self) -> Result<(), CloseError> {
+        let context = &self.context;
         context.metadata.close();
         let topics = context.catalog.topics();
-        let partitions: Vec<_> =
-            topics.iter().flat_map(|topic| topic.state().partitions().cloned().collect::<Vec<_>>()).collect();
+        let partitions: Vec<_> = topics.iter().flat_map(|topic| topic.state().replicas().collect::<Vec<_>>()).collect();
         if let Some(threads) = &*self.log_threads.lock() {
             threads.skip_linger();
         }
@@ -337,6 +275,9 @@ impl Parts {
         if let Some(error) = results.into_iter().find_map(Result::err) {
             return Err(CloseError(error.to_string()));
         }
+        if !self.are_logs_sound.load(Ordering::Acquire) {
+            return Ok(());
+        }
         context.save_time(true);
         start::leave_clean_marker(&**context.directory.storage(), &context.data_dir)
             .map_err(|error| CloseError(error.to_string()))
@@ -348,12 +289,12 @@ impl Drop for Parts {
         // Work that still runs on other threads must not write where another engine may begin.
         self.context.closing.store(true, Ordering::Release);
         self.context.metadata.close();
-        self.stop.notify_one();
+        let tasks = self.context.tasks.lock().take();
+        drop(tasks);
         self.processors.abort();
-        self.context.modules.close();
-        self.compaction.stop();
+        self.stop_work();
         for topic in self.context.catalog.topics().iter() {
-            topic.state().partitions().for_each(|partition| partition.cancel_compaction());
+            topic.state().replicas().for_each(|partition| partition.cancel_compaction());
         }
     }
 }

@@ -1,26 +1,29 @@
-//! Where the metadata live on this node: commands are proposed through one trait, and everything reads the image. On one node
-//! redb stores the results; in a cluster the same commands will go through Raft.
+//! Where the metadata live on this node: commands are proposed through one trait, and everything reads the image. The quorum
+//! orders the commands, also on a single node, and redb stores its log and the image.
 //!
 //! Not here: what commands do (`levada_metadata`).
 
 mod backend;
+mod host;
+mod identity;
+mod replicated;
 mod rows;
 mod store;
+mod tables;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
-use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use levada_model::{ClusterError, Incarnation, NodeId};
 use levada_partition::{WatchedValue, run_blocking};
 use thiserror::Error;
-use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 pub(crate) use backend::FileBackend;
+pub(crate) use host::{QuorumCall, QuorumResponse};
 pub use levada_metadata::{
     AggregateSpec, AggregationSpec, EmitSpec, FieldSource, Guarantee, KeyPointers, ModuleUse, OnError, ProcessorSpec,
     ProcessorStep, SinkKey, SourceSpec, StartPosition, Then, WindowShape, WindowSpec,
@@ -29,7 +32,7 @@ pub(crate) use levada_metadata::{
     Applied, Command, Image, ModuleImage, ModuleSetting, ModuleVersionImage, PartitionImage, ProcessorImage, Refusal,
     SourcePosition, Stage, StateImage, StateLayout, TopicImage, find_cycle, module_uses, topic_modules,
 };
-pub(crate) use store::RedbMetadata;
+pub(crate) use replicated::ReplicatedMetadata;
 
 /// The wait before a part that does not match the image tries again.
 const RETRY_WAIT: Duration = Duration::from_secs(1);
@@ -39,16 +42,44 @@ const RETRY_WAIT: Duration = Duration::from_secs(1);
 /// Duties: commands are applied in the order in which they were accepted; when `propose` returns, the result is durable and
 /// [`image`](Self::image) shows it; a refused command changes nothing; the same commands give the same image everywhere.
 pub(crate) trait Metadata: Send + Sync {
-    /// Applies a command durably. Once it is accepted, it is applied even if the future is dropped.
+    /// Applies a command durably, and at most once. After the first poll it continues even if the future is dropped.
     ///
     /// # Errors
     /// When the command is refused, or no change can be made durable.
     fn propose(&self, command: Command) -> Proposal;
 
-    /// The metadata now.
+    /// Applies a command if `condition` is true for the image. No command of this method, of any node, is applied in between.
+    fn propose_if<'a>(
+        &'a self,
+        command: Command,
+        condition: Condition<'a>,
+    ) -> BoxFuture<'a, Result<Option<Change>, MetadataError>>;
+
+    /// Waits until the image has every change that any node had before the call.
+    fn catch_up(&self) -> BoxFuture<'_, Result<(), ClusterError>>;
+
+    /// Tries once to begin a new incarnation, unless there is one after `ended` or the node is stopping.
+    fn register_again(&self, ended: Incarnation) -> BoxFuture<'_, ()>;
+
+    /// This node; 0 until it takes part in the quorum.
+    fn node(&self) -> NodeId;
+
+    /// This node's last registration.
+    fn incarnation(&self) -> Incarnation;
+
+    /// The controller, while this node has contact with it.
+    fn controller(&self) -> Option<NodeId>;
+
+    /// The nodes that elect the controller, in order.
+    fn voters(&self) -> Vec<NodeId>;
+
+    /// The error of a call that needs a controller and finds none.
+    fn no_quorum(&self) -> ClusterError;
+
+    /// The metadata now, as far as this node knows them.
     fn image(&self) -> Arc<Image>;
 
-    /// Counts the changes of the image. None after the metadata were dropped.
+    /// Counts the changes of the image, the controller and the voters. None after the close.
     fn changes(&self) -> Arc<WatchedValue<Option<u64>>>;
 
     /// Releases the store and rejects all further commands, so that a late one does not write where another engine may have
@@ -57,7 +88,10 @@ pub(crate) trait Metadata: Send + Sync {
 }
 
 /// A command on its way.
-pub(crate) type Proposal = Pin<Box<dyn Future<Output = Result<Change, MetadataError>> + Send>>;
+pub(crate) type Proposal = BoxFuture<'static, Result<Change, MetadataError>>;
+
+/// What must be true when a command is applied.
+pub(crate) type Condition<'a> = &'a (dyn Fn(&Image) -> bool + Sync);
 
 /// A command that was applied.
 #[derive(Clone, Debug, PartialEq)]
@@ -74,7 +108,10 @@ pub(crate) enum MetadataError {
     /// The state does not allow it; nothing was changed.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// It could not be made durable.
+    /// There is no quorum.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    /// This node could not make it durable.
     #[error("{reason}")]
     Unavailable {
         /// What happened.
@@ -86,43 +123,29 @@ pub(crate) enum MetadataError {
     },
 }
 
-/// Waits for a future on a thread that may block. It must not need the runtime of this thread.
-pub(crate) fn wait<T>(future: impl Future<Output = T>) -> T {
-    struct Unpark(Thread);
-
-    impl Wake for Unpark {
-        fn wake(self: Arc<Self>) {
-            self.0.unpark();
-        }
-    }
-
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    let mut context = Context::from_waker(&waker);
-    // The budget of a task that calls this would never be renewed.
-    let mut future = pin!(tokio::task::unconstrained(future));
-    loop {
-        match future.as_mut().poll(&mut context) {
-            Poll::Ready(value) => return value,
-            Poll::Pending => thread::park(),
-        }
-    }
-}
-
 /// Starts a task that makes a part of the engine match the image: it calls `follow` now and after each change, also if no call
 /// of this node proposed it. `follow` may block. It returns whether the part matches the image; if not, it is called again later.
 ///
-/// The task does not keep the part alive. Without a runtime, changes are followed only by the calls that propose them.
+/// The task does not keep the part alive.
 pub(crate) fn follow_image<T: Send + Sync + 'static>(
     metadata: &dyn Metadata,
     part: &Arc<T>,
     follow: fn(&Arc<T>) -> bool,
 ) {
-    let Ok(runtime) = Handle::try_current() else { return };
+    follow_image_async(metadata, part, move |part| run_blocking(move || follow(&part)));
+}
+
+/// As [`follow_image`], for work that waits and does not block.
+pub(crate) fn follow_image_async<T: Send + Sync + 'static, F: Future<Output = bool> + Send>(
+    metadata: &dyn Metadata,
+    part: &Arc<T>,
+    follow: impl Fn(Arc<T>) -> F + Send + 'static,
+) {
     let (part, changes) = (Arc::downgrade(part), metadata.changes());
-    runtime.spawn(async move {
+    tokio::spawn(async move {
         while let Some(part) = part.upgrade() {
             let Some(followed) = changes.read(|count| *count) else { return };
-            let matches = run_blocking(move || follow(&part)).await;
+            let matches = follow(part).await;
             let changed = changes.wait_for(|count| (*count != Some(followed)).then_some(()));
             if matches {
                 changed.await;

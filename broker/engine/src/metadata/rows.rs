@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use levada_cluster::Nodes;
 use levada_metadata::{ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, StateImage, TopicImage};
 use levada_model::{
     ClusterId, ModuleName, NameError, PartitionIndex, Principal, ProcessorName, ProducerId, TopicId, TopicName,
@@ -12,10 +13,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
+use super::identity::Identity;
+
 /// The format of most rows.
 const FORMAT: u32 = 1;
 /// The format of topics whose partitions have rows of their own. In format 1 they are in the topic's row.
 const TOPIC_FORMAT: u32 = 2;
+/// The format of the cluster's row with nodes. Earlier versions reject it, so they never read the image without the log.
+const CLUSTER_FORMAT: u32 = 2;
 
 /// The key of the one row about the cluster as a whole.
 pub(crate) const CLUSTER_KEY: &[u8] = b"cluster";
@@ -33,13 +38,16 @@ struct FormatOnly {
 }
 
 /// The cluster as a whole.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ClusterRow {
     /// The cluster's identity.
     pub(crate) cluster_id: ClusterId,
     /// The first producer id that belongs to no block yet.
     pub(crate) next_producer_id: ProducerId,
+    /// Empty in format 1.
+    #[serde(default)]
+    pub(crate) nodes: Arc<Nodes>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -72,13 +80,23 @@ struct ProcessorRow<S> {
 impl ClusterRow {
     /// The stored value.
     pub(crate) fn encode(self) -> Vec<u8> {
-        encode(FORMAT, self)
+        encode(CLUSTER_FORMAT, self)
     }
 
     /// Reads the stored value.
     pub(crate) fn decode(value: &[u8]) -> Result<Self, String> {
-        decode(FORMAT, value)
+        decode(format_of(value)?.clamp(FORMAT, CLUSTER_FORMAT), value)
     }
+}
+
+/// The identity of the data directory.
+pub(crate) fn encode_identity(identity: &Identity) -> Vec<u8> {
+    encode(FORMAT, identity)
+}
+
+/// Reads the identity's row.
+pub(crate) fn decode_identity(value: &[u8]) -> Result<Identity, String> {
+    decode(FORMAT, value)
 }
 
 /// A topic: name → identity, version, settings. Its partitions are not in this row.
@@ -101,7 +119,7 @@ pub(crate) fn partition_key(topic: TopicId, index: PartitionIndex) -> Vec<u8> {
     [topic.0.as_bytes().as_slice(), &index.0.to_be_bytes()].concat()
 }
 
-/// A partition: topic and number → stage, epoch, start.
+/// A partition: topic and number → stage, epoch, start, replicas.
 pub(crate) fn encode_partition(
     topic: TopicId,
     index: PartitionIndex,

@@ -6,8 +6,10 @@ use std::io::{IoSlice, Read};
 use std::sync::Arc;
 
 use flate2::read::GzDecoder;
+use levada_cluster::FIRST_NODE;
 use levada_log::{CrashPlan, SimStorage, Storage};
 use levada_model::{ManualClock, ProducerId, Timestamp, TopicId, TopicName, limits};
+use levada_partition::Simulation;
 use proptest::collection::vec;
 use proptest::prelude::proptest;
 use proptest::test_runner::Config;
@@ -16,15 +18,52 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::backend::FileBackend;
-use super::{Applied, Change, Command, Image, Metadata, MetadataError, RedbMetadata, Refusal, Stage, wait};
+use super::{Applied, Change, Command, Image, Metadata, MetadataError, Refusal, ReplicatedMetadata, Stage};
+use crate::error::OpenError;
+use crate::options::ClusterOptions;
 
 const FILE: &str = "data/metadata.redb";
 
-fn open(storage: &SimStorage) -> RedbMetadata {
-    RedbMetadata::open(storage, "data".as_ref(), true).expect("the metadata open")
+fn load(disk: &SimStorage) -> Result<ReplicatedMetadata, OpenError> {
+    // A short log, so that these tests purge it.
+    let options = ClusterOptions { kept_entries: 2, ..ClusterOptions::default() };
+    ReplicatedMetadata::load(disk, "data".as_ref(), true, options, Box::new(|_| ()))
 }
 
-fn disk() -> SimStorage {
+fn try_open(disk: &SimStorage) -> Result<ReplicatedMetadata, OpenError> {
+    let metadata = load(disk)?;
+    assert!(metadata.start_alone("data".as_ref(), true)?, "a single node needs no other");
+    Ok(metadata)
+}
+
+pub(crate) fn open(disk: &SimStorage) -> ReplicatedMetadata {
+    try_open(disk).expect("the metadata open")
+}
+
+/// The image that the disk has, with its log applied and without a new registration.
+fn stored(disk: &SimStorage) -> Arc<Image> {
+    let metadata = load(&disk.restart()).expect("the metadata open");
+    metadata.lead_alone(FIRST_NODE, |_| Ok(())).expect("the log can be read");
+    metadata.image()
+}
+
+/// The image after a start, without the nodes: each start registers with another id.
+fn started(disk: &SimStorage) -> Image {
+    Image { nodes: Arc::default(), ..Image::clone(&open(disk).image()) }
+}
+
+/// Stores a state that no command can create, as an earlier version of the broker may have stored it.
+pub(crate) fn put_unchecked(disk: &SimStorage, change: impl Fn(&mut Image)) {
+    let metadata = load(disk).expect("the metadata open");
+    let changed = metadata.lead_alone(FIRST_NODE, |image| {
+        change(image);
+        Ok(())
+    });
+    changed.expect("the log can be read");
+    metadata.quorum.flush().expect("written");
+}
+
+pub(crate) fn disk() -> SimStorage {
     let disk = SimStorage::new(Arc::new(ManualClock::at(Timestamp(0))));
     disk.create_dir("data".as_ref()).expect("created");
     disk.sync_dir("".as_ref()).expect("durable");
@@ -45,8 +84,8 @@ fn store_as_earlier_version(disk: &SimStorage, name: &str, partitions: u32) {
     write.commit().expect("committed");
 }
 
-fn propose(metadata: &RedbMetadata, command: &Command) -> Result<Change, MetadataError> {
-    wait(metadata.propose(command.clone()))
+async fn propose(metadata: &ReplicatedMetadata, command: &Command) -> Result<Change, MetadataError> {
+    metadata.propose(command.clone()).await
 }
 
 /// A disk with the metadata that an earlier version left, whose topics' rows have the partitions.
@@ -73,30 +112,66 @@ proptest! {
         commands in vec(levada_metadata::arbitrary::command(), 1..40),
         cut in 0..40_usize,
     ) {
-        let mut disk = disk();
-        let mut metadata = open(&disk);
-        let mut image = Image::clone(&metadata.image());
-        for (place, command) in commands.iter().enumerate() {
-            match (propose(&metadata, command), image.apply(command)) {
-                (Ok(change), Ok(applied)) => assert_eq!((change.applied, &*change.image), (applied, &image)),
-                (Err(MetadataError::Refused(refusal)), Err(expected)) => assert_eq!(refusal, expected),
-                (stored, expected) => panic!("{command:?}: {stored:?}, but {expected:?}"),
-            }
-            if place == cut {
-                disk = disk.crash(&CrashPlan::all_lost());
-                metadata = open(&disk);
-                assert_eq!(*metadata.image(), image);
-            }
-        }
-        drop(metadata);
-        assert_eq!(*open(&disk.restart()).image(), image);
+        let _simulation = Simulation::begin(0);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+        runtime.block_on(check_commands(&commands, cut));
     }
 }
 
-#[test]
-fn metadata_of_an_earlier_version_open_wherever_their_rewriting_is_cut_off() {
+async fn check_commands(commands: &[Command], cut: usize) {
+    let mut disk = disk();
+    let mut metadata = open(&disk);
+    let mut image = Image::clone(&metadata.image());
+    for (place, command) in commands.iter().enumerate() {
+        match (propose(&metadata, command).await, image.apply(command)) {
+            (Ok(change), Ok(applied)) => assert_eq!((change.applied, &*change.image), (applied, &image)),
+            (Err(MetadataError::Refused(refusal)), Err(expected)) => assert_eq!(refusal, expected),
+            (stored, expected) => panic!("{command:?}: {stored:?}, but {expected:?}"),
+        }
+        if place == cut {
+            disk = disk.crash(&CrashPlan::all_lost());
+            assert_eq!(*stored(&disk), image);
+            metadata = open(&disk);
+            image = Image::clone(&metadata.image());
+        }
+    }
+    drop(metadata);
+    assert_eq!(*stored(&disk), image);
+}
+
+/// Founds a cluster and takes one producer id after the other, until the disk fails. Returns how many it got.
+async fn take_ids(disk: &SimStorage, count: i64) -> i64 {
+    let Ok(metadata) = try_open(disk) else { return 0 };
+    let mut taken = 0;
+    while taken < count && metadata.propose(Command::TakeProducerIds { count: 1 }).await.is_ok() {
+        taken += 1;
+    }
+    taken
+}
+
+#[tokio::test]
+async fn a_power_cut_at_any_change_of_the_disk_loses_no_command_and_repeats_none() {
+    const COMMANDS: i64 = 6;
+    let _simulation = Simulation::begin(0);
+    for changes in 0.. {
+        let disk = disk();
+        disk.fail_after(changes);
+        let taken = take_ids(&disk, COMMANDS).await;
+        for plan in [CrashPlan::all_lost(), CrashPlan::all_kept(), CrashPlan::seeded(changes, 512)] {
+            let found = started(&disk.crash(&plan)).next_producer_id.0;
+            assert!([taken, taken + 1].contains(&found), "{found} for {taken} after {changes} changes, {plan:?}");
+        }
+        if taken == COMMANDS {
+            break;
+        }
+    }
+}
+
+#[tokio::test]
+async fn metadata_of_an_earlier_version_open_wherever_their_rewriting_is_cut_off() {
+    let _simulation = Simulation::begin(0);
     let disk = earlier_version();
-    let expected = open(&disk.restart()).image();
+    let expected = stored(&disk);
     let readings = &expected.topics[&TopicName::new("readings").expect("a name")];
     let stages: Vec<_> = readings.partitions.iter().map(|partition| partition.stage).collect();
     assert_eq!(stages, [Stage::Active, Stage::Active, Stage::Dropped]);
@@ -104,11 +179,11 @@ fn metadata_of_an_earlier_version_open_wherever_their_rewriting_is_cut_off() {
     loop {
         let disk = disk.restart();
         disk.fail_after(cuts);
-        let opened = RedbMetadata::open(&disk, "data".as_ref(), false);
+        let opened = try_open(&disk);
         for plan in [CrashPlan::all_lost(), CrashPlan::all_kept(), CrashPlan::seeded(cuts, 512)] {
             let crashed = disk.crash(&plan);
-            assert_eq!(open(&crashed).image(), expected, "after {cuts} changes of the disk, {plan:?}");
-            assert_eq!(open(&crashed.restart()).image(), expected, "after {cuts} changes of the disk, {plan:?}, twice");
+            assert_eq!(started(&crashed), *expected, "after {cuts} changes of the disk, {plan:?}");
+            assert_eq!(started(&crashed.restart()), *expected, "after {cuts} changes of the disk, {plan:?}, twice");
         }
         if opened.is_ok() {
             break;
@@ -118,27 +193,29 @@ fn metadata_of_an_earlier_version_open_wherever_their_rewriting_is_cut_off() {
     assert!(cuts > 5, "the rewriting changes the disk: {cuts}");
 }
 
-#[test]
-fn metadata_of_an_earlier_version_open_on_a_full_disk_and_are_rewritten_when_there_is_space() {
+#[tokio::test]
+async fn metadata_of_an_earlier_version_open_on_a_full_disk_and_are_rewritten_when_there_is_space() {
+    let _simulation = Simulation::begin(0);
     let disk = earlier_version();
     store_as_earlier_version(&disk, "many", limits::PARTITIONS_MAX);
-    let expected = open(&disk.restart()).image();
+    let expected = stored(&disk);
     assert_eq!(expected.topics[&TopicName::new("many").expect("a name")].active_count(), limits::PARTITIONS_MAX);
     disk.set_free_bytes(0);
     let metadata = open(&disk);
-    assert_eq!(metadata.image(), expected);
+    assert_eq!(Image { nodes: Arc::default(), ..Image::clone(&metadata.image()) }, *expected);
     let take = Command::TakeProducerIds { count: 10 };
-    let taken = propose(&metadata, &take);
+    let taken = propose(&metadata, &take).await;
     assert!(matches!(taken, Err(MetadataError::Unavailable { is_full: true, .. })), "{taken:?}");
     disk.set_free_bytes(1 << 30);
-    let change = propose(&metadata, &take).expect("there is space");
+    let change = propose(&metadata, &take).await.expect("there is space");
     assert_eq!(change.image.topics, expected.topics);
     drop(metadata);
-    assert_eq!(open(&disk.restart()).image(), change.image);
+    assert_eq!(stored(&disk), change.image);
 }
 
-#[test]
-fn a_command_whose_future_is_dropped_is_applied() {
+#[tokio::test]
+async fn a_command_whose_future_is_dropped_is_applied() {
+    let _simulation = Simulation::begin(0);
     let disk = disk();
     let metadata = open(&disk);
     let mut proposal = metadata.propose(Command::TakeProducerIds { count: 10 });
@@ -146,83 +223,93 @@ fn a_command_whose_future_is_dropped_is_applied() {
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     drop(proposal.as_mut().poll(&mut context));
     drop(proposal);
-    let change = propose(&metadata, &Command::TakeProducerIds { count: 10 }).expect("the disk works");
+    let change = propose(&metadata, &Command::TakeProducerIds { count: 10 }).await.expect("the disk works");
     assert_eq!(change.applied, Applied::ProducerIds { first: ProducerId(10) });
 }
 
-#[test]
-fn the_first_start_draws_an_identity_that_stays() {
+#[tokio::test]
+async fn the_first_start_draws_an_identity_that_stays() {
+    let _simulation = Simulation::begin(0);
     let disk = disk();
     let first = open(&disk).image().cluster_id;
     assert_eq!(open(&disk).image().cluster_id, first);
     assert_ne!(open(&self::disk()).image().cluster_id, first);
 }
 
-#[test]
-fn producer_ids_continue_where_the_last_block_ended() {
+#[tokio::test]
+async fn producer_ids_continue_where_the_last_block_ended() {
+    let _simulation = Simulation::begin(0);
     let metadata = open(&disk());
     for first in [0, 10, 20] {
-        let change = propose(&metadata, &Command::TakeProducerIds { count: 10 }).expect("the disk works");
+        let change = propose(&metadata, &Command::TakeProducerIds { count: 10 }).await.expect("the disk works");
         assert_eq!(change.applied, Applied::ProducerIds { first: ProducerId(first) });
     }
 }
 
-#[test]
-fn a_command_after_the_close_changes_nothing() {
+#[tokio::test]
+async fn a_command_after_the_close_changes_nothing() {
+    let _simulation = Simulation::begin(0);
     let disk = disk();
     let metadata = open(&disk);
     metadata.close();
-    let take = propose(&metadata, &Command::TakeProducerIds { count: 10 });
+    let take = propose(&metadata, &Command::TakeProducerIds { count: 10 }).await;
     assert!(matches!(take, Err(MetadataError::Unavailable { possible: false, .. })), "{take:?}");
-    assert_eq!(open(&disk.restart()).image().next_producer_id.0, 0);
+    assert_eq!(stored(&disk).next_producer_id.0, 0);
 }
 
-#[test]
-fn after_a_failed_write_all_commands_are_rejected() {
+#[tokio::test]
+async fn after_a_failed_write_all_commands_are_rejected() {
+    let _simulation = Simulation::begin(0);
     let disk = disk();
     let metadata = open(&disk);
-    disk.fail_sync(true);
     let create = Command::DeleteTopic { name: TopicName::new("a").expect("within the rule") };
-    assert!(matches!(propose(&metadata, &create), Err(MetadataError::Refused(Refusal::NotFound(_)))));
+    assert!(matches!(propose(&metadata, &create).await, Err(MetadataError::Refused(Refusal::NotFound(_)))));
+    disk.fail_sync(true);
     let take = Command::TakeProducerIds { count: 1 };
-    assert!(matches!(propose(&metadata, &take), Err(MetadataError::Unavailable { possible: true, .. })));
+    assert!(matches!(propose(&metadata, &take).await, Err(MetadataError::Unavailable { possible: true, .. })));
     disk.fail_sync(false);
     assert!(
-        matches!(propose(&metadata, &take), Err(MetadataError::Unavailable { possible: false, .. })),
+        matches!(propose(&metadata, &take).await, Err(MetadataError::Unavailable { possible: false, .. })),
         "it is unknown what the disk holds"
     );
 }
 
-/// Creates a topic whose rows are large.
+/// Creates a topic whose rows and command are large.
 fn create(number: u32) -> Command {
     Command::CreateTopic {
         name: TopicName::new(&format!("topic-{number}")).expect("within the rule"),
         id: TopicId(Uuid::from_u128(number.into())),
         partitions: 1_000,
-        config: BTreeMap::new(),
+        config: BTreeMap::from([("large".to_owned(), json!("x".repeat(30_000)))]),
     }
 }
 
-#[test]
-fn a_command_fails_on_a_full_disk_and_the_next_succeeds_when_there_is_space() {
+#[tokio::test]
+async fn a_command_fails_on_a_full_disk_and_the_next_succeeds_when_there_is_space() {
+    let _simulation = Simulation::begin(0);
     let disk = disk();
     let metadata = open(&disk);
-    propose(&metadata, &create(0)).expect("there is space");
+    propose(&metadata, &create(0)).await.expect("there is space");
     disk.set_free_bytes(0);
-    let (failed, error) = (1..10_000)
-        .find_map(|number| propose(&metadata, &create(number)).err().map(|error| (number, error)))
-        .expect("the file is full at last");
+    let mut failed = 1;
+    let error = loop {
+        match propose(&metadata, &create(failed)).await {
+            Ok(_) => failed += 1,
+            Err(error) => break error,
+        }
+        assert!(failed < 10_000, "the file is full at last");
+    };
     assert!(matches!(error, MetadataError::Unavailable { is_full: true, .. }), "{error}");
     let before = metadata.image();
-    let again = propose(&metadata, &create(failed));
+    let again = propose(&metadata, &create(failed)).await;
     assert!(matches!(again, Err(MetadataError::Unavailable { is_full: true, .. })), "{again:?}");
     let delete = Command::DeleteTopic { name: TopicName::new("topic-0").expect("within the rule") };
     disk.set_free_bytes(1 << 20);
-    propose(&metadata, &delete).expect("there is space again");
+    propose(&metadata, &delete).await.expect("there is space again");
     let image = metadata.image();
     assert_eq!(image.topics.len(), before.topics.len() - 1);
-    propose(&metadata, &create(failed)).expect("it has not happened");
+    propose(&metadata, &create(failed)).await.expect("it has not happened");
     let image = metadata.image();
     drop(metadata);
-    assert_eq!(open(&disk.restart()).image(), image);
+    assert_eq!(stored(&disk), image);
 }

@@ -1,0 +1,231 @@
+//! Opening an engine. Its parts are built at once, and start when the node is registered: only then does the image say which
+//! partitions it has and leads.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use levada_log::Storage;
+use levada_model::ClusterId;
+use levada_partition::{LogDirectory, WatchedValue, run_blocking};
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+use super::{Engine, EngineOptions, Parts};
+use crate::catalog::Catalog;
+use crate::cluster::{Heartbeats, run_controller};
+use crate::compaction::Compaction;
+use crate::context::Context;
+use crate::counters::Counters;
+use crate::dead_letters::DeadLetters;
+use crate::error::{NodeFailure, OpenError};
+use crate::execute::Executor;
+use crate::groups::{GroupKind, Groups};
+use crate::maintenance;
+use crate::membership::Membership;
+use crate::metadata::{ReplicatedMetadata, follow_image, follow_image_async};
+use crate::module_changes::ModuleChanges;
+use crate::module_topic::ModuleTopic;
+use crate::modules::Modules;
+use crate::node_reports::NodeReports;
+use crate::options::ClusterOptions;
+use crate::processors::{Processors, remove_scratch_files};
+use crate::produce::RecordWriter;
+use crate::producer_ids::ProducerIds;
+use crate::replicas::Replicas;
+use crate::shards::{start_ticker, update_topic_config};
+use crate::start::{self, Start};
+use crate::topics::{Reconciler, Reserve, TopicChanges};
+use crate::transactions::{TransactionKind, Transactions};
+
+impl Engine {
+    /// Opens the data directory, or creates a new one. Blocks, but never waits for another node.
+    ///
+    /// A node that is the only voter has recovered its logs and is [ready](Self::ready) when this returns. Any other node
+    /// joins and registers afterwards, and needs [`serve_peer`](Self::serve_peer) to be reachable for that.
+    ///
+    /// # Errors
+    /// When a person has to decide something.
+    ///
+    /// # Panics
+    /// Outside of a Tokio runtime.
+    pub fn open(options: EngineOptions) -> Result<Self, OpenError> {
+        let directory = LogDirectory::new(options.directory_options());
+        Self::open_in(&options, Arc::new(directory))
+    }
+
+    /// As [`open`](Self::open), with planted bugs in its logs that a test must find.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    #[cfg(feature = "sim")]
+    pub fn open_with_faults(options: EngineOptions, faults: levada_log::PlantedFaults) -> Result<Self, OpenError> {
+        let directory = LogDirectory::new(options.directory_options()).with_faults(faults);
+        Self::open_in(&options, Arc::new(directory))
+    }
+
+    /// Makes the directory of a stopped node the only node of a new cluster, whose id it returns. What only other nodes had is
+    /// lost. Blocks.
+    ///
+    /// # Errors
+    /// When the directory has no metadata of a cluster, or they cannot be written.
+    pub fn recover(storage: &dyn Storage, data_dir: &Path) -> Result<ClusterId, OpenError> {
+        ReplicatedMetadata::load(storage, data_dir, false, ClusterOptions::default(), Box::new(|_| ()))?
+            .recover(data_dir)
+    }
+
+    fn open_in(options: &EngineOptions, directory: Arc<LogDirectory>) -> Result<Self, OpenError> {
+        let (storage, data_dir) = (&*options.storage, &options.data_dir);
+        let start = start::prepare(storage, data_dir, &directory)?;
+        directory.clock().load(storage, data_dir, || start.newest_change(storage, &directory))?;
+        // Before the reserve, which may need their space.
+        remove_scratch_files(storage, data_dir);
+        let reserve = Reserve::new(options.storage.clone(), data_dir);
+        match reserve.take() {
+            Err(error) if error.is_out_of_space() => drop(directory.fence(&error)),
+            other => other?,
+        }
+        let to_fence = Arc::downgrade(&directory);
+        let metadata = ReplicatedMetadata::load(
+            storage,
+            data_dir,
+            start.may_be_new,
+            options.cluster.clone(),
+            Box::new(move |error| drop(to_fence.upgrade().map(|directory| directory.fence_as(error, error.is_full)))),
+        )?;
+        let is_registered = metadata.start_alone(data_dir, start.clean)?;
+        let parts = Arc::new(Parts::new(options, directory, Arc::new(metadata), reserve));
+        parts.are_logs_sound.store(start.clean, Ordering::Release);
+        if is_registered {
+            parts.start(&start, options.maintenance_interval)?;
+        } else {
+            let (weak, membership) = (Arc::downgrade(&parts), parts.membership.clone());
+            parts.context.spawn(register_and_start(weak, membership, start, options.maintenance_interval));
+        }
+        parts.membership.start();
+        Ok(Self { parts })
+    }
+}
+
+async fn register_and_start(parts: Weak<Parts>, membership: Arc<Membership>, start: Start, maintenance: Duration) {
+    membership.register(start.clean).await;
+    let Some(topics) = parts.upgrade().map(|parts| parts.topics.clone()) else { return };
+    // A close waits for this lock, so it finds all logs or none.
+    let changes = topics.lock().await;
+    let started = run_blocking(move || {
+        let _changes = changes;
+        parts.upgrade().filter(|parts| !parts.context.is_closing()).map(|parts| parts.start(&start, maintenance))
+    });
+    if let Some(Err(error)) = started.await {
+        membership.fail(NodeFailure::Broken(error.to_string()));
+    }
+}
+
+fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc<ReplicatedMetadata>) -> Context {
+    let peers = metadata.host.peers.clone();
+    let modules = Modules::new(options.modules.clone(), directory.clone(), options.data_dir.clone(), metadata.clone());
+    Context {
+        data_dir: options.data_dir.clone(),
+        catalog: Arc::new(Catalog::new(directory.clone(), metadata.clone(), peers.clone())),
+        directory,
+        producer_ids: ProducerIds::new(metadata.clone()),
+        metadata: metadata.clone(),
+        modules: Arc::new(modules),
+        authorizer: options.authorizer.clone(),
+        counters: Counters::default(),
+        closing: AtomicBool::new(false),
+        cluster: options.cluster.clone(),
+        peers,
+        ready: AtomicBool::new(false),
+        followed: WatchedValue::default(),
+        tasks: Mutex::new(Some(JoinSet::new())),
+    }
+}
+
+impl Parts {
+    fn new(
+        options: &EngineOptions,
+        directory: Arc<LogDirectory>,
+        metadata: Arc<ReplicatedMetadata>,
+        reserve: Reserve,
+    ) -> Self {
+        let context = Arc::new(context(options, directory.clone(), &metadata));
+        let throttle = options.cluster.catch_up_bytes_per_second;
+        let replicas = Arc::new(Replicas::new(directory.clone(), metadata.clone(), context.peers.clone(), throttle));
+        let reconciler =
+            Reconciler::new(directory.clone(), metadata.clone(), context.catalog.clone(), replicas.clone());
+        let topics = Arc::new(TopicChanges::new(context.clone(), reconciler, reserve));
+        let groups = Arc::new(Groups::new(&options.groups, topics.clone()));
+        let transactions = Arc::new(Transactions::new(topics.clone(), groups.clone()));
+        let writer = Arc::new(RecordWriter::new(topics.clone(), transactions.clone(), options.auto_create_topics));
+        let dead_letters = Arc::new(DeadLetters::new(topics.clone(), groups.clone(), transactions.clone()));
+        let processors = Arc::new(Processors::new(
+            topics.clone(),
+            groups.clone(),
+            transactions.clone(),
+            writer.clone(),
+            dead_letters.clone(),
+            options.streams_memory_bytes,
+        ));
+        Self {
+            compaction: Compaction::start(&context, options.maintenance_interval),
+            executor: Executor::new(groups.clone(), transactions.clone(), writer.clone()),
+            module_changes: Arc::new(ModuleChanges::new(topics.clone(), groups.clone(), processors.clone())),
+            reports: NodeReports::new(context.clone(), processors.clone()),
+            heartbeats: Arc::new(Heartbeats::new(context.clone())),
+            membership: Arc::new(Membership::new(context.clone(), metadata)),
+            processors,
+            replicas,
+            context,
+            topics,
+            groups,
+            transactions,
+            writer,
+            dead_letters,
+            are_logs_sound: AtomicBool::new(false),
+            closed: tokio::sync::Mutex::new(false),
+            log_threads: Mutex::new(Some(directory.start())),
+        }
+    }
+
+    /// Opens the topics of a registered node, and starts the tasks. Blocks.
+    fn start(&self, start: &Start, maintenance_interval: Duration) -> Result<(), OpenError> {
+        let (context, metadata) = (&self.context, &*self.context.metadata);
+        // Recovery can take longer than a session.
+        self.heartbeats.start();
+        self.are_logs_sound.store(false, Ordering::Release);
+        self.topics.open_all(start.clean)?;
+        self.are_logs_sound.store(true, Ordering::Release);
+        context.modules.remove_unknown();
+        let groups = Arc::downgrade(self.groups.shards());
+        let transactions = Arc::downgrade(self.transactions.shards());
+        // Coordinators that were loaded on a full disk could not store the records that complete a load.
+        self.topics.after_full_disk(move || {
+            if let (Some(groups), Some(transactions)) = (groups.upgrade(), transactions.upgrade()) {
+                groups.reload_all();
+                transactions.reload_all();
+            }
+        });
+        context.spawn(self.replicas.clone().run());
+        context.spawn(run_controller(context.clone()));
+        context.spawn(update_internal_topics(context.clone()));
+        context.spawn(maintenance::run_regularly(self.topics.clone(), maintenance_interval));
+        start_ticker(self.groups.shards());
+        start_ticker(self.transactions.shards());
+        // Each has its own task: a topic may take long to open, and a module to compile.
+        follow_image_async(metadata, &self.topics, |topics| async move { topics.follow_image().await });
+        follow_image_async(metadata, &context.modules, Modules::follow_image);
+        follow_image_async(metadata, &self.module_changes.topic, ModuleTopic::follow_image);
+        follow_image(metadata, &self.processors, Processors::follow_image);
+        self.membership.set_ready();
+        Ok(())
+    }
+}
+
+async fn update_internal_topics(context: Arc<Context>) {
+    let groups = update_topic_config::<GroupKind>(&*context.metadata).await;
+    if let Err(error) = groups.and(update_topic_config::<TransactionKind>(&*context.metadata).await) {
+        tracing::warn!(%error, "the settings of an internal topic are updated at the next start");
+    }
+}

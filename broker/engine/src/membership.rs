@@ -1,0 +1,288 @@
+//! A node's life in the cluster: it joins, registers, hands its work over when it stops, or learns that it must not continue.
+//!
+//! Not here: heartbeats and what the controller does about replicas (`cluster`).
+
+mod calls;
+mod voters;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::future::join_all;
+use levada_model::{ClusterId, NodeId};
+use levada_partition::WatchedValue;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::context::Context;
+use crate::error::NodeFailure;
+use crate::metadata::{Metadata, MetadataError, QuorumResponse, ReplicatedMetadata};
+use crate::peers::{PeerError, PeerRejection};
+use calls::{Join, JoinError, ReportOldCopy};
+
+/// A stopping node waits for this number of election timeouts: enough for an election and a proposal.
+const STOP_TIMEOUTS: u32 = 5;
+/// Enough for the other node to call back and to give up a proposal.
+const JOIN_TIMEOUTS: u32 = 15;
+
+/// This node's place in the cluster.
+pub(crate) struct Membership {
+    context: Arc<Context>,
+    metadata: Arc<ReplicatedMetadata>,
+    stage: WatchedValue<NodeStage>,
+    has_handed_over: AtomicBool,
+}
+
+#[derive(PartialEq)]
+enum NodeStage {
+    /// With what it waits for.
+    Starting(String),
+    Ready,
+    Failed(NodeFailure),
+}
+
+impl Membership {
+    pub(crate) fn new(context: Arc<Context>, metadata: Arc<ReplicatedMetadata>) -> Self {
+        let stage = WatchedValue::new(NodeStage::Starting("the node contacts its cluster".to_owned()));
+        Self { context, metadata, stage, has_handed_over: AtomicBool::new(false) }
+    }
+
+    /// Starts the tasks. They run before the node is registered: it may have to be the controller for that.
+    pub(crate) fn start(self: &Arc<Self>) {
+        self.context.spawn(self.clone().stop_at_failure());
+        self.context.spawn(self.clone().watch_controller());
+        self.context.spawn(voters::follow_nodes(self.metadata.clone()));
+    }
+
+    /// Joins the cluster if the directory has none, and registers. It never returns if the node fails.
+    pub(crate) async fn register(&self, kept: bool) {
+        let metadata = &*self.metadata;
+        while !self.succeeds(metadata.store_identity().await).await {}
+        let member = metadata.host.identity.lock().member;
+        let (cluster, node) = match member {
+            Some(member) => member,
+            None => self.join().await,
+        };
+        metadata.start(cluster, node);
+        self.set_waiting(metadata.no_quorum().to_string());
+        while !self.succeeds(metadata.register(kept).await).await {}
+        tracing::info!(%cluster, %node, incarnation = %metadata.incarnation(), kept, "the node has registered");
+        self.set_waiting("the node opens its logs".to_owned());
+        if member.is_none() {
+            // Users expect that the cluster survives the loss of a node as soon as the third one is ready.
+            let _ = timeout_at(self.after(2), self.until(|| voters::are_complete(metadata))).await;
+        }
+    }
+
+    async fn join(&self) -> (ClusterId, NodeId) {
+        let host = &self.metadata.host;
+        let call = Join { directory: host.identity.lock().directory, details: host.options.details() };
+        loop {
+            let mut reasons = Vec::new();
+            for address in &host.options.join {
+                match host.peers.call_address(address, None, &call, Vec::new(), self.after(JOIN_TIMEOUTS)).await {
+                    Ok((Ok(member), _)) => {
+                        host.identity.lock().member = Some(member);
+                        while !self.succeeds(self.metadata.store_identity().await).await {}
+                        return member;
+                    }
+                    Ok((Err(JoinError::Rejected(reason)), _)) => {
+                        self.fail(NodeFailure::Rejected(reason));
+                        return std::future::pending().await;
+                    }
+                    Ok((Err(JoinError::Later(reason)), _)) => reasons.push(format!("{address}: {reason}")),
+                    Err(error) => reasons.push(format!("{address}: {error}")),
+                }
+            }
+            let reason = format!("the node cannot join its cluster at {}", reasons.join("; at "));
+            if self.set_waiting(reason.clone()) {
+                tracing::warn!(%reason, "the node waits");
+            }
+            self.pause().await;
+        }
+    }
+
+    /// Whether a step of the start has succeeded. If not, this reports it and pauses.
+    async fn succeeds(&self, step: Result<(), MetadataError>) -> bool {
+        let Err(error) = step else { return true };
+        if matches!(error, MetadataError::Unavailable { is_full: false, .. }) {
+            self.fail(NodeFailure::Broken(error.to_string()));
+            return std::future::pending().await;
+        }
+        if self.set_waiting(error.to_string()) || matches!(error, MetadataError::Cluster(_)) {
+            tracing::warn!(reason = %error, "the node waits");
+        }
+        self.pause().await;
+        false
+    }
+
+    /// Returns whether the reason is new.
+    fn set_waiting(&self, reason: String) -> bool {
+        self.stage.modify(|stage| match stage {
+            NodeStage::Starting(old) => std::mem::replace(old, reason) != *old,
+            NodeStage::Ready | NodeStage::Failed(_) => false,
+        })
+    }
+
+    /// Reports that the topics are open.
+    pub(crate) fn set_ready(&self) {
+        self.context.ready.store(true, Ordering::Release);
+        self.stage.modify(|stage| {
+            if matches!(stage, NodeStage::Starting(_)) {
+                *stage = NodeStage::Ready;
+            }
+        });
+    }
+
+    pub(crate) fn fail(&self, failure: NodeFailure) {
+        self.metadata.host.set_failure(failure);
+    }
+
+    pub(crate) fn waiting_for(&self) -> Option<String> {
+        self.stage.read(|stage| match stage {
+            NodeStage::Starting(reason) => Some(reason.clone()),
+            NodeStage::Ready => None,
+            NodeStage::Failed(failure) => Some(failure.to_string()),
+        })
+    }
+
+    pub(crate) async fn ready(&self) -> Result<(), NodeFailure> {
+        let ready = self.stage.wait_for(|stage| match stage {
+            NodeStage::Starting(_) => None,
+            NodeStage::Ready => Some(Ok(())),
+            NodeStage::Failed(failure) => Some(Err(failure.clone())),
+        });
+        ready.await
+    }
+
+    pub(crate) async fn failed(&self) -> NodeFailure {
+        let failed = self.stage.wait_for(|stage| match stage {
+            NodeStage::Failed(failure) => Some(failure.clone()),
+            NodeStage::Starting(_) | NodeStage::Ready => None,
+        });
+        failed.await
+    }
+
+    /// Ends this node's incarnation, so that other replicas lead. Returns at once if no other node could.
+    pub(crate) async fn hand_over(&self) {
+        let (image, node) = (self.metadata.image(), self.metadata.node());
+        let has_successor = image.nodes.members().any(|(id, other)| id != node && other.is_live);
+        let is_ready = self.stage.read(|stage| *stage == NodeStage::Ready);
+        if !has_successor || !is_ready || self.has_handed_over.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let left = timeout_at(self.after(STOP_TIMEOUTS), async {
+            self.metadata.leave().await?;
+            self.context.reconciled().await;
+            Ok::<_, MetadataError>(())
+        });
+        match left.await.unwrap_or_else(|_| Err(self.metadata.no_quorum().into())) {
+            Ok(()) => tracing::info!(%node, "the node has handed its partitions over"),
+            Err(error) => tracing::warn!(%node, %error, "the node stops without handing its partitions over"),
+        }
+    }
+
+    async fn stop_at_failure(self: Arc<Self>) {
+        let host = &self.metadata.host;
+        let failure = host.failure.wait_for(Clone::clone).await;
+        tracing::error!(node = %self.metadata.node(), %failure, "the node cannot continue");
+        // No other node may copy from this one any more, and no client may write.
+        self.context.ready.store(false, Ordering::Release);
+        self.context.closing.store(true, Ordering::Release);
+        let is_old_copy = matches!(failure, NodeFailure::OldCopy(_));
+        if is_old_copy {
+            host.identity.lock().is_old_copy = true;
+            // If this or the report fails, the next start meets the same check.
+            drop(self.metadata.store_identity().await);
+        }
+        self.metadata.quorum.stop();
+        if is_old_copy {
+            let (image, deadline) = (self.metadata.image(), self.after(STOP_TIMEOUTS));
+            let others = image.nodes.members().filter(|(node, _)| *node != self.metadata.node());
+            join_all(others.map(|(node, _)| host.peers.call(node, &ReportOldCopy, deadline))).await;
+        }
+        self.stage.modify(|stage| *stage = NodeStage::Failed(failure));
+    }
+
+    /// Logs who the controller is, and greets the other nodes at the start and while there is none.
+    async fn watch_controller(self: Arc<Self>) {
+        while self.metadata.node() == NodeId(0) {
+            self.pause().await;
+        }
+        let node = self.metadata.node();
+        while !self.context.is_closing() {
+            let next_round = self.after(1);
+            self.greet_all().await;
+            while let Some(controller) = self.metadata.controller() {
+                if self.metadata.image().nodes.0.len() > 1 {
+                    tracing::info!(%node, %controller, "the node has a controller");
+                }
+                self.until(|| self.metadata.controller() != Some(controller)).await;
+                if self.metadata.controller().is_none() {
+                    tracing::warn!(%node, reason = %self.metadata.no_quorum(), "the node has lost its controller");
+                }
+            }
+            sleep_until(next_round).await;
+        }
+    }
+
+    /// Gives this node's address to all others. Their responses say if it no longer belongs to the cluster.
+    async fn greet_all(&self) {
+        let (image, options) = (self.metadata.image(), &self.metadata.host.options);
+        let members = image.nodes.members().filter(|(node, _)| *node != self.metadata.node());
+        let mut addresses: BTreeMap<_, _> = members.map(|(_, node)| (&node.details.address, false)).collect();
+        addresses.extend(options.join.iter().map(|address| (address, true)));
+        addresses.remove(&options.advertise);
+        let responses = join_all(addresses.keys().map(|address| self.greet(address))).await;
+        // A node of a working cluster must not stop because a stranger has taken an address.
+        let may_be_lost =
+            !responses.iter().any(Result::is_ok) && (!self.context.is_ready() || image.nodes.0.len() == 1);
+        for ((address, is_join), response) in addresses.iter().zip(responses) {
+            match response {
+                Ok(Some(controller)) if !addresses.contains_key(&controller) => drop(self.greet(&controller).await),
+                Err(PeerError::Rejected(PeerRejection::OtherCluster { sender, receiver })) => {
+                    let failure =
+                        NodeFailure::OtherCluster { own: sender, address: (*address).clone(), other: receiver };
+                    if *is_join && may_be_lost {
+                        self.fail(failure);
+                    } else {
+                        tracing::warn!(reason = %failure, "a node of another cluster is ignored");
+                    }
+                }
+                Ok(_) | Err(_) => (),
+            }
+        }
+    }
+
+    /// Returns the address of the other node's controller.
+    async fn greet(&self, address: &str) -> Result<Option<String>, PeerError> {
+        let host = &self.metadata.host;
+        let (response, _) =
+            host.peers.call_address(address, None, &host.call_for(None), Vec::new(), self.after(1)).await?;
+        host.check_response(&response);
+        let QuorumResponse::Greeted { node, address, controller_address } = response else { return Ok(None) };
+        host.peers.set_address(node, &address);
+        Ok(controller_address)
+    }
+
+    /// Waits until a condition about the metadata is true.
+    async fn until(&self, is_true: impl Fn() -> bool) {
+        let changes = self.metadata.changes();
+        loop {
+            let seen = changes.read(|count| *count);
+            if is_true() {
+                return;
+            }
+            changes.wait_for(|count| (*count != seen).then_some(())).await;
+        }
+    }
+
+    /// The time after this number of election timeouts.
+    fn after(&self, timeouts: u32) -> Instant {
+        Instant::now() + self.context.cluster.election_timeout * timeouts
+    }
+
+    async fn pause(&self) {
+        sleep_until(Instant::now() + self.context.cluster.election_timeout / 4).await;
+    }
+}

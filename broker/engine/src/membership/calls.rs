@@ -1,0 +1,145 @@
+//! The peer calls that a node answers before it is ready: those of the quorum, and those of joining.
+
+use bytes::Bytes;
+use levada_cluster::NodeDetails;
+use levada_metadata::Registration;
+use levada_model::{ClusterId, DirectoryId, NodeId, RegistrationId};
+use levada_partition::random_id;
+use serde::{Deserialize, Serialize};
+
+use super::Membership;
+use crate::metadata::{Applied, Change, Command, Metadata, MetadataError, QuorumCall, QuorumResponse};
+use crate::peers::{PeerCall, PeerMessage, PeerRejection, PeerRequest};
+
+/// Asks any node of a cluster for a node id.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Join {
+    pub(super) directory: DirectoryId,
+    pub(super) details: NodeDetails,
+}
+
+/// Why a node has not joined.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum JoinError {
+    /// It should try again.
+    Later(String),
+    /// It must stop.
+    Rejected(String),
+}
+
+/// Asks which directory is at an address.
+#[derive(Serialize, Deserialize)]
+struct Identify;
+
+/// The last call of an old copy of a directory, which may not propose itself.
+#[derive(Serialize, Deserialize)]
+pub(super) struct ReportOldCopy;
+
+impl PeerCall for Join {
+    const NAME: &'static str = "quorum-join";
+    const BEFORE_JOINING: bool = true;
+    type Response = Result<(ClusterId, NodeId), JoinError>;
+}
+
+impl PeerCall for Identify {
+    const NAME: &'static str = "quorum-identify";
+    const BEFORE_JOINING: bool = true;
+    type Response = DirectoryId;
+}
+
+impl PeerCall for ReportOldCopy {
+    const NAME: &'static str = "quorum-old-copy";
+    type Response = ();
+}
+
+impl Membership {
+    /// Answers a call whose name begins with `quorum-`.
+    pub(crate) async fn serve(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
+        let host = &self.metadata.host;
+        match name {
+            QuorumCall::NAME => host.peers.serve_with_parts(message, |request| self.serve_quorum(request)).await,
+            Join::NAME => host.peers.serve(message, |join| self.admit(join)).await,
+            Identify::NAME => host.peers.serve(message, |Identify| async { host.identity.lock().directory }).await,
+            ReportOldCopy::NAME => host.peers.serve_with_parts(message, |request| self.expel(request)).await,
+            _ => Err(PeerRejection::UnknownCall(name.to_owned())),
+        }
+    }
+
+    async fn serve_quorum(&self, request: PeerRequest<QuorumCall>) -> (QuorumResponse, Vec<Bytes>) {
+        if let Err(response) = self.check_both_ends(&request) {
+            return (response, Vec::new());
+        }
+        if request.parts.is_empty() {
+            let (image, address) = (self.metadata.image(), self.context.cluster.advertise.clone());
+            let controller = self.metadata.controller().and_then(|controller| image.nodes.get(controller));
+            let controller_address = controller.map(|controller| controller.details.address.clone());
+            return (QuorumResponse::Greeted { node: self.metadata.node(), address, controller_address }, Vec::new());
+        }
+        match self.metadata.quorum.serve(request.parts).await {
+            Ok(response) => (QuorumResponse::Served, vec![response]),
+            Err(error) => {
+                tracing::warn!(sender = %request.call.address, %error, "a request of the quorum cannot be read");
+                (QuorumResponse::Unavailable, Vec::new())
+            }
+        }
+    }
+
+    /// Checks that the sender and this node may take part in the quorum, and notes the sender's address.
+    fn check_both_ends(&self, request: &PeerRequest<QuorumCall>) -> Result<(), QuorumResponse> {
+        let (host, call) = (&self.metadata.host, &request.call);
+        let sender = request.sender.ok_or(QuorumResponse::Unavailable)?;
+        if let Some(registered) = host.registration_of(sender).filter(|registered| call.history.lacks(registered)) {
+            return Err(QuorumResponse::Registered(registered));
+        }
+        let image = self.metadata.image();
+        let is_removed = image.nodes.get(sender).is_some() && !image.nodes.is_member(sender);
+        if is_removed && !self.metadata.quorum.members().nodes.contains(&sender) {
+            return Err(QuorumResponse::Removed(sender));
+        }
+        if let Some(registered) = &call.receiver {
+            host.check_own(registered);
+        }
+        if host.failure.read(Option::is_some) {
+            return Err(QuorumResponse::Unavailable);
+        }
+        host.peers.set_address(sender, &call.address);
+        Ok(())
+    }
+
+    /// Adds a node to the metadata, if it answers at its address.
+    async fn admit(&self, Join { directory, details }: Join) -> Result<(ClusterId, NodeId), JoinError> {
+        if !self.context.is_ready() {
+            return Err(JoinError::Later(PeerRejection::NotReady.to_string()));
+        }
+        let address = &details.address;
+        let problem = match self.context.peers.call_address(address, None, &Identify, Vec::new(), self.after(3)).await {
+            Ok((found, _)) => (found != directory).then(|| "another node answers there".to_owned()),
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(problem) = problem {
+            return Err(JoinError::Later(format!(
+                "this node cannot be reached back at {address} ({problem}); set --advertise to an address that all nodes reach"
+            )));
+        }
+        match self.metadata.propose(Command::AddNode { directory, details }).await {
+            Ok(Change { applied: Applied::Node { id }, image }) => Ok((image.cluster_id, id)),
+            Ok(_) => unreachable!("the result of this command has the id"),
+            Err(MetadataError::Refused(refusal)) => Err(JoinError::Rejected(refusal.to_string())),
+            Err(error) => Err(JoinError::Later(error.to_string())),
+        }
+    }
+
+    /// Registers the sender's last incarnation with another id, as the copy would have. So its replicas leave all lists.
+    async fn expel(&self, request: PeerRequest<ReportOldCopy>) -> ((), Vec<Bytes>) {
+        let image = self.metadata.image();
+        if let Some((node, known)) = request.sender.and_then(|node| Some((node, image.nodes.get(node)?))) {
+            tracing::warn!(%node, "a node was started with an old copy of its data directory");
+            let (incarnation, id, details) = (known.incarnation, RegistrationId(random_id()), known.details.clone());
+            let registration = Registration { node, incarnation, id, details, kept: false };
+            // If this fails, the copy is still never elected: it cannot register.
+            drop(self.metadata.propose(Command::RegisterNode(registration)).await);
+        }
+        ((), Vec::new())
+    }
+}

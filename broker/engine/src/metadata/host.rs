@@ -1,0 +1,199 @@
+//! What the quorum gets from the engine: the image as its state, `metadata.redb` as its disk, a peer call as its network.
+//!
+//! An old copy of a directory has forgotten votes and entries, so Raft must never meet it. Therefore each call carries what is
+//! needed to recognise one at either end. Not here: the receiver's check (`membership`).
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use levada_metadata::{NodeRefusal, encode_result};
+use levada_model::NodeId;
+use levada_partition::WatchedValue;
+use levada_quorum::{Host, SendError, SendFuture, State, Write, WriteError};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::identity::{History, Identity, IncarnationId};
+use super::store::Store;
+use super::{Command, Image};
+use crate::error::NodeFailure;
+use crate::options::ClusterOptions;
+use crate::peers::{PeerCall, PeerClient};
+
+/// Called when a write of the metadata has failed.
+pub(crate) type OnWriteError = Box<dyn Fn(&WriteError) + Send + Sync>;
+
+/// The surroundings of this node's part of the quorum.
+pub(crate) struct QuorumHost {
+    pub(crate) options: ClusterOptions,
+    pub(crate) peers: Arc<PeerClient>,
+    /// Each write stores it.
+    pub(crate) identity: Mutex<Identity>,
+    /// The first reason why the node cannot continue.
+    pub(crate) failure: WatchedValue<Option<NodeFailure>>,
+    pub(super) store: Mutex<Store>,
+    pub(super) image: ArcSwap<Image>,
+    pub(super) changes: Arc<WatchedValue<Option<u64>>>,
+    pub(super) on_write_error: OnWriteError,
+}
+
+/// Carries a request of the quorum in its parts. Without parts it is a greeting of a node that knows no controller.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct QuorumCall {
+    /// The sender's address. It may be new: the sender needs the quorum to register it.
+    pub(crate) address: String,
+    /// The sender's incarnations.
+    pub(crate) history: History,
+    /// The receiver's last registration in the sender's image.
+    pub(crate) receiver: Option<IncarnationId>,
+}
+
+/// The response to a [`QuorumCall`].
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum QuorumResponse {
+    /// The response of the quorum is the first part.
+    Served,
+    /// The response to a greeting.
+    Greeted { node: NodeId, address: String, controller_address: Option<String> },
+    /// The sender's history lacks this registration.
+    Registered(IncarnationId),
+    /// The sender was removed from the cluster.
+    Removed(NodeId),
+    /// The receiver takes no part in the quorum, or cannot read the request.
+    Unavailable,
+}
+
+impl PeerCall for QuorumCall {
+    const NAME: &'static str = "quorum-raft";
+    type Response = QuorumResponse;
+}
+
+impl QuorumHost {
+    /// The call for a node, or for an address whose node is not known.
+    pub(crate) fn call_for(&self, node: Option<NodeId>) -> QuorumCall {
+        let history = self.identity.lock().history.clone();
+        let receiver = node.and_then(|node| self.registration_of(node));
+        QuorumCall { address: self.options.advertise.clone(), history, receiver }
+    }
+
+    pub(crate) fn registration_of(&self, node: NodeId) -> Option<IncarnationId> {
+        self.image.load().nodes.get(node)?.registrations.last().copied()
+    }
+
+    /// Fails if another node knows a registration of this one that this directory has not made.
+    pub(crate) fn check_own(&self, registered: &IncarnationId) {
+        let identity = self.identity.lock();
+        if let Some((_, node)) = identity.member.filter(|_| identity.history.lacks(registered)) {
+            self.set_failure(NodeFailure::OldCopy(node));
+        }
+    }
+
+    /// Fails if the response says that this node must stop.
+    pub(crate) fn check_response(&self, response: &QuorumResponse) {
+        match response {
+            // The node may have registered again while the call was under way.
+            QuorumResponse::Registered(registered) => self.check_own(registered),
+            QuorumResponse::Removed(node) => {
+                self.set_failure(NodeFailure::Rejected(NodeRefusal::Removed(*node).to_string()));
+            }
+            QuorumResponse::Served | QuorumResponse::Greeted { .. } | QuorumResponse::Unavailable => (),
+        }
+    }
+
+    pub(crate) fn set_failure(&self, failure: NodeFailure) {
+        self.failure.modify(|first| *first = first.take().or(Some(failure)));
+    }
+}
+
+impl Host for QuorumHost {
+    fn write(&self, write: &Write) -> Result<(), WriteError> {
+        let identity = self.identity.lock().clone();
+        let state = write.state.as_ref().map(|(applied, state)| (&applied[..], image_of(state)));
+        let mut store = self.store.lock();
+        let written = store.write(&identity, write, state);
+        if let (Err(error), false) = (&written, store.is_closed()) {
+            (self.on_write_error)(error);
+        }
+        written
+    }
+
+    fn send(self: Arc<Self>, to: NodeId, request: Vec<Bytes>, deadline: Instant) -> SendFuture {
+        Box::pin(async move {
+            let sent = self.peers.call_with_parts(to, &self.call_for(Some(to)), request, deadline).await;
+            let (response, mut parts) = sent.map_err(|error| SendError { possible: error.may_have_run() })?;
+            self.check_response(&response);
+            parts.pop().ok_or(SendError { possible: false })
+        })
+    }
+
+    fn decode(&self, snapshot: &[u8]) -> Result<Arc<dyn State>, String> {
+        let mut new: Image = serde_json::from_slice(snapshot)
+            .map_err(|error| format!("{error}; if other nodes run a newer version, upgrade this one"))?;
+        let old = self.image.load();
+        share(&mut new.topics, &old.topics);
+        share(&mut new.modules, &old.modules);
+        share(&mut new.processors, &old.processors);
+        share(&mut new.states, &old.states);
+        Ok(state_of(Arc::new(new)))
+    }
+
+    fn publish(&self, state: &Arc<dyn State>) {
+        let (old, new) = (self.image.load(), image_of(state));
+        for (id, node) in &new.nodes.0 {
+            // An unchanged address must not replace a newer one from a call.
+            if old.nodes.get(*id).is_none_or(|old| old.details.address != node.details.address) {
+                self.peers.set_address(*id, &node.details.address);
+            }
+        }
+        self.image.store(new.clone());
+        // Already here, so that the count includes the change when its proposer continues.
+        self.notify();
+    }
+
+    fn notify(&self) {
+        self.changes.modify(|count| *count = count.map(|count| count + 1));
+    }
+
+    fn fail(&self, reason: String) {
+        self.set_failure(NodeFailure::Broken(reason));
+    }
+}
+
+struct ImageState(Arc<Image>);
+
+impl State for ImageState {
+    fn apply(self: Arc<Self>, command: &str) -> Result<(Arc<dyn State>, String), String> {
+        let command = Command::from_bytes(command.as_bytes()).map_err(|error| error.to_string())?;
+        let mut image = Image::clone(&self.0);
+        let result = image.apply(&command);
+        let answer = String::from_utf8(encode_result(&result)).expect("JSON is UTF-8");
+        Ok((if result.is_ok() { state_of(Arc::new(image)) } else { self }, answer))
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(&*self.0).expect("plain data has a JSON form")
+    }
+}
+
+pub(super) fn state_of(image: Arc<Image>) -> Arc<dyn State> {
+    Arc::new(ImageState(image))
+}
+
+pub(super) fn image_of(state: &Arc<dyn State>) -> &Arc<Image> {
+    let state: &dyn Any = &**state;
+    &state.downcast_ref::<ImageState>().expect("the quorum has only the states that it got here").0
+}
+
+/// Replaces what has not changed by the old value. The parts of the engine find changes by comparing pointers.
+fn share<K: Ord, V: PartialEq>(new: &mut BTreeMap<K, Arc<V>>, old: &BTreeMap<K, Arc<V>>) {
+    for (key, value) in new {
+        if let Some(same) = old.get(key).filter(|old| **old == *value) {
+            *value = same.clone();
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The image as tables of redb: reading all of it, and writing what differs between two images.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use levada_model::{ModuleName, PartitionIndex, ProcessorName, TopicId, TopicName};
+use redb::{ReadTransaction, ReadableTable, TableDefinition, TableError, WriteTransaction};
+
+use super::rows::{self, CLUSTER_KEY, ClusterRow};
+use super::{Image, ModuleImage, PartitionImage, TopicImage};
+
+pub(super) type Table = TableDefinition<'static, &'static [u8], &'static [u8]>;
+const CLUSTER: Table = TableDefinition::new("cluster");
+const TOPICS: Table = TableDefinition::new("topics");
+const DELETIONS: Table = TableDefinition::new("deletions");
+/// Files of earlier versions do not have this table, nor those below.
+const PARTITIONS: Table = TableDefinition::new("partitions");
+const MODULES: Table = TableDefinition::new("modules");
+const MODULE_VERSIONS: Table = TableDefinition::new("module_versions");
+const PROCESSORS: Table = TableDefinition::new("processors");
+const STATES: Table = TableDefinition::new("processor_states");
+
+/// The image, and whether an earlier version wrote it, with the partitions in the topics' rows.
+pub(super) fn load(read: &ReadTransaction) -> Result<(Image, bool), String> {
+    let cluster = rows_of(read, CLUSTER)?.into_iter().find(|(key, _)| key == CLUSTER_KEY);
+    let cluster = ClusterRow::decode(&cluster.ok_or("the cluster's row is missing")?.1)?;
+    let (topics, is_old) = load_topics(read)?;
+    let deletions = rows_of(read, DELETIONS)?.into_iter().map(|(key, value)| rows::decode_deletion(&key, &value));
+    let image = Image {
+        cluster_id: cluster.cluster_id,
+        next_producer_id: cluster.next_producer_id,
+        nodes: cluster.nodes,
+        topics,
+        deletions: deletions.collect::<Result<_, _>>()?,
+        modules: load_modules(read)?,
+        processors: load_by_processor(read, PROCESSORS, rows::decode_processor)?,
+        states: load_by_processor(read, STATES, rows::decode_state)?,
+    };
+    Ok((image, is_old))
+}
+
+/// The topics with their partitions, and whether an earlier version wrote them.
+fn load_topics(read: &ReadTransaction) -> Result<(BTreeMap<TopicName, Arc<TopicImage>>, bool), String> {
+    let mut partitions: HashMap<TopicId, Vec<Arc<PartitionImage>>> = HashMap::new();
+    for (key, value) in later_rows_of(read, PARTITIONS)? {
+        let (topic, index, partition) =
+            rows::decode_partition(&key, &value).map_err(|error| format!("the row of partition {key:x?}: {error}"))?;
+        let partitions = partitions.entry(topic).or_default();
+        if partitions.len() != index.0 as usize {
+            return Err(format!("the row of a partition of topic {topic} before partition {index} is missing"));
+        }
+        partitions.push(Arc::new(partition));
+    }
+    let mut topics = BTreeMap::new();
+    let mut is_old = false;
+    for (key, value) in rows_of(read, TOPICS)? {
+        let (name, mut topic) = rows::decode_topic(&key, &value)
+            .map_err(|error| format!("the row of topic {:?}: {error}", String::from_utf8_lossy(&key)))?;
+        if topic.partitions.is_empty() {
+            topic.partitions =
+                partitions.remove(&topic.id).ok_or_else(|| format!("the partitions of topic {name} are missing"))?;
+        } else {
+            is_old = true;
+        }
+        topics.insert(name, Arc::new(topic));
+    }
+    match partitions.keys().next() {
+        Some(topic) => Err(format!("there are partitions of topic {topic}, which has no row")),
+        None => Ok((topics, is_old)),
+    }
+}
+
+fn load_by_processor<T>(
+    read: &ReadTransaction,
+    table: Table,
+    decode: impl Fn(&[u8], &[u8]) -> Result<(ProcessorName, T), String>,
+) -> Result<BTreeMap<ProcessorName, Arc<T>>, String> {
+    let processors = later_rows_of(read, table)?.into_iter().map(|(key, value)| {
+        let (name, processor) = decode(&key, &value)
+            .map_err(|error| format!("the row of processor {:?}: {error}", String::from_utf8_lossy(&key)))?;
+        Ok((name, Arc::new(processor)))
+    });
+    processors.collect()
+}
+
+/// The modules, each of which has its versions without a hole.
+fn load_modules(read: &ReadTransaction) -> Result<BTreeMap<ModuleName, Arc<ModuleImage>>, String> {
+    let mut modules = BTreeMap::new();
+    for (key, value) in later_rows_of(read, MODULES)? {
+        let (name, owner, active) = rows::decode_module(&key, &value)
+            .map_err(|error| format!("the row of module {:?}: {error}", String::from_utf8_lossy(&key)))?;
+        modules.insert(name, ModuleImage { owner, active, versions: Vec::new() });
+    }
+    for (key, value) in later_rows_of(read, MODULE_VERSIONS)? {
+        let (name, number, version) =
+            rows::decode_module_version(&key, &value).map_err(|error| invalid_version(&key, &error))?;
+        let module = modules.get_mut(&name).ok_or_else(|| invalid_version(&key, "its module has no row"))?;
+        module.versions.push(Arc::new(version));
+        if module.versions.len() != number as usize {
+            return Err(invalid_version(&key, "the version before it is missing"));
+        }
+    }
+    if let Some((name, _)) = modules.iter().find(|(_, module)| module.version(module.active).is_none()) {
+        return Err(format!("the active version of module {name} is missing"));
+    }
+    Ok(modules.into_iter().map(|(name, module)| (name, Arc::new(module))).collect())
+}
+
+fn invalid_version(key: &[u8], error: &str) -> String {
+    format!("the row of module version {:?}: {error}", String::from_utf8_lossy(key))
+}
+
+/// Keys and values.
+type Rows = Vec<(Vec<u8>, Vec<u8>)>;
+
+/// All rows of a table that files of earlier versions may not have, by key.
+pub(super) fn later_rows_of(read: &ReadTransaction, table: Table) -> Result<Rows, String> {
+    match read.open_table(table) {
+        Err(TableError::TableDoesNotExist(_)) => Ok(Vec::new()),
+        _ => rows_of(read, table),
+    }
+}
+
+/// All rows of a table, by key.
+fn rows_of(read: &ReadTransaction, table: Table) -> Result<Rows, String> {
+    let table = read.open_table(table).map_err(|error| error.to_string())?;
+    let rows = table.iter().map_err(|error| error.to_string())?;
+    let rows = rows.map(|row| row.map(|(key, value)| (key.value().to_vec(), value.value().to_vec())));
+    rows.collect::<Result<_, _>>().map_err(|error| error.to_string())
+}
+
+/// Writes what differs between two images.
+pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
+    let row =
+        ClusterRow { cluster_id: new.cluster_id, next_producer_id: new.next_producer_id, nodes: new.nodes.clone() };
+    write.open_table(CLUSTER)?.insert(CLUSTER_KEY, &*row.encode())?;
+    persist_topics(write, old, new)?;
+    persist_deletions(write, old, new)?;
+    persist_modules(write, old, new)?;
+    persist_by_processor(write, PROCESSORS, [&old.processors, &new.processors], rows::encode_processor)?;
+    persist_by_processor(write, STATES, [&old.states, &new.states], rows::encode_state)
+}
+
+/// Writes the topics that differ, and of their partitions those that differ.
+fn persist_topics(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
+    let mut topics = write.open_table(TOPICS)?;
+    let mut partitions = write.open_table(PARTITIONS)?;
+    for (name, topic) in &old.topics {
+        let now = new.topics.get(name);
+        if now.is_none() {
+            topics.remove(name.as_str().as_bytes())?;
+        }
+        if now.is_none_or(|now| now.id != topic.id) {
+            for (index, _) in (0..).zip(&topic.partitions) {
+                partitions.remove(&*rows::partition_key(topic.id, PartitionIndex(index)))?;
+            }
+        }
+    }
+    for (name, topic) in &new.topics {
+        let was = old.topics.get(name).filter(|was| was.id == topic.id);
+        if was.is_some_and(|was| Arc::ptr_eq(was, topic)) {
+            continue;
+        }
+        if was.is_none_or(|was| (was.version, &was.config) != (topic.version, &topic.config)) {
+            let (key, value) = rows::encode_topic(name, topic);
+            topics.insert(&*key, &*value)?;
+        }
+        let known = was.map_or(&[][..], |was| &was.partitions);
+        for (index, partition) in topic.partitions.iter().enumerate() {
+            if known.get(index) != Some(partition) {
+                let index = PartitionIndex(u32::try_from(index).expect("at most PARTITIONS_MAX"));
+                let (key, value) = rows::encode_partition(topic.id, index, partition);
+                partitions.insert(&*key, &*value)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn persist_deletions(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
+    let mut deletions = write.open_table(DELETIONS)?;
+    for (id, name) in new.deletions.iter().filter(|(id, _)| !old.deletions.contains_key(*id)) {
+        let (key, value) = rows::encode_deletion(*id, name);
+        deletions.insert(&*key, &*value)?;
+    }
+    for id in old.deletions.keys().filter(|id| !new.deletions.contains_key(*id)) {
+        deletions.remove(&id.0.as_bytes()[..])?;
+    }
+    Ok(())
+}
+
+fn persist_by_processor<T>(
+    write: &WriteTransaction,
+    table: Table,
+    [old, new]: [&BTreeMap<ProcessorName, Arc<T>>; 2],
+    encode: impl Fn(&ProcessorName, &T) -> (Vec<u8>, Vec<u8>),
+) -> Result<(), redb::Error> {
+    let mut processors = write.open_table(table)?;
+    for (name, image) in new {
+        if old.get(name).is_none_or(|was| !Arc::ptr_eq(was, image)) {
+            let (key, value) = encode(name, image);
+            processors.insert(&*key, &*value)?;
+        }
+    }
+    for name in old.keys().filter(|name| !new.contains_key(*name)) {
+        processors.remove(name.as_str().as_bytes())?;
+    }
+    Ok(())
+}
+
+/// Writes the modules that differ.
+fn persist_modules(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
+    let mut modules = write.open_table(MODULES)?;
+    let mut versions = write.open_table(MODULE_VERSIONS)?;
+    for (name, image) in &new.modules {
+        let was = old.modules.get(name);
+        if was.is_some_and(|was| Arc::ptr_eq(was, image)) {
+            continue;
+        }
+        let (key, value) = rows::encode_module(name, &image.owner, image.active);
+        modules.insert(&*key, &*value)?;
+        for (number, version) in (1..).zip(&image.versions) {
+            if was.and_then(|was| was.version(number)) == Some(version) {
+                continue;
+            }
+            let (key, value) = rows::encode_module_version(name, number, version);
+            versions.insert(&*key, &*value)?;
+        }
+        for (number, _) in (1..).zip(was.map_or(&[][..], |was| &was.versions)).skip(image.versions.len()) {
+            versions.remove(&*rows::module_version_key(name, number))?;
+        }
+    }
+    for (name, image) in old.modules.iter().filter(|(name, _)| !new.modules.contains_key(*name)) {
+        modules.remove(name.as_str().as_bytes())?;
+        for (number, _) in (1..).zip(&image.versions) {
+            versions.remove(&*rows::module_version_key(name, number))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,75 @@
+//! How a node takes part in a cluster. Not here: the other options of an engine (`engine`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_cluster::{ClusterTiming, FEATURE_LEVEL, NodeDetails};
+use levada_quorum::QuorumOptions;
+
+use crate::peers::{PeerClient, PeerError, PeerFuture, PeerMessage, Peers};
+
+/// How a node takes part in a cluster. The default is a single node that cannot call others.
+#[derive(Clone)]
+pub struct ClusterOptions {
+    /// The transport to other nodes.
+    pub peers: Option<Arc<dyn Peers>>,
+    /// `HOST:PORT` at which other nodes call this one.
+    pub advertise: String,
+    /// `HOST:PORT` for Kafka clients.
+    pub kafka_address: Option<String>,
+    /// Nodes of one rack can fail together.
+    pub rack: Option<String>,
+    /// Addresses of nodes of the cluster. With any, an empty directory joins or waits; it never founds a cluster.
+    pub join: Vec<String>,
+    /// The number of voters that this node aims at while it is the controller. It does not lower a higher number.
+    pub voters: usize,
+    /// The times of heartbeats and replicas.
+    pub timing: ClusterTiming,
+    /// How long the controller must be silent before the voters elect another.
+    pub election_timeout: Duration,
+    /// The number of applied entries that the metadata log keeps. A node that needs older ones gets a snapshot.
+    pub kept_entries: u64,
+    /// Limits the copying by this node's replicas that are not in sync.
+    pub catch_up_bytes_per_second: Option<u64>,
+}
+
+impl Default for ClusterOptions {
+    fn default() -> Self {
+        let QuorumOptions { election_timeout, kept_entries } = QuorumOptions::default();
+        Self {
+            peers: None,
+            advertise: String::new(),
+            kafka_address: None,
+            rack: None,
+            join: Vec::new(),
+            voters: 3,
+            timing: ClusterTiming::default(),
+            election_timeout,
+            kept_entries,
+            catch_up_bytes_per_second: None,
+        }
+    }
+}
+
+impl ClusterOptions {
+    pub(crate) fn details(&self) -> NodeDetails {
+        NodeDetails {
+            address: self.advertise.clone(),
+            kafka_address: self.kafka_address.clone(),
+            rack: self.rack.clone(),
+            feature_level: FEATURE_LEVEL,
+        }
+    }
+
+    pub(crate) fn peer_client(&self) -> PeerClient {
+        PeerClient::new(self.peers.clone().unwrap_or_else(|| Arc::new(NoPeers)))
+    }
+}
+
+struct NoPeers;
+
+impl Peers for NoPeers {
+    fn call(&self, _: &str, _: &'static str, _: PeerMessage) -> PeerFuture {
+        Box::pin(async { Err(PeerError::NotSent("this engine has no transport to other nodes".to_owned())) })
+    }
+}

@@ -1,0 +1,215 @@
+//! One node's part of the quorum, as the program uses it.
+//!
+//! Futures are boxed, so that their code is compiled in this crate.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use levada_model::NodeId;
+use levada_partition::run_to_completion;
+use openraft::{ChangeMembers, EmptyNode, EntryPayload, LogIdOptionExt, StoredMembership};
+
+use crate::driver;
+use crate::error::{QuorumError, WriteError};
+use crate::host::{Host, State, Stored};
+use crate::member::{LogChange, Member, QuorumOptions, Status};
+use crate::network::Response;
+use crate::proposals::Proposer;
+use crate::types::{LogHead, LogId, Membership, Vote, decode, encode, is_only_voter};
+
+/// A member counts as caught up while it lacks at most this number of entries.
+const LAG_ENTRIES_MAX: u64 = 100;
+
+type Call<T, E = QuorumError> = Pin<Box<dyn Future<Output = Result<T, E>> + Send>>;
+
+/// One node's part of the quorum. Dropping it ends its tasks.
+pub struct Quorum {
+    member: Arc<Member>,
+    proposer: OnceLock<Arc<Proposer>>,
+}
+
+/// The nodes that get the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Members {
+    /// All of them.
+    pub nodes: BTreeSet<NodeId>,
+    /// Those that vote; during a change, the old and the new ones.
+    pub voters: BTreeSet<NodeId>,
+    /// Whether a change of the voters is not complete.
+    pub is_changing: bool,
+}
+
+impl Quorum {
+    /// Reads what a node has stored. Nothing runs before [`start`](Self::start).
+    ///
+    /// # Errors
+    /// When this version cannot read it.
+    pub fn load(host: Arc<dyn Host>, options: QuorumOptions, stored: Stored) -> Result<Self, String> {
+        Ok(Self { member: Arc::new(Member::load(host, options, stored)?), proposer: OnceLock::new() })
+    }
+
+    /// Whether the log says that no other node votes.
+    #[must_use]
+    pub fn is_only_voter(&self, node: NodeId) -> bool {
+        let (machine, log) = (self.member.machine(), self.member.log.lock());
+        let mut entries = log.entries.range(machine.progress.last.next_index()..).rev();
+        let newest = entries.find_map(|(_, entry)| match &entry.payload {
+            EntryPayload::Membership(members) => Some(members),
+            EntryPayload::Blank | EntryPayload::Normal(_) => None,
+        });
+        is_only_voter(newest.unwrap_or(machine.members()), node.0)
+    }
+
+    /// Before the start, makes `node` the only voter and the leader of a new term. It applies the whole log and then `change`.
+    /// The result replaces the log as a snapshot. The caller must [`flush`](Self::flush) it.
+    ///
+    /// This is safe for a node that [is the only voter](Self::is_only_voter), and for one that founds a new cluster.
+    ///
+    /// # Errors
+    /// When this version does not know a command of the log, or `change` fails. Nothing has changed then.
+    pub fn lead_alone(
+        &self,
+        node: NodeId,
+        change: &mut dyn FnMut(Arc<dyn State>) -> Result<Arc<dyn State>, String>,
+    ) -> Result<(), String> {
+        assert!(self.proposer.get().is_none(), "the quorum has started");
+        let (mut machine, mut log) = (self.member.machine(), self.member.log.lock());
+        log.entries.range(machine.progress.last.next_index()..).try_for_each(|(_, entry)| machine.apply(entry))?;
+        machine.state = change(machine.state)?;
+        let vote = Vote::new_committed(log.head.vote.unwrap_or_default().leader_id.term + 1, node.0);
+        let last = Some(LogId::new(vote.leader_id, machine.progress.last.next_index()));
+        let nodes: BTreeSet<_> = machine.members().nodes().map(|(node, _)| *node).collect();
+        machine.progress.members = StoredMembership::new(last, Membership::new(vec![[node.0].into()], nodes));
+        machine.progress.last = last;
+        log.head = LogHead { vote: Some(vote), purged: last };
+        log.entries.clear();
+        drop(log);
+        self.member.set_machine(machine);
+        self.member.set_leader(Some(node.0));
+        Ok(())
+    }
+
+    /// Makes the disk match the memory. Blocks.
+    ///
+    /// # Errors
+    /// When the write fails. On a full disk it is repeated later, and until then the node takes no part in the quorum.
+    pub fn flush(&self) -> Result<(), WriteError> {
+        self.member.write_blocking(LogChange::default())
+    }
+
+    /// Starts the tasks. `incarnation` must be higher than at each earlier start of this node.
+    ///
+    /// # Panics
+    /// Outside of a Tokio runtime, and at a second call.
+    pub fn start(&self, node: NodeId, incarnation: u64) {
+        self.member.status.modify(|status| status.node = Some(node.0));
+        let proposer = Arc::new(Proposer::new(self.member.clone(), node.0, incarnation));
+        assert!(self.proposer.set(proposer).is_ok(), "the quorum starts once");
+        tokio::spawn(driver::run(self.member.clone(), node.0));
+    }
+
+    /// Ends the tasks, and fails all calls. A write that has begun may still be under way.
+    pub fn stop(&self) {
+        self.member.stop("the metadata are closed");
+    }
+
+    /// Applies a command at most once on all nodes, and returns its answer when this node's state has it. After the first
+    /// poll it continues even if the future is dropped.
+    ///
+    /// With `if_revision`, the command is applied only at that [`revision`](Self::revision); otherwise there is no answer.
+    pub fn propose(&self, command: Arc<str>, if_revision: Option<u64>) -> Call<Option<Arc<str>>> {
+        let proposer = self.proposer();
+        Box::pin(run_to_completion(async move { proposer?.propose(command, if_revision).await }))
+    }
+
+    /// Counts the applied commands that named a revision. The published state includes them.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.member.status.read(|status| status.machine.progress.revision)
+    }
+
+    /// Waits until this node's state has every command that was committed before the call.
+    pub fn catch_up(&self) -> Call<()> {
+        let proposer = self.proposer();
+        Box::pin(async move { proposer?.catch_up().await })
+    }
+
+    /// Answers a request that [`Host::send`] got on another node. Fails if the request cannot be read.
+    pub fn serve(&self, request: Vec<Bytes>) -> Call<Bytes, String> {
+        let (member, mut parts) = (self.member.clone(), request.into_iter());
+        Box::pin(async move {
+            let request = decode(&parts.next().unwrap_or_default())?;
+            Ok(encode(&member.respond(request, parts.next()).await.unwrap_or(Response::Rejected)).into())
+        })
+    }
+
+    /// The leader, while this node has contact with it. For a short time, two nodes can each name themselves.
+    #[must_use]
+    pub fn leader(&self) -> Option<NodeId> {
+        self.member.status.read(|status| status.leader.map(NodeId))
+    }
+
+    /// Whether this node commits without any other. Then its state is never behind.
+    #[must_use]
+    pub fn leads_alone(&self) -> bool {
+        self.member.status.read(Status::leads_alone)
+    }
+
+    /// The members, as of this node's state.
+    #[must_use]
+    pub fn members(&self) -> Members {
+        self.member.status.read(|status| {
+            let members = status.machine.members();
+            Members {
+                nodes: members.nodes().map(|(node, _)| NodeId(*node)).collect(),
+                voters: members.voter_ids().map(NodeId).collect(),
+                is_changing: members.get_joint_config().len() > 1,
+            }
+        })
+    }
+
+    /// At the leader: the members that respond and have almost all of the log, itself included.
+    #[must_use]
+    pub fn caught_up(&self) -> BTreeSet<NodeId> {
+        let Some(raft) = self.member.raft() else { return BTreeSet::new() };
+        let metrics = raft.metrics().borrow().clone();
+        let needed = metrics.last_log_index.map(|last| last.saturating_sub(LAG_ENTRIES_MAX));
+        let (contacts, limit) = (self.member.contacts.lock(), self.member.options.election_timeout);
+        let followers = metrics
+            .replication
+            .iter()
+            .flatten()
+            .filter(|(node, last)| last.index() >= needed && contacts.has_link(**node, limit));
+        followers.map(|(node, _)| *node).chain([metrics.id]).map(NodeId).collect()
+    }
+
+    /// At the leader: sets the nodes that get the log. They must include the voters.
+    pub fn set_nodes(&self, nodes: &BTreeSet<NodeId>) -> Call<()> {
+        let nodes: BTreeMap<_, _> = nodes.iter().map(|node| (node.0, EmptyNode {})).collect();
+        self.change_members(ChangeMembers::ReplaceAllNodes(nodes))
+    }
+
+    /// At the leader: sets which members vote. A leader that is not among them steps down.
+    pub fn set_voters(&self, voters: &BTreeSet<NodeId>) -> Call<()> {
+        self.change_members(ChangeMembers::ReplaceAllVoters(voters.iter().map(|node| node.0).collect()))
+    }
+
+    fn change_members(&self, change: ChangeMembers<u32, EmptyNode>) -> Call<()> {
+        let raft = self.member.raft().ok_or(QuorumError::NoQuorum { possible: false });
+        Box::pin(async move {
+            raft?.change_membership(change, true).await.map(drop).map_err(|_| QuorumError::NoQuorum { possible: true })
+        })
+    }
+
+    fn proposer(&self) -> Result<Arc<Proposer>, QuorumError> {
+        self.proposer.get().cloned().ok_or(QuorumError::NoQuorum { possible: false })
+    }
+}
+
+impl Drop for Quorum {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}

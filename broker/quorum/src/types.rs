@@ -1,0 +1,132 @@
+//! What the log has, and what applying it gives. The names of fields are part of the formats on the disk and on the wire.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use openraft::{EmptyNode, EntryPayload, Snapshot, SnapshotMeta, StoredMembership};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::host::State;
+
+openraft::declare_raft_types!(pub(crate) Types: D = Proposal, R = (), NodeId = u32, Node = EmptyNode, SnapshotData = Machine);
+
+pub(crate) type Raft = openraft::Raft<Types>;
+pub(crate) type Entry = openraft::Entry<Types>;
+pub(crate) type LogId = openraft::LogId<u32>;
+pub(crate) type Vote = openraft::Vote<u32>;
+pub(crate) type Membership = openraft::Membership<u32, EmptyNode>;
+
+/// Orders the proposals of one node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct ProposalId {
+    pub(crate) incarnation: u64,
+    pub(crate) serial: u64,
+}
+
+/// A command in the log. It can be there several times.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Proposal {
+    pub(crate) node: u32,
+    pub(crate) id: ProposalId,
+    pub(crate) if_revision: Option<u64>,
+    pub(crate) command: Arc<str>,
+}
+
+/// The last proposal of a node.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Session {
+    pub(crate) id: ProposalId,
+    /// None if it was made for another revision.
+    pub(crate) answer: Option<Arc<str>>,
+}
+
+/// What the log needs besides its entries.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LogHead {
+    pub(crate) vote: Option<Vote>,
+    /// The last entry that was removed from the front.
+    pub(crate) purged: Option<LogId>,
+}
+
+/// What the applied entries have left besides the state.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Progress {
+    pub(crate) last: Option<LogId>,
+    pub(crate) members: StoredMembership<u32, EmptyNode>,
+    /// Counts the conditional proposals that were applied.
+    pub(crate) revision: u64,
+    pub(crate) sessions: BTreeMap<u32, Session>,
+}
+
+/// The state machine. A clone is a snapshot.
+#[derive(Clone)]
+pub(crate) struct Machine {
+    pub(crate) progress: Progress,
+    pub(crate) state: Arc<dyn State>,
+}
+
+impl Machine {
+    pub(crate) fn apply(&mut self, entry: &Entry) -> Result<(), String> {
+        match &entry.payload {
+            EntryPayload::Blank => (),
+            EntryPayload::Normal(proposal) => self
+                .apply_proposal(proposal)
+                .map_err(|error| format!("entry {} of the metadata log: {error}", entry.log_id.index))?,
+            EntryPayload::Membership(members) => {
+                self.progress.members = StoredMembership::new(Some(entry.log_id), members.clone());
+            }
+        }
+        self.progress.last = Some(entry.log_id);
+        Ok(())
+    }
+
+    fn apply_proposal(&mut self, proposal: &Proposal) -> Result<(), String> {
+        let progress = &mut self.progress;
+        // A repeat, or a late copy of a proposal that its node has given up.
+        if progress.sessions.get(&proposal.node).is_some_and(|session| session.id >= proposal.id) {
+            return Ok(());
+        }
+        let mut session = Session { id: proposal.id, answer: None };
+        if proposal.if_revision.is_none_or(|revision| revision == progress.revision) {
+            let (state, answer) = self.state.clone().apply(&proposal.command)?;
+            (self.state, session.answer) = (state, Some(answer.into()));
+            progress.revision += u64::from(proposal.if_revision.is_some());
+        }
+        progress.sessions.insert(proposal.node, session);
+        Ok(())
+    }
+
+    pub(crate) fn members(&self) -> &Membership {
+        self.progress.members.membership()
+    }
+
+    pub(crate) fn into_snapshot(self) -> Snapshot<Types> {
+        let meta = SnapshotMeta {
+            last_log_id: self.progress.last,
+            last_membership: self.progress.members.clone(),
+            snapshot_id: self.progress.last.unwrap_or_default().to_string(),
+        };
+        Snapshot { meta, snapshot: Box::new(self) }
+    }
+}
+
+/// Whether these nodes are a majority of the voters; during a change, of the old and of the new ones.
+pub(crate) fn is_majority(members: &Membership, nodes: &BTreeSet<u32>) -> bool {
+    members.get_joint_config().iter().all(|voters| voters.intersection(nodes).count() * 2 > voters.len())
+}
+
+pub(crate) fn is_only_voter(members: &Membership, node: u32) -> bool {
+    matches!(&members.get_joint_config()[..], [voters] if voters.iter().eq([&node]))
+}
+
+pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("plain data has a JSON form")
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(bytes).map_err(|error| error.to_string())
+}
