@@ -1,5 +1,15 @@
 //! The topics that run on this node: what metadata says of them, and their partitions. Readers look them up without a
 //! lock; the reconciler changes them.
+//!
+//! Every node has every partition as a [`PartitionHandle`], which reaches its replicas on this node or on others.
+
+mod handle;
+mod messages;
+mod outbox;
+mod queries;
+mod routes;
+mod serving;
+mod watch;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -12,9 +22,18 @@ use levada_model::{ModuleRef, Offset, PartitionIndex, TopicConfig, TopicId, Topi
 use tokio::sync::{Mutex, Notify};
 use uuid::Uuid;
 
-use crate::metadata::TopicImage;
+use crate::metadata::{Metadata, TopicImage};
 use crate::modules::{Extension, FromModule};
-use levada_partition::{Counter, Partition, WaitingReaders};
+use crate::peers::PeerClient;
+use levada_partition::{Counter, LogDirectory, Partition, WaitingReaders};
+use routes::Routes;
+
+pub(crate) use handle::{Leader, PartitionHandle, leader_deadline};
+pub(crate) use messages::PartitionCalls;
+pub(crate) use outbox::AcceptedAppend;
+pub(crate) use queries::refresh_marks;
+pub(crate) use serving::KEY_HOLD;
+pub(crate) use watch::WatchMarks;
 
 /// Partitions of a topic that is created by producing to it.
 pub(crate) const TO_BE_PARTITIONS: u32 = 1;
@@ -27,8 +46,8 @@ pub(crate) struct Topics {
 }
 
 /// The topics at this moment, replaced as a whole.
-#[derive(Default)]
 pub(crate) struct Catalog {
+    routes: Arc<Routes>,
     topics: ArcSwap<Topics>,
     /// Counts changes of topics and partitions; increased after each.
     version: AtomicU64,
@@ -57,10 +76,12 @@ pub(crate) struct Topic {
 pub(crate) struct TopicState {
     pub(crate) image: Arc<TopicImage>,
     pub(crate) config: TopicConfig,
+    /// `min.insync.replicas`, if it is set.
+    pub(crate) min_insync_replicas: Option<u32>,
     /// Active partitions; they are the first ones.
     pub(crate) active_count: u32,
     /// By number; none where it was dropped.
-    pub(crate) partitions: Vec<Option<Arc<Partition>>>,
+    pub(crate) partitions: Vec<Option<Arc<PartitionHandle>>>,
     /// The module that is its partitioner, if one is.
     pub(crate) partitioner: Option<Arc<Extension<dyn Partitioner>>>,
     /// Its validator, if it has one.
@@ -77,6 +98,17 @@ pub(crate) struct Fallbacks {
 }
 
 impl Catalog {
+    /// A catalog without topics. Needs a Tokio runtime.
+    pub(crate) fn new(directory: Arc<LogDirectory>, metadata: Arc<dyn Metadata>, peers: Arc<PeerClient>) -> Self {
+        let routes = Arc::new(Routes::new(directory, metadata, peers));
+        Self { routes, topics: ArcSwap::default(), version: AtomicU64::new(0), changed: Arc::default() }
+    }
+
+    /// The way to partitions on other nodes.
+    pub(crate) fn routes(&self) -> &Arc<Routes> {
+        &self.routes
+    }
+
     /// All topics.
     pub(crate) fn topics(&self) -> Guard<Arc<Topics>> {
         self.topics.load()
@@ -135,7 +167,8 @@ impl TopicsView for Catalog {
     }
 
     fn has(&self, id: TopicId) -> bool {
-        self.topics().by_id(id).is_some()
+        // A topic that this node could not open yet is not deleted.
+        self.topics().by_id(id).is_some() || self.routes.metadata.image().topics.values().any(|topic| topic.id == id)
     }
 
     fn ends(&self, id: TopicId) -> Vec<(PartitionIndex, Offset)> {
@@ -177,7 +210,7 @@ impl Topics {
 impl Topic {
     pub(crate) fn new(name: TopicName, state: TopicState) -> Self {
         let readers = Arc::default();
-        state.partitions().for_each(|partition| partition.join_topic(&readers));
+        state.partitions().for_each(|partition| partition.join_topic(&readers, state.config.cleanup.compact));
         Self {
             name,
             id: state.image.id,
@@ -225,8 +258,14 @@ impl Topic {
 
     /// Replaces the state, and wakes readers of the whole topic.
     pub(crate) fn set_state(&self, state: TopicState) {
-        state.partitions().for_each(|partition| partition.join_topic(&self.readers));
-        self.state.store(Arc::new(state));
+        state.partitions().for_each(|partition| partition.join_topic(&self.readers, state.config.cleanup.compact));
+        // New leaders and replicas do not change where records are placed.
+        let is_same = self.state().image.version == state.image.version;
+        state.is_settled.store(is_same && self.state().is_settled.load(Ordering::Acquire), Ordering::Release);
+        let state = Arc::new(state);
+        let before = self.state.swap(state.clone());
+        let dropped = before.partitions().filter(|partition| state.partition(partition.index()).is_none());
+        dropped.for_each(|partition| partition.end());
         self.watchers.wake_all();
     }
 
@@ -250,6 +289,7 @@ impl Topic {
     /// Marks the topic as deleted for tasks that still have a reference to it.
     pub(crate) fn mark_deleted(&self) {
         self.deleted.store(true, Ordering::Release);
+        self.state().partitions().for_each(|partition| partition.end());
     }
 
     /// Wakes all requests that wait for the topic or its partitions.
@@ -257,7 +297,7 @@ impl Topic {
         self.watchers.wake_all();
         self.readers.wake_all();
         for partition in self.state().partitions() {
-            partition.waiters().wake_all();
+            partition.waiters.wake_all();
         }
     }
 }
@@ -289,20 +329,35 @@ impl TopicState {
     }
 
     /// What metadata says, with the partitions that run.
-    pub(crate) fn new(image: Arc<TopicImage>, config: TopicConfig, partitions: Vec<Option<Arc<Partition>>>) -> Self {
+    pub(crate) fn new(
+        image: Arc<TopicImage>,
+        config: TopicConfig,
+        partitions: Vec<Option<Arc<PartitionHandle>>>,
+    ) -> Self {
         let partitioner = config.partitioner.as_ref().map(extension);
         let validator = config.validator.as_ref().map(extension);
         let (active_count, is_settled) = (image.active_count(), AtomicBool::new(false));
-        Self { active_count, image, config, partitions, partitioner, validator, is_settled }
+        let min_insync_replicas = image.rules().min_insync_replicas;
+        Self { active_count, min_insync_replicas, image, config, partitions, partitioner, validator, is_settled }
     }
 
     /// Those that there are, by number.
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = &Arc<PartitionHandle>> {
         self.partitions.iter().flatten()
     }
 
+    /// Whether it has partitions that are not active and not dropped yet.
+    pub(crate) fn has_retiring(&self) -> bool {
+        self.partitions.iter().skip(self.active_count as usize).any(Option::is_some)
+    }
+
+    /// The replicas on this node, by number.
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = Arc<Partition>> {
+        self.partitions().filter_map(|partition| partition.replica())
+    }
+
     /// The partition of this number.
-    pub(crate) fn partition(&self, index: PartitionIndex) -> Option<&Arc<Partition>> {
+    pub(crate) fn partition(&self, index: PartitionIndex) -> Option<&Arc<PartitionHandle>> {
         self.partitions.get(index.0 as usize)?.as_ref()
     }
 }

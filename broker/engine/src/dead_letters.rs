@@ -21,9 +21,9 @@ use levada_model::{
     GroupName, MemberId, Operation, PartitionIndex, Principal, Record, Resource, Sequence, Timestamp, TopicName,
     dead_letter,
 };
-use levada_partition::{CpuWork, NewAppend, Partition, PartitionError, run_cpu_work};
+use levada_partition::{CpuWork, NewAppend, PartitionError, run_cpu_work};
 
-use crate::catalog::{Topic, TopicState};
+use crate::catalog::{PartitionHandle, Topic, TopicState};
 use crate::context::Context;
 use crate::error::{GroupCommitted, GroupError, ProduceError, StoreError, TopicError, TransactionError};
 use crate::groups::{Groups, RejectRecords};
@@ -139,7 +139,7 @@ impl DeadLetters {
         let producer = transaction.map(|it| (it.producer_id, it.producer_epoch, Sequence(0)));
         let new = NewBatch { producer, transactional: transaction.is_some(), ..NewBatch::default() };
         let check = if transaction.is_some() { SequenceCheck::Assigned } else { SequenceCheck::Producer };
-        let mut append = NewAppend { batches: Vec::new(), check, expected_offset: None, keyless: false };
+        let mut append = NewAppend::new(Vec::new(), check);
         add_letter(&mut append, new, &state, letter, self.context.directory.now());
         let append = partition.push(append).map_err(StoreError::from)?;
         append.result().await.map_err(StoreError::from)?;
@@ -215,7 +215,7 @@ struct LettersAppend {
     source: TopicName,
     /// The topic of the letters.
     topic: TopicName,
-    partition: Arc<Partition>,
+    partition: Arc<PartitionHandle>,
     /// Their indexes among all letters.
     indexes: Vec<usize>,
     append: NewAppend,
@@ -279,7 +279,7 @@ fn appends(topics: &BTreeMap<TopicName, Arc<Topic>>, letters: &[Letter], now: Ti
             topic: topic.name().clone(),
             partition: partition.clone(),
             indexes: Vec::new(),
-            append: NewAppend { batches: Vec::new(), check: SequenceCheck::Key, expected_offset: None, keyless: false },
+            append: NewAppend::new(Vec::new(), SequenceCheck::Key),
         });
         append.indexes.push(i);
         // Without a digest: a letter with another reason is the same letter.
@@ -297,7 +297,7 @@ fn choose_partition<'a>(
     state: &'a TopicState,
     letter: &Record,
     replacement: &[u8],
-) -> &'a Arc<Partition> {
+) -> &'a Arc<PartitionHandle> {
     let key = letter.key.as_deref().unwrap_or(replacement);
     let index = topic.partitioner().partition(&[Some(key)], state.active_count)[0];
     state.partition(index).expect("the partitioner chooses an active partition")
@@ -316,6 +316,7 @@ fn add_letter(append: &mut NewAppend, new: NewBatch, state: &TopicState, letter:
 /// The error if the topic of the letters cannot be created.
 fn topic_error(source: &TopicName, error: TopicError) -> GroupError {
     match error {
+        TopicError::Cluster(error) => error.into(),
         TopicError::Closing => GroupError::Closing,
         error @ TopicError::OutOfFiles => busy(source, &error),
         TopicError::Storage(error) => GroupError::Storage(error),
@@ -326,6 +327,7 @@ fn topic_error(source: &TopicName, error: TopicError) -> GroupError {
 
 fn store_error(source: &TopicName, error: &PartitionError) -> GroupError {
     match error {
+        PartitionError::Cluster(error) => error.clone().into(),
         PartitionError::Closing => GroupError::Closing,
         PartitionError::Fenced { reason, possible } => {
             GroupError::Fenced { reason: reason.to_string(), possible: *possible }

@@ -24,7 +24,7 @@ use crate::topics::{CreateTopic, TopicChanges};
 use crate::transactions::Transactions;
 use append::{append, key_reused, offset_mismatch, producer_of};
 use checks::{check_others, check_records, one_partition};
-use repeats::StoredParts;
+use repeats::{SearchError, StoredParts};
 
 pub use append::Accepted;
 pub(crate) use append::keyed_producer;
@@ -130,7 +130,7 @@ impl RecordWriter {
         if let Some(transaction) = request.transaction {
             transaction::authorize(&self.transactions, who, transaction).await?;
         }
-        let topic = match self.writable_topic(who, topic)? {
+        let topic = match self.writable_topic(who, topic).await? {
             Some(topic) => topic,
             None => {
                 let count = self.check_batches(&Arc::new(TopicState::to_be()), &request).await?;
@@ -147,13 +147,13 @@ impl RecordWriter {
     ///
     /// # Errors
     /// See [`ProduceError`].
-    pub(crate) fn check_request(
+    pub(crate) async fn check_request(
         &self,
         who: &Principal,
         topic: &TopicName,
         request: &ProduceRequest,
     ) -> Result<usize, ProduceError> {
-        let topic = self.writable_topic(who, topic)?;
+        let topic = self.writable_topic(who, topic).await?;
         let state = topic.map_or_else(|| Arc::new(TopicState::to_be()), |topic| topic.state_full());
         self.check(&state, request, self.context.directory.now())?;
         Ok(state.active_count as usize)
@@ -166,7 +166,10 @@ impl RecordWriter {
         topic: &TopicName,
         request: ProduceRequest,
     ) -> Result<Accepted, ProduceError> {
-        let topic = match self.writable_topic(who, topic)? {
+        if let Idempotence::Producer { id, .. } = request.once {
+            self.context.producer_ids.learn(id).await?;
+        }
+        let topic = match self.writable_topic(who, topic).await? {
             Some(topic) => topic,
             None => {
                 self.check(&TopicState::to_be(), &request, self.context.directory.now())?;
@@ -193,8 +196,14 @@ impl RecordWriter {
         let (state, now, stored, partitions) = loop {
             let (state, now) = (topic.state_full(), self.context.directory.now());
             let refusal = self.check(&state, &request, now).err();
-            let found = StoredParts::find(&state, &request.records, producer, refusal.is_some()).await;
-            let Ok(mut stored) = found else { return Ok(Accepted::rejected(&request, key_reused())) };
+            if refusal.is_some() && self.has_more_partitions(topic, &state, &request).await? {
+                continue;
+            }
+            let mut stored = match StoredParts::find(&state, &request.records, producer, refusal.is_some()).await {
+                Ok(stored) => stored,
+                Err(SearchError::KeyReused) => return Ok(Accepted::rejected(&request, key_reused())),
+                Err(SearchError::Cluster(error)) => return Err(error.into()),
+            };
             let is_refused = refusal.is_some();
             if let Some(error) = refusal.filter(|_| stored.is_empty()) {
                 return Err(error);
@@ -208,7 +217,7 @@ impl RecordWriter {
             let validated = modules::validate(&self.context, topic, &state, placed, &partitions, &stored, now).await;
             request = validated.map_err(|error| stored.wrap_error(error))?;
             // If the topic changed, another attempt with this key would look for this one in other partitions.
-            if !matches!(request.once, Idempotence::Key { .. }) || Arc::ptr_eq(&state, &topic.state_full()) {
+            if !matches!(request.once, Idempotence::Key { .. }) || state.image.version == topic.state().image.version {
                 break (state, now, stored, partitions);
             }
         };
@@ -233,14 +242,32 @@ impl RecordWriter {
         Ok(Accepted::from(appended))
     }
 
-    /// The topic, if `who` may write to it; none if it does not exist and producing creates it.
-    fn writable_topic(&self, who: &Principal, name: &TopicName) -> Result<Option<Arc<Topic>>, ProduceError> {
+    /// Whether the request names a partition that `state` lacks, and the topic has got more partitions since.
+    async fn has_more_partitions(
+        &self,
+        topic: &Topic,
+        state: &TopicState,
+        request: &ProduceRequest,
+    ) -> Result<bool, ProduceError> {
+        let Some(last) = request.records.iter().filter_map(|record| record.partition).max() else { return Ok(false) };
+        self.context.learn_partition(topic, last).await?;
+        Ok(topic.state().active_count > state.active_count)
+    }
+
+    /// The topic, if `who` may write to it; none if this node does not know it.
+    fn known_writable_topic(&self, who: &Principal, name: &TopicName) -> Result<Option<Arc<Topic>>, ProduceError> {
         self.context.authorize(who, Operation::Write, Resource::Topic(name))?;
-        if name.is_internal() {
-            return Err(ProduceError::Internal(name.clone()));
-        }
-        if let Some(topic) = self.context.catalog.get(name) {
-            return Ok(Some(topic));
+        if name.is_internal() { Err(ProduceError::Internal(name.clone())) } else { Ok(self.context.catalog.get(name)) }
+    }
+
+    /// The topic, if `who` may write to it; none if it does not exist and producing creates it.
+    async fn writable_topic(&self, who: &Principal, name: &TopicName) -> Result<Option<Arc<Topic>>, ProduceError> {
+        let topic = match self.known_writable_topic(who, name)? {
+            None => self.context.find_topic(name).await?,
+            known => known,
+        };
+        if topic.is_some() {
+            return Ok(topic);
         }
         if !self.auto_create_topics {
             return Err(ProduceError::NotFound(name.clone()));

@@ -22,7 +22,7 @@ use levada_partition::Isolation;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::catalog::Topic;
+use crate::catalog::{Topic, refresh_marks};
 use crate::context::Context;
 use crate::error::FetchError;
 use crate::metadata::StartPosition;
@@ -47,6 +47,8 @@ pub use volume::{Volume, VolumeRequest};
 pub(crate) const IDLE_READS_MIN: u32 = 64;
 /// The same for reads through a filter.
 const IDLE_FILTERED_READS_MIN: u32 = 8;
+/// So often a reader asks the leaders after its deadline, if notifications or failed reads come in between.
+const CONFIRMATIONS_MAX: u32 = 8;
 
 /// The waits of a reader while its filter has no room.
 const BUSY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
@@ -94,6 +96,7 @@ pub(crate) async fn fetch(
     partition: PartitionIndex,
     request: FetchRequest,
 ) -> Result<Fetched, FetchError> {
+    context.learn_partition(topic, partition).await?;
     let Some(partition) = topic.state().partition(partition).cloned() else {
         return Err(FetchError::NoPartition { topic: topic.name().clone(), partition });
     };
@@ -106,7 +109,9 @@ pub(crate) async fn fetch(
     let mut wanted = if filter.is_some() { room.within_a_call() } else { room };
     let mut deadline = Deadline::new(request.wait, filter.is_some());
     let (woken, mut backoff) = (Arc::new(Notify::new()), BUSY_BACKOFF);
+    let mut is_confirmed = false;
     loop {
+        let was_fresh = partition.is_fresh();
         let read = match filter {
             Some(filter) if partition.bound(request.isolation) > from => {
                 let read = reader.read_filtered(filter, from, wanted, room).await;
@@ -135,7 +140,12 @@ pub(crate) async fn fetch(
                 let _waiter = partition.waiters().register(request.isolation, from, &woken);
                 let has_more = partition.bound(request.isolation) > from || reader.gone().is_some();
                 if !has_more && !deadline.wait(&woken).await {
-                    return Ok(fetched);
+                    if is_confirmed || (was_fresh && partition.is_fresh()) {
+                        return Ok(fetched);
+                    }
+                    // Only the leader can say that there are no records.
+                    partition.refresh().await?;
+                    is_confirmed = true;
                 }
             }
         }
@@ -148,6 +158,7 @@ pub(crate) async fn fetch(
 /// See [`FetchError`].
 pub(crate) async fn offsets_for_time(topic: &Topic, time: Timestamp) -> Result<Vec<TimeOffset>, FetchError> {
     let state = topic.state_full();
+    refresh_marks(state.partitions()).await?;
     let mut offsets = Vec::with_capacity(state.partitions.len());
     for partition in state.partitions().filter(|partition| partition.is_available()) {
         let end = partition.last_stable_offset();
@@ -166,12 +177,21 @@ pub(crate) struct Deadline {
     /// None: never.
     at: Option<Instant>,
     reads_left: u32,
+    /// How often the reader may still ask the leaders whether it has read all.
+    confirmations_left: u32,
+    /// Whether they have answered.
+    is_confirmed: bool,
 }
 
 impl Deadline {
     pub(crate) fn new(wait: Duration, has_filter: bool) -> Self {
         let reads_left = if has_filter { IDLE_FILTERED_READS_MIN } else { IDLE_READS_MIN };
-        Self { at: Instant::now().checked_add(wait), reads_left }
+        Self {
+            at: Instant::now().checked_add(wait),
+            reads_left,
+            confirmations_left: CONFIRMATIONS_MAX,
+            is_confirmed: false,
+        }
     }
 
     /// Whether a reader that found no record that counts may read on. After some reads only before the deadline: then

@@ -80,7 +80,7 @@ impl Engine {
             return Err(ProduceError::Closing);
         }
         let context = &self.parts.context;
-        let id = context.producer_ids.give(&*context.metadata).await;
+        let id = context.producer_ids.give().await;
         let id = id.map_err(|error| ProduceError::Fenced(error.to_string()))?;
         Ok((id, FIRST_EPOCH))
     }
@@ -96,7 +96,7 @@ impl Engine {
         partition: PartitionIndex,
         request: FetchRequest,
     ) -> Result<Fetched, FetchError> {
-        let topic = self.parts.context.readable_topic(who, topic)?;
+        let topic = self.parts.context.readable_topic(who, topic).await?;
         fetch(&self.parts.context, &topic, partition, request).await
     }
 
@@ -110,7 +110,7 @@ impl Engine {
         topic: &TopicName,
         time: Timestamp,
     ) -> Result<Vec<TimeOffset>, FetchError> {
-        let topic = self.parts.context.readable_topic(who, topic)?;
+        let topic = self.parts.context.readable_topic(who, topic).await?;
         offsets_for_time(&topic, time).await
     }
 
@@ -124,7 +124,7 @@ impl Engine {
         topic: &TopicName,
         request: VolumeRequest,
     ) -> Result<Volume, FetchError> {
-        let topic = self.parts.context.readable_topic(who, topic)?;
+        let topic = self.parts.context.readable_topic(who, topic).await?;
         volume(&topic, request, self.now()).await
     }
 
@@ -140,7 +140,7 @@ impl Engine {
         start: TopicStart,
         isolation: Isolation,
     ) -> Result<TopicReader, FetchError> {
-        let topic = self.parts.context.readable_topic(who, topic)?;
+        let topic = self.parts.context.readable_topic(who, topic).await?;
         TopicReader::new(&self.parts.context, topic, start, isolation).await
     }
 
@@ -155,7 +155,10 @@ impl Engine {
         start: TopicsStart,
         isolation: Isolation,
     ) -> Result<TopicsReader, FetchError> {
-        let topics = topics.iter().map(|name| self.parts.context.readable_topic(who, name));
-        TopicsReader::new(&self.parts.context, topics.collect::<Result<_, _>>()?, start, isolation).await
+        let mut found = Vec::with_capacity(topics.len());
+        for name in topics {
+            found.push(self.parts.context.readable_topic(who, name).await?);
+        }
+        TopicsReader::new(&self.parts.context, found, start, isolation).await
     }
 }

@@ -1,16 +1,21 @@
 //! Topics: create, list, describe, alter, delete, truncate, compact.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use levada_model::{Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
-use levada_partition::run_blocking;
+use futures_util::future::join_all;
+use levada_model::{NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
 
-use crate::catalog::TO_BE_PARTITIONS;
+use crate::broadcast::CatchUp;
+use crate::catalog::{TO_BE_PARTITIONS, Topic};
 use crate::compaction::{CompactedTopic, PartitionCompaction};
 use crate::engine::Engine;
 use crate::error::TopicError;
-use crate::topics::{AlterTopic, CreateTopic, TopicDescription, TopicPage, Truncated, describe};
+use crate::topics::{AlterTopic, CreateTopic, TopicDescription, TopicPage, Truncated, describe, inspect, try_catch_up};
+
+/// How long a change of a topic waits until the other nodes have it.
+const OTHER_NODES_WAIT: Duration = Duration::from_secs(2);
 
 impl Engine {
     /// Creates a topic, durably.
@@ -18,10 +23,18 @@ impl Engine {
     /// # Errors
     /// See [`TopicError`].
     pub async fn create_topic(&self, who: &Principal, new: CreateTopic) -> Result<TopicDescription, TopicError> {
+        self.create_topic_on(who, new, Vec::new()).await
+    }
+
+    /// Creates a topic with the replicas of each partition. Without any, they are chosen by load and rack.
+    ///
+    /// # Errors
+    /// See [`TopicError`].
+    pub async fn create_topic_on(&self, who: &Principal, new: CreateTopic, assignments: Vec<Vec<NodeId>>) -> Result<TopicDescription, TopicError> {
         self.authorize_creation(who, &new.name)?;
-        let topics = self.parts.topics.clone();
-        let topic = run_blocking(move || topics.create_topic(new)).await?;
-        Ok(describe(&topic))
+        let topic = self.parts.topics.create_topic_on(new, assignments).await?;
+        self.wait_for_other_nodes().await;
+        Ok(describe(&self.parts.context, &topic))
     }
 
     /// Checks whether [`create_topic`](Self::create_topic) would succeed, and changes nothing.
@@ -30,8 +43,7 @@ impl Engine {
     /// See [`TopicError`].
     pub async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
         self.authorize_creation(who, &new.name)?;
-        let topics = self.parts.topics.clone();
-        run_blocking(move || topics.check_new_topic(new)).await
+        self.parts.topics.check_new_topic(new).await
     }
 
     /// Describes a topic. A missing one is created first, if the first produce would create it.
@@ -47,7 +59,7 @@ impl Engine {
             Err(TopicError::NotFound(name)) if self.creates_topics() => {
                 self.authorize_creation(who, &name)?;
                 let new = CreateTopic { name, partitions: TO_BE_PARTITIONS, config: BTreeMap::new() };
-                Ok(describe(&*self.parts.topics.ensure_topic(new).await?))
+                Ok(describe(&self.parts.context, &*self.parts.topics.ensure_topic(new).await?))
             }
             described => described,
         }
@@ -60,7 +72,7 @@ impl Engine {
     }
 
     /// At most `limit` topics whose names come after `after`, including internal ones, without those that `who` may not
-    /// see.
+    /// see. It asks no other node, as [`describe_topic`](Self::describe_topic).
     ///
     /// # Errors
     /// See [`TopicError`].
@@ -70,24 +82,53 @@ impl Engine {
         after: Option<&TopicName>,
         limit: usize,
     ) -> Result<TopicPage, TopicError> {
+        let (topics, next_after) = self.page_of_topics(who, after, limit);
+        Ok(TopicPage { topics: topics.iter().map(|topic| describe(&self.parts.context, topic)).collect(), next_after })
+    }
+
+    /// As [`list_topics`](Self::list_topics), with descriptions as those of [`inspect_topic`](Self::inspect_topic).
+    pub async fn inspect_topics(&self, who: &Principal, after: Option<&TopicName>, limit: usize) -> TopicPage {
+        try_catch_up(&self.parts.context).await;
+        let (topics, next_after) = self.page_of_topics(who, after, limit);
+        let topics = join_all(topics.into_iter().map(|topic| inspect(&self.parts.context, topic)));
+        TopicPage { topics: topics.await, next_after }
+    }
+
+    fn page_of_topics(
+        &self,
+        who: &Principal,
+        after: Option<&TopicName>,
+        limit: usize,
+    ) -> (Vec<Arc<Topic>>, Option<TopicName>) {
         let context = &self.parts.context;
         let all = context.catalog.topics();
         let mut visible = all
             .after(after)
             .filter(|topic| context.authorize(who, Operation::Describe, Resource::Topic(topic.name())).is_ok());
-        let topics: Vec<_> = visible.by_ref().take(limit).map(|topic| describe(topic)).collect();
-        let next_after = visible.next().and(topics.last()).map(|last| last.name.clone());
-        Ok(TopicPage { topics, next_after })
+        let topics: Vec<_> = visible.by_ref().take(limit).cloned().collect();
+        let next_after = visible.next().and(topics.last()).map(|last| last.name().clone());
+        (topics, next_after)
     }
 
-    /// Describes a topic.
+    /// Describes a topic with the newest metadata and the marks of its leaders, as far as the other nodes answer.
+    ///
+    /// # Errors
+    /// See [`TopicError`].
+    pub async fn inspect_topic(&self, who: &Principal, name: &TopicName) -> Result<TopicDescription, TopicError> {
+        let context = &self.parts.context;
+        context.authorize(who, Operation::Describe, Resource::Topic(name))?;
+        try_catch_up(context).await;
+        Ok(inspect(context, context.existing_topic(name).await?).await)
+    }
+
+    /// Describes a topic without asking another node. The marks of partitions that other nodes lead can be old.
     ///
     /// # Errors
     /// See [`TopicError`].
     pub fn describe_topic(&self, who: &Principal, name: &TopicName) -> Result<TopicDescription, TopicError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Topic(name))?;
         let topic = self.parts.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
-        Ok(describe(&topic))
+        Ok(describe(&self.parts.context, &topic))
     }
 
     /// The name of a topic; none if it does not exist, was deleted, or `who` may not see it.
@@ -111,7 +152,8 @@ impl Engine {
         self.parts.context.authorize(who, Operation::Alter, Resource::Topic(name))?;
         refuse_internal(name)?;
         let topic = self.parts.topics.alter_topic(name, change).await?;
-        Ok(describe(&topic))
+        self.wait_for_other_nodes().await;
+        Ok(inspect(&self.parts.context, topic).await)
     }
 
     /// Checks whether [`alter_topic`](Self::alter_topic) would succeed, and changes nothing.
@@ -126,8 +168,7 @@ impl Engine {
     ) -> Result<(), TopicError> {
         self.parts.context.authorize(who, Operation::Alter, Resource::Topic(name))?;
         refuse_internal(name)?;
-        let (topics, name) = (self.parts.topics.clone(), name.clone());
-        run_blocking(move || topics.check_change(&name, &change)).await
+        self.parts.topics.check_change(name, &change).await
     }
 
     /// Deletes a topic with all its records.
@@ -137,8 +178,9 @@ impl Engine {
     pub async fn delete_topic(&self, who: &Principal, name: &TopicName) -> Result<(), TopicError> {
         self.parts.context.authorize(who, Operation::Delete, Resource::Topic(name))?;
         refuse_internal(name)?;
-        let (topics, name) = (self.parts.topics.clone(), name.clone());
-        run_blocking(move || topics.delete_topic(&name)).await
+        self.parts.topics.delete_topic(name).await?;
+        self.wait_for_other_nodes().await;
+        Ok(())
     }
 
     /// Deletes the records before these offsets.
@@ -153,8 +195,7 @@ impl Engine {
     ) -> Result<Vec<Truncated>, TopicError> {
         self.parts.context.authorize(who, Operation::Alter, Resource::Topic(name))?;
         refuse_internal(name)?;
-        let (topics, name) = (self.parts.topics.clone(), name.clone());
-        run_blocking(move || topics.truncate_topic(&name, &offsets)).await
+        self.parts.topics.truncate_topic(name, offsets).await
     }
 
     /// Compacts a topic now: rolls its active segments, and compacts also what is clean. Waits at most `wait` for the
@@ -179,7 +220,7 @@ impl Engine {
         if !accept_loss {
             refuse_internal(name)?;
         }
-        self.parts.compaction.compact_topic(name, wait, accept_loss).await
+        self.parts.compaction.compact_everywhere(name, wait, accept_loss).await
     }
 
     /// How far the partitions of a topic are compacted, by number; empty if the topic is not compacted.
@@ -192,7 +233,13 @@ impl Engine {
         name: &TopicName,
     ) -> Result<Vec<(PartitionIndex, PartitionCompaction)>, TopicError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Topic(name))?;
-        self.parts.compaction.states(name).await
+        self.parts.compaction.states_at_leaders(name).await
+    }
+
+    /// The client's next request may go to another node, and should find the change there. A node that does not answer in time
+    /// gets it later.
+    async fn wait_for_other_nodes(&self) {
+        self.parts.context.ask_others(&CatchUp, OTHER_NODES_WAIT).await;
     }
 
     fn authorize_creation(&self, who: &Principal, name: &TopicName) -> Result<(), TopicError> {

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use levada_log::{CompactionPass, CompactionState, Damage, Uncompacted};
 use levada_model::{Offset, PartitionIndex, Timestamp};
 use levada_partition::PassFailure;
+use serde::{Deserialize, Serialize};
 
 /// The result of a requested compaction.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompactedTopic {
     /// The partitions that are done.
     pub partitions: Vec<CompactedPartition>,
@@ -16,7 +17,7 @@ pub struct CompactedTopic {
 }
 
 /// The result of a requested pass over a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompactedPartition {
     /// The partition.
     pub partition: PartitionIndex,
@@ -33,7 +34,7 @@ pub struct CompactedPartition {
 }
 
 /// How far a partition is compacted.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PartitionCompaction {
     /// Bytes that a pass could compact now.
     pub dirty_bytes: u64,
@@ -48,7 +49,7 @@ pub struct PartitionCompaction {
 }
 
 /// A pass that failed; the log is unchanged.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompactionFailure {
     /// What happened.
     pub reason: Arc<str>,

@@ -112,6 +112,9 @@ async fn read_batch(
     let none = (Found::new(), 1);
     let Some(topic) = context.catalog.topics().by_id(topic).cloned() else { return Ok(none) };
     let Some(partition) = topic.state().partition(index).cloned() else { return Ok(none) };
+    if offsets[0] >= partition.last_stable_offset() {
+        partition.refresh().await?;
+    }
     let isolation = Isolation::ReadCommitted;
     let reader = PartitionReader { context, topic: &topic, partition: &partition, isolation };
     match reader.read(offsets[0], usize::MAX, 1).await {
@@ -121,6 +124,7 @@ async fn read_batch(
             let found = run_cpu_work(CpuWork::Unpack, bytes, move || copy_records(fetched, &offsets[..count])).await;
             Ok((found, count))
         }
+        Err(FetchError::Cluster(error)) => Err(error.into()),
         Err(FetchError::Closing) => Err(GroupError::Closing),
         Err(FetchError::Overloaded) => Err(GroupError::Overloaded),
         Err(FetchError::Storage(error)) => Err(GroupError::Storage(error)),

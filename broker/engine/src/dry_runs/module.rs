@@ -110,7 +110,7 @@ async fn read_input(
         }
         DryRunInput::Group { .. } => Ok((no_topic, Vec::new(), None)),
         DryRunInput::Topic { topic, from, max_records } => {
-            let count = context.readable_topic(who, &topic)?.state().active_count;
+            let count = context.readable_topic(who, &topic).await?.state().active_count;
             let max_records = max_records.min(limits::DRY_RUN_RECORDS_MAX);
             let records = read_stored(context, who, &topic, from, max_records).await?;
             Ok((topic, records, Some(count)))
@@ -126,7 +126,7 @@ async fn read_stored(
     from: StartPosition,
     max_records: usize,
 ) -> Result<Vec<DryRunRecord>, ModuleError> {
-    let state = context.readable_topic(who, name)?.state_full();
+    let state = context.readable_topic(who, name).await?.state_full();
     let partitions: Vec<_> = state.partitions().map(|partition| partition.index()).collect();
     let share = max_records.div_ceil(partitions.len().max(1));
     let bytes = limits::DRY_RUN_BYTES_MAX / partitions.len().max(1);
@@ -143,7 +143,7 @@ async fn read_stored(
                 filter: None,
                 as_stored: false,
             };
-            let topic = context.readable_topic(who, name)?;
+            let topic = context.readable_topic(who, name).await?;
             let mut fetched = fetch(context, &topic, partition, request).await?;
             if from == StartPosition::Offset(fetched.next_offset) {
                 break;
@@ -167,7 +167,7 @@ async fn run_version(
     run: &Arc<ModuleRun>,
 ) -> Result<DryRunSide, ModuleError> {
     let module = ModuleRef { name: name.clone(), version };
-    let (number, _) = context.modules.resolve(&module)?;
+    let (number, _) = context.modules.find(&module).await?;
     let module = ModuleRef { version: Some(number), ..module };
     let version = context.modules.version(&module).await?;
     let modules = context.modules.clone();

@@ -53,7 +53,7 @@ async fn read_sources(
         if histories.iter().any(|history| *history.topic.name() == source.topic) {
             continue;
         }
-        let topic = context.readable_topic(who, &source.topic)?;
+        let topic = context.readable_topic(who, &source.topic).await?;
         for partition in topic.state_full().partitions() {
             let from = resolve_position(context, &topic, partition, from).await?;
             histories.push(History::new(topic.clone(), partition.index(), from));

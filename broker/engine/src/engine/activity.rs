@@ -30,9 +30,9 @@ pub struct Activity {
 pub struct TopicActivity {
     /// Its name.
     pub name: TopicName,
-    /// Records that were stored.
+    /// Records that this node stored as a leader.
     pub records_in: u64,
-    /// Bytes of batches that were stored.
+    /// Bytes of batches that this node stored as a leader.
     pub bytes_in: u64,
     /// Records that were read, before any filter.
     pub records_out: u64,
@@ -80,8 +80,8 @@ fn topic_activity(topic: &Topic) -> TopicActivity {
     let state = topic.state();
     TopicActivity {
         name: topic.name().clone(),
-        records_in: state.partitions().map(|partition| partition.appended().records.get()).sum(),
-        bytes_in: state.partitions().map(|partition| partition.appended().bytes.get()).sum(),
+        records_in: state.replicas().map(|partition| partition.appended().records.get()).sum(),
+        bytes_in: state.replicas().map(|partition| partition.appended().bytes.get()).sum(),
         records_out: topic.records_read().get(),
     }
 }

@@ -11,7 +11,7 @@ pub struct Stats {
     pub topics: u64,
     /// Partitions.
     pub partitions: u64,
-    /// Bytes of all log segments.
+    /// Bytes of all log segments on this node.
     pub log_bytes: u64,
     /// Appends in the queues of partitions.
     pub waiting_appends: u64,
@@ -151,6 +151,7 @@ impl Engine {
             for partition in topic.state().partitions() {
                 stats.partitions += 1;
                 stats.waiting_appends += partition.waiting_appends() as u64;
+                let Some(partition) = partition.replica() else { continue };
                 stats.log_bytes += partition.size_bytes();
                 stats.damaged_ranges += partition.damage_count() as u64;
                 stats.partitions_unavailable += u64::from(!partition.is_available());

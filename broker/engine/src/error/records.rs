@@ -3,14 +3,15 @@
 use std::fmt;
 
 use levada_extension::{ModuleBusy, ModuleCallError};
-use levada_log::{AppendError, BatchError, RecordsError, StorageError};
+use levada_log::{AppendError, BatchError, ReadError, RecordsError, StorageError};
 use levada_model::{
     Denied, LeaderEpoch, ModuleRef, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicName, limits,
 };
 use levada_partition::{PartitionError, PartitionUnavailable};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{TopicError, TransactionError};
+use super::{ClusterError, TopicError, TransactionError};
 
 /// Why a read was refused.
 #[derive(Debug, Error)]
@@ -74,9 +75,46 @@ pub enum FetchError {
     /// The file system failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// The cluster cannot serve it now.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
+}
+
+/// Why no replica of a partition answered a query.
+#[derive(Debug, Error, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum QueryError {
+    #[error(transparent)]
+    Log(#[from] ReadError),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    #[error(transparent)]
+    Unavailable(#[from] PartitionUnavailable),
+}
+
+impl QueryError {
+    /// Whether the log does not have the offsets, or not any more.
+    pub(crate) fn is_out_of_range(&self) -> bool {
+        matches!(self, Self::Log(ReadError::BelowStart { .. } | ReadError::BeyondEnd { .. }))
+    }
+
+    /// The error for a reader of this partition.
+    pub(crate) fn in_partition(self, partition: PartitionIndex) -> FetchError {
+        match self {
+            Self::Log(ReadError::BelowStart { requested, log_start }) => {
+                FetchError::BelowStart { partition, requested, log_start_offset: log_start }
+            }
+            Self::Log(ReadError::BeyondEnd { requested, end }) => {
+                FetchError::BeyondEnd { partition, requested, high_watermark: end }
+            }
+            Self::Log(ReadError::Storage(error)) => error.into(),
+            Self::Cluster(error) => error.into(),
+            Self::Unavailable(error) => error.into(),
+        }
+    }
 }
 
 /// A record on which a filter fails.
@@ -98,9 +136,9 @@ impl fmt::Display for FilteredAt {
 }
 
 impl FetchError {
-    /// Whether the filter or the memory for reads is full now, so that a retry can succeed.
+    /// Whether the filter or the memory for reads is full now, or a leader is missing, so that a retry can succeed.
     pub(crate) fn is_busy(&self) -> bool {
-        matches!(self, Self::Filter { fault: ModuleCallError::Busy(_), .. } | Self::Overloaded)
+        matches!(self, Self::Filter { fault: ModuleCallError::Busy(_), .. } | Self::Overloaded | Self::Cluster(_))
     }
 }
 
@@ -213,7 +251,7 @@ pub enum ProduceError {
     /// A producer sequence or an expected offset, with records of several partitions, or without a named one.
     #[error("{0} needs all records in one named partition")]
     OnePartition(&'static str),
-    /// Fewer in-sync replicas than `min.insync.replicas`, and `acks=all`.
+    /// The topic has fewer replicas than `min.insync.replicas`, and `acks=all`.
     #[error("{in_sync} replicas are in sync, min.insync.replicas is {needed}")]
     NotEnoughReplicas {
         /// Replicas in sync.
@@ -290,6 +328,9 @@ pub enum ProduceError {
     /// A part of the request was stored by an earlier attempt; the rest is refused.
     #[error("an earlier attempt stored a part of the request, and the rest is refused: {0}")]
     Incomplete(Box<Self>),
+    /// The cluster cannot serve it now.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     /// The engine is closing.
     #[error("the engine is closing")]
     Closing,

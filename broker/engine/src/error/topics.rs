@@ -5,7 +5,7 @@ use levada_model::{ConfigError, Denied, Offset, PartitionIndex, TopicName};
 use levada_partition::PartitionUnavailable;
 use thiserror::Error;
 
-use super::ModuleError;
+use super::{ClusterError, ModuleError};
 
 /// Why a topic call was refused; nothing was changed.
 #[derive(Debug, Error)]
@@ -116,6 +116,12 @@ pub enum TopicError {
     /// A partition's log is not in its directory.
     #[error(transparent)]
     Unavailable(#[from] PartitionUnavailable),
+    /// The requested replicas are not possible, for this reason.
+    #[error("invalid assignment of replicas: {0}")]
+    Assignment(String),
+    /// The cluster cannot serve it now.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     /// The engine is closing.
     #[error("the engine is closing")]
     Closing,

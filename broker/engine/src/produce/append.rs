@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use levada_log::{AppendError, BatchBuf, BatchBuilder, NewBatch, SequenceCheck, derived_producer_id};
 use levada_model::{Offset, PartitionIndex, Principal, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use levada_partition::{AppendResult, NewAppend, Partition, PendingAppend};
+use levada_partition::{AppendResult, NewAppend};
 use sha2::{Digest, Sha256};
 
 use super::repeats::{self, StoredParts};
-use super::transaction::{TransactionErrors, TransactionParts};
+use super::transaction::{TransactionErrors, TransactionParts, acks_for};
 use super::types::{Acks, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};
-use crate::catalog::{Topic, TopicState};
+use crate::catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState};
 use crate::error::StoreError;
 
 /// Lengths and deltas of a record in a batch, except for huge ones: memory to reserve.
@@ -51,12 +51,12 @@ impl From<AppendedRequest> for Accepted {
 
 /// The append to one partition.
 struct PartitionAppend {
-    partition: Arc<Partition>,
+    partition: Arc<PartitionHandle>,
     /// The indexes of its records in the request.
     indexes: Vec<usize>,
     /// Whether the records were found in the partition before.
     is_known: bool,
-    append: Result<PendingAppend, Arc<StoreError>>,
+    append: Result<AcceptedAppend, Arc<StoreError>>,
 }
 
 /// A request whose records are in the queues of their partitions.
@@ -196,6 +196,7 @@ pub(super) fn append(
     now: Timestamp,
 ) -> AppendedRequest {
     let transactional = matches!(request.once, Idempotence::Transaction { .. });
+    let acks = acks_for(request.acks, transactional);
     let new = NewBatch { compression: state.config.compression, producer, transactional, ..NewBatch::default() };
     let parts = stored.separate(by_partition(partitions)).into_iter().map(|(index, indexes)| {
         let partition = state.partition(index).expect("records have partitions that exist").clone();
@@ -206,7 +207,8 @@ pub(super) fn append(
         }
         let batch = batch(new, &request.records, &indexes, now);
         let keyless = indexes.iter().any(|index| request.records[*index].record.key.is_none());
-        let append = NewAppend { batches: vec![batch], check, expected_offset: request.expected_offset, keyless };
+        let append =
+            NewAppend { acks, expected_offset: request.expected_offset, keyless, ..NewAppend::new(vec![batch], check) };
         let append = partition.push(append).map_err(|error| Arc::new(error.into()));
         PartitionAppend { partition, indexes, is_known: false, append }
     });

@@ -44,6 +44,7 @@ impl RecordWriter {
         topic: &Topic,
         request: BatchesRequest,
     ) -> Result<Produced, ProduceError> {
+        self.context.learn_partition(topic, request.partition).await?;
         let state = &topic.state_full();
         let wrong_target = check_target(state, &request).err();
         let Some(partition) = state.partition(request.partition).cloned() else {
@@ -54,7 +55,7 @@ impl RecordWriter {
         let refusal = wrong_target.or(checked.refusal.take());
         let headers: Vec<_> = checked.batches.iter().map(|batch| *batch.header()).collect();
         let stored = if refusal.is_some() || state.validator.is_some() {
-            repeats::first_results(&partition, headers.iter().filter_map(numbers).collect(), refusal.is_some()).await
+            repeats::first_results(&partition, headers.iter().filter_map(numbers).collect(), refusal.is_some()).await?
         } else {
             Vec::new()
         };
@@ -74,7 +75,12 @@ impl RecordWriter {
                 }
                 None => None,
             };
-            let append = NewAppend { batches, check: SequenceCheck::Producer, expected_offset, keyless };
+            let append = NewAppend {
+                acks: transaction::acks_for(acks, transaction.is_some()),
+                expected_offset,
+                keyless,
+                ..NewAppend::new(batches, SequenceCheck::Producer)
+            };
             let results = match partition.push(append) {
                 Err(error) => vec![Err(error); headers.len()],
                 Ok(_) if acks == Acks::None => Vec::new(),
@@ -153,7 +159,11 @@ impl RecordWriter {
         bytes: BytesMut,
         transaction: Option<TransactionHandle>,
     ) -> Result<Checked, ProduceError> {
-        let is_compressed = BatchHeader::parse(&bytes).is_ok_and(|header| header.compression() != Compression::None);
+        let first = BatchHeader::parse(&bytes).ok();
+        if let Some(id) = first.and_then(|header| header.producer_id).filter(|_| transaction.is_none()) {
+            self.context.producer_ids.learn(id).await?;
+        }
+        let is_compressed = first.is_some_and(|header| header.compression() != Compression::None);
         let work = if is_compressed { CpuWork::Unpack } else { CpuWork::Check };
         let now = self.context.directory.now();
         let (context, state) = (self.context.clone(), state.clone());

@@ -9,14 +9,11 @@ use super::types::{Acks, ProduceRecord, ProduceRequest};
 use crate::catalog::TopicState;
 use crate::error::{ProduceError, RecordFault};
 
-/// This node is the only replica of every partition.
-const IN_SYNC_REPLICAS: u32 = 1;
-
-/// Checks that as many replicas are in sync as the topic requires.
+/// Checks that the topic has as many replicas as its `min.insync.replicas` names. Each leader checks how many are in sync.
 pub(crate) fn check_replicas(state: &TopicState, acks: Acks) -> Result<(), ProduceError> {
-    let needed = state.config.min_insync_replicas;
-    if acks == Acks::All && needed > IN_SYNC_REPLICAS {
-        return Err(ProduceError::NotEnoughReplicas { in_sync: IN_SYNC_REPLICAS, needed });
+    let Some(needed) = state.min_insync_replicas.filter(|_| acks == Acks::All) else { return Ok(()) };
+    if let Some(row) = state.image.partitions.first().filter(|row| row.replicas.len() < needed as usize) {
+        return Err(ProduceError::NotEnoughReplicas { in_sync: row.isr.len() as u32, needed });
     }
     Ok(())
 }

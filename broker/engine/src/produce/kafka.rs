@@ -13,14 +13,14 @@ use levada_log::{BatchBuf, BatchHeader, SequenceCheck};
 use levada_model::{
     Backoff, Compression, Offset, PartitionIndex, Principal, Timestamp, TopicConfig, TopicName, limits,
 };
-use levada_partition::{CpuWork, NewAppend, Partition, PendingAppend, run_cpu_work};
+use levada_partition::{CpuWork, NewAppend, run_cpu_work};
 use tokio::time::{Instant, sleep_until};
 
 use super::batches::{check_header, numbers, unpacked_bytes_max};
 use super::checks::{check_record, check_replicas};
 use super::types::Acks;
 use super::{RecordWriter, repeats, transaction};
-use crate::catalog::{Topic, TopicState};
+use crate::catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState};
 use crate::error::{KafkaProduceError, ProduceError, RecordFault};
 
 /// The waits of a producer while its partition's queue is full.
@@ -35,7 +35,7 @@ pub struct KafkaBatch<'a> {
     pub partition: PartitionIndex,
     /// Exactly one v2 batch.
     pub bytes: BytesMut,
-    /// Whether `min.insync.replicas` applies.
+    /// When it counts as stored.
     pub acks: Acks,
     /// Needed for a transactional batch.
     pub transaction: Option<&'a KafkaTransaction>,
@@ -45,8 +45,8 @@ pub struct KafkaBatch<'a> {
 
 /// A batch in the queue of its partition. It is stored even if this is dropped.
 pub struct AcceptedBatch {
-    partition: Arc<Partition>,
-    append: PendingAppend,
+    partition: Arc<PartitionHandle>,
+    append: AcceptedAppend,
 }
 
 /// Where a batch is stored; for a repeated batch, where the first one is.
@@ -84,20 +84,27 @@ impl RecordWriter {
         request: KafkaBatch<'_>,
     ) -> Result<AcceptedBatch, KafkaProduceError> {
         let KafkaBatch { partition: index, bytes, acks, transaction, deadline } = request;
-        let topic = self.writable_topic(who, name)?.ok_or_else(|| ProduceError::NotFound(name.clone()))?;
+        // These clients retry if a node does not know a topic yet.
+        let topic = self.known_writable_topic(who, name)?.ok_or_else(|| ProduceError::NotFound(name.clone()))?;
         let state = topic.state_full();
         let partition = state.partition(index).ok_or(KafkaProduceError::NoPartition(index))?.clone();
         let header = BatchHeader::parse(&bytes)?;
+        if let Some(id) = header.producer_id.filter(|_| transaction.is_none()) {
+            self.context.producer_ids.learn(id).await.map_err(ProduceError::from)?;
+        }
         self.check_kafka_producer(&header, transaction.is_some(), acks)?;
         let mut append = match self.checked_append(&topic, &state, index, bytes, acks).await {
             Ok(append) => append,
             Err(error @ KafkaProduceError::Format(_)) => return Err(error),
             // The topic may have changed since it stored the first attempt.
             Err(error) => {
-                let mut first = repeats::first_results(&partition, Vec::from_iter(numbers(&header)), true).await;
+                let mut first = repeats::first_results(&partition, Vec::from_iter(numbers(&header)), true)
+                    .await
+                    .map_err(ProduceError::from)?;
                 return first.pop().map(|first| AcceptedBatch { partition, append: first.into() }).ok_or(error);
             }
         };
+        append.acks = transaction::acks_for(acks, transaction.is_some());
         let mut backoff = FULL_QUEUE_BACKOFF;
         while !partition.has_room() && Instant::now() < deadline {
             sleep_until(deadline.min(Instant::now() + backoff.next_wait())).await;
@@ -178,7 +185,7 @@ fn parse(config: &TopicConfig, mut bytes: BytesMut, now: Timestamp) -> Result<Ne
     if batch.header().max_timestamp != largest {
         batch.set_max_timestamp(largest);
     }
-    Ok(NewAppend { batches: vec![batch], check: SequenceCheck::Producer, expected_offset: None, keyless })
+    Ok(NewAppend { keyless, ..NewAppend::new(vec![batch], SequenceCheck::Producer) })
 }
 
 fn invalid(detail: String) -> KafkaProduceError {

@@ -8,15 +8,16 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures_util::future::join_all;
 use levada_log::{AppendError, AppendNumbers, Batch, SequenceCheck, is_derived};
 use levada_model::{PartitionIndex, Record, Timestamp};
-use levada_partition::{AppendResult, CpuWork, Isolation, Partition, PartitionError, run_blocking, run_cpu_work};
+use levada_partition::{AppendResult, CpuWork, Isolation, PartitionError, run_blocking, run_cpu_work};
 
 use super::append::Producer;
 use super::checks::one_partition;
 use super::types::{ProduceRecord, ProduceRequest};
-use crate::catalog::TopicState;
-use crate::error::{ProduceError, StoreError};
+use crate::catalog::{PartitionHandle, TopicState};
+use crate::error::{ClusterCause, ClusterError, ProduceError, StoreError};
 use crate::read::unpacking_bytes;
 
 /// The parts of a request that are stored already.
@@ -32,8 +33,13 @@ pub(super) struct StoredParts {
     without_partition: BTreeSet<usize>,
 }
 
-/// An earlier request with this key had another body.
-pub(super) struct KeyReused;
+/// Why a request cannot continue after the search for its earlier attempts.
+pub(super) enum SearchError {
+    /// An earlier request with this key had another body.
+    KeyReused,
+    /// A leader is missing, and its partition may have the request.
+    Cluster(ClusterError),
+}
 
 /// The numbers by which a partition recognizes a repeated append; none if the request is stored each time.
 pub(super) fn numbers((producer, check): Producer, record_count: usize) -> Option<AppendNumbers> {
@@ -51,15 +57,12 @@ pub(super) fn numbers((producer, check): Producer, record_count: usize) -> Optio
 impl StoredParts {
     /// Asks the partitions that may have stored the request, including retiring ones, but only if their own check would
     /// be too late. `is_refused` is whether the request is about to be refused.
-    ///
-    /// # Errors
-    /// When a partition knows the request's key with another body.
     pub(super) async fn find(
         state: &Arc<TopicState>,
         records: &[ProduceRecord],
         producer: Producer,
         is_refused: bool,
-    ) -> Result<Self, KeyReused> {
+    ) -> Result<Self, SearchError> {
         let Some(numbers) = numbers(producer, records.len()) else { return Ok(Self::default()) };
         let is_checked_before = is_refused || state.validator.is_some();
         let asked = match producer.1 {
@@ -73,20 +76,15 @@ impl StoredParts {
         };
         // Records that were placed before the topic changed may be in another partition than this attempt would choose.
         let may_be_elsewhere = producer.1 == SequenceCheck::Key && !state.is_settled.load(Ordering::Acquire);
-        if is_refused || may_be_elsewhere {
-            wait_for_queue(state.partitions.get(asked.clone()).unwrap_or_default().iter().flatten()).await;
+        let asked: Vec<_> = state.partitions.get(asked).unwrap_or_default().iter().flatten().cloned().collect();
+        let after_queue = is_refused || may_be_elsewhere;
+        if after_queue {
+            wait_for_queue(&asked).await;
         }
+        let parts = search(&asked, numbers, after_queue).await?;
         if may_be_elsewhere {
             state.is_settled.store(true, Ordering::Release);
         }
-        let state = state.clone();
-        let found = run_blocking(move || {
-            let partitions = state.partitions.get(asked).unwrap_or_default().iter().flatten();
-            let found = partitions.map(|partition| Ok((partition.index(), partition.find_repeat(&numbers)?)));
-            found.collect::<Result<Vec<_>, AppendError>>()
-        });
-        let found = found.await.map_err(|_| KeyReused)?;
-        let parts = found.into_iter().filter_map(|(index, result)| Some((index, result?))).collect();
         Ok(Self { parts, ..Self::default() })
     }
 
@@ -212,12 +210,8 @@ impl StoredParts {
     async fn count_records(&self, state: &TopicState, record_count: usize) -> Option<BTreeMap<PartitionIndex, usize>> {
         let mut counts = BTreeMap::new();
         for (index, result) in &self.parts {
-            let (partition, base_offset) = (state.partition(*index)?.clone(), result.base_offset);
-            let header = run_blocking(move || partition.reader().header_at(base_offset)).await.ok()??;
-            if header.base_offset != base_offset {
-                return None;
-            }
-            counts.insert(*index, header.last_offset_delta as usize + 1);
+            let end = state.partition(*index)?.end_of_batch(result.base_offset).await.ok()??;
+            counts.insert(*index, (end.0 - result.base_offset.0) as usize);
         }
         (counts.values().sum::<usize>() == record_count).then_some(counts)
     }
@@ -232,10 +226,35 @@ impl StoredParts {
     }
 }
 
+/// The first results of an append in those partitions that have it. The leaders on this node share one thread.
+async fn search(
+    partitions: &[Arc<PartitionHandle>],
+    numbers: AppendNumbers,
+    after_queue: bool,
+) -> Result<BTreeMap<PartitionIndex, AppendResult>, SearchError> {
+    let (mut here, mut asked) = (Vec::new(), Vec::new());
+    for partition in partitions {
+        let is_ready = partition.is_fresh() && !(after_queue && partition.row().replicas.len() > 1);
+        match partition.leading().filter(|_| is_ready) {
+            Some(replica) => here.push(replica),
+            None => {
+                asked.push(async move { (partition.index(), partition.find_repeats(vec![numbers], after_queue).await) })
+            }
+        }
+    }
+    let here = run_blocking(move || here.iter().map(|it| (it.index(), it.find_repeat(&numbers))).collect::<Vec<_>>());
+    let (mut found, asked) = tokio::join!(here, join_all(asked));
+    for (index, repeats) in asked {
+        found.extend(repeats.map_err(SearchError::Cluster)?.pop().map(|repeat| (index, repeat)));
+    }
+    let stored = found.into_iter().filter_map(|(index, repeat)| Some(repeat.transpose()?.map(|first| (index, first))));
+    stored.collect::<Result<_, AppendError>>().map_err(|_| SearchError::KeyReused)
+}
+
 /// Waits until partitions have stored or rejected the appends in their queues. The first attempt may be there, and a
 /// client whose retry is refused now would believe that its records are not stored.
-async fn wait_for_queue(partitions: impl Iterator<Item = &Arc<Partition>>) {
-    let settled: Vec<_> = partitions.filter_map(Partition::append_barrier).collect();
+async fn wait_for_queue(partitions: &[Arc<PartitionHandle>]) {
+    let settled: Vec<_> = partitions.iter().filter_map(|partition| partition.append_barrier()).collect();
     for notified in settled {
         // After a panic of the owner, the appends are rejected.
         drop(notified.results().await);
@@ -245,7 +264,7 @@ async fn wait_for_queue(partitions: impl Iterator<Item = &Arc<Partition>>) {
 /// The first result of an append that its partition refused now, if it was stored earlier. An append that the log
 /// itself rejected is not stored.
 pub(super) async fn first_result(
-    partition: &Arc<Partition>,
+    partition: &Arc<PartitionHandle>,
     numbers: Option<AppendNumbers>,
     error: &StoreError,
 ) -> Option<AppendResult> {
@@ -255,30 +274,33 @@ pub(super) async fn first_result(
     ) {
         return None;
     }
-    let (partition, numbers) = (partition.clone(), numbers?);
-    run_blocking(move || partition.find_repeat(&numbers)).await.ok()?
+    // The append has waited for a leader already.
+    if matches!(error, StoreError::Partition(PartitionError::Cluster(it)) if it.cause != ClusterCause::NotEnoughReplicas)
+    {
+        return None;
+    }
+    partition.find_repeats(vec![numbers?], false).await.ok()?.pop()?.ok()?
 }
 
 /// The first results of those appends that are stored. `is_refused` is whether they are about to be refused.
 pub(super) async fn first_results(
-    partition: &Arc<Partition>,
+    partition: &Arc<PartitionHandle>,
     numbers: Vec<AppendNumbers>,
     is_refused: bool,
-) -> Vec<AppendResult> {
+) -> Result<Vec<AppendResult>, ClusterError> {
     if numbers.is_empty() {
-        return Vec::new();
+        return Ok(Vec::new());
     }
     if is_refused {
-        wait_for_queue(std::iter::once(partition)).await;
+        wait_for_queue(std::slice::from_ref(partition)).await;
     }
-    let partition = partition.clone();
-    run_blocking(move || numbers.iter().filter_map(|numbers| partition.find_repeat(numbers).ok()?).collect()).await
+    Ok(partition.find_repeats(numbers, is_refused).await?.into_iter().flatten().flatten().collect())
 }
 
 /// Whether a partition treated an append as a repeat of another part of the same request: two attempts ran at the same
 /// time, while the number of partitions changed.
 pub(super) async fn is_other_part(
-    partition: &Arc<Partition>,
+    partition: &Arc<PartitionHandle>,
     result: Option<AppendResult>,
     record_count: usize,
 ) -> bool {
@@ -290,7 +312,7 @@ pub(super) async fn is_other_part(
 /// The timestamps in the first result of an append that was stored before; none if it was not, or cannot be read any
 /// more.
 pub(super) async fn first_times(
-    partition: &Arc<Partition>,
+    partition: &Arc<PartitionHandle>,
     result: &Result<Option<AppendResult>, Arc<StoreError>>,
     record_count: usize,
 ) -> Option<Vec<Timestamp>> {
@@ -307,7 +329,7 @@ pub(super) async fn first_times(
 }
 
 /// The batch of a first result; none if it was compacted or removed, or cannot be read.
-async fn stored_batch(partition: &Arc<Partition>, result: AppendResult) -> Option<Batch> {
+async fn stored_batch(partition: &Arc<PartitionHandle>, result: AppendResult) -> Option<Batch> {
     let bound = partition.high_watermark();
     if result.base_offset >= bound {
         return None;

@@ -69,6 +69,11 @@ pub(super) fn check_acks(acks: Acks) -> Result<(), ProduceError> {
     if acks == Acks::None { Err(ProduceError::TransactionAcks) } else { Ok(()) }
 }
 
+/// Records of a transaction always wait for the in-sync replicas. Else a failover could lose them, and the rest would commit.
+pub(super) fn acks_for(requested: Acks, is_transactional: bool) -> Acks {
+    if is_transactional { Acks::All } else { requested }
+}
+
 impl TransactionParts {
     async fn add(&self) -> Result<(), TransactionError> {
         self.transactions.add_partitions(self.transaction, &self.partitions).await

@@ -8,17 +8,7 @@ use levada_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Record, Se
 
 use crate::error::StoreError;
 
-/// When a produce returns (Kafka's `acks`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Acks {
-    /// When all in-sync replicas have the records, and there are at least `min.insync.replicas`.
-    #[default]
-    All,
-    /// When the leader has them as durably as the topic requires.
-    Leader,
-    /// At once.
-    None,
-}
+pub use levada_partition::Acks;
 
 /// How a repeated produce is recognized, so that it is stored once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

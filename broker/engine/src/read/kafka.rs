@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use levada_log::Batch;
 use levada_model::{HeldBytes, LeaderEpoch, Offset, Principal};
 use levada_partition::{Isolation, WaitingReader};
@@ -89,6 +90,7 @@ pub(crate) async fn kafka_fetch(
     let held = context.directory.reads().join();
     let mut progress = Progress { context, isolation, held, bytes_left, is_complete: false, is_overloaded: false };
     let (deadline, woken, mut backoff) = (Deadline::new(wait, false), Arc::new(Notify::new()), BUSY_BACKOFF);
+    let mut is_confirmed = false;
     loop {
         for result in &mut reads {
             if let Ok(read) = result
@@ -98,7 +100,7 @@ pub(crate) async fn kafka_fetch(
             }
             progress.is_complete |= result.is_err();
         }
-        let continues = if progress.is_complete || progress.held.bytes() >= min_bytes || deadline.is_over() {
+        let continues = if progress.has_enough(min_bytes) || deadline.is_over() {
             false
         } else if std::mem::take(&mut progress.is_overloaded) {
             progress.held.bytes() == 0 && deadline.wait_for_room(&mut backoff).await
@@ -106,7 +108,7 @@ pub(crate) async fn kafka_fetch(
             let _waiters: Vec<_> = reads.iter().flatten().map(|read| read.register(isolation, &woken)).collect();
             reads.iter().flatten().any(|read| read.has_changed(&progress)) || deadline.wait(&woken).await
         };
-        if !continues {
+        if !continues && (std::mem::replace(&mut is_confirmed, true) || !confirm(&mut reads, &progress).await) {
             break;
         }
     }
@@ -120,7 +122,34 @@ pub(crate) async fn kafka_fetch(
     (results, progress.held)
 }
 
+/// Asks the leaders on other nodes before a response without batches, and those that did not answer a read. The client gets
+/// the errors, and then looks for the leaders itself. Returns whether any was asked.
+async fn confirm(reads: &mut [Result<PartitionRead, KafkaReadError>], progress: &Progress<'_>) -> bool {
+    let mut asked = Vec::new();
+    for result in reads {
+        let Ok(PartitionRead { source: LeaderPartition { partition, .. }, next_offset, batches, .. }) = &*result else {
+            continue;
+        };
+        let is_unsure = progress.held.bytes() == 0 || partition.is_stalled_at(*next_offset, progress.isolation);
+        if is_unsure && batches.is_empty() && !partition.is_fresh() {
+            let partition = partition.clone();
+            asked.push(async move {
+                if let Err(error) = partition.try_refresh().await {
+                    *result = Err(FetchError::from(error).into());
+                }
+            });
+        }
+    }
+    !join_all(asked).await.is_empty()
+}
+
 impl Progress<'_> {
+    /// Whether to respond now. Fetches that wait with batches must not fill the memory for reads.
+    fn has_enough(&self, min_bytes: usize) -> bool {
+        let (bytes, budget) = (self.held.bytes(), self.held.budget());
+        self.is_complete || bytes >= min_bytes || (bytes > 0 && budget.used_bytes() > budget.bytes_max() / 2)
+    }
+
     /// The memory for reads is full. A fetch that has batches already reads no more.
     fn note_overload(&mut self) {
         self.is_overloaded = true;
@@ -149,7 +178,12 @@ impl PartitionRead {
         }
         let bound = self.source.partition.bound(progress.isolation);
         let reader = self.source.reader(progress.context, progress.isolation);
-        let fetched = match reader.read(self.next_offset, usize::MAX, self.bytes_left.min(progress.bytes_left)).await {
+        let read = reader.read(self.next_offset, usize::MAX, self.bytes_left.min(progress.bytes_left));
+        let Some(read) = self.source.partition.unless_stalled(self.next_offset, progress.isolation, read).await else {
+            progress.is_complete = true;
+            return Ok(());
+        };
+        let fetched = match read {
             Ok(fetched) if fetched.next_offset == self.next_offset => return Ok(()),
             Err(FetchError::Overloaded) => {
                 progress.note_overload();

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use levada_log::ReadError;
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, Timestamp, TopicName};
-use levada_partition::{Isolation, Partition, run_blocking};
+use levada_partition::Isolation;
 
 use super::partition_reader::{PartitionReader, offset_for_time};
-use crate::catalog::Topic;
+use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
 use crate::error::{FetchError, KafkaReadError};
 
@@ -46,18 +45,20 @@ pub struct FoundOffset {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-/// A partition that the client may read, and that this node leads in the epoch that the client knows.
+/// A partition that the client may read, and whose leader has the epoch that the client knows.
 pub(crate) struct LeaderPartition {
     topic: Arc<Topic>,
-    pub(super) partition: Arc<Partition>,
+    pub(super) partition: Arc<PartitionHandle>,
 }
 
 impl LeaderPartition {
     pub(crate) fn find(context: &Context, who: &Principal, address: &PartitionAddress) -> Result<Self, KafkaReadError> {
-        let topic = context.readable_topic(who, &address.topic)?;
+        // These clients retry if a node does not know a topic yet.
+        let topic = context.known_readable_topic(who, &address.topic)?;
         let Some(partition) = topic.state().partition(address.partition).cloned() else {
             return Err(FetchError::NoPartition { topic: address.topic.clone(), partition: address.partition }.into());
         };
+        partition.watch();
         partition.check_available().map_err(FetchError::from)?;
         let current = partition.leader_epoch();
         match address.leader_epoch {
@@ -72,6 +73,7 @@ impl LeaderPartition {
         query: OffsetQuery,
         isolation: Isolation,
     ) -> Result<Option<FoundOffset>, FetchError> {
+        self.partition.refresh().await?;
         let bound = self.partition.bound(isolation);
         let record = match query {
             OffsetQuery::Earliest => return Ok(Some(self.found(self.partition.log_start(), None).await)),
@@ -85,14 +87,14 @@ impl LeaderPartition {
 
     /// The newest epoch up to `epoch`, and the offset after its records; none if `epoch` has not begun.
     pub(crate) async fn end_of_epoch(&self, epoch: LeaderEpoch) -> Result<Option<(LeaderEpoch, Offset)>, FetchError> {
+        self.partition.refresh().await?;
         let (current, end) = (self.partition.leader_epoch(), self.partition.high_watermark());
         if epoch >= current || epoch.0 < 0 {
             return Ok((epoch == current).then_some((current, end)));
         }
-        let partition = self.partition.clone();
-        match run_blocking(move || partition.reader().end_of_epoch(epoch)).await {
+        match self.partition.end_of_epoch(epoch).await {
             Ok(Some((found, offset))) => Ok(Some((found, offset.min(end)))),
-            Err(ReadError::Storage(error)) => Err(error.into()),
+            Err(error) if !error.is_out_of_range() => Err(error.in_partition(self.partition.index())),
             // All its records were removed.
             Ok(None) | Err(_) => Ok(Some((epoch, self.partition.log_start()))),
         }
@@ -106,8 +108,7 @@ impl LeaderPartition {
         if offset >= self.partition.high_watermark() {
             return Some(self.partition.leader_epoch());
         }
-        let partition = self.partition.clone();
-        run_blocking(move || partition.reader().epoch_at(offset)).await
+        self.partition.epoch_at(offset).await
     }
 
     async fn found(&self, offset: Offset, timestamp: Option<Timestamp>) -> FoundOffset {

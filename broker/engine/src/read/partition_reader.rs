@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use levada_log::{ReadChunk, ReadError};
 use levada_model::{Compression, HeldBytes, Offset, Timestamp, limits};
-use levada_partition::{CpuWork, Isolation, Partition, run_blocking, run_cpu_work};
+use levada_partition::Isolation;
 
 use super::counting;
 use super::fetched::{Fetched, UnpackedStart};
 use super::filter::{RecordFilter, Room, filter_reads};
-use crate::catalog::Topic;
+use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
-use crate::error::FetchError;
+use crate::error::{FetchError, QueryError};
 use crate::metadata::StartPosition;
 
 /// Offsets that a read covers beyond the number of wanted records, so that it also passes the marker of a transaction
@@ -24,13 +24,21 @@ const OFFSETS_FACTOR: u64 = 8;
 pub(crate) struct PartitionReader<'a> {
     pub(crate) context: &'a Context,
     pub(crate) topic: &'a Topic,
-    pub(crate) partition: &'a Arc<Partition>,
+    pub(crate) partition: &'a Arc<PartitionHandle>,
     pub(crate) isolation: Isolation,
 }
 
 impl PartitionReader<'_> {
     /// The offset of a start position, in the log as it is now. A requested offset is returned as it is.
     pub(crate) async fn resolve(&self, from: StartPosition) -> Result<Offset, FetchError> {
+        if !matches!(from, StartPosition::Offset(_)) || !self.partition.is_available() {
+            self.partition.refresh().await?;
+        }
+        self.resolve_refreshed(from).await
+    }
+
+    /// As [`resolve`](Self::resolve), for a caller that has just refreshed the marks.
+    pub(crate) async fn resolve_refreshed(&self, from: StartPosition) -> Result<Offset, FetchError> {
         self.partition.check_available()?;
         let end = self.partition.bound(self.isolation);
         let log_start = self.partition.log_start();
@@ -53,14 +61,12 @@ impl PartitionReader<'_> {
         if count == 0 || end.0.saturating_sub(log_start.0) <= count {
             return Ok(if count == 0 { end } else { log_start });
         }
-        let (partition, is_committed) = (self.partition.clone(), self.isolation == Isolation::ReadCommitted);
         // A reader of the whole topic does this for each partition.
         let max_bytes = limits::TAIL_READ_BYTES_MAX / (self.topic.state().partitions.len() as u64).max(1);
-        match run_blocking(move || partition.reader().offset_of_last(count, end, is_committed, max_bytes)).await {
-            Ok(offset) => Ok(offset),
-            Err(ReadError::Storage(error)) => Err(self.gone().unwrap_or(FetchError::Storage(error))),
+        match self.partition.offset_of_last(count, end, self.isolation, max_bytes).await {
             // The log start has passed it since.
-            Err(ReadError::BelowStart { .. } | ReadError::BeyondEnd { .. }) => Ok(self.partition.log_start()),
+            Err(error) if error.is_out_of_range() => Ok(self.partition.log_start()),
+            found => found.map_err(|error| self.error(error)),
         }
     }
 
@@ -75,6 +81,8 @@ impl PartitionReader<'_> {
 
     /// As [`read`](Self::read), but the metrics do not count the records.
     pub(crate) async fn peek(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<Fetched, FetchError> {
+        // The offset may come from a node that is further ahead.
+        self.partition.refresh_if_beyond(from).await.map_err(|error| self.error(error.into()))?;
         if let Some(gone) = self.gone() {
             return Err(gone);
         }
@@ -88,7 +96,7 @@ impl PartitionReader<'_> {
         let chunk = if from < bound {
             self.read_chunk(from, max_records, held.bytes(), bound).await
         } else if from < partition.log_start() {
-            Err(ReadError::BelowStart { requested: from, log_start: partition.log_start() })
+            Err(ReadError::BelowStart { requested: from, log_start: partition.log_start() }.into())
         } else {
             Ok(ReadChunk { batches: Vec::new(), gaps: Vec::new(), next_offset: from, aborted: Vec::new() })
         };
@@ -97,15 +105,13 @@ impl PartitionReader<'_> {
                 Ok(self.fetched(from, max_records, chunk, held).await)
             }
             Ok(_) => Err(FetchError::Overloaded),
-            Err(ReadError::BelowStart { requested, log_start }) => {
-                Err(FetchError::BelowStart { partition: partition.index(), requested, log_start_offset: log_start })
-            }
-            Err(ReadError::BeyondEnd { requested, end }) => {
-                Err(FetchError::BeyondEnd { partition: partition.index(), requested, high_watermark: end })
-            }
-            // The topic may have been deleted meanwhile, and the file with it.
-            Err(ReadError::Storage(error)) => Err(self.gone().unwrap_or(FetchError::Storage(error))),
+            Err(error) => Err(self.error(error)),
         }
+    }
+
+    fn error(&self, error: QueryError) -> FetchError {
+        // The topic may have been deleted meanwhile, and its files and leaders with it.
+        self.gone().unwrap_or_else(|| error.in_partition(self.partition.index()))
     }
 
     /// Reads the batches of about so many records, if they exist and fit.
@@ -115,7 +121,7 @@ impl PartitionReader<'_> {
         max_records: usize,
         max_bytes: usize,
         bound: Offset,
-    ) -> Result<ReadChunk, ReadError> {
+    ) -> Result<ReadChunk, QueryError> {
         let mut offsets = (max_records as u64).saturating_add(MARKERS_AFTER);
         loop {
             // This is enough if none of the records was removed or aborted, or is a marker.
@@ -189,23 +195,12 @@ fn needed_bytes(chunk: &ReadChunk) -> usize {
     size_bytes(chunk).max(if is_compressed { limits::READ_BYTES_FREE + 1 } else { 0 })
 }
 
-/// The first record of a time or later below `bound`, which must be the bound of the isolation. Reads files, so it runs
-/// on a thread that may block.
+/// The first record of a time or later below `bound`, which must be the bound of the isolation.
 pub(super) async fn offset_for_time(
-    partition: &Arc<Partition>,
+    partition: &Arc<PartitionHandle>,
     time: Timestamp,
     bound: Offset,
     isolation: Isolation,
 ) -> Result<Option<(Offset, Timestamp)>, FetchError> {
-    let partition = partition.clone();
-    // It unpacks a batch, which may be much larger than its stored bytes.
-    let found = run_cpu_work(CpuWork::Unpack, usize::MAX, move || match isolation {
-        Isolation::ReadCommitted => partition.reader().committed_offset_for_time(time, bound),
-        Isolation::ReadUncommitted => partition.reader().offset_for_time(time, bound),
-    });
-    match found.await {
-        Ok(found) => Ok(found),
-        Err(ReadError::Storage(error)) => Err(error.into()),
-        Err(ReadError::BelowStart { .. } | ReadError::BeyondEnd { .. }) => Ok(None),
-    }
+    partition.offset_for_time(time, bound, isolation).await.map_err(|error| error.in_partition(partition.index()))
 }

@@ -7,15 +7,16 @@ use std::sync::Arc;
 
 use levada_log::Damage;
 use levada_model::{Offset, PartitionIndex, TopicId};
-use levada_partition::{Isolation, Partition, WaitingReader};
+use levada_partition::{Isolation, WaitingReader};
 use tokio::sync::Notify;
 
+use super::Deadline;
 use super::fetched::Fetched;
 use super::filter::{RecordFilter, Room, filter_reads};
 use super::partition_reader::PartitionReader;
-use crate::catalog::{Topic, TopicState};
+use crate::catalog::{PartitionHandle, Topic, TopicState, refresh_marks};
 use crate::context::Context;
-use crate::error::FetchError;
+use crate::error::{ClusterError, FetchError};
 use crate::metadata::StartPosition;
 
 /// A partition of a topic.
@@ -88,10 +89,27 @@ impl PartitionSet {
     pub(crate) async fn resolve(
         &self,
         topic: &Topic,
-        partition: &Arc<Partition>,
+        partition: &Arc<PartitionHandle>,
         from: StartPosition,
     ) -> Result<Offset, FetchError> {
         PartitionReader { context: &self.context, topic, partition, isolation: self.isolation }.resolve(from).await
+    }
+
+    /// As [`resolve`](Self::resolve) for all available partitions, with one question to each leader.
+    pub(super) async fn resolve_all(
+        &self,
+        topic: &Topic,
+        from: StartPosition,
+    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+        let (state, mut offsets) = (topic.state_full(), Vec::new());
+        if !matches!(from, StartPosition::Offset(_)) {
+            refresh_marks(state.partitions()).await?;
+        }
+        for partition in state.partitions().filter(|partition| partition.is_available()) {
+            let reader = PartitionReader { context: &self.context, topic, partition, isolation: self.isolation };
+            offsets.push((partition.index(), reader.resolve_refreshed(from).await?));
+        }
+        Ok(offsets)
     }
 
     /// Adds a topic without partitions.
@@ -123,8 +141,7 @@ impl PartitionSet {
 
     /// Offsets between the positions and the ends for this isolation.
     pub(crate) fn lag(&self) -> u64 {
-        let partitions = self.positions().filter_map(|(key, next)| Some((self.partition(key)?, next)));
-        partitions.map(|(partition, next)| partition.lag(next, self.isolation)).sum()
+        self.partitions().map(|(partition, next)| partition.lag(next, self.isolation)).sum()
     }
 
     /// Whether no position is below its log start.
@@ -164,6 +181,8 @@ impl PartitionSet {
         max_records: usize,
         max_bytes: usize,
     ) -> Result<Vec<(PartitionKey, Fetched)>, RoundError> {
+        // Also while other partitions always have records, so that the reader never waits.
+        self.watch();
         let room = Room { records: max_records, bytes: max_bytes };
         let wanted = self.wanted.unwrap_or(if self.has_filter() { room.within_a_call() } else { room });
         let reads = match &self.filter {
@@ -274,7 +293,47 @@ impl PartitionSet {
             waiters
                 .extend(partitions.map(|(partition, next)| partition.waiters().register(self.isolation, next, woken)));
         }
+        self.watch();
         waiters
+    }
+
+    /// Keeps the marks of partitions on other nodes moving.
+    fn watch(&self) {
+        if self.context.metadata.image().nodes.0.len() > 1 {
+            self.partitions().for_each(|(partition, _)| partition.watch());
+        }
+    }
+
+    /// Waits for a notification, after [`register`](Self::register). Returns whether to read again. It returns false at the
+    /// deadline, when the leaders have confirmed that there is nothing to read.
+    ///
+    /// # Errors
+    /// When a leader is missing, so that this is not known.
+    pub(crate) async fn wait(&self, deadline: &mut Deadline, woken: &Notify) -> Result<bool, ClusterError> {
+        if deadline.wait(woken).await {
+            return Ok(true);
+        }
+        let stalled = self.partitions().find(|(it, next)| it.is_stalled_at(*next, self.isolation) && !it.is_fresh());
+        match stalled {
+            None if deadline.is_confirmed => return Ok(false),
+            Some((partition, _)) if deadline.confirmations_left == 0 => {
+                return Err(ClusterError::leader_settling(partition.index()));
+            }
+            _ => deadline.confirmations_left = deadline.confirmations_left.saturating_sub(1),
+        }
+        let refreshed = refresh_marks(self.partitions().map(|(partition, _)| partition));
+        tokio::select! {
+            biased;
+            refreshed = refreshed => refreshed?,
+            // The records of the other partitions do not wait for a missing leader.
+            () = woken.notified(), if deadline.confirmations_left > 0 => return Ok(true),
+        }
+        deadline.is_confirmed = true;
+        Ok(self.has_news())
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = (&Arc<PartitionHandle>, Offset)> {
+        self.positions().filter_map(|(key, next)| Some((self.partition(key)?, next)))
     }
 
     /// Whether the next round may return something.
@@ -299,11 +358,13 @@ impl PartitionSet {
     /// Whether a partition has records after its position, or has removed some.
     fn has_something(&self, partition: PartitionKey) -> bool {
         let next = self.positions[&partition];
-        self.partition(partition).is_some_and(|it| it.bound(self.isolation) > next || it.log_start() > next)
+        self.partition(partition).is_some_and(|it| {
+            (it.bound(self.isolation) > next || it.log_start() > next) && !it.is_stalled_at(next, self.isolation)
+        })
     }
 
     /// The next records of one partition, if it has any. Offsets between the position and a higher log start are a gap.
-    /// An unavailable partition keeps its position, and the others are read.
+    /// An unavailable or stalled partition keeps its position, and the others are read.
     async fn read_one(&self, key: PartitionKey, room: Room) -> Result<Option<Fetched>, FetchError> {
         let Some(partition) = self.partition(key).filter(|partition| partition.is_available()) else {
             return Ok(None);
@@ -316,7 +377,9 @@ impl PartitionSet {
             if from == partition.bound(self.isolation) && from == position && from >= partition.log_start() {
                 return reader.gone().map_or(Ok(None), Err);
             }
-            match reader.read(from, room.records, room.bytes).await {
+            let read = partition.unless_stalled(from, self.isolation, reader.read(from, room.records, room.bytes));
+            let Some(read) = read.await else { return Ok(None) };
+            match read {
                 Err(FetchError::BelowStart { log_start_offset, .. }) => from = log_start_offset,
                 Err(error) => return Err(error),
                 Ok(mut fetched) => {
@@ -333,7 +396,7 @@ impl PartitionSet {
         }
     }
 
-    fn partition(&self, key: PartitionKey) -> Option<&Arc<Partition>> {
+    fn partition(&self, key: PartitionKey) -> Option<&Arc<PartitionHandle>> {
         self.topics.get(&key.0)?.state.partition(key.1)
     }
 }

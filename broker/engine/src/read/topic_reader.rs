@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use levada_model::{Offset, PartitionIndex, TopicId, TopicName};
 use levada_partition::Isolation;
 use tokio::sync::Notify;
@@ -13,7 +14,7 @@ use super::fetched::Fetched;
 use super::filter::RecordFilter;
 use super::partition_set::PartitionSet;
 use super::{BUSY_BACKOFF, Deadline};
-use crate::catalog::Topic;
+use crate::catalog::{Topic, refresh_marks};
 use crate::context::Context;
 use crate::error::FetchError;
 use crate::metadata::StartPosition;
@@ -106,7 +107,7 @@ impl TopicReader {
         isolation: Isolation,
     ) -> Result<Self, FetchError> {
         let mut reader = TopicsReader::empty(context, isolation);
-        reader.add(topic, start).await?;
+        reader.add(context, topic, start).await?;
         Ok(Self(reader))
     }
 
@@ -116,8 +117,8 @@ impl TopicReader {
         Self(self.0.filtered(filter))
     }
 
-    /// The same reader for a stream. If the filter has no room, it returns without records after a while, instead of an
-    /// error.
+    /// The same reader for a stream. If the filter has no room or a leader is missing, it returns without records after a
+    /// while, instead of an error.
     #[must_use]
     pub fn patient(self) -> Self {
         Self(self.0.patient())
@@ -163,8 +164,19 @@ impl TopicsReader {
     ) -> Result<Self, FetchError> {
         let mut reader = Self::empty(context, isolation);
         for topic in topics {
+            if let TopicsStart::Places(places) = &start
+                && let Some(last) = places.iter().filter(|place| place.0 == *topic.name()).map(|place| place.1).max()
+            {
+                context.learn_partition(&topic, last).await?;
+            }
             let start = start.take_start(&topic)?;
-            reader.add(topic, start).await?;
+            if matches!(start, TopicStart::Positions(_)) {
+                // For the lag. A stream also resumes while a leader is missing.
+                let state = topic.state_full();
+                let refreshed: Vec<_> = state.partitions().map(|partition| partition.try_refresh()).collect();
+                join_all(refreshed).await;
+            }
+            reader.add(context, topic, start).await?;
         }
         match (start, reader.topics.first()) {
             (TopicsStart::Positions(left), Some(topic)) if !left.is_empty() => {
@@ -193,20 +205,23 @@ impl TopicsReader {
         self
     }
 
-    async fn add(&mut self, topic: Arc<Topic>, start: TopicStart) -> Result<(), FetchError> {
-        let state = topic.state_full();
-        let mut next = BTreeMap::new();
-        match start {
-            TopicStart::From(from) => {
-                for partition in state.partitions().filter(|partition| partition.is_available()) {
-                    next.insert(partition.index(), self.set.resolve(&topic, partition, from).await?);
-                }
-            }
+    async fn add(&mut self, context: &Context, topic: Arc<Topic>, start: TopicStart) -> Result<(), FetchError> {
+        let next = BTreeMap::from_iter(match start {
+            TopicStart::From(from) => self.set.resolve_all(&topic, from).await?,
             TopicStart::Positions(positions) if positions.topic_id != topic.id() => {
                 return Err(FetchError::OtherTopic { topic: topic.name().clone() });
             }
-            TopicStart::Positions(positions) => next.extend(positions.next),
+            TopicStart::Positions(positions) => positions.next,
+        });
+        // The positions may come from a node that knows more partitions and records than this one.
+        if let Some((last, _)) = next.last_key_value() {
+            context.learn_partition(&topic, *last).await?;
         }
+        let state = topic.state_full();
+        let unsure =
+            state.partitions().filter(|it| next.get(&it.index()).is_none_or(|next| *next > it.high_watermark()));
+        let refreshed = refresh_marks(unsure);
+        refreshed.await?;
         self.set.add_topic(&topic);
         for (partition, requested) in next {
             let available = state.partition(partition).filter(|partition| partition.is_available());
@@ -258,9 +273,15 @@ impl TopicsReader {
                 return Ok(parts.collect());
             }
             let _waiters = self.set.register(&self.woken);
-            let more = if self.set.has_news() { deadline.allows_another() } else { deadline.wait(&self.woken).await };
-            if !more {
-                return Ok(Vec::new());
+            let more = if self.set.has_news() {
+                Ok(deadline.allows_another())
+            } else {
+                self.set.wait(&mut deadline, &self.woken).await
+            };
+            match more {
+                Ok(true) => (),
+                Err(error) if !self.is_patient => return Err(error.into()),
+                Ok(false) | Err(_) => return Ok(Vec::new()),
             }
         }
     }

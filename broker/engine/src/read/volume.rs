@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use levada_model::{Timestamp, limits};
-use levada_partition::{Isolation, Partition};
+use levada_partition::Isolation;
 
 use super::partition_reader::offset_for_time;
-use crate::catalog::Topic;
+use crate::catalog::{PartitionHandle, Topic, refresh_marks};
 use crate::error::FetchError;
 
 /// Which time to divide into how many buckets.
@@ -38,6 +38,7 @@ pub struct Volume {
 /// # Errors
 /// See [`FetchError`].
 pub(crate) async fn volume(topic: &Topic, request: VolumeRequest, now: Timestamp) -> Result<Volume, FetchError> {
+    refresh_marks(topic.state_full().partitions()).await?;
     let partitions: Vec<_> = topic.state().partitions().filter(|partition| partition.is_available()).cloned().collect();
     let to = request.to.unwrap_or(Timestamp(now.0 + 1));
     let from = match request.from {
@@ -57,7 +58,7 @@ pub(crate) async fn volume(topic: &Topic, request: VolumeRequest, now: Timestamp
 
 impl Volume {
     /// Adds the offsets of a partition, with one search for each bucket that has some.
-    async fn add(&mut self, partition: &Arc<Partition>) -> Result<(), FetchError> {
+    async fn add(&mut self, partition: &Arc<PartitionHandle>) -> Result<(), FetchError> {
         let end = partition.last_stable_offset();
         let mut next = offset_for_time(partition, self.from, end, Isolation::ReadCommitted).await?;
         let mut bucket_end = self.from;
@@ -73,7 +74,7 @@ impl Volume {
 }
 
 /// The lowest timestamp of the first records of the partitions.
-async fn first_time(partitions: &[Arc<Partition>]) -> Result<Option<Timestamp>, FetchError> {
+async fn first_time(partitions: &[Arc<PartitionHandle>]) -> Result<Option<Timestamp>, FetchError> {
     let mut firsts = Vec::with_capacity(partitions.len());
     for partition in partitions {
         let end = partition.last_stable_offset();

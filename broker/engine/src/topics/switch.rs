@@ -5,18 +5,24 @@
 //! with an error that can be retried. The records that were stored meanwhile are checked, and the change is made or
 //! rejected. Records with keys are always accepted. One change at a time checks a topic; others wait for their turn without
 //! blocking a thread.
+//!
+//! In a cluster the leaders reject the records. The change is made only if they still lead, and else checked again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use levada_log::ReadError;
 use levada_model::{Offset, PartitionIndex, TopicConfig, TopicId, TopicName};
-use levada_partition::Partition;
+use levada_partition::random_id;
 use tokio::sync::OwnedMutexGuard;
+use tokio::time::Instant;
+use uuid::Uuid;
 
-use super::{AlterTopic, TopicChanges, changed};
-use crate::catalog::Topic;
-use crate::error::TopicError;
+use super::{AlterTopic, PARTITIONS_AT_ONCE, TopicChanges, changed};
+use crate::catalog::{KEY_HOLD, PartitionHandle, Topic, refresh_marks};
+use crate::error::{QueryError, TopicError};
+use crate::metadata::TopicImage;
 
 /// Offsets that are checked before the next check whether the engine is closing.
 const STRETCH_OFFSETS: u64 = 100_000;
@@ -32,21 +38,25 @@ pub(super) struct CheckedEnds {
     ends: HashMap<PartitionIndex, Offset>,
 }
 
-/// Partitions that reject records without a key. They accept them again when this is dropped without
-/// [`keep`](Self::keep).
-pub(super) struct Switch(Vec<Arc<Partition>>);
-
-impl Switch {
-    /// The change was made: the partitions continue to reject records without a key.
-    pub(super) fn keep(mut self) {
-        self.0.clear();
-    }
+/// Partitions that reject records without a key, until the change is made or [given up](Self::give_up).
+pub(super) struct Switch {
+    hold: Uuid,
+    began_at: Instant,
+    partitions: Vec<Arc<PartitionHandle>>,
 }
 
-impl Drop for Switch {
-    fn drop(&mut self) {
-        for partition in &self.0 {
-            partition.require_keys(false);
+impl Switch {
+    /// Whether the leaders will still reject such records when a proposal from now is applied.
+    pub(super) fn holds(&self, now: &TopicImage, checked: &TopicImage) -> bool {
+        self.partitions.is_empty() || (now.partitions == checked.partitions && self.began_at.elapsed() < KEY_HOLD / 2)
+    }
+
+    /// The change was not made: the partitions accept all records again. A leader that misses this does so later by itself.
+    pub(super) async fn give_up(self) {
+        let hold = self.hold;
+        for partitions in self.partitions.chunks(PARTITIONS_AT_ONCE) {
+            let released: Vec<_> = partitions.iter().map(|partition| partition.require_keys(hold, false)).collect();
+            join_all(released).await;
         }
     }
 }
@@ -62,8 +72,8 @@ impl TopicChanges {
     }
 
     /// Checks that all records of the topic have keys, if the change begins to compact it. Producers do not wait
-    /// meanwhile. Blocks for as long as it takes to read the topic.
-    pub(super) fn check_keys(&self, name: &TopicName, change: &AlterTopic) -> Result<CheckedEnds, TopicError> {
+    /// meanwhile. It takes as long as reading the topic.
+    pub(super) async fn check_keys(&self, name: &TopicName, change: &AlterTopic) -> Result<CheckedEnds, TopicError> {
         let mut checked_ends = CheckedEnds::default();
         let topic = self.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
         if !needs_key_check(&topic, change)? {
@@ -71,16 +81,17 @@ impl TopicChanges {
         }
         let state = topic.state_full();
         checked_ends.topic = Some(topic.id());
+        refresh_marks(state.partitions()).await?;
         for _ in 0..ROUNDS_MAX {
-            let mut left = 0;
             for partition in state.partitions() {
                 let from = checked_ends.ends.get(&partition.index()).copied().unwrap_or_default();
                 let end = partition.high_watermark();
-                self.keys_within(&topic, partition, from, end)?;
+                self.keys_within(&topic, partition, from, end).await?;
                 checked_ends.ends.insert(partition.index(), end);
-                left = left.max(partition.high_watermark().0 - end.0);
             }
-            if left <= REST_OFFSETS {
+            refresh_marks(state.partitions()).await?;
+            if state.partitions().all(|it| it.high_watermark() <= checked_ends.ends[&it.index()].advance(REST_OFFSETS))
+            {
                 break;
             }
         }
@@ -89,32 +100,38 @@ impl TopicChanges {
 
     /// Makes the partitions reject records without a key, if the change begins to compact the topic, and checks the records
     /// that were stored until then. The caller holds `changes`.
-    pub(super) fn require_keys(
+    pub(super) async fn require_keys(
         &self,
         topic: &Topic,
         config: &TopicConfig,
         checked_ends: &CheckedEnds,
     ) -> Result<Switch, TopicError> {
         let state = topic.state_full();
-        let mut switch = Switch(Vec::new());
+        let mut switch = Switch { hold: random_id(), began_at: Instant::now(), partitions: Vec::new() };
         if !config.cleanup.compact || state.config.cleanup.compact {
             return Ok(switch);
         }
         let is_same = checked_ends.topic == Some(topic.id());
         for partition in state.partitions() {
-            let end = partition.require_keys(true);
-            switch.0.push(partition.clone());
+            switch.partitions.push(partition.clone());
             let from = checked_ends.ends.get(&partition.index()).copied().filter(|_| is_same).unwrap_or_default();
-            self.keys_within(topic, partition, from, end)?;
+            let checked = match partition.require_keys(switch.hold, true).await {
+                Ok(end) => self.keys_within(topic, partition, from, end).await,
+                Err(error) => unless_out_of_range(error),
+            };
+            if let Err(error) = checked {
+                switch.give_up().await;
+                return Err(error);
+            }
         }
         Ok(switch)
     }
 
     /// Checks that all records of a partition from one offset to another have keys.
-    fn keys_within(
+    async fn keys_within(
         &self,
         topic: &Topic,
-        partition: &Arc<Partition>,
+        partition: &PartitionHandle,
         from: Offset,
         end: Offset,
     ) -> Result<(), TopicError> {
@@ -127,7 +144,7 @@ impl TopicChanges {
                 return Err(TopicError::NotFound(topic.name().clone()));
             }
             let to = end.min(from.advance(STRETCH_OFFSETS));
-            match partition.reader().first_keyless(from, to) {
+            match partition.first_keyless(from, to).await {
                 Ok(None) => from = to,
                 Ok(Some(offset)) => {
                     return Err(TopicError::Keyless {
@@ -137,12 +154,21 @@ impl TopicChanges {
                     });
                 }
                 // What retention removes meanwhile needs no keys.
-                Err(ReadError::BelowStart { log_start, .. }) => from = log_start,
-                Err(ReadError::BeyondEnd { .. }) => return Ok(()),
-                Err(ReadError::Storage(error)) => return Err(error.into()),
+                Err(QueryError::Log(ReadError::BelowStart { log_start, .. })) => from = log_start,
+                Err(error) => return unless_out_of_range(error),
             }
         }
         Ok(())
+    }
+}
+
+/// Offsets that the log does not have need no keys.
+fn unless_out_of_range(error: QueryError) -> Result<(), TopicError> {
+    match error {
+        QueryError::Log(ReadError::BelowStart { .. } | ReadError::BeyondEnd { .. }) => Ok(()),
+        QueryError::Log(ReadError::Storage(error)) => Err(error.into()),
+        QueryError::Cluster(error) => Err(error.into()),
+        QueryError::Unavailable(error) => Err(error.into()),
     }
 }
 

@@ -22,6 +22,8 @@ pub struct CreateTopic {
 pub struct AlterTopic {
     /// The new number of active partitions: missing ones are added at once, surplus ones retire.
     pub partitions: Option<u32>,
+    /// The replicas of each partition that becomes active; empty: chosen by load and rack.
+    pub assignments: Vec<Vec<NodeId>>,
     /// Settings to set, or (none) to put back to their default.
     pub config: BTreeMap<String, Option<Value>>,
     /// Change only if the topic is at this version.
@@ -58,8 +60,8 @@ pub struct TopicDescription {
 pub struct PartitionDescription {
     /// Its number.
     pub partition: PartitionIndex,
-    /// The node that leads it.
-    pub leader: NodeId,
+    /// The node that leads it, if a live one does.
+    pub leader: Option<NodeId>,
     /// The leader's term.
     pub leader_epoch: LeaderEpoch,
     /// Nodes that hold it.
@@ -72,7 +74,7 @@ pub struct PartitionDescription {
     pub high_watermark: Offset,
     /// The offset before which `read_committed` readers may read.
     pub last_stable_offset: Offset,
-    /// Bytes of its log segments.
+    /// Bytes of the log segments of one replica.
     pub size_bytes: u64,
     /// Whether it takes writes.
     pub state: PartitionState,

@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_engine::{BatchesRequest, Engine, FetchRequest, Fetched, StartPosition};
+use levada_engine::{
+    BatchesRequest, Engine, FetchRequest, Fetched, Isolation, KafkaFetch, KafkaFetchPartition, PartitionAddress,
+    StartPosition,
+};
 use levada_log::{BatchBuilder, NewBatch};
 use levada_model::limits::{READ_BYTES_FREE, READ_BYTES_MAX, READS_BYTES_MAX};
 use levada_model::{Compression, LeaderEpoch, Offset, Record};
 use serde_json::json;
 
-use crate::support::{Bench, START, create, me, name, p, produce, read_from, record, values};
+use crate::support::{Bench, LONG, START, create, me, name, p, poll_times, produce, read_from, record, values};
 
 async fn read(engine: &Engine, request: FetchRequest) -> Fetched {
     engine.fetch(&me(), &name("t"), p(0), request).await.expect("a read")
@@ -132,4 +135,21 @@ async fn decompressed_records_are_charged_until_the_reader_drops_them() {
     assert!(engine.stats().reads_held_bytes >= packed + (1 << 20));
     drop((fetched, records));
     assert_eq!(engine.stats().reads_held_bytes, 0);
+}
+
+#[tokio::test]
+async fn a_kafka_fetch_with_batches_does_not_wait_for_more_while_half_of_the_memory_is_used() {
+    let (bench, _) = Bench::sim();
+    let engine = bench.open();
+    create(&engine, "t", 1, &[]).await;
+    produce(&engine, "t", vec![record("", "a")]).await;
+    let address = PartitionAddress { topic: name("t"), partition: p(0), leader_epoch: None };
+    let partitions = vec![KafkaFetchPartition { address, from: Offset(0), max_bytes: 1 << 20 }];
+    let isolation = Isolation::ReadCommitted;
+    let fetch = KafkaFetch { partitions, min_bytes: 1 << 20, max_bytes: 1 << 20, wait: Duration::MAX, isolation };
+    let mut others = read(&engine, read_from(StartPosition::Latest)).await.held.expect("its memory").join();
+    assert!(poll_times(engine.kafka_fetch(&me(), fetch.clone()), 1).await.is_none(), "it waits while there is room");
+    assert!(others.set(READS_BYTES_MAX / 2));
+    let (results, _) = tokio::time::timeout(LONG, engine.kafka_fetch(&me(), fetch)).await.expect("no wait");
+    assert_eq!(results[0].as_ref().expect("a read").batches.len(), 1);
 }

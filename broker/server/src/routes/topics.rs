@@ -69,7 +69,7 @@ async fn list(
 ) -> Result<Json<TopicList>, ProblemResponse> {
     let Page { limit, after } = Page::<TopicName>::read(&mut params)?;
     params.finish()?;
-    let page = engine.list_topics(&who, after.as_ref(), limit)?;
+    let page = engine.inspect_topics(&who, after.as_ref(), limit).await;
     let next_cursor = page.next_after.map(|name| next_cursor(name.as_str()));
     Ok(Json(TopicList { topics: page.topics.into_iter().map(topic).collect(), next_cursor }))
 }
@@ -102,7 +102,7 @@ async fn describe(
     TopicPath(name): TopicPath,
     _: NoParams,
 ) -> Result<Response, ProblemResponse> {
-    let topic = engine.describe_topic(&who, &name)?;
+    let topic = engine.inspect_topic(&who, &name).await?;
     Ok(described(&engine, &who, topic).await)
 }
 
@@ -131,10 +131,10 @@ async fn alter(
 ) -> Result<Response, ProblemResponse> {
     let if_version = match IfMatch::read(&headers) {
         IfMatch::Absent => None,
-        if_match => Some(if_match.version_of(&engine.describe_topic(&who, &name)?)?),
+        if_match => Some(if_match.version_of(&engine.inspect_topic(&who, &name).await?)?),
     };
     let config = with_reset(change.config, change.reset)?;
-    let change = levada_engine::AlterTopic { partitions: change.partitions, config, if_version };
+    let change = levada_engine::AlterTopic { partitions: change.partitions, config, if_version, assignments: Vec::new() };
     let topic = engine.alter_topic(&who, &name, change).await?;
     Ok(described(&engine, &who, topic).await)
 }
@@ -288,17 +288,17 @@ fn topic(description: TopicDescription) -> Topic {
     }
 }
 
-fn node_numbers(nodes: Vec<NodeId>) -> Vec<u32> {
-    nodes.into_iter().map(|node| node.0).collect()
+pub(super) fn node_numbers(nodes: &[NodeId]) -> Vec<u32> {
+    nodes.iter().map(|node| node.0).collect()
 }
 
 fn partition(description: levada_engine::PartitionDescription) -> Partition {
     Partition {
         partition: description.partition.0,
-        leader: description.leader.0,
+        leader: description.leader.map(|leader| leader.0),
         leader_epoch: description.leader_epoch.0,
-        replicas: node_numbers(description.replicas),
-        isr: node_numbers(description.isr),
+        replicas: node_numbers(&description.replicas),
+        isr: node_numbers(&description.isr),
         log_start_offset: description.log_start_offset.0,
         high_watermark: description.high_watermark.0,
         last_stable_offset: description.last_stable_offset.0,

@@ -1,0 +1,452 @@
+//! A partition as every node has it, with or without a replica: where it is, and the marks that this node knows.
+//!
+//! Not here: appends (`outbox`), reads and lookups (`queries`), and how marks of other nodes arrive (`watch`).
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, limits};
+use levada_partition::{Isolation, Partition, PartitionUnavailable, WaitingReaders};
+use parking_lot::{Mutex, RwLock};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until, timeout_at};
+use uuid::Uuid;
+
+use super::outbox::Outbox;
+use super::routes::Routes;
+use crate::error::{ClusterCause, ClusterError};
+use crate::metadata::PartitionImage;
+
+/// The waits between two tries at the same leader. A new leader is tried at once.
+pub(super) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
+/// How long a call still waits for a leader that was replaced. A live one answers, and says whether the call had an effect.
+const REPLACED_LEADER_WAIT: Duration = Duration::from_millis(250);
+
+/// A partition, wherever its replicas are. It stays the same while leaders and replicas change.
+///
+/// Its marks are committed, but on a node that does not lead they can be old. Call [`refresh`](Self::refresh) before saying
+/// that something is not there.
+pub(crate) struct PartitionHandle {
+    topic: TopicId,
+    index: PartitionIndex,
+    pub(super) this: Weak<Self>,
+    pub(super) routes: Arc<Routes>,
+    pub(super) view: RwLock<View>,
+    /// Notified when the row or the replica changes, the partition ends, or its leader fails to answer.
+    changed: Notify,
+    pub(super) outbox: Mutex<Outbox>,
+    pub(super) waiters: Arc<WaitingReaders>,
+    pub(super) topic_readers: OnceLock<Arc<WaitingReaders>>,
+}
+
+/// What this node knows of a partition.
+pub(super) struct View {
+    node: NodeId,
+    pub(super) row: Arc<PartitionImage>,
+    replica: Option<Arc<Partition>>,
+    /// The highest marks that other replicas have reported.
+    pub(super) reported: Marks,
+    /// Whether the last try to reach the leader failed.
+    pub(super) is_stalled: bool,
+    /// Whether it was dropped, or its topic deleted.
+    has_ended: bool,
+    /// The node whose watch has this partition, and when a reader last needed that.
+    pub(super) watched: Option<(NodeId, Instant)>,
+    /// The changes of the topic for which the leader rejects records without a key. None if the topic is compacted.
+    pub(super) key_holds: Option<Vec<Uuid>>,
+}
+
+/// The state of one replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Marks {
+    pub(super) log_start: Offset,
+    pub(super) last_stable: Offset,
+    pub(super) high_watermark: Offset,
+    size_bytes: u64,
+    unavailable: Option<PartitionUnavailable>,
+}
+
+/// The leader of a partition in this node's image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Leader {
+    pub(crate) node: NodeId,
+    pub(crate) epoch: LeaderEpoch,
+    pub(crate) is_here: bool,
+}
+
+/// When a request that begins now stops waiting for leaders.
+pub(crate) fn leader_deadline() -> Instant {
+    Instant::now() + Duration::from_millis(limits::LEADER_WAIT_MS)
+}
+
+impl PartitionHandle {
+    /// A partition without a replica on this node.
+    pub(crate) fn new(
+        routes: &Arc<Routes>,
+        topic: TopicId,
+        index: PartitionIndex,
+        row: Arc<PartitionImage>,
+    ) -> Arc<Self> {
+        let view = View {
+            node: routes.metadata.node(),
+            reported: Marks::empty_at(row.start_at),
+            row,
+            replica: None,
+            is_stalled: false,
+            has_ended: false,
+            watched: None,
+            key_holds: None,
+        };
+        Arc::new_cyclic(|this| Self {
+            topic,
+            index,
+            this: this.clone(),
+            routes: routes.clone(),
+            view: RwLock::new(view),
+            changed: Notify::new(),
+            outbox: Mutex::default(),
+            waiters: Arc::default(),
+            topic_readers: OnceLock::new(),
+        })
+    }
+
+    /// Sets the row. A replica on this node has its new role already.
+    pub(crate) fn set_row(&self, row: Arc<PartitionImage>) {
+        self.change(|view| {
+            // Only an unclean election takes committed records back.
+            if row.unclean != view.row.unclean {
+                view.reported = Marks::empty_at(row.start_at);
+            }
+            !Arc::ptr_eq(&std::mem::replace(&mut view.row, row), &view.row)
+        });
+    }
+
+    /// The list of waiting readers that a replica on this node must share.
+    pub(crate) fn replica_waiters(&self) -> Arc<WaitingReaders> {
+        self.waiters.clone()
+    }
+
+    /// Sets the replica on this node.
+    pub(crate) fn set_replica(&self, replica: Option<Arc<Partition>>) {
+        if let (Some(replica), Some(readers)) = (&replica, self.topic_readers.get()) {
+            replica.join_topic(readers);
+        }
+        self.change(|view| {
+            let before = std::mem::replace(&mut view.replica, replica);
+            before.as_ref().map(Arc::as_ptr) != view.replica.as_ref().map(Arc::as_ptr)
+        });
+    }
+
+    /// `change` returns whether it has changed something.
+    fn change(&self, change: impl FnOnce(&mut View) -> bool) {
+        let mut view = self.view.write();
+        // The marks must not fall when this replica is no longer read.
+        if let Some(marks) = view.current().filter(|_| view.is_replicated()).map(|replica| Marks::of(replica)) {
+            view.reported.raise(marks);
+        }
+        if change(&mut view) {
+            view.is_stalled = false;
+            drop(view);
+            self.changed.notify_waiters();
+            self.watch();
+            self.wake_readers();
+        }
+    }
+
+    /// Called for each new state of its topic.
+    pub(super) fn join_topic(&self, readers: &Arc<WaitingReaders>, is_compacted: bool) {
+        self.topic_readers.get_or_init(|| readers.clone());
+        let mut view = self.view.write();
+        view.key_holds = (!is_compacted).then(|| view.key_holds.take().unwrap_or_default());
+        if let Some(replica) = &view.replica {
+            replica.join_topic(readers);
+        }
+    }
+
+    /// Ends all waits for its leader, because it was dropped or its topic deleted.
+    pub(super) fn end(&self) {
+        self.change(|view| !std::mem::replace(&mut view.has_ended, true));
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.view.read().has_ended
+    }
+
+    pub(crate) fn topic_id(&self) -> TopicId {
+        self.topic
+    }
+
+    pub(crate) fn index(&self) -> PartitionIndex {
+        self.index
+    }
+
+    pub(crate) fn row(&self) -> Arc<PartitionImage> {
+        self.view.read().row.clone()
+    }
+
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        self.view.read().row.leader
+    }
+
+    pub(crate) fn leader_epoch(&self) -> LeaderEpoch {
+        self.view.read().row.leader_epoch
+    }
+
+    pub(crate) fn is_led_here(&self) -> bool {
+        self.view.read().is_led_here()
+    }
+
+    /// The replica on this node, in any role.
+    pub(crate) fn replica(&self) -> Option<Arc<Partition>> {
+        self.view.read().replica.clone()
+    }
+
+    /// The replica on this node, if it leads.
+    pub(crate) fn leading(&self) -> Option<Arc<Partition>> {
+        self.view.read().leading().cloned()
+    }
+
+    /// Whether the marks need no [`refresh`](Self::refresh): this node is the settled leader.
+    pub(crate) fn is_fresh(&self) -> bool {
+        let view = self.view.read();
+        view.leading().is_some_and(|replica| !view.is_replicated() || replica.settled_in().is_some())
+    }
+
+    pub(crate) fn high_watermark(&self) -> Offset {
+        self.bound(Isolation::ReadUncommitted)
+    }
+
+    pub(crate) fn last_stable_offset(&self) -> Offset {
+        self.bound(Isolation::ReadCommitted)
+    }
+
+    /// The offset that a reader of this isolation must not pass.
+    pub(crate) fn bound(&self, isolation: Isolation) -> Offset {
+        let view = self.view.read();
+        view.local_bound(isolation).max(match isolation {
+            Isolation::ReadCommitted => view.reported.last_stable,
+            Isolation::ReadUncommitted => view.reported.high_watermark,
+        })
+    }
+
+    pub(crate) fn log_start(&self) -> Offset {
+        let view = self.view.read();
+        view.current().map(|replica| replica.log_start()).unwrap_or_default().max(view.reported.log_start)
+    }
+
+    /// Offsets between a reader's position and its bound, without removed ones.
+    pub(crate) fn lag(&self, next: Offset, isolation: Isolation) -> u64 {
+        // A caller that cannot wait for the leader asks again and again.
+        self.watch();
+        self.bound(isolation).0.saturating_sub(next.max(self.log_start()).0)
+    }
+
+    /// The bytes of one replica.
+    pub(crate) fn size_bytes(&self) -> u64 {
+        let view = self.view.read();
+        view.current().map_or(view.reported.size_bytes, |replica| replica.size_bytes())
+    }
+
+    /// Checks that the leader has its own log, as far as this node knows.
+    pub(crate) fn check_available(&self) -> Result<(), PartitionUnavailable> {
+        let view = self.view.read();
+        match view.current() {
+            Some(replica) => replica.check_available(),
+            None => view.reported.unavailable.clone().map_or(Ok(()), Err),
+        }
+    }
+
+    pub(crate) fn is_available(&self) -> bool {
+        self.check_available().is_ok()
+    }
+
+    /// The readers that wait on this node. They are also notified of records on other nodes, and of a new row.
+    pub(crate) fn waiters(&self) -> &Arc<WaitingReaders> {
+        self.watch();
+        &self.waiters
+    }
+
+    /// Whether a read at `from` needs the leader, and the leader did not answer last time.
+    pub(crate) fn is_stalled_at(&self, from: Offset, isolation: Isolation) -> bool {
+        self.view.read().is_stalled_at(from, isolation)
+    }
+
+    /// Runs a read at `from`; none as soon as it [is stalled](Self::is_stalled_at). Readers of many partitions use this, so
+    /// that one missing leader does not delay the others.
+    pub(crate) async fn unless_stalled<T>(
+        &self,
+        from: Offset,
+        isolation: Isolation,
+        read: impl Future<Output = T>,
+    ) -> Option<T> {
+        tokio::select! {
+            biased;
+            value = read => Some(value),
+            () = self.wait_for(|view| view.is_stalled_at(from, isolation)) => None,
+        }
+    }
+
+    /// Runs `attempt` for the leader, and again after each error, for a new leader too, until the deadline. After an error with
+    /// a possible effect it continues only if `is_idempotent`. An attempt at another node ends when that leader is replaced.
+    ///
+    /// # Errors
+    /// The last error, with a possible effect if any attempt had one. Too few replicas are reported at once.
+    pub(crate) async fn at_leader<T, F: Future<Output = Result<T, ClusterError>>>(
+        &self,
+        deadline: Instant,
+        is_idempotent: bool,
+        mut attempt: impl FnMut(Leader) -> F,
+    ) -> Result<T, ClusterError> {
+        let (mut backoff, mut possible) = (RETRY_BACKOFF, false);
+        loop {
+            let leader = self.view.read().leader();
+            let result = match leader {
+                None => Err(ClusterError::no_leader(self.index)),
+                Some(leader) => tokio::select! {
+                    biased;
+                    result = attempt(leader) => result,
+                    error = self.replaced(leader), if !leader.is_here => Err(error),
+                },
+            };
+            let error = match result {
+                Ok(value) => return Ok(value),
+                Err(error) => error.or_possible(possible),
+            };
+            possible = error.possible;
+            if !may_retry(&error, is_idempotent) || !self.wait_for_retry(leader, &mut backoff, deadline).await {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Waits after a failed try at `tried`. Returns false if no further try makes sense.
+    pub(super) async fn wait_for_retry(&self, tried: Option<Leader>, backoff: &mut Backoff, deadline: Instant) -> bool {
+        let has_stalled = {
+            let mut view = self.view.write();
+            view.leader() == tried && !std::mem::replace(&mut view.is_stalled, true)
+        };
+        if has_stalled {
+            self.changed.notify_waiters();
+            // A new poll returns as soon as the leader answers again.
+            if self.view.write().watched.take().is_some() {
+                self.watch();
+            }
+        }
+        let until = deadline.min(Instant::now() + backoff.next_wait());
+        if timeout_at(until, self.wait_for(|view| view.leader() != tried || view.has_ended)).await.is_ok() {
+            backoff.reset();
+        }
+        Instant::now() < deadline && !self.has_ended() && !self.routes.is_closed()
+    }
+
+    /// Waits until a call to `leader` is not worth waiting for.
+    pub(super) async fn replaced(&self, leader: Leader) -> ClusterError {
+        self.wait_for(|view| view.leader() != Some(leader) || view.has_ended).await;
+        sleep_until(Instant::now() + REPLACED_LEADER_WAIT).await;
+        ClusterError::leader_moved(self.index).or_possible(true)
+    }
+
+    /// Notes the marks that a replica had in `epoch`, and notifies the readers for which they are news.
+    pub(super) fn note(&self, epoch: LeaderEpoch, marks: Marks) {
+        let mut view = self.view.write();
+        if epoch != view.row.leader_epoch {
+            return;
+        }
+        let before = view.reported.clone();
+        view.reported.raise(marks);
+        let Marks { log_start, last_stable, high_watermark, .. } = view.reported;
+        let was_stalled = std::mem::take(&mut view.is_stalled);
+        drop(view);
+        if was_stalled || log_start > before.log_start {
+            return self.wake_readers();
+        }
+        self.waiters.wake(high_watermark, last_stable);
+        if let Some(readers) = self.topic_readers.get() {
+            readers.wake_moved(high_watermark > before.high_watermark, last_stable > before.last_stable);
+        }
+    }
+
+    fn wake_readers(&self) {
+        self.waiters.wake_all();
+        if let Some(readers) = self.topic_readers.get() {
+            readers.wake_all();
+        }
+    }
+
+    pub(super) async fn wait_for(&self, condition: impl Fn(&View) -> bool) {
+        loop {
+            // Created before the view is read, so that no change is missed.
+            let changed = self.changed.notified();
+            if condition(&self.view.read()) {
+                return;
+            }
+            changed.await;
+        }
+    }
+}
+
+impl View {
+    pub(super) fn leader(&self) -> Option<Leader> {
+        self.row.leader.map(|node| Leader { node, epoch: self.row.leader_epoch, is_here: node == self.node })
+    }
+
+    pub(super) fn is_replicated(&self) -> bool {
+        self.row.replicas.len() > 1
+    }
+
+    fn is_led_here(&self) -> bool {
+        self.row.leader == Some(self.node)
+    }
+
+    pub(super) fn leading(&self) -> Option<&Arc<Partition>> {
+        self.replica.as_ref().filter(|_| self.is_led_here())
+    }
+
+    /// The replica on this node, if readers may use it. One that is not in sync can be far behind, or have records that an
+    /// unclean election has taken back.
+    pub(super) fn current(&self) -> Option<&Arc<Partition>> {
+        self.replica
+            .as_ref()
+            .filter(|replica| self.is_led_here() || (replica.is_available() && self.row.has_committed(self.node)))
+    }
+
+    fn local_bound(&self, isolation: Isolation) -> Offset {
+        self.current().map(|replica| replica.bound(isolation)).unwrap_or_default()
+    }
+
+    fn is_stalled_at(&self, from: Offset, isolation: Isolation) -> bool {
+        self.is_stalled && self.local_bound(isolation) <= from
+    }
+}
+
+impl Marks {
+    pub(super) fn of(replica: &Partition) -> Self {
+        // In this order, so that none is beyond the next.
+        Self {
+            log_start: replica.log_start(),
+            last_stable: replica.last_stable_offset(),
+            high_watermark: replica.high_watermark(),
+            size_bytes: replica.size_bytes(),
+            unavailable: replica.check_available().err(),
+        }
+    }
+
+    fn empty_at(start: Offset) -> Self {
+        Self { log_start: start, last_stable: start, high_watermark: start, ..Self::default() }
+    }
+
+    fn raise(&mut self, to: Self) {
+        *self = Self {
+            log_start: self.log_start.max(to.log_start),
+            last_stable: self.last_stable.max(to.last_stable),
+            high_watermark: self.high_watermark.max(to.high_watermark),
+            ..to
+        };
+    }
+}
+
+/// Whether another try is safe, and can succeed without an operator.
+pub(super) fn may_retry(error: &ClusterError, is_idempotent: bool) -> bool {
+    error.cause != ClusterCause::NotEnoughReplicas && (is_idempotent || !error.possible)
+}

@@ -1,0 +1,194 @@
+//! What a node asks of a partition's replica, and the answers. Batches travel beside these messages, unchanged.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use levada_log::{
+    AbortedTransaction, AppendError, AppendNumbers, BatchBuf, BatchError, Damage, ProducerState, SequenceCheck,
+};
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+use levada_partition::{Acks, AppendResult, AppendResults, Isolation, NewAppend, PartitionError};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::handle::Marks;
+use crate::error::{ClusterError, QueryError};
+use crate::peers::PeerCall;
+
+/// Requests for partitions of one node. Each request and each reply has the number of its raw parts.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PartitionCalls(pub(super) Vec<(Request, usize)>);
+
+impl PeerCall for PartitionCalls {
+    const NAME: &'static str = "partitions";
+    type Response = Vec<(Result<Reply, ClusterError>, usize)>;
+}
+
+/// A partition in the leader epoch that the caller knows. A node with another epoch does not answer for it.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Target {
+    pub(super) topic: TopicId,
+    pub(super) partition: PartitionIndex,
+    pub(super) epoch: LeaderEpoch,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Request {
+    pub(super) target: Target,
+    pub(super) query: Query,
+}
+
+/// An answer, with the marks of the replica after it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Reply {
+    pub(super) marks: Marks,
+    pub(super) answer: Result<Answer, QueryError>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Query {
+    /// One part for each append, with its batches.
+    Append(Vec<AppendTerms>),
+    Read {
+        from: Offset,
+        max_bytes: usize,
+        bound: Offset,
+        isolation: Isolation,
+    },
+    /// Nothing but the marks of the settled leader.
+    Marks,
+    /// Answered when all that the leader has accepted is committed.
+    Committed,
+    /// Answered when the replica has removed the records before this offset.
+    StartsAt(Offset),
+    /// Work on the log, which blocks.
+    Log(LogQuery),
+}
+
+/// See the methods of the same names in `queries`.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum LogQuery {
+    OffsetForTime(Timestamp, Offset, Isolation),
+    OffsetOfLast { count: u64, end: Offset, isolation: Isolation, max_bytes: u64 },
+    EpochAt(Offset),
+    EndOfEpoch(LeaderEpoch),
+    EndOfBatch(Offset),
+    FirstKeyless(Offset, Offset),
+    FindRepeats(Vec<AppendNumbers>),
+    ProducerStates,
+    RequireKeys(Uuid, bool),
+    TruncateFront(Offset),
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Answer {
+    Nothing,
+    Appended(Vec<AppendResults>),
+    /// One part, with the batches.
+    Chunk {
+        gaps: Vec<Damage>,
+        next_offset: Offset,
+        aborted: Vec<AbortedTransaction>,
+    },
+    Offset(Offset),
+    Record(Offset, Timestamp),
+    Epoch(LeaderEpoch, Offset),
+    Repeats(Vec<Result<Option<AppendResult>, AppendError>>),
+    Producers(Vec<ProducerState>),
+    Truncated(Result<Offset, PartitionError>),
+}
+
+/// A [`NewAppend`] without its batches.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct AppendTerms {
+    check: SequenceCheck,
+    expected_offset: Option<Offset>,
+    keyless: bool,
+    acks: Acks,
+    pub(super) also_if_retiring: bool,
+}
+
+/// Requests share a call only with those that take about as long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LaneKind {
+    /// Appends that wait for the followers.
+    Commits,
+    Appends,
+    Files,
+    Memory,
+}
+
+impl Query {
+    pub(super) fn lane(&self) -> LaneKind {
+        match self {
+            Self::Append(appends) if appends.iter().any(|append| append.acks == Acks::All) => LaneKind::Commits,
+            Self::Committed => LaneKind::Commits,
+            Self::Append(_) => LaneKind::Appends,
+            Self::Marks | Self::StartsAt(_) | Self::Log(LogQuery::FindRepeats(_)) => LaneKind::Memory,
+            Self::Read { .. } | Self::Log(_) => LaneKind::Files,
+        }
+    }
+
+    /// The bytes of batches that the answer may have, unless one batch is larger.
+    pub(super) fn response_bytes(&self) -> usize {
+        if let Self::Read { max_bytes, .. } = self { *max_bytes } else { 0 }
+    }
+
+    /// A follower can answer if its bound for this isolation has reached this offset. None: only the leader can.
+    pub(super) fn needs(&self) -> Option<(Isolation, Offset)> {
+        match *self {
+            Self::Read { from, isolation, .. } => Some((isolation, Offset(from.0.saturating_add(1)))),
+            Self::Log(LogQuery::OffsetForTime(_, end, isolation) | LogQuery::OffsetOfLast { end, isolation, .. }) => {
+                Some((isolation, end))
+            }
+            Self::Log(LogQuery::EpochAt(offset)) => {
+                Some((Isolation::ReadUncommitted, Offset(offset.0.saturating_add(1))))
+            }
+            Self::Log(LogQuery::FirstKeyless(_, end)) => Some((Isolation::ReadUncommitted, end)),
+            Self::StartsAt(_) => Some((Isolation::ReadUncommitted, Offset(0))),
+            Self::Append(_) | Self::Marks | Self::Committed | Self::Log(_) => None,
+        }
+    }
+}
+
+impl Answer {
+    pub(super) fn offset(self) -> Option<Offset> {
+        if let Self::Offset(offset) = self { Some(offset) } else { None }
+    }
+
+    pub(super) fn epoch(self) -> Option<(LeaderEpoch, Offset)> {
+        if let Self::Epoch(epoch, offset) = self { Some((epoch, offset)) } else { None }
+    }
+}
+
+impl LaneKind {
+    /// After this time a call counts as lost.
+    pub(super) fn call_wait(self) -> Duration {
+        Duration::from_secs(match self {
+            // Longer than a leader waits for a follower that hangs.
+            Self::Commits | Self::Appends => 15,
+            Self::Files => 8,
+            Self::Memory => 3,
+        })
+    }
+}
+
+impl AppendTerms {
+    pub(super) fn of(append: &NewAppend, also_if_retiring: bool) -> Self {
+        let NewAppend { check, expected_offset, keyless, acks, .. } = *append;
+        Self { check, expected_offset, keyless, acks, also_if_retiring }
+    }
+
+    /// The append of these batches for the leader of `epoch`. It has its own copy, because the log stamps offsets into it.
+    pub(super) fn append(self, batches: &Bytes, epoch: LeaderEpoch) -> Result<NewAppend, BatchError> {
+        let (mut bytes, mut batches) = (BytesMut::from(&batches[..]), Vec::new());
+        while !bytes.is_empty() {
+            batches.push(BatchBuf::parse(&mut bytes)?);
+        }
+        let Self { check, expected_offset, keyless, acks, .. } = self;
+        Ok(NewAppend { batches, check, expected_offset, keyless, acks, leader_epoch: Some(epoch) })
+    }
+}

@@ -1,0 +1,408 @@
+//! Appends on their way to the leader of a partition, wherever it is.
+//!
+//! The appends of one node reach a partition in their order, also over retries and elections. So only one group of them is
+//! on its way to another node, and the next one forms meanwhile. A leader on this node gets each append at once. The outbox
+//! then keeps a copy only of those that may be sent again.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use levada_log::{BatchBuf, SequenceCheck};
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, limits};
+use levada_partition::{AppendResult, AppendResults, NewAppend, Partition, PartitionError, PendingAppend};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::handle::{Leader, PartitionHandle, RETRY_BACKOFF, leader_deadline, may_retry};
+use super::messages::{Answer, AppendTerms, Query};
+use super::routes::Routes;
+use crate::error::{ClusterCause, ClusterError};
+
+/// An append that this node has accepted. It is stored even if this is dropped.
+pub(crate) struct AcceptedAppend(Wait);
+
+enum Wait {
+    /// For a replica without followers, which always answers.
+    Alone(PendingAppend),
+    /// For the leader on this node. Without a controller it could wait for a dead follower for ever.
+    Leader {
+        pending: PendingAppend,
+        deadline: Instant,
+        partition: PartitionIndex,
+        batches: usize,
+    },
+    Outbox {
+        results: oneshot::Receiver<AppendResults>,
+        routes: Arc<Routes>,
+        partition: PartitionIndex,
+        batches: usize,
+    },
+}
+
+/// The appends of one partition that have no result yet.
+#[derive(Default)]
+pub(super) struct Outbox {
+    waiting: VecDeque<QueuedAppend>,
+    /// With those that the task has taken. It runs while there are any.
+    count: usize,
+    size_bytes: usize,
+    /// How many of them no leader on this node has. No later append may overtake these.
+    unsent: usize,
+    /// The epoch in which a leader on this node got the others.
+    local_epoch: LeaderEpoch,
+}
+
+struct QueuedAppend {
+    terms: AppendTerms,
+    bytes: Bytes,
+    batches: usize,
+    /// Whether the log recognizes a repeat.
+    is_idempotent: bool,
+    deadline: Instant,
+    /// Its try at the leader on this node.
+    pending: Option<PendingAppend>,
+    /// Whether it counts as unsent.
+    is_unsent: bool,
+    /// The error of an earlier try that may have stored it.
+    doubt: Option<ClusterError>,
+    reply: oneshot::Sender<AppendResults>,
+}
+
+impl AcceptedAppend {
+    /// Waits for one result for each batch.
+    pub(crate) async fn results(self) -> AppendResults {
+        match self.0 {
+            Wait::Alone(pending) => pending.results().await,
+            Wait::Leader { pending, deadline, partition, batches } => {
+                let results = timeout_at(deadline, pending.results()).await;
+                results.unwrap_or_else(|_| vec![Err(not_committed(partition).into()); batches])
+            }
+            Wait::Outbox { mut results, routes, partition, batches } => {
+                let sent = routes.until_closed(&mut results).await.and_then(Result::ok);
+                let sent = sent.or_else(|| results.try_recv().ok());
+                sent.unwrap_or_else(|| vec![Err(PartitionError::Uncommitted(partition)); batches])
+            }
+        }
+    }
+
+    /// Waits for the result of an append of one batch.
+    pub(crate) async fn result(self) -> Result<AppendResult, PartitionError> {
+        self.results().await.pop().expect("one result a batch")
+    }
+}
+
+impl From<AppendResult> for AcceptedAppend {
+    /// An append whose result is known.
+    fn from(result: AppendResult) -> Self {
+        Self(Wait::Alone(result.into()))
+    }
+}
+
+impl PartitionHandle {
+    /// Gives an append to the leader, in whatever epoch. If the leader changes, it goes to the next one, unless that could store
+    /// it twice.
+    ///
+    /// # Errors
+    /// When it is not accepted. Then nothing of it is stored.
+    pub(crate) fn push(&self, append: NewAppend) -> Result<AcceptedAppend, PartitionError> {
+        self.accept(append, false)
+    }
+
+    /// As [`push`](Self::push), for a producer that cannot know that a partition retires.
+    pub(crate) fn push_also_if_retiring(&self, append: NewAppend) -> Result<AcceptedAppend, PartitionError> {
+        self.accept(append, true)
+    }
+
+    /// Waits for all appends that this node or the leader has accepted. None if all have results.
+    pub(crate) fn append_barrier(&self) -> Option<AcceptedAppend> {
+        match self.leading().filter(|_| self.outbox.lock().count == 0) {
+            Some(replica) => replica.append_barrier().map(|pending| self.wait_here(pending, 0)),
+            None => self.push(NewAppend::new(Vec::new(), SequenceCheck::Producer)).ok(),
+        }
+    }
+
+    /// Appends that wait on this node.
+    pub(crate) fn waiting_appends(&self) -> usize {
+        let unsent = self.outbox.lock().unsent;
+        unsent + self.leading().map_or(0, |replica| replica.waiting_appends())
+    }
+
+    /// Whether the next append is accepted, if it has at most half of the bytes that may wait.
+    pub(crate) fn has_room(&self) -> bool {
+        let has_room = self.has_room_for(&self.outbox.lock(), limits::PARTITION_QUEUE_BYTES_MAX / 2);
+        has_room && self.leading().is_none_or(|replica| replica.has_room())
+    }
+
+    fn has_room_for(&self, outbox: &Outbox, bytes: usize) -> bool {
+        let fits = outbox.count < limits::PARTITION_QUEUE_APPENDS_MAX
+            && outbox.size_bytes + bytes <= limits::PARTITION_QUEUE_BYTES_MAX;
+        (fits || outbox.count == 0) && self.routes.queued_bytes.read(|all| *all < limits::FORWARD_QUEUE_BYTES_MAX)
+    }
+
+    fn accept(&self, mut append: NewAppend, also_if_retiring: bool) -> Result<AcceptedAppend, PartitionError> {
+        let mut outbox = self.outbox.lock();
+        let (here, is_replicated) = {
+            let view = self.view.read();
+            (view.leading().map(|replica| (replica.clone(), view.row.leader_epoch)), view.is_replicated())
+        };
+        // A replica learns that it no longer leads before the row here changes.
+        let here = here.filter(|(replica, epoch)| {
+            outbox.is_all_in(*epoch) && (!is_replicated || replica.leads_in() == Some(*epoch))
+        });
+        let (batches, is_idempotent) = (append.batches.len(), is_idempotent(&append));
+        if let Some((replica, _)) = &here
+            && !(is_replicated && is_idempotent)
+        {
+            drop(outbox);
+            return Ok(self.wait_here(push_to(replica, append, also_if_retiring)?, batches));
+        }
+        if self.routes.is_closed() {
+            return Err(PartitionError::Closing);
+        }
+        if !self.has_room_for(&outbox, append.batches.iter().map(|batch| batch.header().size_bytes).sum()) {
+            return Err(PartitionError::Overloaded(self.index()));
+        }
+        let terms = AppendTerms::of(&append, also_if_retiring);
+        let (bytes, pending) = match here {
+            Some((replica, epoch)) => {
+                (append.leader_epoch, outbox.local_epoch) = (Some(epoch), epoch);
+                // After an error the task tries again, and decides whether the next leader should get it.
+                (copy_of(&append.batches), push_to(&replica, append, also_if_retiring).ok())
+            }
+            None if batches == 1 => (append.batches.remove(0).stamp(Offset(0), LeaderEpoch(0)).bytes().clone(), None),
+            None => (copy_of(&append.batches), None),
+        };
+        let ((reply, results), is_unsent, deadline) = (oneshot::channel(), pending.is_none(), leader_deadline());
+        let queued =
+            QueuedAppend { terms, bytes, batches, is_idempotent, deadline, pending, is_unsent, doubt: None, reply };
+        self.enqueue(&mut outbox, queued);
+        Ok(AcceptedAppend(Wait::Outbox { results, routes: self.routes.clone(), partition: self.index(), batches }))
+    }
+
+    fn wait_here(&self, pending: PendingAppend, batches: usize) -> AcceptedAppend {
+        AcceptedAppend(if self.view.read().is_replicated() {
+            Wait::Leader { pending, deadline: leader_deadline(), partition: self.index(), batches }
+        } else {
+            Wait::Alone(pending)
+        })
+    }
+
+    fn enqueue(&self, outbox: &mut Outbox, queued: QueuedAppend) {
+        self.routes.queued_bytes.modify(|bytes| *bytes += queued.bytes.len());
+        outbox.size_bytes += queued.bytes.len();
+        outbox.unsent += usize::from(queued.is_unsent);
+        outbox.count += 1;
+        outbox.waiting.push_back(queued);
+        if let Some(this) = self.this.upgrade().filter(|_| outbox.count == 1) {
+            self.routes.spawn(this.deliver());
+        }
+    }
+
+    /// Runs until the outbox is empty.
+    async fn deliver(self: Arc<Self>) {
+        let mut backoff = RETRY_BACKOFF;
+        loop {
+            let leader = self.view.read().leader();
+            let mut group = self.take_group(leader);
+            let is_late_result = group[0].pending.is_some();
+            let outcomes = match self.try_group(leader, &mut group).await {
+                Ok(results) => results.into_iter().map(Ok).collect(),
+                Err(error) => vec![Err(error); group.len()],
+            };
+            let mut retried = Vec::new();
+            for (mut queued, outcome) in group.into_iter().zip(outcomes) {
+                match self.final_results(&mut queued, outcome) {
+                    Some(results) => {
+                        if self.finish(queued, results) {
+                            return;
+                        }
+                    }
+                    None => retried.push(queued),
+                }
+            }
+            if retried.is_empty() {
+                backoff.reset();
+                continue;
+            }
+            self.outbox.lock().put_back(retried);
+            if !is_late_result || leader.is_none_or(|leader| leader.is_here) {
+                self.wait_for_retry(leader, &mut backoff, leader_deadline()).await;
+            }
+        }
+    }
+
+    /// Removes the appends of the next try: one that a leader on this node has, or those that fit into a call.
+    fn take_group(&self, leader: Option<Leader>) -> Vec<QueuedAppend> {
+        let mut outbox = self.outbox.lock();
+        if let Some(Leader { epoch, is_here: true, .. }) = leader {
+            if outbox.waiting[0].is_unsent {
+                self.push_waiting_here(&mut outbox, epoch);
+            }
+            return outbox.waiting.drain(..1).collect();
+        }
+        let mut bytes = 0;
+        let fitting = outbox.waiting.iter().take_while(|queued| {
+            bytes += queued.bytes.len();
+            queued.is_unsent && bytes <= limits::FORWARD_CALL_BYTES_MAX
+        });
+        let count = fitting.count().max(1);
+        outbox.waiting.drain(..count).collect()
+    }
+
+    /// Gives the appends at the front to the leader on this node, up to the first that it rejects.
+    fn push_waiting_here(&self, outbox: &mut Outbox, epoch: LeaderEpoch) {
+        // Appends that still wait for a result of an earlier epoch must not be overtaken.
+        if outbox.unsent == outbox.count {
+            outbox.local_epoch = epoch;
+        }
+        for queued in outbox.waiting.iter_mut().take_while(|queued| queued.is_unsent) {
+            let Ok(pending) = self.push_here(queued.terms, &queued.bytes, epoch) else { return };
+            (queued.pending, queued.is_unsent) = (Some(pending), false);
+            outbox.unsent -= 1;
+        }
+    }
+
+    fn push_here(
+        &self,
+        terms: AppendTerms,
+        bytes: &Bytes,
+        epoch: LeaderEpoch,
+    ) -> Result<PendingAppend, PartitionError> {
+        let replica = self.leading().ok_or_else(|| ClusterError::leader_moved(self.index()))?;
+        push_to(&replica, terms.append(bytes, epoch).expect("these bytes were batches"), terms.also_if_retiring)
+    }
+
+    /// The results of each append, or one error for all.
+    async fn try_group(
+        &self,
+        leader: Option<Leader>,
+        group: &mut [QueuedAppend],
+    ) -> Result<Vec<AppendResults>, PartitionError> {
+        let first = &mut group[0];
+        let pending = match (first.pending.take(), leader) {
+            (Some(pending), _) => pending,
+            (None, _) if self.has_ended() => return Err(self.end_error()),
+            (None, None) => return Err(ClusterError::no_leader(self.index()).into()),
+            (None, Some(leader)) if leader.is_here => self.push_here(first.terms, &first.bytes, leader.epoch)?,
+            (None, Some(leader)) => return Ok(self.forward(leader, group).await?),
+        };
+        let results = timeout_at(first.deadline, pending.results()).await;
+        Ok(vec![results.map_err(|_| not_committed(self.index()))?])
+    }
+
+    async fn forward(&self, leader: Leader, group: &[QueuedAppend]) -> Result<Vec<AppendResults>, ClusterError> {
+        let (terms, parts) = group.iter().map(|queued| (queued.terms, queued.bytes.clone())).unzip();
+        let (answer, _) = tokio::select! {
+            biased;
+            reply = self.ask_node(leader.node, leader.epoch, Query::Append(terms), parts) => reply?,
+            error = self.replaced(leader) => return Err(error),
+        };
+        match answer {
+            Ok(Answer::Appended(results)) if results.iter().map(Vec::len).eq(group.iter().map(|it| it.batches)) => {
+                Ok(results)
+            }
+            _ => Err(ClusterError::unreachable(leader.node, &"its answer does not fit the appends").or_possible(true)),
+        }
+    }
+
+    /// The results for the producer; none if the append gets another try.
+    fn final_results(
+        &self,
+        queued: &mut QueuedAppend,
+        outcome: Result<AppendResults, PartitionError>,
+    ) -> Option<AppendResults> {
+        let error = match &outcome {
+            Ok(results) => results.iter().find_map(|result| result.as_ref().err()),
+            Err(error) => Some(error),
+        };
+        let is_partly_stored = outcome.as_ref().is_ok_and(|results| results.iter().any(Result::is_ok));
+        let cause = error.and_then(|error| self.failover_cause(error)).map(|cause| cause.or_possible(is_partly_stored));
+        if let Some(cause) = cause.filter(|it| may_retry(it, queued.is_idempotent) && Instant::now() < queued.deadline)
+        {
+            queued.doubt = Some(cause).filter(|cause| cause.possible).or(queued.doubt.take());
+            return None;
+        }
+        let mut results = outcome.unwrap_or_else(|error| vec![Err(error); queued.batches]);
+        // A refusal of this try must not deny what an earlier one may have stored.
+        if let Some(doubt) = &queued.doubt {
+            for error in results.iter_mut().filter_map(|result| result.as_mut().err()) {
+                *error = match &*error {
+                    PartitionError::Cluster(last) => last.clone().or_possible(true).into(),
+                    _ => doubt.clone().into(),
+                };
+            }
+        }
+        Some(results)
+    }
+
+    /// The error as one of the cluster, if another leader can store the append.
+    fn failover_cause(&self, error: &PartitionError) -> Option<ClusterError> {
+        match error {
+            PartitionError::Cluster(error) => Some(error.clone()),
+            // The controller replaces a leader whose disk is full or has failed.
+            PartitionError::Fenced { possible, .. } if self.view.read().row.isr.len() > 1 => {
+                Some(ClusterError::leader_moved(self.index()).or_possible(*possible))
+            }
+            _ => None,
+        }
+    }
+
+    /// Sends the results. Returns whether the outbox is empty: then the next append starts another task.
+    fn finish(&self, queued: QueuedAppend, results: AppendResults) -> bool {
+        let mut outbox = self.outbox.lock();
+        outbox.size_bytes -= queued.bytes.len();
+        outbox.unsent -= usize::from(queued.is_unsent);
+        outbox.count -= 1;
+        // The client may have disconnected.
+        drop(queued.reply.send(results));
+        self.routes.queued_bytes.modify(|bytes| *bytes -= queued.bytes.len());
+        outbox.count == 0
+    }
+
+    fn end_error(&self) -> PartitionError {
+        if self.routes.metadata.image().topics.values().any(|topic| topic.id == self.topic_id()) {
+            PartitionError::Retiring(self.index())
+        } else {
+            PartitionError::TopicDeleted
+        }
+    }
+}
+
+impl Outbox {
+    /// Whether the leader on this node got all appends in this epoch.
+    fn is_all_in(&self, epoch: LeaderEpoch) -> bool {
+        self.count == 0 || (self.unsent == 0 && self.local_epoch == epoch)
+    }
+
+    fn put_back(&mut self, retried: Vec<QueuedAppend>) {
+        for mut queued in retried.into_iter().rev() {
+            self.unsent += usize::from(!std::mem::replace(&mut queued.is_unsent, true));
+            self.waiting.push_front(queued);
+        }
+    }
+}
+
+pub(super) fn push_to(
+    replica: &Arc<Partition>,
+    append: NewAppend,
+    also_if_retiring: bool,
+) -> Result<PendingAppend, PartitionError> {
+    if also_if_retiring { replica.push_also_if_retiring(append) } else { replica.push(append) }
+}
+
+fn is_idempotent(append: &NewAppend) -> bool {
+    append.check != SequenceCheck::Assigned && append.batches.iter().all(|batch| batch.header().producer_id.is_some())
+}
+
+fn copy_of(batches: &[BatchBuf]) -> Bytes {
+    batches.iter().map(BatchBuf::bytes).collect::<Vec<_>>().concat().into()
+}
+
+fn not_committed(partition: PartitionIndex) -> ClusterError {
+    let message = format!(
+        "the in-sync replicas of partition {partition} did not copy the records in time; they may be stored; \
+         `levada cluster describe` shows which nodes are missing"
+    );
+    ClusterError::new(ClusterCause::NotEnoughReplicas, message).or_possible(true)
+}

@@ -1,0 +1,293 @@
+//! Reads and lookups in a partition, wherever it is. Any current replica returns committed records: the one on this node, else
+//! one in its rack, else the leader. Only the settled leader says that something is not there.
+//!
+//! Not here: how a replica answers (`serving`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, join_all};
+use levada_log::{AppendError, AppendNumbers, Batch, ProducerState, ReadChunk, ReadError};
+use levada_model::{LeaderEpoch, NodeId, Offset, Timestamp, limits};
+use levada_partition::{AppendResult, Isolation, Partition, PartitionError};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout, timeout_at};
+use uuid::Uuid;
+
+use super::handle::{Leader, PartitionHandle};
+use super::messages::{Answer, LogQuery, Query, Request, Target};
+use crate::error::{ClusterError, QueryError};
+
+/// How long a read waits for the follower on this node before it asks another node.
+const FOLLOWER_WAIT: Duration = Duration::from_millis(25);
+/// How long a read waits for a follower in its rack before it asks the leader.
+const RACK_WAIT: Duration = Duration::from_millis(500);
+/// How long a read or lookup waits for a leader: longer than it takes to replace a silent one.
+const QUERY_WAIT: Duration = Duration::from_millis(limits::LEADER_WAIT_MS / 2);
+/// Enough for a leader whose image is a moment behind.
+const SHORT_WAIT: Duration = Duration::from_millis(300);
+
+/// What a replica answered, and the batches of a read.
+pub(super) type Answered = (Result<Answer, QueryError>, Vec<Bytes>);
+
+/// As [`PartitionHandle::refresh`] for many partitions, with one call for each leader.
+///
+/// # Errors
+/// The first error. The other partitions are refreshed all the same.
+pub(crate) fn refresh_marks<'a>(
+    partitions: impl IntoIterator<Item = &'a Arc<PartitionHandle>>,
+) -> BoxFuture<'static, Result<(), ClusterError>> {
+    let stale: Vec<_> = partitions.into_iter().filter(|partition| !partition.is_fresh()).cloned().collect();
+    let refreshed = join_all(stale.into_iter().map(|partition| async move { partition.refresh().await }));
+    Box::pin(async { refreshed.await.into_iter().collect() })
+}
+
+impl PartitionHandle {
+    /// Learns the marks of the settled leader. After that they cover every append that was committed before this call.
+    ///
+    /// # Errors
+    /// When no leader answers in time.
+    pub(crate) async fn refresh(&self) -> Result<(), ClusterError> {
+        if self.is_fresh() {
+            return Ok(());
+        }
+        match self.ask_leader(&Query::Marks, QUERY_WAIT).await {
+            // Its marks no longer move, and the caller finds out that it is gone.
+            Err(_) if self.has_ended() => Ok(()),
+            answered => answered.map(drop),
+        }
+    }
+
+    /// As [`refresh`](Self::refresh), only if `offset` is beyond the high watermark that this node knows.
+    pub(crate) async fn refresh_if_beyond(&self, offset: Offset) -> Result<(), ClusterError> {
+        if offset > self.high_watermark() { self.refresh().await } else { Ok(()) }
+    }
+
+    /// As [`refresh`](Self::refresh) with a short wait, for descriptions, which must work while a leader is missing.
+    pub(crate) async fn try_refresh(&self) -> Result<(), ClusterError> {
+        if self.is_fresh() { Ok(()) } else { self.ask_leader(&Query::Marks, SHORT_WAIT).await.map(drop) }
+    }
+
+    /// As [`Partition::read`], but the chunk may end earlier.
+    pub(crate) async fn read(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        bound: Offset,
+        isolation: Isolation,
+    ) -> Result<ReadChunk, QueryError> {
+        let (replica, log_start) = {
+            let view = self.view.read();
+            (view.current().cloned(), view.reported.log_start)
+        };
+        if from < log_start {
+            return Err(ReadError::BelowStart { requested: from, log_start: self.log_start() }.into());
+        }
+        if let Some(replica) = replica
+            && (replica.bound(isolation) > from || Box::pin(passes_soon(&replica, from, isolation)).await)
+        {
+            let read = replica.read(from, max_bytes, bound.min(replica.bound(isolation)), isolation).await;
+            // What a follower cannot read, the leader may still have.
+            if read.as_ref().is_ok_and(|chunk| chunk.gaps.is_empty()) || (self.is_led_here() && !replica.must_resign()) {
+                return Ok(read?);
+            }
+        }
+        let max_bytes = max_bytes.min(limits::FORWARD_CALL_BYTES_MAX);
+        Box::pin(self.read_elsewhere(Query::Read { from, max_bytes, bound, isolation })).await
+    }
+
+    async fn read_elsewhere(&self, query: Query) -> Result<ReadChunk, QueryError> {
+        if let Some(node) = self.follower_in_rack() {
+            let asked = self.ask_node(node, self.leader_epoch(), query.clone(), Vec::new());
+            if let Ok(Ok(answered)) = timeout(RACK_WAIT, asked).await
+                && let Ok(chunk) = self.chunk_of(answered)
+                && chunk.gaps.is_empty()
+            {
+                return Ok(chunk);
+            }
+        }
+        self.chunk_of(self.ask_leader(&query, QUERY_WAIT).await?)
+    }
+
+    /// An in-sync follower in this node's rack, unless the leader is there.
+    fn follower_in_rack(&self) -> Option<NodeId> {
+        let (image, own, row) = (self.routes.metadata.image(), self.routes.metadata.node(), self.row());
+        let rack = image.nodes.rack(own)?;
+        let near = row.isr.iter().copied().filter(|node| *node != own && image.nodes.rack(*node) == Some(rack));
+        near.max_by_key(|node| Some(*node) == row.leader).filter(|node| Some(*node) != row.leader)
+    }
+
+    fn chunk_of(&self, (answer, parts): Answered) -> Result<ReadChunk, QueryError> {
+        let Answer::Chunk { gaps, next_offset, aborted } = answer? else { return Err(self.invalid_answer().into()) };
+        let mut batches = Vec::new();
+        for mut bytes in parts {
+            while !bytes.is_empty() {
+                batches.push(Batch::parse(&mut bytes).map_err(|_| self.invalid_answer())?);
+            }
+        }
+        Ok(ReadChunk { batches, gaps, next_offset, aborted })
+    }
+
+    /// The first record of a time or later below `bound`, which must be a bound of the isolation.
+    pub(crate) async fn offset_for_time(
+        &self,
+        time: Timestamp,
+        bound: Offset,
+        isolation: Isolation,
+    ) -> Result<Option<(Offset, Timestamp)>, QueryError> {
+        match self.ask(LogQuery::OffsetForTime(time, bound, isolation)).await {
+            Ok(Answer::Record(offset, time)) => Ok(Some((offset, time))),
+            Err(error) if !error.is_out_of_range() => Err(error),
+            _ => Ok(None),
+        }
+    }
+
+    /// The first of the last `count` records below `end`. It reads at most `max_bytes`.
+    pub(crate) async fn offset_of_last(
+        &self,
+        count: u64,
+        end: Offset,
+        isolation: Isolation,
+        max_bytes: u64,
+    ) -> Result<Offset, QueryError> {
+        self.ask_offset(LogQuery::OffsetOfLast { count, end, isolation, max_bytes }).await
+    }
+
+    /// The leader epoch of a committed offset, if it is known.
+    pub(crate) async fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        Some(self.ask(LogQuery::EpochAt(offset)).await.ok()?.epoch()?.0)
+    }
+
+    /// The newest epoch of the leader's log up to `epoch`, and the offset after its records.
+    pub(crate) async fn end_of_epoch(&self, epoch: LeaderEpoch) -> Result<Option<(LeaderEpoch, Offset)>, QueryError> {
+        Ok(self.ask(LogQuery::EndOfEpoch(epoch)).await?.epoch())
+    }
+
+    /// The offset after the batch that begins at `base_offset`, if the leader has one.
+    pub(crate) async fn end_of_batch(&self, base_offset: Offset) -> Result<Option<Offset>, QueryError> {
+        Ok(self.ask(LogQuery::EndOfBatch(base_offset)).await?.offset())
+    }
+
+    /// The first record without a key in these offsets.
+    pub(crate) async fn first_keyless(&self, from: Offset, to: Offset) -> Result<Option<Offset>, QueryError> {
+        Ok(self.ask(LogQuery::FirstKeyless(from, to)).await?.offset())
+    }
+
+    /// As [`Partition::find_repeat`] of the settled leader, for each append.
+    /// With `after_queue`, all that the leader has stored is committed first, also with `acks=leader`.
+    pub(crate) async fn find_repeats(
+        &self,
+        numbers: Vec<AppendNumbers>,
+        after_queue: bool,
+    ) -> Result<Vec<Result<Option<AppendResult>, AppendError>>, ClusterError> {
+        if after_queue && self.view.read().is_replicated() {
+            drop(self.ask_leader(&Query::Committed, QUERY_WAIT).await?);
+        }
+        match self.ask(LogQuery::FindRepeats(numbers)).await {
+            Ok(Answer::Repeats(found)) => Ok(found),
+            Err(QueryError::Cluster(error)) if !self.has_ended() => Err(error),
+            // It has no log.
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// The producers that the leader remembers, by id.
+    pub(crate) async fn producer_states(&self) -> Result<Vec<ProducerState>, QueryError> {
+        match self.ask(LogQuery::ProducerStates).await? {
+            Answer::Producers(states) => Ok(states),
+            _ => Err(self.invalid_answer().into()),
+        }
+    }
+
+    /// Makes the leader reject records without a key for the change `hold`, or ends that. Returns the end of its log.
+    pub(crate) async fn require_keys(&self, hold: Uuid, required: bool) -> Result<Offset, QueryError> {
+        self.ask_offset(LogQuery::RequireKeys(hold, required)).await
+    }
+
+    /// Removes the records below a committed offset. Returns the log start when all in-sync replicas have it, so that no
+    /// failover brings the records back.
+    pub(crate) async fn truncate_front(&self, before: Offset) -> Result<Offset, PartitionError> {
+        let truncated = self.at_leader(super::leader_deadline(), true, |leader| async move {
+            let (answer, _) = self.ask_once(leader, Query::Log(LogQuery::TruncateFront(before))).await?;
+            let Ok(Answer::Truncated(answer)) = answer else { return Err(self.invalid_answer().or_possible(true)) };
+            let row = self.row();
+            for node in row.isr.iter().copied().filter(|node| answer.is_ok() && *node != leader.node) {
+                let follower = Leader { node, is_here: node == self.routes.metadata.node(), ..leader };
+                drop(self.ask_once(follower, Query::StartsAt(before)).await.map_err(|error| error.or_possible(true))?);
+            }
+            Ok(answer)
+        });
+        truncated.await?
+    }
+
+    async fn ask_offset(&self, query: LogQuery) -> Result<Offset, QueryError> {
+        self.ask(query).await?.offset().ok_or_else(|| self.invalid_answer().into())
+    }
+
+    /// Asks the replica on this node if it can answer, else the leader.
+    async fn ask(&self, query: LogQuery) -> Result<Answer, QueryError> {
+        let query = Query::Log(query);
+        if let (Some(replica), Query::Log(query)) = (self.replica_for(&query), &query) {
+            return self.query_log(replica, query.clone()).await;
+        }
+        self.ask_leader(&query, QUERY_WAIT).await?.0
+    }
+
+    /// Boxed, so that the futures of requests on a single node stay small.
+    fn ask_leader<'a>(&'a self, query: &'a Query, wait: Duration) -> BoxFuture<'a, Result<Answered, ClusterError>> {
+        Box::pin(async move {
+            let asked = self.at_leader(Instant::now() + wait, true, |leader| self.ask_once(leader, query.clone()));
+            asked.await.map_err(|error| ClusterError { possible: false, ..error })
+        })
+    }
+
+    async fn ask_once(&self, at: Leader, query: Query) -> Result<Answered, ClusterError> {
+        if !at.is_here {
+            return self.ask_node(at.node, at.epoch, query, Vec::new()).await;
+        }
+        let replica = self.wait_until_able(at.epoch, &query).await?;
+        let (reply, parts) = self.answer(replica, at.epoch, query, Vec::new()).await?;
+        self.note(at.epoch, reply.marks);
+        Ok((reply.answer, parts))
+    }
+
+    /// Asks another node once, and notes its marks.
+    pub(super) async fn ask_node(
+        &self,
+        node: NodeId,
+        epoch: LeaderEpoch,
+        query: Query,
+        parts: Vec<Bytes>,
+    ) -> Result<Answered, ClusterError> {
+        let is_append = matches!(query, Query::Append(_));
+        let target = Target { topic: self.topic_id(), partition: self.index(), epoch };
+        let (reply, parts) = self.routes.send(node, Request { target, query }, parts).await.map_err(|error| {
+            // The only replica stays the leader in its row while its node is dead.
+            let is_dead = self.row().live_leader(&self.routes.metadata.image().nodes).is_none();
+            if is_dead { ClusterError::no_leader(self.index()).or_possible(error.possible) } else { error }
+        })?;
+        self.note(epoch, reply.marks);
+        // The marks of a former epoch are not noted, so the caller could not rely on them.
+        if !is_append && self.leader_epoch() != epoch {
+            return Err(ClusterError::leader_moved(self.index()).or_possible(true));
+        }
+        Ok((reply.answer, parts))
+    }
+
+    fn invalid_answer(&self) -> ClusterError {
+        ClusterError::unreachable(self.leader().unwrap_or_default(), &"its answer is damaged")
+    }
+}
+
+/// Waits a moment until a follower may be read at `from`. It has the records, and learns next that they are committed.
+async fn passes_soon(replica: &Partition, from: Offset, isolation: Isolation) -> bool {
+    let (woken, deadline) = (Arc::new(Notify::new()), Instant::now() + FOLLOWER_WAIT);
+    loop {
+        let _waiter = replica.waiters().register(isolation, from, &woken);
+        let has_passed = replica.bound(isolation) > from;
+        if has_passed || Instant::now() >= deadline || timeout_at(deadline, woken.notified()).await.is_err() {
+            return has_passed;
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! The way to partitions on other nodes. Requests of one kind for one node share a peer call, so that a request over
+//! thousands of partitions costs a few calls.
+//!
+//! Not here: which node to ask and when to retry (`handle`), and what the other node does (`serving`).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use levada_model::{NodeId, limits};
+use levada_partition::{LogDirectory, WatchedValue};
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+
+use super::messages::{LaneKind, PartitionCalls, Reply, Request};
+use super::watch::Watch;
+use crate::error::ClusterError;
+use crate::metadata::Metadata;
+use crate::peers::PeerClient;
+
+/// Most calls of one lane that wait for their responses.
+const LANE_CALLS_MAX: usize = 8;
+/// Most requests in one call.
+const CALL_REQUESTS_MAX: usize = 1_024;
+/// How long a node that stops waits for the appends that it has accepted for other nodes.
+const DRAIN_WAIT: Duration = Duration::from_secs(2);
+
+/// What the partitions of a node share to reach other nodes.
+pub(crate) struct Routes {
+    pub(super) directory: Arc<LogDirectory>,
+    pub(super) metadata: Arc<dyn Metadata>,
+    pub(super) peers: Arc<PeerClient>,
+    /// The bytes in the outboxes of all partitions.
+    pub(super) queued_bytes: WatchedValue<usize>,
+    pub(super) watches: Mutex<BTreeMap<NodeId, Watch>>,
+    lanes: Mutex<BTreeMap<(NodeId, LaneKind), Lane>>,
+    /// Appends also begin on threads outside of the runtime.
+    runtime: Handle,
+    is_closed: WatchedValue<bool>,
+}
+
+/// The requests of one kind that wait for a call to one node. Their callers limit their number.
+#[derive(Default)]
+struct Lane {
+    waiting: VecDeque<WaitingRequest>,
+    senders: usize,
+    /// Whether a sender is about to take the waiting requests.
+    is_scheduled: bool,
+}
+
+struct WaitingRequest {
+    request: Request,
+    parts: Vec<Bytes>,
+    reply: oneshot::Sender<Result<(Reply, Vec<Bytes>), ClusterError>>,
+}
+
+impl Routes {
+    pub(super) fn new(directory: Arc<LogDirectory>, metadata: Arc<dyn Metadata>, peers: Arc<PeerClient>) -> Self {
+        Self {
+            directory,
+            metadata,
+            peers,
+            queued_bytes: WatchedValue::default(),
+            watches: Mutex::default(),
+            lanes: Mutex::default(),
+            runtime: Handle::current(),
+            is_closed: WatchedValue::default(),
+        }
+    }
+
+    /// Waits a short time until all accepted appends have their results. With `acks=none` no client waits for them.
+    pub(crate) async fn drain(&self) {
+        if timeout(DRAIN_WAIT, self.queued_bytes.wait_for(|bytes| (*bytes == 0).then_some(()))).await.is_err() {
+            tracing::warn!("the node stops although appends wait for their leaders");
+        }
+    }
+
+    /// Ends all tasks, and with them all waits for other nodes.
+    pub(crate) fn close(&self) {
+        self.is_closed.modify(|is_closed| *is_closed = true);
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.read(|is_closed| *is_closed)
+    }
+
+    /// Runs `work` until it ends or the engine closes.
+    pub(super) async fn until_closed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.is_closed.wait_for(|is_closed| is_closed.then_some(())) => None,
+            value = work => Some(value),
+        }
+    }
+
+    pub(super) fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
+        let (routes, task): (_, futures_util::future::BoxFuture<'_, ()>) = (self.clone(), Box::pin(task));
+        self.runtime.spawn(async move { routes.until_closed(task).await });
+    }
+
+    /// Sends a request once. It is not sent if this future is dropped before a call has room for it.
+    pub(super) async fn send(
+        self: &Arc<Self>,
+        node: NodeId,
+        request: Request,
+        parts: Vec<Bytes>,
+    ) -> Result<(Reply, Vec<Bytes>), ClusterError> {
+        let (kind, (reply, replied)) = (request.query.lane(), oneshot::channel());
+        {
+            let mut lanes = self.lanes.lock();
+            let lane = lanes.entry((node, kind)).or_default();
+            lane.waiting.push_back(WaitingRequest { request, parts, reply });
+            self.schedule(lane, node, kind);
+        }
+        match self.until_closed(replied).await {
+            Some(Ok(reply)) => reply,
+            Some(Err(_)) | None => Err(ClusterError::unreachable(node, &"this node is stopping").or_possible(true)),
+        }
+    }
+
+    fn schedule(self: &Arc<Self>, lane: &mut Lane, node: NodeId, kind: LaneKind) {
+        if !lane.is_scheduled && !lane.waiting.is_empty() && lane.senders < LANE_CALLS_MAX {
+            (lane.is_scheduled, lane.senders) = (true, lane.senders + 1);
+            self.spawn(self.clone().send_waiting(node, kind));
+        }
+    }
+
+    /// Changes a lane, and starts another sender if it needs one then.
+    fn change_lane<T>(self: &Arc<Self>, node: NodeId, kind: LaneKind, change: impl FnOnce(&mut Lane) -> T) -> T {
+        let mut lanes = self.lanes.lock();
+        let lane = lanes.entry((node, kind)).or_default();
+        let result = change(lane);
+        self.schedule(lane, node, kind);
+        result
+    }
+
+    async fn send_waiting(self: Arc<Self>, node: NodeId, kind: LaneKind) {
+        // The other partitions of the same client request are ready to run, and add their requests meanwhile.
+        tokio::task::yield_now().await;
+        let taken = self.change_lane(node, kind, Lane::take_call);
+        if !taken.is_empty() {
+            self.call(node, kind, taken).await;
+        }
+        self.change_lane(node, kind, |lane| lane.senders -= 1);
+    }
+
+    async fn call(&self, node: NodeId, kind: LaneKind, taken: Vec<WaitingRequest>) {
+        let (mut call, mut parts, mut callers) = (PartitionCalls(Vec::new()), Vec::new(), Vec::new());
+        for waiting in taken {
+            call.0.push((waiting.request, waiting.parts.len()));
+            parts.extend(waiting.parts);
+            callers.push(waiting.reply);
+        }
+        match self.peers.call_with_parts(node, &call, parts, Instant::now() + kind.call_wait()).await {
+            Ok((replies, parts)) => {
+                let mut parts = parts.into_iter();
+                for (caller, (reply, count)) in callers.into_iter().zip(replies) {
+                    let parts = parts.by_ref().take(count).collect();
+                    // The caller may have turned to another leader.
+                    drop(caller.send(reply.map(|reply| (reply, parts))));
+                }
+            }
+            Err(error) => {
+                tracing::debug!(%node, ?kind, %error, "requests for partitions got no response");
+                let error = error.at(node);
+                callers.into_iter().for_each(|caller| drop(caller.send(Err(error.clone()))));
+            }
+        }
+    }
+}
+
+impl Lane {
+    /// Removes the requests of the next call.
+    fn take_call(&mut self) -> Vec<WaitingRequest> {
+        self.is_scheduled = false;
+        self.waiting.retain(|waiting| !waiting.reply.is_closed());
+        let mut bytes = 0;
+        let fitting = self.waiting.iter().take(CALL_REQUESTS_MAX).take_while(|waiting| {
+            bytes += waiting.parts.iter().map(Bytes::len).sum::<usize>() + waiting.request.query.response_bytes();
+            bytes <= limits::FORWARD_CALL_BYTES_MAX
+        });
+        let count = fitting.count().max(1).min(self.waiting.len());
+        self.waiting.drain(..count).collect()
+    }
+}

@@ -1,0 +1,253 @@
+//! How the replica on this node answers the queries of any node. It never passes one on: the caller retries elsewhere.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use levada_log::ReadChunk;
+use levada_model::{LeaderEpoch, Offset, limits};
+use levada_partition::{AppendResults, CpuWork, Isolation, Partition, PartitionError, run_blocking, run_cpu_work};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep_until, timeout};
+use uuid::Uuid;
+
+use super::Catalog;
+use super::handle::{Marks, PartitionHandle};
+use super::messages::{Answer, AppendTerms, LaneKind, LogQuery, PartitionCalls, Query, Reply, Request, Target};
+use super::outbox::push_to;
+use crate::error::{ClusterError, QueryError};
+use crate::peers::{PeerCall, PeerRequest};
+
+/// Most queries of one call that block threads at the same time.
+const CALL_THREADS_MAX: usize = 4;
+/// After this time a leader accepts records without a key again: the node that changed the topic may have died.
+pub(crate) const KEY_HOLD: Duration = Duration::from_mins(2);
+
+impl Catalog {
+    /// Answers the requests of another node, all at the same time.
+    pub(crate) async fn serve_partitions(
+        &self,
+        request: PeerRequest<PartitionCalls>,
+    ) -> (<PartitionCalls as PeerCall>::Response, Vec<Bytes>) {
+        let (mut parts, threads, mut served) =
+            (request.parts.into_iter(), Semaphore::new(CALL_THREADS_MAX), Vec::new());
+        for (request, count) in request.call.0 {
+            served.push(self.serve(request, parts.by_ref().take(count).collect(), &threads));
+        }
+        let (mut replies, mut parts) = (Vec::new(), Vec::new());
+        for result in join_all(served).await {
+            let count = result.as_ref().map_or(0, |(_, own)| own.len());
+            let reply = result.map(|(reply, own)| {
+                parts.extend(own);
+                reply
+            });
+            replies.push((reply, count));
+        }
+        (replies, parts)
+    }
+
+    async fn serve(
+        &self,
+        Request { target, query }: Request,
+        parts: Vec<Bytes>,
+        threads: &Semaphore,
+    ) -> Result<(Reply, Vec<Bytes>), ClusterError> {
+        let partition = self.find(target).ok_or_else(|| ClusterError::leader_moved(target.partition))?;
+        let replica = partition.wait_until_able(target.epoch, &query).await?;
+        let _thread =
+            if matches!(query, Query::Append(_) | Query::Committed) { None } else { threads.acquire().await.ok() };
+        partition.answer(replica, target.epoch, query, parts).await
+    }
+
+    /// The partition, if this node serves it in the caller's epoch.
+    pub(super) fn find(&self, target: Target) -> Option<Arc<PartitionHandle>> {
+        let partition = self.topics().by_id(target.topic)?.state().partition(target.partition)?.clone();
+        (partition.leader_epoch() == target.epoch && !self.routes.is_closed()).then_some(partition)
+    }
+}
+
+impl PartitionHandle {
+    /// The replica on this node, if it can answer now.
+    pub(super) fn replica_for(&self, query: &Query) -> Option<Arc<Partition>> {
+        if matches!(query, Query::Append(_)) || self.is_fresh() {
+            return self.leading();
+        }
+        let (isolation, end) = query.needs()?;
+        self.view.read().current().filter(|replica| replica.bound(isolation) >= end).cloned()
+    }
+
+    /// The replica on this node. A leader that cannot answer yet waits a moment until it is settled.
+    pub(super) async fn wait_until_able(
+        &self,
+        epoch: LeaderEpoch,
+        query: &Query,
+    ) -> Result<Arc<Partition>, ClusterError> {
+        if let Some(replica) = self.replica_for(query) {
+            return Ok(replica);
+        }
+        let replica = self.leading().ok_or_else(|| ClusterError::leader_moved(self.index()))?;
+        if replica.wait_until_settled().await? == epoch {
+            Ok(replica)
+        } else {
+            Err(ClusterError::leader_moved(self.index()))
+        }
+    }
+
+    pub(super) async fn answer(
+        &self,
+        replica: Arc<Partition>,
+        epoch: LeaderEpoch,
+        query: Query,
+        parts: Vec<Bytes>,
+    ) -> Result<(Reply, Vec<Bytes>), ClusterError> {
+        let mut read_parts = Vec::new();
+        let answer = match query {
+            Query::Append(terms) => Ok(Answer::Appended(self.store(&replica, epoch, terms, parts).await?)),
+            Query::Read { from, max_bytes, bound, isolation } => {
+                let (max_bytes, bound) =
+                    (max_bytes.min(limits::FORWARD_CALL_BYTES_MAX), bound.min(replica.bound(isolation)));
+                let read = match replica.check_available() {
+                    Err(error) => Err(error.into()),
+                    // The caller's marks are from before an unclean election.
+                    Ok(()) if from >= bound => Err(ClusterError::leader_moved(self.index()).into()),
+                    Ok(()) => replica.read(from, max_bytes, bound, isolation).await.map_err(QueryError::from),
+                };
+                // The next leader has what this read may have skipped.
+                if replica.must_resign() {
+                    return Err(ClusterError::leader_moved(self.index()));
+                }
+                read.map(|ReadChunk { batches, gaps, next_offset, aborted }| {
+                    read_parts.push(match &batches[..] {
+                        [batch] => batch.bytes().clone(),
+                        all => all.iter().map(|batch| &batch.bytes()[..]).collect::<Vec<_>>().concat().into(),
+                    });
+                    Answer::Chunk { gaps, next_offset, aborted }
+                })
+            }
+            Query::StartsAt(start) if replica.log_start() < start => {
+                return Err(ClusterError::leader_settling(self.index()));
+            }
+            Query::Committed => {
+                let committed = timeout(LaneKind::Memory.call_wait(), replica.wait_until_committed()).await;
+                committed.map_err(|_| ClusterError::leader_settling(self.index()))??;
+                Ok(Answer::Nothing)
+            }
+            Query::Marks | Query::StartsAt(_) => Ok(Answer::Nothing),
+            Query::Log(query) => self.query_log(replica.clone(), query).await,
+        };
+        Ok((Reply { marks: Marks::of(&replica), answer }, read_parts))
+    }
+
+    /// Stores the appends of another node in their order.
+    async fn store(
+        &self,
+        replica: &Arc<Partition>,
+        epoch: LeaderEpoch,
+        terms: Vec<AppendTerms>,
+        parts: Vec<Bytes>,
+    ) -> Result<Vec<AppendResults>, ClusterError> {
+        let appends: Result<Vec<_>, _> =
+            terms.iter().zip(&parts).map(|(terms, bytes)| terms.append(bytes, epoch)).collect();
+        let appends = appends.map_err(|error| ClusterError::unreachable(self.routes.metadata.node(), &error))?;
+        drop(parts);
+        let mut accepted = Vec::with_capacity(appends.len());
+        for (append, terms) in appends.into_iter().zip(terms) {
+            accepted.push((append.batches.len(), push_to(replica, append, terms.also_if_retiring)));
+        }
+        let mut all = Vec::with_capacity(accepted.len());
+        for (batches, pending) in accepted {
+            all.push(match pending {
+                Ok(pending) => pending.results().await,
+                Err(error) => vec![Err(error); batches],
+            });
+        }
+        // This node stops. The caller does not, and finds the next leader.
+        for error in all.iter_mut().flatten().filter_map(|result| result.as_mut().err()) {
+            let possible = matches!(error, PartitionError::Uncommitted(_));
+            if possible || matches!(error, PartitionError::Closing) {
+                *error = ClusterError::leader_moved(self.index()).or_possible(possible).into();
+            }
+        }
+        Ok(all)
+    }
+
+    pub(super) async fn query_log(&self, replica: Arc<Partition>, query: LogQuery) -> Result<Answer, QueryError> {
+        let this = self.this.upgrade().expect("the caller has a reference");
+        if matches!(query, LogQuery::OffsetForTime(..)) {
+            // It unpacks a batch, which may be much larger than its stored bytes.
+            run_cpu_work(CpuWork::Unpack, usize::MAX, move || this.query_blocking(&replica, query)).await
+        } else {
+            run_blocking(move || this.query_blocking(&replica, query)).await
+        }
+    }
+
+    fn query_blocking(self: &Arc<Self>, replica: &Arc<Partition>, query: LogQuery) -> Result<Answer, QueryError> {
+        let answer = match query {
+            LogQuery::OffsetForTime(time, bound, isolation) => {
+                let bound = bound.min(replica.bound(isolation));
+                let found = match isolation {
+                    Isolation::ReadCommitted => replica.reader().committed_offset_for_time(time, bound)?,
+                    Isolation::ReadUncommitted => replica.reader().offset_for_time(time, bound)?,
+                };
+                found.map(|(offset, time)| Answer::Record(offset, time))
+            }
+            LogQuery::OffsetOfLast { count, end, isolation, max_bytes } => {
+                let (end, is_committed) = (end.min(replica.bound(isolation)), isolation == Isolation::ReadCommitted);
+                Some(Answer::Offset(replica.reader().offset_of_last(count, end, is_committed, max_bytes)?))
+            }
+            LogQuery::EpochAt(offset) => replica.reader().epoch_at(offset).map(|epoch| Answer::Epoch(epoch, offset)),
+            LogQuery::EndOfEpoch(epoch) => {
+                replica.reader().end_of_epoch(epoch)?.map(|(epoch, end)| Answer::Epoch(epoch, end))
+            }
+            LogQuery::EndOfBatch(base_offset) => {
+                let header =
+                    replica.reader().header_at(base_offset)?.filter(|header| header.base_offset == base_offset);
+                header.map(|header| Answer::Offset(header.next_offset()))
+            }
+            LogQuery::FirstKeyless(from, to) => replica.reader().first_keyless(from, to)?.map(Answer::Offset),
+            LogQuery::FindRepeats(all) => Some(Answer::Repeats(all.iter().map(|it| replica.find_repeat(it)).collect())),
+            LogQuery::ProducerStates => Some(Answer::Producers(replica.producer_states())),
+            LogQuery::RequireKeys(hold, required) => Some(Answer::Offset(self.hold_keys(replica, hold, required))),
+            LogQuery::TruncateFront(before) => Some(Answer::Truncated(self.truncate_replica(replica, before))),
+        };
+        Ok(answer.unwrap_or(Answer::Nothing))
+    }
+
+    fn truncate_replica(&self, replica: &Partition, before: Offset) -> Result<Offset, PartitionError> {
+        replica.check_available()?;
+        let directory = &self.routes.directory;
+        if let Some(reason) = directory.fenced().filter(|_| !directory.is_full()) {
+            return Err(PartitionError::Fenced { reason, possible: false });
+        }
+        replica.truncate_front(before.min(replica.high_watermark())).map_err(|error| {
+            if error.is_out_of_files() {
+                PartitionError::OutOfFiles(self.index())
+            } else {
+                PartitionError::Fenced { reason: directory.fence(&error), possible: true }
+            }
+        })
+    }
+
+    /// Records need keys while any change holds that. Returns the end of the log. Blocks.
+    fn hold_keys(self: &Arc<Self>, replica: &Partition, hold: Uuid, required: bool) -> Offset {
+        if let Some(holds) = &mut self.view.write().key_holds {
+            holds.retain(|other| *other != hold);
+            holds.extend(required.then_some(hold));
+        }
+        if required {
+            self.routes.spawn(Self::end_hold_later(self.this.clone(), hold));
+        }
+        let is_required = self.view.read().key_holds.as_ref().is_none_or(|holds| !holds.is_empty());
+        replica.require_keys(is_required)
+    }
+
+    async fn end_hold_later(this: std::sync::Weak<Self>, hold: Uuid) {
+        sleep_until(Instant::now() + KEY_HOLD).await;
+        let Some(this) = this.upgrade() else { return };
+        let is_held = this.view.read().key_holds.as_ref().is_some_and(|holds| holds.contains(&hold));
+        if let Some(replica) = this.replica().filter(|_| is_held) {
+            run_blocking(move || this.hold_keys(&replica, hold, false)).await;
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Descriptions of topics. They never fail because a node is missing: that is when an operator needs them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use levada_cluster::Nodes;
+use tokio::time::timeout;
+
+use super::{PartitionDescription, PartitionState, TopicDescription};
+use crate::catalog::{PartitionHandle, Topic};
+use crate::context::Context;
+
+/// How long a description waits for the controller.
+const CONTROLLER_WAIT: Duration = Duration::from_secs(2);
+
+/// A topic as this node knows it. The marks of partitions that other nodes lead can be old.
+pub(crate) fn describe(context: &Context, topic: &Topic) -> TopicDescription {
+    let (state, image) = (topic.state(), context.metadata.image());
+    let (partitioner_fallbacks, partitioner_fault) = topic.fallbacks().seen();
+    let partitions = state.partitions().map(|it| describe_partition(it, &image.nodes, state.active_count));
+    TopicDescription {
+        name: topic.name().clone(),
+        id: topic.id(),
+        internal: topic.name().is_internal(),
+        version: state.image.version,
+        partition_count: state.active_count,
+        partitions: partitions.collect(),
+        config: state.image.config.clone(),
+        effective_config: state.image.effective_config(),
+        partitioner_fallbacks,
+        partitioner_fault,
+    }
+}
+
+/// A topic with the marks of its leaders. A partition is unavailable if neither its leader nor this node has marks of it.
+pub(crate) async fn inspect(context: &Context, topic: Arc<Topic>) -> TopicDescription {
+    let stale: Vec<_> = topic.state().partitions().filter(|partition| !partition.is_fresh()).cloned().collect();
+    let refreshed = join_all(stale.into_iter().map(|partition| async { (partition.try_refresh().await, partition) }));
+    let refreshed = refreshed.await;
+    let mut description = describe(context, &topic);
+    for (result, partition) in refreshed {
+        if let Err(error) = result
+            && !partition.row().has_committed(context.node())
+            && let Ok(at) = description.partitions.binary_search_by_key(&partition.index(), |it| it.partition)
+        {
+            description.partitions[at].unavailable.get_or_insert(error.message);
+        }
+    }
+    description
+}
+
+/// Learns the changes that were made at other nodes, if the controller answers soon.
+pub(crate) async fn try_catch_up(context: &Context) {
+    if !matches!(timeout(CONTROLLER_WAIT, context.catch_up()).await, Ok(Ok(()))) {
+        tracing::debug!("topics are described from metadata that may be old");
+    }
+}
+
+fn describe_partition(partition: &PartitionHandle, nodes: &Nodes, active_count: u32) -> PartitionDescription {
+    let row = partition.row();
+    PartitionDescription {
+        // First, so that it is not beyond the high watermark.
+        last_stable_offset: partition.last_stable_offset(),
+        partition: partition.index(),
+        leader: if partition.is_led_here() { row.leader } else { row.live_leader(nodes) },
+        leader_epoch: row.leader_epoch,
+        replicas: row.replicas.clone(),
+        isr: row.isr.clone(),
+        log_start_offset: partition.log_start(),
+        high_watermark: partition.high_watermark(),
+        size_bytes: partition.size_bytes(),
+        state: if partition.index().0 < active_count { PartitionState::Active } else { PartitionState::Retiring },
+        unavailable: partition.check_available().err().map(|error| error.reason),
+    }
+}

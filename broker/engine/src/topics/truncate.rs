@@ -1,0 +1,82 @@
+//! Removing the first records of partitions. Each leader moves its log start, and its followers follow.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use levada_model::{Offset, PartitionIndex, TopicName};
+use levada_partition::{PartitionError, run_to_completion};
+
+use super::{PARTITIONS_AT_ONCE, TopicChanges, Truncated};
+use crate::catalog::{PartitionHandle, refresh_marks};
+use crate::error::TopicError;
+
+impl TopicChanges {
+    /// Removes the records of these partitions before these offsets, even if the caller stops waiting.
+    pub(crate) async fn truncate_topic(
+        self: &Arc<Self>,
+        name: &TopicName,
+        offsets: Vec<(PartitionIndex, Offset)>,
+    ) -> Result<Vec<Truncated>, TopicError> {
+        let (this, wanted) = (self.clone(), self.check_truncation(name, offsets).await?);
+        run_to_completion(async move { this.remove(|| this.truncate_logs(&wanted)).await }).await
+    }
+
+    async fn check_truncation(
+        &self,
+        name: &TopicName,
+        offsets: Vec<(PartitionIndex, Offset)>,
+    ) -> Result<Vec<(Arc<PartitionHandle>, Offset)>, TopicError> {
+        let topic = self.context.existing_topic(name).await?;
+        let (mut wanted, mut named) = (Vec::with_capacity(offsets.len()), BTreeSet::new());
+        for (index, before) in offsets {
+            self.context.learn_partition(&topic, index).await?;
+            let partition = topic.state().partition(index).cloned();
+            wanted.push((
+                partition.ok_or_else(|| TopicError::NoPartition { topic: name.clone(), partition: index })?,
+                before,
+            ));
+            if !named.insert(index) {
+                return Err(TopicError::Repeated(index));
+            }
+        }
+        refresh_marks(wanted.iter().map(|(partition, _)| partition)).await?;
+        for (partition, before) in &wanted {
+            partition.check_available()?;
+            let high_watermark = partition.high_watermark();
+            if *before > high_watermark {
+                return Err(TopicError::BeyondEnd { partition: partition.index(), before: *before, high_watermark });
+            }
+        }
+        Ok(wanted)
+    }
+
+    async fn truncate_logs(
+        self: &Arc<Self>,
+        wanted: &[(Arc<PartitionHandle>, Offset)],
+    ) -> Result<Vec<Truncated>, TopicError> {
+        let _change = self.begin_removal().await?;
+        let mut truncated = Vec::with_capacity(wanted.len());
+        // A single node waits for no follower, and keeps few files open.
+        for some in wanted.chunks(if self.context.is_alone() { 1 } else { PARTITIONS_AT_ONCE }) {
+            let starts: Vec<_> = some.iter().map(|(partition, before)| partition.truncate_front(*before)).collect();
+            for (start, (partition, _)) in join_all(starts).await.into_iter().zip(some) {
+                let log_start_offset = start.map_err(|error| topic_error(error, wanted.len() > 1))?;
+                truncated.push(Truncated { partition: partition.index(), log_start_offset });
+            }
+        }
+        Ok(truncated)
+    }
+}
+
+/// `has_others` is whether other partitions may be truncated.
+fn topic_error(error: PartitionError, has_others: bool) -> TopicError {
+    match error {
+        PartitionError::OutOfFiles(_) => TopicError::OutOfFiles,
+        PartitionError::Cluster(error) => error.or_possible(has_others).into(),
+        PartitionError::Fenced { reason, possible } => {
+            TopicError::Fenced { reason: reason.to_string(), possible: possible || has_others }
+        }
+        error => TopicError::Fenced { reason: error.to_string(), possible: has_others },
+    }
+}

@@ -1,0 +1,124 @@
+//! The calls on topics at any node.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use levada_engine::{AlterTopic, CreateTopic, StartPosition, TopicError};
+use levada_model::{NodeId, Offset};
+use serde_json::json;
+
+use super::{Roles, start, stored};
+use crate::cluster::{Calls, Cluster, Effect, pass, simulate};
+use crate::support::{LONG, create, fetch, me, name, offsets, p, produce, record, set, to};
+
+#[test]
+fn a_node_with_old_metadata_finds_new_topics_and_partitions() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        let controller = cluster.controller().await;
+        let behind = cluster.other_than(&[controller]);
+        let (first, second) = (cluster.node(controller), cluster.node(behind));
+        for partition in [0, 1] {
+            cluster.block(Calls::all().to(behind), Effect::Hold);
+            if partition == 0 {
+                create(&first, "t", 1, &[]).await;
+            } else {
+                let more = AlterTopic { partitions: Some(2), ..AlterTopic::default() };
+                first.alter_topic(&me(), &name("t"), more).await.expect("altered");
+            }
+            assert_eq!(second.describe_topic(&me(), &name("t")).map_or(0, |topic| topic.partition_count), partition);
+            let (produced, read, ()) = tokio::join!(
+                produce(&second, "t", vec![to(partition, "a")]),
+                fetch(&second, "t", partition, StartPosition::Earliest),
+                async {
+                    pass(Duration::from_millis(100)).await;
+                    cluster.heal();
+                }
+            );
+            assert_eq!((offsets(&produced), read.expect("a read").from), (vec![0], Offset(0)));
+        }
+    });
+}
+
+#[test]
+fn first_records_at_all_nodes_at_once_create_one_topic() {
+    simulate(2, async {
+        let cluster = Cluster::start_with(3, |_, options| options.auto_create_topics = true).await;
+        let engines = [1, 2, 3].map(|node| cluster.node(node));
+        join_all(engines.iter().map(|engine| produce(engine, "t", vec![record("", "a")]))).await;
+        assert_eq!(stored(&engines[0], 1).await, ["a"; 3]);
+    });
+}
+
+#[test]
+fn all_nodes_describe_a_topic_alike_and_say_what_is_missing() {
+    simulate(3, async {
+        let cluster = Cluster::start(3).await;
+        let wide = CreateTopic { name: name("t"), partitions: 1, config: set(&[("replication.factor", json!(4))]) };
+        let engine = cluster.node(2);
+        for refused in
+            [engine.check_new_topic(&me(), wide.clone()).await, engine.create_topic(&me(), wide).await.map(drop)]
+        {
+            let error = refused.expect_err("too few nodes").to_string();
+            assert!(error.contains("replication.factor: expected at most 3"), "{error}");
+        }
+        create(&engine, "t", 3, &[("replication.factor", json!(1))]).await;
+        produce(&engine, "t", (0..3).map(|partition| to(partition, "a")).collect()).await;
+        let topic = cluster.node(1).inspect_topic(&me(), &name("t")).await.expect("described");
+        for partition in &topic.partitions {
+            assert_eq!(
+                (partition.high_watermark, Vec::from_iter(partition.leader)),
+                (Offset(1), partition.isr.clone())
+            );
+            assert!(partition.size_bytes > 0);
+        }
+        assert!(cluster.node(3).inspect_topics(&me(), None, 10).await.topics.contains(&topic));
+        cluster.stop(3).await;
+        for partition in engine.inspect_topic(&me(), &name("t")).await.expect("described").partitions {
+            let is_missing = partition.replicas == [NodeId(3)];
+            assert_eq!((partition.leader.is_none(), partition.unavailable.is_some()), (is_missing, is_missing));
+        }
+    });
+}
+
+#[test]
+fn truncated_records_do_not_return_with_the_next_leader() {
+    simulate(4, async {
+        let (cluster, Roles { leader, outsider, .. }) = start(1).await;
+        produce(&cluster.node(leader), "t", vec![to(0, "a"); 3]).await;
+        let engine = cluster.node(outsider);
+        let beyond = engine.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(4))]).await;
+        assert!(matches!(beyond, Err(TopicError::BeyondEnd { high_watermark: Offset(3), .. })), "{beyond:?}");
+        pass(Duration::from_millis(100)).await;
+        engine.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(2))]).await.expect("truncated");
+        cluster.kill(leader);
+        for node in cluster.running() {
+            assert_eq!(
+                fetch(&cluster.node(node), "t", 0, StartPosition::Earliest).await.expect("a read").from,
+                Offset(2)
+            );
+        }
+    });
+}
+
+#[test]
+fn a_node_without_a_replica_checks_the_keys_and_compacts_all_replicas() {
+    simulate(5, async {
+        let (cluster, Roles { leader, outsider, .. }) = start(1).await;
+        let (engine, who, topic) = (cluster.node(outsider), me(), name("t"));
+        produce(&cluster.node(leader), "t", vec![record("", "no key")]).await;
+        produce(&cluster.node(leader), "t", vec![record("k", "old"), record("k", "new")]).await;
+        let config = [("cleanup.policy".to_owned(), Some(json!("compact")))].into();
+        let compact = AlterTopic { config, ..AlterTopic::default() };
+        let refused = engine.alter_topic(&who, &topic, compact.clone()).await;
+        assert!(matches!(refused, Err(TopicError::Keyless { offset: Offset(0), .. })), "{refused:?}");
+        engine.truncate_topic(&who, &topic, vec![(p(0), Offset(1))]).await.expect("truncated");
+        engine.alter_topic(&who, &topic, compact).await.expect("altered");
+        let compacted = engine.compact_topic(&who, &topic, LONG, false).await.expect("compacted");
+        assert_eq!((compacted.is_done, compacted.partitions.len()), (true, 1));
+        assert_eq!(engine.topic_compaction(&who, &topic).await.expect("its state")[0].1.cleaned_to, Offset(3));
+        for node in 1..=4 {
+            assert_eq!(crate::support::all(&cluster.node(node), "t", 0, 1).await, [(2, "new".to_owned())]);
+        }
+    });
+}
