@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_extension::{Assignment, AssignorError, TopicPartition};
-use levada_model::{GroupName, MemberId, Tick, limits};
+use levada_model::{GroupName, MemberId, Tick, TopicId, limits};
 
 use crate::group::{Context, Group};
 use crate::producers::{MarkerStatus, Producers};
@@ -388,6 +388,18 @@ impl Coordinator {
     #[must_use]
     pub fn owned_partitions(&self, group: &GroupName, member: &MemberId) -> Option<Vec<OwnedPartition>> {
         self.groups.get(group)?.owned_partitions_of(member)
+    }
+
+    /// What the next response to a member would be. Unlike a response, it reports no revocation and renews no session.
+    #[must_use]
+    pub fn member_view(&self, group: &GroupName, member: &MemberId) -> Option<MemberView> {
+        self.groups.get(group)?.view_of(member)
+    }
+
+    /// Whether the group has stored the [ends](TopicsView::ends) of a topic, so that no event reads them again.
+    #[must_use]
+    pub fn has_start(&self, group: &GroupName, topic: TopicId) -> bool {
+        self.groups.get(group).is_some_and(|group| group.has_start(topic))
     }
 
     /// Records with the whole state: what compaction leaves of the records of all steps.

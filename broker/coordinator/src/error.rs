@@ -1,12 +1,13 @@
 //! Why the coordinator of groups rejects a request.
 
 use levada_model::{InstanceId, MemberId, ProducerId};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::Generation;
 
 /// Why a join was rejected; nothing was changed.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum JoinError {
     /// Some topics do not exist; these are their indexes.
     #[error("{} of the topics do not exist", .0.len())]
@@ -29,7 +30,7 @@ pub enum JoinError {
 }
 
 /// Why a member's request was rejected.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum MemberError {
     /// The group does not have this member, or no longer: join again.
     #[error("the group has no member {0}")]
@@ -43,7 +44,7 @@ pub enum MemberError {
 }
 
 /// Why the commit of one partition was rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum Refusal {
     /// The member does not own the partition.
     #[error("the member does not own the partition")]
@@ -54,7 +55,7 @@ pub enum Refusal {
 }
 
 /// Why a commit by a client that is not a member was rejected.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum StandaloneError {
     /// The group has members.
     #[error("the group has {0} active members")]
@@ -62,7 +63,7 @@ pub enum StandaloneError {
 }
 
 /// Why a group was not deleted.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum DeleteError {
     /// The group does not exist.
     #[error("the group does not exist")]
@@ -73,7 +74,7 @@ pub enum DeleteError {
 }
 
 /// Why offsets were not added to a transaction. None of them was added.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum AddOffsetsError {
     /// The member's request was rejected.
     #[error(transparent)]
@@ -105,7 +106,7 @@ pub enum AddOffsetsError {
 }
 
 /// Why a marker was rejected; nothing was changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum MarkerError {
     /// A later transaction coordinator has ended a transaction of this producer.
     #[error("a coordinator with epoch {current} has ended a transaction of this producer")]
@@ -119,7 +120,7 @@ pub enum MarkerError {
 }
 
 /// Why a request of a Kafka client was rejected (Kafka's error of the same name).
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum KafkaMemberError {
     /// The group does not have this member, or no longer: join again without an id.
     #[error("the group has no member {0}")]

@@ -1,7 +1,7 @@
 //! Transactions of one request: checked as a whole, then begun, written and ended for a client that sends nothing else.
 //!
 //! After the begin, the transaction belongs to a task of the broker: a client that disconnects leaves no open
-//! transaction.
+//! transaction. The task runs at the node of the client, and continues if the coordinator moves.
 
 mod ids;
 mod result;
@@ -12,18 +12,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_coordinator::{
-    BodyDigest, EndError, ExecuteError, Executing, Now, Producer, Progress, TransactionCoordinator, TransactionHandle,
-    TransactionOutcome, TransactionStep,
-};
+use levada_coordinator::{BodyDigest, Executing, TransactionHandle, TransactionOutcome};
+use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{Backoff, Principal, TopicName, limits};
+use levada_partition::PartitionError;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use crate::error::{ProduceError, StoreError, TransactionError};
+use crate::catalog::leader_deadline;
+use crate::error::{ClusterCause, ProduceError, StoreError, TransactionError};
 use crate::groups::{Groups, PendingOffsets, TransactionOffsets};
 use crate::produce::{Idempotence, Placed, ProduceRecord, ProduceRequest, Produced, RecordWriter};
-use crate::transactions::{Durability, Reply, Transactions, TransactionsCoordinator, end_reply};
+use crate::transactions::{KeptResult, TransactionRoute, Transactions};
 use ids::{ExecuteId, ExecuteIds};
 
 /// The waits before the end of a transaction is requested again from a coordinator that accepts no changes.
@@ -87,6 +87,23 @@ impl Executor {
     /// # Errors
     /// See [`TransactionError`]. Nothing is committed then, unless the error says that it may be.
     pub(crate) async fn execute(&self, who: &Principal, request: ExecuteRequest) -> Result<Executed, TransactionError> {
+        let deadline = (!self.transactions.shards().context().is_alone()).then(leader_deadline);
+        while deadline.is_some_and(|deadline| Instant::now() < deadline) {
+            match self.attempt(who, request.clone()).await {
+                Err(error) if is_failover(&error) => {
+                    tracing::debug!(%error, "a transaction of one request begins again")
+                }
+                // The commit may be stored. Then the next attempt finds its result.
+                Err(TransactionError::Loading) if request.key.is_some() => {
+                    return self.attempt(who, request).await.map_err(|_| TransactionError::Loading);
+                }
+                result => return result,
+            }
+        }
+        self.attempt(who, request).await
+    }
+
+    async fn attempt(&self, who: &Principal, request: ExecuteRequest) -> Result<Executed, TransactionError> {
         let key = request.key.clone();
         let execution = match self.check(who, request).await {
             Ok(execution) => execution,
@@ -110,12 +127,14 @@ impl Executor {
         refusal: TransactionError,
     ) -> Result<Executed, TransactionError> {
         let (Some((key, digest)), false) = (key, refusal.is_denied()) else { return Err(refusal) };
-        let id = self.ids.take(who, Some(&key)).await;
-        let Some(coordinator) = self.transactions.shards().by_key(id.as_str()) else { return Err(refusal) };
-        let executed = self.transactions.request(&coordinator, Durability::NotNeeded, |machine, now, _| {
-            machine.executed(now, &id, BodyDigest(digest)).map(|result| execute_reply(true, result))
-        });
-        executed.await?.map_or(Err(refusal), stored_result)
+        let id = self.take_id(who, Some(&key)).await;
+        let Some(coordinator) = self.transactions.shards().route(id.as_str()).await? else { return Err(refusal) };
+        let executed = coordinator.executed(id.clone(), BodyDigest(digest)).await?;
+        executed.map_or(Err(refusal), |result| stored_result(result.0))
+    }
+
+    async fn take_id(&self, who: &Principal, key: Option<&str>) -> ExecuteId {
+        self.ids.take(self.transactions.shards().context().node(), who, key).await
     }
 
     /// Refuses what can be refused before anything is stored.
@@ -137,7 +156,7 @@ impl Executor {
         }
         let mut partition_counts = Vec::with_capacity(parts.len());
         for (topic, part) in &parts {
-            let checked = self.writer.check_request(who, topic, &part.request);
+            let checked = self.writer.check_request(who, topic, &part.request).await;
             partition_counts.push(checked.map_err(|error| produce_error(topic, &part.indexes, error))?);
         }
         if key.is_some() {
@@ -153,8 +172,8 @@ impl Executor {
             None => None,
         };
         let body = key.as_ref().map(|(_, digest)| BodyDigest(*digest));
-        let id = self.ids.take(who, key.as_ref().map(|(key, _)| &**key)).await;
-        let coordinator = self.transactions.shards().ensure_by_key(id.as_str()).await?;
+        let id = self.take_id(who, key.as_ref().map(|(key, _)| &**key)).await;
+        let coordinator = self.transactions.shards().ensure_route(id.as_str()).await?;
         Ok(Execution { executor: self.clone(), who: who.clone(), coordinator, id, body, parts, count, group_offsets })
     }
 }
@@ -171,7 +190,7 @@ struct Part {
 pub(crate) struct Execution {
     executor: Executor,
     who: Principal,
-    pub(crate) coordinator: TransactionsCoordinator,
+    pub(crate) coordinator: TransactionRoute,
     id: ExecuteId,
     body: Option<BodyDigest>,
     parts: BTreeMap<TopicName, Part>,
@@ -189,13 +208,7 @@ impl Execution {
     }
 
     pub(crate) async fn begin(&self) -> Result<Executing, TransactionError> {
-        let (id, body) = (&self.id, self.body);
-        let begun =
-            self.executor.transactions.request(&self.coordinator, Durability::NotNeeded, |machine, now, new| {
-                let step = machine.execute(now, id, limits::EXECUTE_TIMEOUT_MS, body, new);
-                step.map(|result| execute_reply(body.is_some(), result))
-            });
-        begun.await
+        self.coordinator.begin_execution(self.id.clone(), self.body).await
     }
 
     pub(crate) async fn write_and_end(mut self, transaction: TransactionHandle) -> Result<Executed, TransactionError> {
@@ -244,19 +257,13 @@ impl Execution {
     }
 
     async fn commit(&self, transaction: TransactionHandle, records: &[ExecutedRecord]) -> Result<(), TransactionError> {
-        let kept = self.body.map(|body| (body, result::encode(records)));
-        self.end(transaction, |machine, now| match &kept {
-            Some((body, bytes)) => machine.commit_execution(now, transaction, *body, bytes.clone()),
-            None => machine.end(now, transaction, TransactionOutcome::Commit),
-        })
-        .await
+        let kept = self.body.map(|body| (body, Base64Bytes(result::encode(records))));
+        self.end(transaction, TransactionOutcome::Commit, kept).await
     }
 
     /// Aborts the transaction at once, so that readers do not wait for its timeout.
     pub(crate) async fn abort(&self, transaction: TransactionHandle) {
-        if let Err(error) =
-            self.end(transaction, |machine, now| machine.end(now, transaction, TransactionOutcome::Abort)).await
-        {
+        if let Err(error) = self.end(transaction, TransactionOutcome::Abort, None).await {
             tracing::debug!(%transaction, %error, "the coordinator aborts a transaction of one request later");
         }
     }
@@ -267,17 +274,14 @@ impl Execution {
     async fn end(
         &self,
         transaction: TransactionHandle,
-        end: impl Fn(&mut TransactionCoordinator, Now) -> TransactionStep<Result<Progress<Producer>, EndError>>,
+        outcome: TransactionOutcome,
+        kept: Option<KeptResult>,
     ) -> Result<(), TransactionError> {
         let mut backoff = END_BACKOFF;
         // Whether an earlier try may have ended it.
         let mut is_possible = false;
         loop {
-            let ended =
-                self.executor.transactions.request(&self.coordinator, Durability::AfterWait, |machine, now, _| {
-                    end(machine, now).map(|result| end_reply(transaction, result))
-                });
-            let Err(error) = ended.await else { return Ok(()) };
+            let Err(error) = self.coordinator.end(transaction, outcome, kept.clone()).await else { return Ok(()) };
             match error {
                 TransactionError::Overloaded => {}
                 TransactionError::Loading => is_possible = true,
@@ -290,16 +294,12 @@ impl Execution {
     }
 }
 
-/// The reply of a coordinator to a transaction of one request. With a key, another request may do the same.
-fn execute_reply<T>(has_key: bool, result: Result<Progress<T>, ExecuteError>) -> Result<Reply<T>, TransactionError> {
-    match result {
-        Ok(Progress::Done(executing)) => Ok(Reply::Done(executing)),
-        Ok(Progress::Wait(id)) if has_key => Ok(Reply::InProgress(id)),
-        Ok(Progress::Wait(id)) => Ok(Reply::Wait(id)),
-        Err(ExecuteError::NeedsProducerId) => Ok(Reply::NeedsProducerId),
-        Err(ExecuteError::KeyReused) => Err(TransactionError::KeyReused),
-        Err(ExecuteError::TooManyIds { limit }) => Err(TransactionError::TooManyIds { limit }),
-    }
+/// Whether the leader of a partition was lost during an append. The transaction will never be committed, so the request can
+/// begin again.
+fn is_failover(error: &TransactionError) -> bool {
+    let TransactionError::Append { fault, .. } = error else { return false };
+    matches!(&**fault, StoreError::Partition(PartitionError::Cluster(error))
+        if error.possible && error.cause != ClusterCause::NotEnoughReplicas)
 }
 
 /// The stored result of an earlier request.

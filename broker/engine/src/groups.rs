@@ -5,9 +5,11 @@
 
 mod activity;
 mod assignors;
+mod coordinator;
 mod fetch;
 mod kafka;
 mod kind;
+mod marks;
 mod member_reader;
 mod members;
 mod offsets;
@@ -23,11 +25,12 @@ use levada_model::{GroupName, MemberId};
 
 use crate::context::Context;
 use crate::error::GroupError;
-use crate::shards::{CoordinatorHandle, ShardSet};
+use crate::shards::{CoordinatorHandle, Route, ShardSet};
 use crate::topics::TopicChanges;
 
 pub use activity::{GroupActivity, GroupTopic};
 pub(crate) use assignors::AssignorVote;
+pub(crate) use coordinator::LastFetches;
 pub use kafka::KafkaGroupError;
 pub(crate) use kind::GroupKind;
 pub use members::new_member_id;
@@ -39,8 +42,10 @@ pub use types::{
     RejectRecords, ResetCause, TransactionOffset, TransactionOffsets,
 };
 
-/// A handle to the coordinator of some groups.
+/// A handle to the coordinator of some groups on this node.
 type GroupCoordinator = CoordinatorHandle<GroupKind>;
+/// The way to such a coordinator from any node.
+type GroupRoute = Route<GroupKind>;
 
 /// The consumer groups.
 pub(crate) struct Groups {
@@ -66,24 +71,24 @@ impl Groups {
     }
 
     /// The coordinator of a group; none if `__consumer_offsets` does not exist.
-    fn coordinator(&self, group: &GroupName) -> Option<GroupCoordinator> {
-        self.shards.by_key(group.as_str())
+    async fn coordinator(&self, group: &GroupName) -> Result<Option<GroupRoute>, GroupError> {
+        Ok(self.shards.route(group.as_str()).await?)
     }
 
     /// The coordinator of an existing group.
-    fn existing_coordinator(&self, group: &GroupName) -> Result<GroupCoordinator, GroupError> {
+    async fn existing_coordinator(&self, group: &GroupName) -> Result<GroupRoute, GroupError> {
         if self.context.is_closing() {
             return Err(GroupError::Closing);
         }
-        self.coordinator(group).ok_or_else(|| GroupError::NotFound(group.clone()))
+        self.coordinator(group).await?.ok_or_else(|| GroupError::NotFound(group.clone()))
     }
 
     /// The coordinator of a member's group.
-    fn coordinator_of_member(&self, group: &GroupName, member: &MemberId) -> Result<GroupCoordinator, GroupError> {
+    async fn coordinator_of_member(&self, group: &GroupName, member: &MemberId) -> Result<GroupRoute, GroupError> {
         if self.context.is_closing() {
             return Err(GroupError::Closing);
         }
-        self.coordinator(group).ok_or_else(|| GroupError::UnknownMember(member.clone()))
+        self.coordinator(group).await?.ok_or_else(|| GroupError::UnknownMember(member.clone()))
     }
 
     /// All groups, in no order.
@@ -91,17 +96,18 @@ impl Groups {
     /// # Errors
     /// See [`GroupError`].
     pub(crate) async fn list(&self) -> Result<Vec<GroupSummary>, GroupError> {
-        Ok(self.shards.read_all(Coordinator::groups).await?)
+        self.shards.summaries().await?.concat().await
     }
 
     /// A group as its coordinator knows it.
     ///
     /// # Errors
     /// See [`GroupError`].
-    pub(crate) async fn view(&self, group: &GroupName) -> Result<GroupView, GroupError> {
-        let coordinator = self.existing_coordinator(group)?;
-        let view = coordinator.read_durable(|machine| machine.group(group)).await?;
-        view.ok_or_else(|| GroupError::NotFound(group.clone()))
+    pub(crate) async fn view(&self, group: &GroupName) -> Result<(GroupView, LastFetches), GroupError> {
+        let found = self.existing_coordinator(group).await?.view(group.clone()).await?;
+        let (view, last_fetches) = found.ok_or_else(|| GroupError::NotFound(group.clone()))?;
+        self.context.learn_partitions(&view.offsets, |(at, _)| *at).await?;
+        Ok((view, last_fetches))
     }
 
     /// Deletes a group without members, also one of the broker's own.
@@ -109,12 +115,10 @@ impl Groups {
     /// # Errors
     /// See [`GroupError`].
     pub(crate) async fn delete(&self, group: &GroupName) -> Result<(), GroupError> {
-        let coordinator = self.existing_coordinator(group)?;
-        let deleted = coordinator.step(|machine, now, _| machine.delete(now, group)).await?;
-        deleted.map_err(|error| delete_error(group, &error))
+        self.existing_coordinator(group).await?.delete(group.clone()).await
     }
 
-    /// The number of groups whose coordinator is loaded, by state.
+    /// The number of groups whose coordinator is loaded on this node, by state.
     pub(crate) fn stats(&self) -> GroupStats {
         let mut stats = GroupStats::default();
         for summary in self.shards.read_loaded(Coordinator::groups).flatten() {

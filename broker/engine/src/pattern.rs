@@ -3,13 +3,14 @@
 use levada_model::limits;
 use levada_partition::{CpuWork, run_cpu_work};
 use regex::RegexBuilder;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// Most memory of a compiled expression. It also bounds the time for each character of a name.
 const COMPILED_BYTES_MAX: usize = 2 << 20;
 
 /// A regular expression is invalid or too large.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[error("invalid regular expression: {0}")]
 pub struct PatternError(String);
 

@@ -5,9 +5,10 @@
 //! that stand for idempotency keys are the log's.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use levada_model::{ProducerEpoch, ProducerId};
+use levada_model::{ClusterError, ProducerEpoch, ProducerId};
 use tokio::sync::Mutex;
 
 use crate::metadata::{Applied, Command, Metadata, MetadataError};
@@ -20,40 +21,42 @@ pub(crate) const FIRST_EPOCH: ProducerEpoch = ProducerEpoch(0);
 /// which JSON holds.
 const TRANSACTIONAL_BIT: i64 = 1 << 52;
 
-/// Gives out producer ids.
+/// Gives out producer ids. Each node has its own blocks.
 pub(crate) struct ProducerIds {
+    metadata: Arc<dyn Metadata>,
     /// What is left of the block; locked while a new one is written.
     block: Mutex<Range<i64>>,
     /// All numbers below this may have been assigned.
     given_end: AtomicI64,
+    /// The end of the block. Other nodes may have assigned numbers from here on.
+    block_end: AtomicI64,
 }
 
 impl ProducerIds {
-    /// `next` is the first id that no block holds yet.
-    pub(crate) fn new(next: ProducerId) -> Self {
-        Self { block: Mutex::new(next.0..next.0), given_end: AtomicI64::new(next.0) }
+    pub(crate) fn new(metadata: Arc<dyn Metadata>) -> Self {
+        Self { metadata, block: Mutex::new(0..0), given_end: AtomicI64::new(0), block_end: AtomicI64::new(0) }
     }
 
     /// Assigns an id to a producer without transactions.
     ///
     /// # Errors
     /// When the metadata takes no changes.
-    pub(crate) async fn give(&self, metadata: &dyn Metadata) -> Result<ProducerId, MetadataError> {
-        self.next(metadata).await.map(ProducerId)
+    pub(crate) async fn give(&self) -> Result<ProducerId, MetadataError> {
+        self.next().await.map(ProducerId)
     }
 
     /// Assigns an id to the transactions of a transactional id.
     ///
     /// # Errors
     /// When the metadata takes no changes.
-    pub(crate) async fn give_transactional(&self, metadata: &dyn Metadata) -> Result<ProducerId, MetadataError> {
-        self.next(metadata).await.map(|number| ProducerId(number | TRANSACTIONAL_BIT))
+    pub(crate) async fn give_transactional(&self) -> Result<ProducerId, MetadataError> {
+        self.next().await.map(|number| ProducerId(number | TRANSACTIONAL_BIT))
     }
 
-    async fn next(&self, metadata: &dyn Metadata) -> Result<i64, MetadataError> {
+    async fn next(&self) -> Result<i64, MetadataError> {
         let mut block = self.block.lock().await;
         if block.is_empty() {
-            let change = metadata.propose(Command::TakeProducerIds { count: BLOCK }).await?;
+            let change = self.metadata.propose(Command::TakeProducerIds { count: BLOCK }).await?;
             let Applied::ProducerIds { first } = change.applied else {
                 unreachable!("the result of this command has the ids");
             };
@@ -62,6 +65,7 @@ impl ProducerIds {
         let number = block.next().expect("a block is not empty");
         assert!(number < TRANSACTIONAL_BIT, "{number} looks like the id of a transactional producer");
         self.given_end.store(number + 1, Ordering::Release);
+        self.block_end.store(block.end, Ordering::Release);
         Ok(number)
     }
 
@@ -69,6 +73,21 @@ impl ProducerIds {
     /// transactions. Only this distinguishes a producer from a client that guessed its id: partitions forget producers,
     /// and ids count up.
     pub(crate) fn was_given(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
-        epoch == FIRST_EPOCH && (0..self.given_end.load(Ordering::Acquire)).contains(&id.0)
+        // Read first: a new block raises `given_end` before it.
+        let block_end = self.block_end.load(Ordering::Acquire);
+        epoch == FIRST_EPOCH
+            && ((0..self.given_end.load(Ordering::Acquire)).contains(&id.0)
+                || (block_end..self.metadata.image().next_producer_id.0).contains(&id.0))
+    }
+
+    /// After this, [`was_given`](Self::was_given) also knows an id that another node has just assigned.
+    pub(crate) async fn learn(&self, id: ProducerId) -> Result<(), ClusterError> {
+        if !(0..TRANSACTIONAL_BIT).contains(&id.0)
+            || self.was_given(id, FIRST_EPOCH)
+            || self.metadata.image().nodes.members().count() <= 1
+        {
+            return Ok(());
+        }
+        self.metadata.catch_up().await
     }
 }

@@ -2,12 +2,17 @@
 //! `levada_coordinator`, loaded from the partition, whose every step is stored there. Groups and transactions share
 //! this; a [`Kind`] has the differences.
 //!
+//! A shard is loaded only at the leader of its partition, and only for one leader epoch. Any node reaches it by a [`Route`].
+//!
 //! Not here: what a machine does, and the calls of clients (`groups`, `transactions`).
 
+mod calls;
 mod context;
 mod error;
 mod kind;
 mod loading;
+mod route;
+mod serving;
 mod shard;
 mod waiting;
 
@@ -18,23 +23,25 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_coordinator::Now;
-use levada_extension::murmur2;
-use levada_model::{PartitionIndex, Tick};
+use levada_extension::partition_of_key;
+use levada_model::{ClusterError, LeaderEpoch, PartitionIndex, Tick, TopicName};
 use levada_partition::Partition;
 use serde_json::{Value, json};
-use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::catalog::{Catalog, Topic};
+use crate::catalog::{Catalog, PartitionHandle, Topic};
 use crate::context::Context;
-use crate::metadata::{Command, Metadata, MetadataError, wait};
+use crate::metadata::{Command, Metadata, MetadataError};
 use crate::topics::{CreateTopic, TopicChanges};
 use waiting::Watches;
 
+pub(crate) use calls::{CallResult, CoordinatorCall, Delivery, coordinator_calls};
 pub(crate) use context::ShardContext;
 pub(crate) use error::ShardError;
 pub(crate) use kind::{Entry, Kind, StepParts, Stored, outcome_of, transaction_end};
+pub(crate) use route::{Gathered, Route};
+pub(crate) use serving::{LeaderEpochs, ShardCall};
 pub(crate) use shard::{Shard, Stepped};
 pub(crate) use waiting::{Receipt, Watch};
 
@@ -48,6 +55,7 @@ const TICKER_WAIT_MS_MIN: u64 = 1;
 /// The tasks of the shards hold only weak references to it, so that they do not keep an engine alive.
 pub(crate) struct ShardSet<K: Kind> {
     kind: K,
+    topic: TopicName,
     shards: Vec<Arc<Shard<K>>>,
     context: Arc<Context>,
     topics: Arc<TopicChanges>,
@@ -56,16 +64,17 @@ pub(crate) struct ShardSet<K: Kind> {
     due: Arc<Notify>,
 }
 
-/// A handle to one coordinator.
+/// A handle to one coordinator on this node. It works until the leader epoch ends.
 pub(crate) struct CoordinatorHandle<K: Kind> {
     set: Arc<ShardSet<K>>,
     pub(crate) shard: Arc<Shard<K>>,
     partition: Arc<Partition>,
+    epoch: LeaderEpoch,
 }
 
 impl<K: Kind> Clone for CoordinatorHandle<K> {
     fn clone(&self) -> Self {
-        Self { set: self.set.clone(), shard: self.shard.clone(), partition: self.partition.clone() }
+        Self { set: self.set.clone(), shard: self.shard.clone(), partition: self.partition.clone(), epoch: self.epoch }
     }
 }
 
@@ -73,6 +82,7 @@ impl<K: Kind> ShardSet<K> {
     pub(crate) fn new(kind: K, topics: Arc<TopicChanges>) -> Self {
         Self {
             kind,
+            topic: K::topic(),
             shards: (0..K::PARTITIONS).map(|_| Arc::default()).collect(),
             context: topics.context().clone(),
             topics,
@@ -81,10 +91,13 @@ impl<K: Kind> ShardSet<K> {
         }
     }
 
-    /// Begins to load the coordinators that are not loaded: they have timers even if no request comes.
+    /// Drops the coordinators whose epoch has ended. Begins to load those of this node: they have timers even if no request comes.
     pub(crate) fn load_all(self: &Arc<Self>) {
-        for coordinator in self.all() {
-            coordinator.shard.begin_load(self, &coordinator.partition);
+        for (index, shard) in (0..).zip(&self.shards) {
+            shard.unload_if_deposed();
+            if let Some(coordinator) = self.by_index(PartitionIndex(index)).filter(CoordinatorHandle::has_records) {
+                shard.begin_load(self, &coordinator.partition);
+            }
         }
     }
 
@@ -115,19 +128,6 @@ impl<K: Kind> ShardSet<K> {
         self.shards.iter().filter_map(move |shard| shard.read_loaded(&read))
     }
 
-    /// Reads a list from each coordinator, when it is loaded and its state is durable.
-    pub(crate) async fn read_all<T>(self: &Arc<Self>, read: fn(&K::Machine) -> Vec<T>) -> Result<Vec<T>, ShardError> {
-        if self.context.is_closing() {
-            return Err(ShardError::Closing);
-        }
-        self.load_all();
-        let mut all = Vec::new();
-        for coordinator in self.all() {
-            all.extend(coordinator.read_durable(read).await?);
-        }
-        Ok(all)
-    }
-
     /// Rejects all further changes, and notifies all waiting requests.
     pub(crate) fn close(self: &Arc<Self>) {
         for shard in &self.shards {
@@ -139,39 +139,20 @@ impl<K: Kind> ShardSet<K> {
         self.due.notify_one();
     }
 
-    /// The coordinator for this name; none if the topic does not exist.
+    /// The coordinator for this name, if it is on this node.
     pub(crate) fn by_key(self: &Arc<Self>, key: &str) -> Option<CoordinatorHandle<K>> {
-        let topic = self.context.catalog.get(&K::topic())?;
-        self.by_key_in(&topic, key)
+        self.by_index(index_of::<K>(key))
     }
 
-    /// The coordinator for this name, in a topic that may have been created just now.
-    ///
-    /// # Errors
-    /// As [`ensure_topic`](Self::ensure_topic).
-    pub(crate) async fn ensure_by_key(self: &Arc<Self>, key: &str) -> Result<CoordinatorHandle<K>, ShardError> {
-        let topic = self.ensure_topic().await?;
-        self.by_key_in(&topic, key).ok_or(ShardError::Loading)
-    }
-
-    fn by_key_in(self: &Arc<Self>, topic: &Topic, key: &str) -> Option<CoordinatorHandle<K>> {
-        let hash = murmur2(key.as_bytes()) & 0x7fff_ffff;
-        let partition = topic.state().partition(PartitionIndex(hash % K::PARTITIONS))?.clone();
-        self.in_partition(partition)
-    }
-
-    /// The coordinator in this partition, if the topic and the partition exist.
+    /// The coordinator in this partition, if it is on this node.
     pub(crate) fn by_index(self: &Arc<Self>, index: PartitionIndex) -> Option<CoordinatorHandle<K>> {
-        let partition = self.context.catalog.get(&K::topic())?.state().partition(index)?.clone();
-        self.in_partition(partition)
+        self.in_partition(self.context.catalog.get(&self.topic)?.state().partition(index)?)
     }
 
-    /// All coordinators whose partition has records.
-    pub(crate) fn all(self: &Arc<Self>) -> Vec<CoordinatorHandle<K>> {
-        let Some(topic) = self.context.catalog.get(&K::topic()) else { return Vec::new() };
-        let state = topic.state();
-        let partitions = state.partitions().filter(|partition| partition.high_watermark() > partition.log_start());
-        partitions.filter_map(|partition| self.in_partition(partition.clone())).collect()
+    /// The first coordinator that is loaded on this node and meets a condition.
+    pub(crate) fn find_loaded(&self, condition: impl Fn(&K::Machine) -> bool) -> Option<PartitionIndex> {
+        let found = (0..).zip(&self.shards).find(|(_, shard)| shard.read_loaded(&condition) == Some(true));
+        found.map(|(index, _)| PartitionIndex(index))
     }
 
     pub(crate) fn kind(&self) -> &K {
@@ -207,9 +188,9 @@ impl<K: Kind> ShardSet<K> {
         Some(ShardError::Fenced { reason, possible: false })
     }
 
-    fn in_partition(self: &Arc<Self>, partition: Arc<Partition>) -> Option<CoordinatorHandle<K>> {
-        let shard = self.shards.get(partition.index().0 as usize)?.clone();
-        Some(CoordinatorHandle { set: self.clone(), shard, partition })
+    fn in_partition(self: &Arc<Self>, partition: &PartitionHandle) -> Option<CoordinatorHandle<K>> {
+        let (shard, partition) = (self.shards.get(partition.index().0 as usize)?.clone(), partition.leading()?);
+        Some(CoordinatorHandle { set: self.clone(), shard, epoch: partition.leads_in()?, partition })
     }
 }
 
@@ -268,13 +249,41 @@ impl<K: Kind> CoordinatorHandle<K> {
         self.shard.watches()
     }
 
+    pub(crate) fn set(&self) -> &ShardSet<K> {
+        &self.set
+    }
+
+    pub(crate) fn context(&self) -> &Context {
+        &self.set.context
+    }
+
     /// Returns when the coordinator is loaded.
     async fn load(&self) -> Result<(), ShardError> {
-        match self.shard.begin_load(&self.set, &self.partition) {
-            Some(loading) => loading.result().await.map_err(ShardError::from),
-            None => Ok(()),
+        self.check_epoch()?;
+        if let Some(loading) = self.shard.begin_load(&self.set, &self.partition) {
+            loading.result().await?;
+            self.check_epoch()?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the epoch has not ended, as far as this node knows.
+    fn check_epoch(&self) -> Result<(), ClusterError> {
+        if self.partition.leads_in() == Some(self.epoch) {
+            Ok(())
+        } else {
+            Err(ClusterError::leader_moved(self.partition.index()))
         }
     }
+
+    fn has_records(&self) -> bool {
+        self.partition.log_end() > self.partition.log_start()
+    }
+}
+
+/// The partition of the coordinator for a name.
+fn index_of<K: Kind>(key: &str) -> PartitionIndex {
+    PartitionIndex(partition_of_key(key.as_bytes(), K::PARTITIONS))
 }
 
 pub(crate) fn topic_config() -> BTreeMap<String, Value> {
@@ -286,7 +295,7 @@ pub(crate) fn topic_config() -> BTreeMap<String, Value> {
 ///
 /// # Errors
 /// When the metadata cannot be changed.
-pub(crate) fn update_topic_config<K: Kind>(metadata: &dyn Metadata) -> Result<(), MetadataError> {
+pub(crate) async fn update_topic_config<K: Kind>(metadata: &dyn Metadata) -> Result<(), MetadataError> {
     let name = K::topic();
     let wanted = topic_config();
     let image = metadata.image();
@@ -295,21 +304,35 @@ pub(crate) fn update_topic_config<K: Kind>(metadata: &dyn Metadata) -> Result<()
     let mut config: BTreeMap<_, _> = removed.map(|setting| (setting, None)).collect();
     config.extend(wanted.into_iter().map(|(setting, value)| (setting, Some(value))));
     tracing::info!(topic = %name, "the settings of an internal topic are updated");
-    wait(metadata.propose(Command::AlterTopic { name, if_version: None, partitions: None, config })).map(drop)
+    metadata
+        .propose(Command::AlterTopic { name, if_version: None, partitions: None, config, assignments: Vec::new() })
+        .await
+        .map(drop)
 }
 
-/// Starts the task that runs the timers of a kind of coordinators, and reports changes of topics to them. Without a
-/// runtime, this is done only on demand. The task ends with the engine.
+/// Starts the tasks of a kind of coordinators: one runs their timers and reports changes of topics to them, and one loads and
+/// drops them with the leadership of their partitions. The tasks end with the engine.
 pub(crate) fn start_ticker<K: Kind>(set: &Arc<ShardSet<K>>) {
-    let Ok(runtime) = Handle::try_current() else {
-        tracing::debug!(coordinator = K::NAME, "without a runtime, timers run only on demand");
-        return;
-    };
+    let followed = set.context.followed.read(|count| *count);
     set.load_all();
     let due = set.due.clone();
     // Only one task is notified of changes of topics.
     let topics = if K::FOLLOWS_TOPICS { set.context.catalog.changed().clone() } else { Arc::default() };
-    runtime.spawn(run_ticker(Arc::downgrade(set), due, topics));
+    set.context.spawn(run_ticker(Arc::downgrade(set), due, topics));
+    set.context.spawn(follow_leaders(Arc::downgrade(set), set.context.clone(), followed));
+}
+
+async fn follow_leaders<K: Kind>(set: Weak<ShardSet<K>>, context: Arc<Context>, mut followed: u64) {
+    let mut was_alone = context.is_alone();
+    loop {
+        followed = context.followed.wait_for(|count| Some(*count).filter(|count| *count != followed)).await;
+        let Some(set) = set.upgrade().filter(|_| !context.is_closing()) else { return };
+        let is_alone = context.is_alone();
+        if !(was_alone && is_alone) {
+            set.load_all();
+        }
+        was_alone = is_alone;
+    }
 }
 
 async fn run_ticker<K: Kind>(set: Weak<ShardSet<K>>, due: Arc<Notify>, topics: Arc<Notify>) {

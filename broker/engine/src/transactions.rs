@@ -3,6 +3,7 @@
 //! Not here: the rules of transactions (`levada_coordinator`), how a coordinator keeps its state (`shards`), the
 //! records of a transaction (`produce`), and transactions of one request (`execute`).
 
+mod coordinator;
 mod kafka;
 mod kind;
 mod markers;
@@ -13,27 +14,32 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_coordinator::{
-    AddError, Now, Producer, Progress, TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionState,
-    TransactionStep, TransactionView,
+    Producer, Progress, TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionView,
 };
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, Operation, Principal, ProducerId, Resource, TransactionalId, limits};
+use levada_model::{GroupName, Operation, PartitionIndex, Principal, ProducerId, Resource, TransactionalId};
+use parking_lot::Mutex;
 
 use crate::context::Context;
 use crate::error::TransactionError;
 use crate::groups::{Groups, PendingOffsets, PendingOffsetsError};
-use crate::shards::{CoordinatorHandle, ShardError, ShardSet};
+use crate::shards::{CoordinatorHandle, Route, ShardSet};
 use crate::topics::TopicChanges;
-use requests::{CoordinatorRequest, begin_reply, init_reply, unless_waiting};
+use requests::init_reply;
 
+pub(crate) use coordinator::KeptResult;
 pub(crate) use kind::TransactionKind;
-pub(crate) use markers::LocalMarkers;
+pub(crate) use markers::LeaderMarkers;
 #[cfg(test)]
 pub(crate) use markers::{MarkerSender, Sent, is_written};
-pub(crate) use requests::{Durability, Reply, StepReply, end_reply};
 
-/// A handle to one coordinator of transactions.
+/// The most producers whose coordinators a node remembers.
+const PRODUCERS_REMEMBERED_MAX: usize = 100_000;
+
+/// A handle to one coordinator of transactions on this node.
 pub(crate) type TransactionsCoordinator = CoordinatorHandle<TransactionKind>;
+/// The way to such a coordinator from any node.
+pub(crate) type TransactionRoute = Route<TransactionKind>;
 
 /// A page of the transactions that are open or being ended.
 #[derive(Clone, Debug, Default)]
@@ -53,14 +59,16 @@ pub(crate) struct Transactions {
     context: Arc<Context>,
     groups: Arc<Groups>,
     shards: Arc<ShardSet<TransactionKind>>,
+    /// The coordinators of some producers, which are on other nodes. A producer id never gets another one.
+    remote_producers: Mutex<BTreeMap<ProducerId, PartitionIndex>>,
 }
 
 impl Transactions {
     pub(crate) fn new(topics: Arc<TopicChanges>, groups: Arc<Groups>) -> Self {
         let context = topics.context().clone();
-        let markers = LocalMarkers::new(context.clone(), groups.clone());
+        let markers = LeaderMarkers::new(context.clone(), groups.clone());
         let shards = Arc::new(ShardSet::new(TransactionKind::new(Arc::new(markers)), topics));
-        Self { context, groups, shards }
+        Self { context, groups, shards, remote_producers: Mutex::default() }
     }
 
     /// The coordinators of all transactions.
@@ -78,11 +86,10 @@ impl Transactions {
         id: &TransactionalId,
         timeout_ms: u64,
     ) -> Result<Producer, TransactionError> {
-        let coordinator = self.shards.ensure_by_key(id.as_str()).await?;
-        self.request(&coordinator, Durability::Required, |machine, now, producer_id| {
-            machine.init(now, id, timeout_ms, producer_id).map(init_reply)
-        })
-        .await
+        let coordinator = self.shards.ensure_route(id.as_str()).await?;
+        let producer = coordinator.start_producer(id.clone(), timeout_ms).await?;
+        self.remember(producer.id, &coordinator);
+        Ok(producer)
     }
 
     /// Begins a transaction of a producer. Repeated while the transaction is open, it returns the same one.
@@ -90,15 +97,8 @@ impl Transactions {
     /// # Errors
     /// See [`TransactionError`].
     pub(crate) async fn begin(&self, producer: Producer) -> Result<TransactionHandle, TransactionError> {
-        let Producer { id, epoch } = producer;
-        let coordinator = self.coordinator_of_producer(id).await?;
-        let coordinator = coordinator.ok_or(TransactionError::UnknownProducer(id, epoch))?;
-        self.request(&coordinator, Durability::NotNeeded, |machine, now, producer_id| {
-            unless_waiting(machine, producer, |machine| {
-                machine.begin(now, id, epoch, producer_id).map(|result| begin_reply(producer, result))
-            })
-        })
-        .await
+        let coordinator = self.coordinator_of_producer(producer.id).await?;
+        coordinator.ok_or(TransactionError::UnknownProducer(producer.id, producer.epoch))?.begin(producer).await
     }
 
     /// Ends a transaction. Returns when the outcome can be read, with the epoch of the producer's next transaction. The
@@ -111,13 +111,7 @@ impl Transactions {
         transaction: TransactionHandle,
         outcome: TransactionOutcome,
     ) -> Result<Producer, TransactionError> {
-        let coordinator = self.coordinator_of(transaction)?;
-        self.request(&coordinator, Durability::AfterWait, |machine, now, _| {
-            unless_waiting(machine, producer_of(transaction), |machine| {
-                machine.end(now, transaction, outcome).map(|result| end_reply(transaction, result))
-            })
-        })
-        .await
+        self.coordinator_of(transaction).await?.end(transaction, outcome, None).await
     }
 
     /// Waits until the last transaction of an id can be read, if its outcome is decided.
@@ -125,16 +119,8 @@ impl Transactions {
     /// # Errors
     /// Those of the coordinator.
     pub(crate) async fn wait_for_markers(&self, id: &TransactionalId) -> Result<(), TransactionError> {
-        let Some(coordinator) = self.shards.by_key(id.as_str()) else { return Ok(()) };
-        let (woken, mut watch) = (Arc::default(), None);
-        loop {
-            let open = coordinator.read_latest(|machine| machine.transaction(id, 0)).await?;
-            match (open.map(|open| open.state), &watch) {
-                (None | Some(TransactionState::Ongoing), _) => return Ok(()),
-                (Some(TransactionState::Prepared(_)), None) => watch = Some(coordinator.watches().register(id, &woken)),
-                (Some(TransactionState::Prepared(_)), Some(_)) => woken.notified().await,
-            }
-        }
+        let Some(coordinator) = self.shards.route(id.as_str()).await? else { return Ok(()) };
+        coordinator.wait_for_markers(id.clone()).await
     }
 
     /// Adds partitions to a transaction, durably: before each append, and cheap if the transaction has them. From then
@@ -148,18 +134,7 @@ impl Transactions {
         transaction: TransactionHandle,
         partitions: &[TopicPartition],
     ) -> Result<(), TransactionError> {
-        let coordinator = self.coordinator_of(transaction)?;
-        let known = &self.shards.kind().known;
-        let is_known = known.has(transaction, partitions);
-        let durability = if is_known { Durability::NotNeeded } else { Durability::Required };
-        self.add(&coordinator, transaction, durability, |machine, now| {
-            machine.add_partitions(now, transaction, partitions)
-        })
-        .await?;
-        if !is_known {
-            known.add(transaction, partitions);
-        }
-        Ok(())
+        self.coordinator_of(transaction).await?.add_partitions(transaction, partitions.to_vec()).await
     }
 
     /// Adds checked offsets to a transaction.
@@ -207,9 +182,7 @@ impl Transactions {
         transaction: TransactionHandle,
     ) -> Result<(), TransactionError> {
         self.context.authorize(who, Operation::Write, Resource::Cluster)?;
-        let coordinator = self.coordinator_of(transaction)?;
-        // This was decided when the producer id was assigned, and never changes.
-        let is_internal = coordinator.read_latest(|machine| machine.is_internal(transaction.producer_id)).await?;
+        let is_internal = self.coordinator_of(transaction).await?.is_internal(transaction.producer_id).await?;
         if is_internal { Err(TransactionError::NotFound) } else { Ok(()) }
     }
 
@@ -223,24 +196,21 @@ impl Transactions {
         after: Option<&TransactionalId>,
         limit: usize,
     ) -> Result<OpenTransactions, TransactionError> {
-        if self.context.is_closing() {
-            return Err(TransactionError::Closing);
-        }
-        self.shards.load_all();
-        let all = self.shards.all();
         // First only the ids, to find those of the page.
-        let (mut ids, mut unread, mut last_error) = (BTreeMap::new(), 0, None);
-        for (index, coordinator) in all.iter().enumerate() {
-            match coordinator.read_durable(|machine| machine.open_ids(after, limit + 1)).await {
-                Ok(open) => ids.extend(open.into_iter().map(|id| (id, index))),
+        let mut gathered = self.shards.open_ids(after.cloned(), limit + 1).await?;
+        let (mut all, mut ids, mut unread, mut last_error) = (Vec::new(), BTreeMap::new(), 0, None);
+        while let Some((coordinator, open)) = gathered.next().await {
+            match open {
+                Ok(open) => ids.extend(open.into_iter().map(|id| (id, all.len()))),
                 Err(error) => (unread, last_error) = (unread + 1, Some(error)),
             }
+            all.push(coordinator);
             while ids.len() > limit + 1 {
                 ids.pop_last();
             }
         }
         if let Some(error) = last_error.filter(|_| unread == all.len()) {
-            return Err(error.into());
+            return Err(error);
         }
         let has_more = ids.len() > limit;
         if has_more {
@@ -251,11 +221,7 @@ impl Transactions {
         ids.into_iter().for_each(|(id, index)| by_coordinator.entry(index).or_default().push(id));
         let mut transactions = Vec::new();
         for (index, ids) in by_coordinator {
-            let views = all[index].read_durable(|machine| {
-                let views = ids.iter().map(|id| machine.transaction(id, limits::TRANSACTION_PARTITIONS_LISTED_MAX));
-                views.flatten().collect::<Vec<_>>()
-            });
-            match views.await {
+            match all[index].views(ids).await {
                 Ok(views) => transactions.extend(views),
                 Err(_) => unread += 1,
             }
@@ -264,84 +230,49 @@ impl Transactions {
         Ok(OpenTransactions { transactions, next_after, unread })
     }
 
-    /// The number of transactions that are open or being ended, of the coordinators that are loaded.
+    /// The number of transactions that are open or being ended, of the coordinators that are loaded on this node.
     pub(crate) fn open_count(&self) -> u64 {
         self.shards.read_loaded(TransactionCoordinator::open_count).map(|count| count as u64).sum()
     }
 
-    /// Repeats a request to a coordinator until it has a result. Gives it a new producer id if it needs one.
-    pub(crate) async fn request<T>(
-        &self,
-        coordinator: &TransactionsCoordinator,
-        durability: Durability,
-        step: impl Fn(&mut TransactionCoordinator, Now, Option<ProducerId>) -> StepReply<T>,
-    ) -> Result<T, TransactionError> {
-        let mut request = CoordinatorRequest::new(coordinator, durability);
-        let mut producer_id = None;
-        loop {
-            match request.run(|machine, now| step(machine, now, producer_id)).await? {
-                Some(result) => return Ok(result),
-                None => {
-                    let assigned = self.new_producer_id().await;
-                    producer_id = Some(assigned.map_err(|error| request.final_error(error))?);
-                }
-            }
-        }
-    }
-
-    async fn new_producer_id(&self) -> Result<ProducerId, TransactionError> {
-        let id = self.context.producer_ids.give_transactional(&*self.context.metadata).await;
-        id.map_err(|error| TransactionError::Fenced { reason: error.to_string(), possible: false })
-    }
-
     async fn add_group(&self, transaction: TransactionHandle, group: &GroupName) -> Result<(), TransactionError> {
-        let coordinator = self.coordinator_of(transaction)?;
-        self.add(&coordinator, transaction, Durability::Required, |machine, now| {
-            machine.add_offsets(now, transaction, group)
-        })
-        .await
-    }
-
-    async fn add(
-        &self,
-        coordinator: &TransactionsCoordinator,
-        transaction: TransactionHandle,
-        durability: Durability,
-        add: impl Fn(&mut TransactionCoordinator, Now) -> TransactionStep<Result<(), AddError>>,
-    ) -> Result<(), TransactionError> {
-        self.request(coordinator, durability, |machine, now, _| {
-            unless_waiting(machine, producer_of(transaction), |machine| {
-                add(machine, now).map(|result| result.map(Reply::Done).map_err(TransactionError::from))
-            })
-        })
-        .await
+        self.coordinator_of(transaction).await?.add_group(transaction, group.clone()).await
     }
 
     /// The coordinator that a transaction names.
-    fn coordinator_of(&self, transaction: TransactionHandle) -> Result<TransactionsCoordinator, TransactionError> {
-        self.shards.by_index(transaction.coordinator).ok_or(TransactionError::NotFound)
+    async fn coordinator_of(&self, transaction: TransactionHandle) -> Result<TransactionRoute, TransactionError> {
+        self.shards.route_to(transaction.coordinator).await?.ok_or(TransactionError::NotFound)
     }
 
     /// The coordinator that knows a producer, if one does.
-    async fn coordinator_of_producer(&self, id: ProducerId) -> Result<Option<TransactionsCoordinator>, ShardError> {
-        let coordinators = self.shards.all();
-        let known = coordinators
-            .iter()
-            .find(|coordinator| coordinator.read_loaded(|machine| machine.knows_producer(id)) == Some(true));
-        if let Some(known) = known {
-            return Ok(Some(known.clone()));
+    async fn coordinator_of_producer(&self, id: ProducerId) -> Result<Option<TransactionRoute>, TransactionError> {
+        let known = self.shards.find_loaded(|machine| machine.knows_producer(id));
+        if let Some(index) = known.or_else(|| self.remote_producers.lock().get(&id).copied()) {
+            return Ok(self.shards.route_to(index).await?);
         }
-        // Others may have been loaded since, or are not loaded yet. One that cannot be loaded need not be the right
-        // one.
-        let mut last_error = None;
-        for coordinator in coordinators {
-            match coordinator.read_latest(|machine| machine.knows_producer(id)).await {
-                Ok(true) => return Ok(Some(coordinator)),
+        // A coordinator that does not answer need not be the right one.
+        let (mut gathered, mut last_error) = (self.shards.knows_producer(id).await?, None);
+        while let Some((coordinator, knows)) = gathered.next().await {
+            match knows {
+                Ok(true) => {
+                    self.remember(id, &coordinator);
+                    return Ok(Some(coordinator));
+                }
                 Ok(false) => {}
                 Err(error) => last_error = Some(error),
             }
         }
         last_error.map_or(Ok(None), Err)
+    }
+
+    fn remember(&self, id: ProducerId, coordinator: &TransactionRoute) {
+        if coordinator.here().is_none() {
+            let mut producers = self.remote_producers.lock();
+            if producers.len() >= PRODUCERS_REMEMBERED_MAX {
+                producers.pop_first();
+            }
+            producers.insert(id, coordinator.index());
+        }
     }
 }
 

@@ -10,6 +10,7 @@ mod unsticky;
 use std::sync::Arc;
 
 use levada_model::{InstanceId, MemberId, PartitionIndex, TopicId, TopicName};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 pub use check::{AssignmentError, check_assignment, read_assignment};
@@ -45,7 +46,7 @@ pub struct AssignorError {
 }
 
 /// A partition of a topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicPartition {
     /// The topic.
     pub topic: TopicId,

@@ -136,6 +136,10 @@ impl Group {
         ctx.changed.extend(owners);
     }
 
+    pub(crate) fn has_start(&self, topic: TopicId) -> bool {
+        self.starts.get(&topic).is_some()
+    }
+
     /// Where the group starts in a partition; none before this is fixed.
     pub(super) fn start_in(&self, at: TopicPartition) -> Option<PartitionStart> {
         self.starts.get(&at.topic)?.in_partition(at.partition)

@@ -66,6 +66,10 @@ impl Group {
         }
     }
 
+    pub(crate) fn view_of(&self, member: &MemberId) -> Option<MemberView> {
+        self.members.contains(member).then(|| self.view(member))
+    }
+
     /// The partitions that a member owns.
     pub(crate) fn owned_partitions_of(&self, member: &MemberId) -> Option<Vec<OwnedPartition>> {
         self.members.get(member).map(|record| self.owned_partitions(record))

@@ -212,7 +212,7 @@ impl Entry {
     ) -> Result<Progress<Option<Bytes>>, ExecuteError> {
         let of = match (&self.record.response, &self.open_transaction) {
             (Some(response), _) => Some(Some(response.body)),
-            (None, Some(begun)) if begun.began_here => Some(begun.body),
+            (None, Some(begun)) if begun.began_here && !self.may_have_begun => Some(begun.body),
             // The same request gives up a transaction that a restart left open. Another request with the key is rejected.
             (None, Some(begun)) => begun.body.filter(|of| Some(*of) != body).map(Some),
             (None, None) => None,

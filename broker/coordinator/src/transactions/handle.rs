@@ -4,11 +4,12 @@ use std::fmt;
 use std::str::FromStr;
 
 use levada_model::{PartitionIndex, ProducerEpoch, ProducerId};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// Identifies a transaction for ever, because each one has its own epoch (KIP-890). The text is opaque to clients, needs no
 /// escaping in a URL, and contains the coordinator's partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TransactionHandle {
     /// The coordinator's partition of `__transaction_state`.
     pub coordinator: PartitionIndex,

@@ -8,6 +8,7 @@ use levada_extension::TopicPartition;
 use levada_model::{
     GroupName, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TransactionOutcome, TransactionalId,
 };
+use serde::{Deserialize, Serialize};
 
 use super::TransactionHandle;
 use crate::CoordinatorRecord;
@@ -70,7 +71,7 @@ pub enum Progress<T> {
 }
 
 /// A producer id, with the epoch in which its next transaction may begin.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Producer {
     /// The id.
     pub id: ProducerId,
@@ -79,7 +80,7 @@ pub struct Producer {
 }
 
 /// The partitions and groups that a transaction may have written to.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Participants {
     /// Partitions with its records.
     pub partitions: BTreeSet<TopicPartition>,
@@ -104,20 +105,20 @@ pub struct WriteMarkers {
 }
 
 /// The SHA-256 of a request's body.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BodyDigest(pub [u8; 32]);
 
 /// The start of a transaction of one request.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Executing {
     /// It has begun.
     Begun(TransactionHandle),
     /// An earlier request was done; this is its response.
-    Replayed(Bytes),
+    Replayed(#[serde(with = "levada_model::base64_bytes")] Bytes),
 }
 
 /// An open or ending transaction.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionView {
     /// Its transactional id.
     pub transactional_id: TransactionalId,
@@ -138,7 +139,7 @@ pub struct TransactionView {
 }
 
 /// The state of a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum TransactionState {
     /// It is open.
     Ongoing,
@@ -147,7 +148,7 @@ pub enum TransactionState {
 }
 
 /// The transactional id in a request of a Kafka client, and the protocol of the request.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaTransaction {
     /// The transactional id.
     pub id: TransactionalId,
@@ -156,20 +157,20 @@ pub struct KafkaTransaction {
 }
 
 /// What a Kafka client wants to do in its transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransactionUse<'a> {
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TransactionUse {
     /// Add partitions or a group.
     Extend,
     /// Store records in a partition.
     Produce(TopicPartition),
     /// Store offsets of a group.
-    CommitOffsets(&'a GroupName),
+    CommitOffsets(GroupName),
     /// End it.
     End(TransactionOutcome),
 }
 
 /// A transactional id, with or without a transaction.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionalIdView {
     /// The id.
     pub id: TransactionalId,

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_extension::TopicPartition;
 use levada_model::{InstanceId, LeaderEpoch, MemberId, Offset, TopicName};
+use serde::{Deserialize, Serialize};
 
 use crate::{Committed, Generation, GroupState, KafkaMemberError, MemberState};
 
 /// A member joins, or joins again.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassicJoin {
     /// Identifies the response, which may come with a later step.
     pub token: u64,
@@ -36,16 +37,17 @@ pub struct ClassicJoin {
 }
 
 /// A protocol that a member supports.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassicProtocol {
     /// Its name.
     pub name: String,
     /// For the leader.
+    #[serde(with = "levada_model::base64_bytes")]
     pub metadata: Bytes,
 }
 
 /// The sender of a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaCaller {
     /// Its id.
     pub member_id: MemberId,
@@ -74,7 +76,7 @@ pub enum ClassicResult {
 }
 
 /// The result of a join.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassicJoined {
     /// Its id.
     pub member_id: MemberId,
@@ -90,18 +92,19 @@ pub struct ClassicJoined {
 }
 
 /// A member, as described to the leader.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassicPeer {
     /// Its id.
     pub member_id: MemberId,
     /// Its fixed identity.
     pub instance_id: Option<InstanceId>,
     /// Its metadata for the chosen protocol.
+    #[serde(with = "levada_model::base64_bytes")]
     pub metadata: Bytes,
 }
 
 /// A commit of one partition by a Kafka client.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaCommit {
     /// The partition.
     pub partition: TopicPartition,
@@ -114,7 +117,7 @@ pub struct KafkaCommit {
 }
 
 /// A heartbeat of KIP-848. A field that is none has not changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsumerHeartbeat {
     /// The member's id, which the client chooses.
     pub member_id: MemberId,
@@ -139,7 +142,7 @@ pub struct ConsumerHeartbeat {
 }
 
 /// What a member does with a heartbeat.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConsumerAction {
     /// It joins, or joins again after it has released all partitions.
     Join,
@@ -161,7 +164,7 @@ pub struct MatchedTopics {
 }
 
 /// The response to a heartbeat of a member that stays in the group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsumerAssignment {
     /// The member epoch: the last generation in which the member had nothing to release.
     pub epoch: Generation,
@@ -181,7 +184,7 @@ pub struct KafkaOffsets {
 }
 
 /// A group, as Kafka's tools describe it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaGroup {
     /// Its state.
     pub state: GroupState,
@@ -196,7 +199,7 @@ pub struct KafkaGroup {
 }
 
 /// A member, as Kafka's tools describe it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaMember {
     /// Its id.
     pub member_id: MemberId,
@@ -211,13 +214,15 @@ pub struct KafkaMember {
 }
 
 /// What a member reads.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KafkaSubscription {
     /// A classic member. Both fields are empty during a rebalance.
     Classic {
         /// Its metadata for the chosen protocol.
+        #[serde(with = "levada_model::base64_bytes")]
         metadata: Bytes,
         /// Its assignment from the leader.
+        #[serde(with = "levada_model::base64_bytes")]
         assignment: Bytes,
     },
     /// A member over HTTP, or with KIP-848.

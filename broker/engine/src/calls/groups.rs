@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_coordinator::{AssignorFallback, GroupSummary, GroupView, MemberSummary};
-use levada_model::{GroupName, MemberId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
+use levada_model::{
+    GroupName, MemberId, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName,
+};
 
 use crate::engine::Engine;
 use crate::error::{GroupCommitted, GroupError};
 use crate::groups::{
     AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember,
-    JoinGroup, Membership, OffsetCommit, RejectRecords, refuse_internal, split,
+    JoinGroup, LastFetches, Membership, OffsetCommit, RejectRecords, refuse_internal, split,
 };
 
 impl Engine {
@@ -146,7 +148,7 @@ impl Engine {
     /// See [`GroupError`].
     pub async fn describe_group(&self, who: &Principal, group: &GroupName) -> Result<GroupDescription, GroupError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
-        let view = self.parts.groups.view(group).await?;
+        let (view, last_fetches) = self.parts.groups.view(group).await?;
         let GroupView { state, generation, assignor, fallback, members, offsets, .. } = view;
         let (assignor, assignor_config) = assignor.as_deref().map(AssignorName::of_vote).unzip();
         let fallback = fallback.map(|fallback| AssignorFallback {
@@ -160,7 +162,7 @@ impl Engine {
             assignor: assignor.map(Arc::from),
             assignor_config: assignor_config.flatten().map(Arc::from),
             fallback,
-            members: members.into_iter().map(|member| self.group_member(group, member)).collect(),
+            members: members.into_iter().map(|member| group_member(member, &last_fetches)).collect(),
             offsets: self.parts.groups.offsets_with_lag(offsets).await,
         })
     }
@@ -172,7 +174,7 @@ impl Engine {
     /// See [`GroupError`].
     pub async fn group_topics(&self, who: &Principal, group: &GroupName) -> Result<Vec<TopicName>, GroupError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
-        let view = self.parts.groups.view(group).await?;
+        let (view, _) = self.parts.groups.view(group).await?;
         let mut names: BTreeSet<TopicName> = view.members.into_iter().flat_map(|member| member.topics).collect();
         if names.is_empty() {
             let ids: BTreeSet<TopicId> = view.offsets.into_iter().map(|(at, _)| at.topic).collect();
@@ -220,20 +222,28 @@ impl Engine {
         self.parts.groups.delete(group).await
     }
 
-    fn group_member(&self, group: &GroupName, summary: MemberSummary) -> GroupMember {
-        let MemberSummary { view, instance_id, client, topics, .. } = summary;
-        let (assignment, revoked) = split(view.owned_partitions);
-        let (last_fetch_ago_ms, max_poll_interval_ms) = self.parts.groups.last_fetch(group, &view.member_id).unzip();
-        GroupMember {
-            member_id: view.member_id,
-            instance_id,
-            client,
-            topics,
-            assignment,
-            revoked,
-            state: view.state,
-            last_fetch_ago_ms,
-            max_poll_interval_ms,
-        }
+    /// The node that coordinates the group of this name now. Calls at other nodes take one more step.
+    ///
+    /// # Errors
+    /// When there is no coordinator now.
+    pub async fn group_coordinator(&self, group: &str) -> Result<NodeId, GroupError> {
+        Ok(self.parts.groups.shards().node_of(group).await?)
+    }
+}
+
+fn group_member(summary: MemberSummary, last_fetches: &LastFetches) -> GroupMember {
+    let MemberSummary { view, instance_id, client, topics, .. } = summary;
+    let (assignment, revoked) = split(view.owned_partitions);
+    let (last_fetch_ago_ms, max_poll_interval_ms) = last_fetches.get(&view.member_id).copied().unzip();
+    GroupMember {
+        member_id: view.member_id,
+        instance_id,
+        client,
+        topics,
+        assignment,
+        revoked,
+        state: view.state,
+        last_fetch_ago_ms,
+        max_poll_interval_ms,
     }
 }

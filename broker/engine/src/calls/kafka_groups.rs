@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use levada_coordinator::{
-    ClassicJoin, ClassicJoined, ConsumerAssignment, ConsumerHeartbeat, Coordinator, KafkaCaller, KafkaCommit,
-    KafkaGroup, KafkaMember, KafkaOffsets,
+    ClassicJoin, ClassicJoined, ConsumerAssignment, ConsumerHeartbeat, KafkaCaller, KafkaCommit, KafkaGroup,
+    KafkaMember, KafkaOffsets,
 };
 use levada_extension::TopicPartition;
 use levada_model::{
@@ -169,7 +169,7 @@ impl Engine {
     /// # Errors
     /// See [`GroupError`].
     pub async fn list_kafka_groups(&self, who: &Principal) -> Result<Vec<(GroupName, KafkaGroup)>, GroupError> {
-        let mut groups = self.parts.groups.shards().read_all(Coordinator::kafka_groups).await?;
+        let mut groups = self.parts.groups.shards().kafka_groups().await?.concat().await?;
         groups
             .retain(|(name, _)| self.parts.context.authorize(who, Operation::Describe, Resource::Group(name)).is_ok());
         groups.sort_by(|a, b| a.0.cmp(&b.0));

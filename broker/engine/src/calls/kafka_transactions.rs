@@ -1,13 +1,11 @@
 //! Transactions: the calls of Kafka clients, which name a transactional id and a pair of producer id and epoch.
 
 use levada_coordinator::{
-    KafkaCaller, KafkaCommit, KafkaTransaction, Producer, TransactionCoordinator, TransactionOutcome, TransactionUse,
-    TransactionalIdView,
+    KafkaCaller, KafkaCommit, KafkaTransaction, Producer, TransactionOutcome, TransactionUse, TransactionalIdView,
 };
 use levada_extension::TopicPartition;
 use levada_log::ProducerState;
 use levada_model::{GroupName, Operation, PartitionIndex, Principal, Resource, TopicName, TransactionalId};
-use levada_partition::run_blocking;
 
 use crate::engine::Engine;
 use crate::error::{FetchError, TransactionError};
@@ -80,7 +78,8 @@ impl Engine {
     ) -> Result<(), KafkaGroupError> {
         self.parts.context.authorize(who, Operation::Write, Resource::Cluster).map_err(TransactionError::from)?;
         self.authorize_member(who, group)?;
-        let handle = self.parts.transactions.resolve(transaction, pair, TransactionUse::CommitOffsets(group)).await?;
+        let handle =
+            self.parts.transactions.resolve(transaction, pair, TransactionUse::CommitOffsets(group.clone())).await?;
         self.parts.transactions.add_kafka_offsets(handle, group, caller, commits).await
     }
 
@@ -109,8 +108,8 @@ impl Engine {
         id: &TransactionalId,
     ) -> Result<Option<TransactionalIdView>, TransactionError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Cluster)?;
-        let Some(coordinator) = self.parts.transactions.shards().by_key(id.as_str()) else { return Ok(None) };
-        Ok(coordinator.read_durable(|machine| machine.describe_id(id)).await?)
+        let Some(coordinator) = self.parts.transactions.shards().route(id.as_str()).await? else { return Ok(None) };
+        coordinator.describe_id(id.clone()).await
     }
 
     /// All transactional ids in order, without their partitions. With `open_ms`, only those whose transaction is older.
@@ -123,7 +122,7 @@ impl Engine {
         open_ms: Option<u64>,
     ) -> Result<Vec<TransactionalIdView>, TransactionError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Cluster)?;
-        let mut ids = self.parts.transactions.shards().read_all(TransactionCoordinator::list_ids).await?;
+        let mut ids = self.parts.transactions.shards().list_ids().await?.concat().await?;
         if let Some(open_ms) = open_ms {
             let before = self.parts.context.directory.now().0.saturating_sub_unsigned(open_ms);
             ids.retain(|id| id.open.as_ref().is_some_and(|open| open.started_at.0 < before));
@@ -142,7 +141,8 @@ impl Engine {
         topic: &TopicName,
         partition: PartitionIndex,
     ) -> Result<Option<Vec<ProducerState>>, FetchError> {
-        let partition = self.parts.context.readable_topic(who, topic)?.state().partition(partition).cloned();
-        Ok(run_blocking(move || partition.map(|partition| partition.producer_states())).await)
+        let partition = self.parts.context.readable_topic(who, topic).await?.state().partition(partition).cloned();
+        let Some(partition) = partition else { return Ok(None) };
+        partition.producer_states().await.map(Some).map_err(|error| error.in_partition(partition.index()))
     }
 }

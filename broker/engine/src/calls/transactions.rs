@@ -1,7 +1,7 @@
 //! Transactions: the calls of producers and operators.
 
 use levada_coordinator::{Producer, TransactionHandle, TransactionOutcome};
-use levada_model::{Operation, Principal, ProducerEpoch, ProducerId, Resource, TransactionalId};
+use levada_model::{NodeId, Operation, Principal, ProducerEpoch, ProducerId, Resource, TransactionalId};
 
 use crate::engine::Engine;
 use crate::error::TransactionError;
@@ -99,5 +99,13 @@ impl Engine {
         request: ExecuteRequest,
     ) -> Result<Executed, TransactionError> {
         self.parts.executor.execute(who, request).await
+    }
+
+    /// The node that coordinates the transactions of this id now. Calls at other nodes take one more step.
+    ///
+    /// # Errors
+    /// When there is no coordinator now.
+    pub async fn transaction_coordinator(&self, id: &str) -> Result<NodeId, TransactionError> {
+        Ok(self.parts.transactions.shards().node_of(id).await?)
     }
 }

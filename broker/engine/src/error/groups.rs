@@ -2,7 +2,10 @@
 
 use levada_extension::ModuleConfigError;
 use levada_log::StorageError;
-use levada_model::{Denied, GroupName, InstanceId, MemberId, ModuleRef, Offset, PartitionIndex, TopicName};
+use levada_model::{
+    ClusterError, Denied, GroupName, InstanceId, MemberId, ModuleRef, Offset, PartitionIndex, TopicName,
+};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// The result of a member's commit.
@@ -15,25 +18,32 @@ pub struct GroupCommitted {
 }
 
 /// Why a call on a group was refused; nothing was changed unless the variant says so.
-#[derive(Debug, Error)]
+///
+/// The variants that are not serialized arise only at the node of the client, never at a coordinator.
+#[derive(Debug, Error, Serialize, Deserialize)]
 pub enum GroupError {
     /// Not allowed.
     #[error(transparent)]
+    #[serde(skip)]
     Denied(#[from] Denied),
     /// It belongs to a processor, and only the broker changes it.
     #[error("{0} is a processor's group; pause, reset or delete the processor instead")]
+    #[serde(skip)]
     Internal(GroupName),
     /// No group has this name.
     #[error("there is no group {0}")]
     NotFound(GroupName),
     /// Offsets or records were wrong, each with its index in the request.
     #[error("{} of the offsets are wrong", .0.len())]
+    #[serde(skip)]
     Offsets(Vec<(usize, String)>),
     /// A member asks for an assignor that does not exist, or for a module that is none.
     #[error("there is no assignor module:{0}")]
+    #[serde(skip)]
     NoAssignor(ModuleRef),
     /// A module rejects the config that a member has for it.
     #[error("module {module}: {error}")]
+    #[serde(skip)]
     AssignorConfig {
         /// Which module.
         module: ModuleRef,
@@ -54,6 +64,7 @@ pub enum GroupError {
     },
     /// Nothing of a commit or rejection was accepted.
     #[error("the member does not hold the partitions, or lost them since the records were delivered")]
+    #[serde(skip)]
     IllegalGeneration(GroupCommitted),
     /// The cursor belongs to another group.
     #[error("the cursor belongs to another group")]
@@ -75,10 +86,12 @@ pub enum GroupError {
     },
     /// Too many offsets or transactions wait for their end; try again when some have ended.
     #[error("{limit} {of} wait already for their end in the group's partition; try again")]
+    #[serde(skip)]
     TooManyPending {
         /// The largest number.
         limit: usize,
         /// Of what.
+        #[serde(skip)]
         of: &'static str,
     },
     /// The group has members that use Kafka's classic protocol.
@@ -86,6 +99,7 @@ pub enum GroupError {
     InconsistentProtocol,
     /// The topic can have no dead letters.
     #[error("{topic} can have no dead letters: {reason}")]
+    #[serde(skip)]
     DeadLetters {
         /// The topic of the rejected records.
         topic: TopicName,
@@ -94,6 +108,7 @@ pub enum GroupError {
     },
     /// The topic of the dead letters accepts none for the moment; try again.
     #[error("the dead letters of {topic} cannot be stored now: {reason}")]
+    #[serde(skip)]
     DeadLettersBusy {
         /// The topic of the rejected records.
         topic: TopicName,
@@ -112,6 +127,7 @@ pub enum GroupError {
     },
     /// The records of a rejection are too large together; one alone never is.
     #[error("the dead letters of one rejection take at most {limit_bytes} bytes; reject fewer records at once")]
+    #[serde(skip)]
     RejectTooLarge {
         /// The largest size.
         limit_bytes: usize,
@@ -119,10 +135,14 @@ pub enum GroupError {
     /// Some of the records of a rejection are stored as dead letters, and then this happened. The same request can be
     /// repeated.
     #[error("some of the records are stored as dead letters; then: {0}")]
+    #[serde(skip)]
     InPart(Box<GroupError>),
     /// The group's coordinator is loading its state again; the change may be stored. Try again.
     #[error("the group's coordinator is loading")]
     Loading,
+    /// A leader, replicas or the quorum are missing; the error says whether the change may be stored.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     /// The engine is closing.
     #[error("the engine is closing")]
     Closing,

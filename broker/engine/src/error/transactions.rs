@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use levada_coordinator::{self as coordinator, AddError, TransactionOutcome};
 use levada_log::StorageError;
-use levada_model::{Denied, ProducerEpoch, ProducerId, TopicName};
+use levada_model::{ClusterError, Denied, ProducerEpoch, ProducerId, TopicName};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::{GroupError, ProduceError, StoreError};
 
 /// Why a call on transactions was refused; nothing was changed unless the variant says so.
-#[derive(Debug, Error)]
+///
+/// The variants that are not serialized arise only at the node of the client, never at a coordinator.
+#[derive(Debug, Error, Serialize, Deserialize)]
 pub enum TransactionError {
     /// Not allowed.
     #[error(transparent)]
@@ -77,6 +80,7 @@ pub enum TransactionError {
     /// Records of a transaction of one request were refused; it was aborted. Indexes in `error` are those in the
     /// request.
     #[error("{topic}: {error}")]
+    #[serde(skip)]
     Produce {
         /// Their topic.
         topic: TopicName,
@@ -87,6 +91,7 @@ pub enum TransactionError {
     },
     /// A partition did not store its part of a transaction of one request; it was aborted.
     #[error("{topic}: {fault}")]
+    #[serde(skip)]
     Append {
         /// The topic.
         topic: TopicName,
@@ -95,6 +100,7 @@ pub enum TransactionError {
     },
     /// The offsets were refused.
     #[error(transparent)]
+    #[serde(skip)]
     Group(#[from] GroupError),
     /// The change is stored or in progress, but its result is not available.
     #[error("the request was accepted, but its result is not available: {0}")]
@@ -102,6 +108,9 @@ pub enum TransactionError {
     /// The coordinator is loading its state again; the change may be stored. Try again.
     #[error("the coordinator of transactions is loading")]
     Loading,
+    /// A leader, replicas or the quorum are missing; the error says whether the change may be stored.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
@@ -141,6 +150,7 @@ impl TransactionError {
             | Self::Fenced { .. }
             | Self::NotFound
             | Self::ProducerFenced => Self::Unanswered(Box::new(self)),
+            Self::Cluster(error) => Self::Cluster(error.or_possible(true)),
             other => other,
         }
     }

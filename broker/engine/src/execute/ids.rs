@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use levada_model::{Principal, TransactionalId, limits};
+use levada_model::{NodeId, Principal, TransactionalId, limits};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -38,13 +38,13 @@ impl Default for ExecuteIds {
 
 impl ExecuteIds {
     /// The id for the principal's `Idempotency-Key`, or a free one. Waits while too many are in use.
-    pub(super) async fn take(self: &Arc<Self>, who: &Principal, key: Option<&str>) -> ExecuteId {
+    pub(super) async fn take(self: &Arc<Self>, node: NodeId, who: &Principal, key: Option<&str>) -> ExecuteId {
         let permit = self.permits.clone().acquire_owned().await.expect("it is never closed");
         let (id, number) = match key {
             Some(key) => (id_for_key(who, key), None),
             None => {
                 let number = self.free.lock().take();
-                (numbered_id(number), Some(number))
+                (numbered_id(node, number), Some(number))
             }
         };
         ExecuteId { id, ids: self.clone(), number, _permit: permit }
@@ -76,8 +76,9 @@ impl Drop for ExecuteId {
     }
 }
 
-fn numbered_id(number: usize) -> TransactionalId {
-    TransactionalId::new(&format!("__execute-{number}")).expect("a valid id")
+/// Each node has its own ids, so that nodes never wait for each other or fence each other.
+fn numbered_id(node: NodeId, number: usize) -> TransactionalId {
+    TransactionalId::new(&format!("__execute-{node}-{number}")).expect("a valid id")
 }
 
 fn id_for_key(who: &Principal, key: &str) -> TransactionalId {
@@ -101,13 +102,13 @@ mod tests {
         let ids = Arc::new(ExecuteIds::default());
         let mut taken = Vec::new();
         for _ in 0..limits::EXECUTE_AT_ONCE_MAX {
-            taken.push(ids.take(&Principal::anonymous(), None).await);
+            taken.push(ids.take(NodeId(1), &Principal::anonymous(), None).await);
         }
         let names: BTreeSet<_> = taken.iter().map(|id| (**id).clone()).collect();
         assert_eq!(names.len(), taken.len());
         let waiting = tokio::spawn({
             let ids = ids.clone();
-            async move { ids.take(&Principal::anonymous(), None).await.clone() }
+            async move { ids.take(NodeId(1), &Principal::anonymous(), None).await.clone() }
         });
         tokio::task::yield_now().await;
         assert!(!waiting.is_finished(), "all are in use");
@@ -118,7 +119,7 @@ mod tests {
         taken.clear();
         let mut again = BTreeSet::new();
         for _ in 0..limits::EXECUTE_AT_ONCE_MAX {
-            taken.push(ids.take(&Principal::anonymous(), None).await);
+            taken.push(ids.take(NodeId(1), &Principal::anonymous(), None).await);
             again.insert(taken.last().expect("pushed").to_string());
         }
         assert_eq!(again.len(), taken.len());

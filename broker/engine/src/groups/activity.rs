@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use levada_coordinator::{Coordinator, GroupState, GroupView};
-use levada_model::{GroupName, MemberId, Offset, PartitionIndex, TopicName};
+use levada_model::{GroupName, Offset, PartitionIndex, TopicName};
 use levada_partition::Isolation;
 
 use super::Groups;
@@ -32,21 +32,15 @@ pub struct GroupTopic {
 }
 
 impl Groups {
-    /// All groups, without the broker's own.
+    /// The groups whose coordinator is on this node, without the broker's own.
     pub(crate) fn activity(&self) -> BTreeMap<GroupName, GroupActivity> {
         let names = self.shards.read_loaded(Coordinator::groups).flatten().map(|summary| summary.group);
         // Each group locks its coordinator again, so that requests run in between.
         let groups = names.filter(|name| !name.is_internal()).filter_map(|name| {
-            let view = self.coordinator(&name)?.read_loaded(|machine| machine.group(&name))??;
+            let view = self.shards.by_key(name.as_str())?.read_loaded(|machine| machine.group(&name))??;
             Some((name, self.activity_of(view)))
         });
         groups.collect()
-    }
-
-    /// The milliseconds since a member last fetched, and after how many it is removed.
-    pub(crate) fn last_fetch(&self, group: &GroupName, member: &MemberId) -> Option<(u64, u64)> {
-        let last = self.coordinator(group)?.read_loaded(|machine| machine.last_fetch(group, member))??;
-        Some((self.context.directory.tick().0.saturating_sub(last.at.0), last.max_poll_interval_ms))
     }
 
     fn activity_of(&self, view: GroupView) -> GroupActivity {

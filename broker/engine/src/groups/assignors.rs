@@ -10,6 +10,7 @@ use levada_extension::{
 };
 use levada_model::{GroupName, ModuleRef};
 use levada_partition::{CpuWork, Isolation, run_cpu_work};
+use serde::{Deserialize, Serialize};
 
 use super::Groups;
 use super::types::AssignorName;
@@ -42,7 +43,7 @@ pub(super) fn with_lags(
 }
 
 /// A group with members that want a module as assignor, and the config that they have for it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AssignorVote {
     pub(crate) group: GroupName,
     pub(crate) module: ModuleRef,
@@ -52,21 +53,16 @@ pub(crate) struct AssignorVote {
 impl Groups {
     /// The modules that members want as assignors. Waits until all coordinators are loaded.
     pub(crate) async fn votes(&self) -> Result<Vec<AssignorVote>, GroupError> {
-        self.shards.load_all();
-        let mut votes = Vec::new();
-        for coordinator in self.shards.all() {
-            votes.extend(coordinator.read_durable(votes_of).await?);
-        }
-        Ok(votes)
+        self.shards.votes().await?.concat().await
     }
 
-    /// The same for the coordinators that are loaded now.
+    /// The same for the coordinators that are loaded on this node now.
     pub(crate) fn known_votes(&self) -> Vec<AssignorVote> {
         self.shards.read_loaded(votes_of).flatten().collect()
     }
 }
 
-fn votes_of(machine: &Coordinator) -> Vec<AssignorVote> {
+pub(super) fn votes_of(machine: &Coordinator) -> Vec<AssignorVote> {
     let votes = machine.votes().filter_map(|(group, vote)| {
         let (name, config) = AssignorName::of_vote(vote);
         let module = ModuleRef::in_setting(name)?;
@@ -84,7 +80,10 @@ pub(super) async fn check(
     assignor: &AssignorName,
 ) -> Result<Option<(ModuleRef, ModuleDigest)>, GroupError> {
     let AssignorName::Module { module, config } = assignor else { return Ok(None) };
-    let (_, active) = modules.resolve(module).map_err(|_| GroupError::NoAssignor(module.clone()))?;
+    let (_, active) = modules.find(module).await.map_err(|error| match error {
+        ModuleError::Cluster(error) => GroupError::Cluster(error),
+        _ => GroupError::NoAssignor(module.clone()),
+    })?;
     let extension = Extension::<dyn Assignor>::new(module.clone(), config.as_deref().unwrap_or(NO_CONFIG));
     let digest = match Arc::new(extension).check(modules, ModuleWork::Process).await {
         Ok(checked) => checked,
@@ -96,7 +95,7 @@ pub(super) async fn check(
         Err(ModuleError::Config { module, error }) => return Err(GroupError::AssignorConfig { module, error }),
         Err(error) => {
             tracing::debug!(%module, %error, "an assignor cannot be checked now");
-            active
+            active.digest
         }
     };
     Ok(Some((module.clone(), digest)))

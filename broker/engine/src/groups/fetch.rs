@@ -1,4 +1,6 @@
 //! A member's fetch: reads the partitions that it holds from its positions, and waits for records or a new assignment.
+//!
+//! It runs at the node of the client, so records do not pass through the coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,18 +11,21 @@ use levada_extension::TopicPartition;
 use levada_model::{GroupName, MemberId, Operation, Principal, Resource};
 use levada_partition::Isolation;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::member_reader::MemberReader;
-use super::members::{member_error, membership, with_time};
+use super::members::membership;
 use super::types::{GroupCursor, GroupFetch, GroupFetched};
-use super::{GroupCoordinator, Groups};
+use super::{GroupRoute, Groups};
 use crate::context::Context;
 use crate::error::GroupError;
 use crate::read::IDLE_READS_MIN;
+use crate::shards::Watch;
 
 /// A waiting fetch renews the member's session this many times within the session's timeout.
 const RENEWALS_PER_SESSION: u64 = 3;
+/// How long a fetch waits for records alone before it also asks another node for news. Under load it never asks.
+const REMOTE_NEWS_DELAY: Duration = Duration::from_millis(100);
 
 impl Groups {
     /// Reads the partitions of a member from its cursor on; waits at most `fetch.wait` for records or another
@@ -38,7 +43,7 @@ impl Groups {
         if fetch.cursor.as_ref().is_some_and(|cursor| cursor.group != *group) {
             return Err(GroupError::OtherGroup);
         }
-        let coordinator = self.coordinator_of_member(group, member)?;
+        let coordinator = self.coordinator_of_member(group, member).await?;
         MemberFetch { context: &self.context, who, group, member, coordinator }.run(fetch).await
     }
 
@@ -53,11 +58,12 @@ impl Groups {
         member: &MemberId,
         cursor: &GroupCursor,
     ) -> Result<bool, GroupError> {
-        let coordinator = self.coordinator_of_member(group, member)?;
-        let view = coordinator.read_durable(|machine| machine.group(group)).await?;
-        let members = view.into_iter().flat_map(|view| view.members).map(|summary| summary.view);
+        let coordinator = self.coordinator_of_member(group, member).await?;
+        let view = coordinator.view(group.clone()).await?;
+        let members = view.into_iter().flat_map(|(view, _)| view.members).map(|summary| summary.view);
         let view = members.into_iter().find(|view| view.member_id == *member);
         let view = view.ok_or_else(|| GroupError::UnknownMember(member.clone()))?;
+        self.context.learn_cursor(cursor).await?;
         let delivered: BTreeMap<_, _> =
             cursor.positions.iter().map(|at| ((at.topic, at.partition, at.epoch), at.next)).collect();
         let topics = self.context.catalog.topics();
@@ -88,7 +94,7 @@ struct MemberFetch<'a> {
     who: &'a Principal,
     group: &'a GroupName,
     member: &'a MemberId,
-    coordinator: GroupCoordinator,
+    coordinator: GroupRoute,
 }
 
 impl MemberFetch<'_> {
@@ -96,31 +102,41 @@ impl MemberFetch<'_> {
         let GroupFetch { cursor, max_records, max_bytes, wait } = fetch;
         let deadline = Instant::now().checked_add(wait);
         let woken = Arc::new(Notify::new());
-        let watch = self.coordinator.watches().register(self.member, &woken);
+        let mut watch = self.watch(&woken);
         let (mut view, mut now) = self.poll(false).await?;
         let mut renew_at = Instant::now() + renewal_interval(&view);
         let known = KnownAssignment::new(&view, cursor.as_ref());
         let mut reader = MemberReader::new(self.context.clone(), cursor);
         reader.follow(&view).await?;
-        let mut rounds_left = IDLE_READS_MIN;
+        let (mut rounds_left, mut is_refreshed) = (IDLE_READS_MIN, false);
         loop {
             let parts = reader.read(max_records.max(1), max_bytes.max(1)).await?;
             rounds_left = rounds_left.saturating_sub(1);
             // The fetch also ends if there is always news, but never a record that counts.
             let is_late =
                 deadline.is_some_and(|deadline| deadline <= Instant::now()) && (rounds_left == 0 || !reader.has_news());
-            let mut is_over = is_late || !parts.is_empty() || known.is_changed(&view);
+            let has_result = !parts.is_empty() || known.is_changed(&view);
+            let (mut is_over, mut has_news) = (is_late || has_result, false);
             if !is_over {
                 let _waiters = reader.register(&woken);
-                if !reader.has_news() && !watch.has_news() {
-                    is_over = !wait_until(&woken, deadline, renew_at).await;
+                if !reader.has_news() && !watch.as_ref().is_some_and(Watch::has_news) {
+                    tokio::select! {
+                        biased;
+                        is_in_time = wait_until(&woken, deadline, renew_at) => is_over = !is_in_time,
+                        () = self.remote_news(&view), if watch.is_none() => has_news = true,
+                    }
                 }
+            }
+            if is_over && !has_result && !std::mem::replace(&mut is_refreshed, true) {
+                reader.refresh().await;
+                is_over = !reader.has_news();
             }
             if is_over {
                 let (cursor, resets) = reader.finish(self.group);
                 return Ok(GroupFetched { membership: membership(view, now), parts, cursor, resets });
             }
-            if watch.take_news() || Instant::now() >= renew_at {
+            if has_news || watch.as_ref().is_some_and(Watch::has_news) || Instant::now() >= renew_at {
+                watch = self.watch(&woken);
                 (view, now) = self.poll(true).await?;
                 renew_at = Instant::now() + renewal_interval(&view);
                 reader.follow(&view).await?;
@@ -131,12 +147,25 @@ impl MemberFetch<'_> {
         }
     }
 
+    /// Registers for the member's news, if its coordinator is on this node. That it moves is news, too.
+    fn watch(&self, woken: &Arc<Notify>) -> Option<Watch<MemberId>> {
+        Some(self.coordinator.here()?.watches().register(self.member, woken))
+    }
+
+    /// Returns when a coordinator on another node may have news for the member.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a call that is dropped closes its connection, so short waits make none"
+    )]
+    async fn remote_news(&self, view: &MemberView) {
+        sleep(REMOTE_NEWS_DELAY).await;
+        // The next poll reports an error that lasts.
+        drop(self.coordinator.wait_for_news(self.group.clone(), view.clone()).await);
+    }
+
     /// Reads the member's assignment, and renews its session.
     async fn poll(&self, again: bool) -> Result<(MemberView, Now), GroupError> {
-        let (group, member) = (self.group, self.member);
-        let step = self.coordinator.step(|machine, now, _| with_time(now, machine.poll(now, group, member, again)));
-        let (now, view) = step.await?;
-        let view = view.map_err(member_error)?;
+        let (now, view) = self.coordinator.poll(self.group.clone(), self.member.clone(), again).await?;
         let mut topic = None;
         for holding in &view.owned_partitions {
             if topic.replace(&holding.topic) != Some(&holding.topic) {

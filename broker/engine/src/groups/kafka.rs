@@ -1,20 +1,21 @@
-//! The requests of Kafka clients to groups: their limits, and the steps of the coordinator.
+//! The requests of Kafka clients to groups: their limits, and the calls to the coordinator.
 //!
-//! Not here: permissions for the group (`calls`), and how joins and syncs wait (`responses`).
+//! Not here: permissions for the group (`calls`), and what the coordinator does (`coordinator`).
 
 use bytes::Bytes;
 use levada_coordinator::{
-    ClassicJoin, ClassicJoined, ClassicResult, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, KafkaCaller,
-    KafkaCommit, KafkaGroup, KafkaMember, KafkaMemberError, KafkaOffsets, MatchedTopics, Producer, TopicsView,
+    ClassicJoin, ClassicJoined, ConsumerAssignment, ConsumerHeartbeat, KafkaCaller, KafkaCommit, KafkaGroup,
+    KafkaMember, KafkaMemberError, KafkaOffsets, Producer,
 };
 use levada_extension::{NATIVE_ASSIGNORS, TopicPartition};
-use levada_model::{Denied, GroupName, InstanceId, MemberId, Operation, Principal, Resource, TopicName, limits};
+use levada_model::base64_bytes::Base64Bytes;
+use levada_model::{Denied, GroupName, InstanceId, MemberId, Principal, TopicName, limits};
 use thiserror::Error;
 
+use super::Groups;
 use super::transaction_offsets::{PendingOffsetsError, pending_error};
-use super::{Groups, delete_error};
 use crate::error::{GroupError, TransactionError};
-use crate::pattern::{PatternError, select_by_pattern};
+use crate::pattern::PatternError;
 use crate::shards::ShardError;
 
 /// Why the request of a Kafka client to a group was refused.
@@ -69,17 +70,8 @@ impl Groups {
         join: ClassicJoin,
     ) -> Result<ClassicJoined, KafkaGroupError> {
         check_join(&join)?;
-        let rebalance_timeout_ms = rebalance_timeout(join.rebalance_timeout_ms);
-        let coordinator = self.shards.ensure_by_key(group.as_str()).await?;
-        let member = join.new_id.clone();
-        let response = self.request_with_token(&coordinator, group, &member, |machine, now, token| {
-            machine.classic_join(now, group, ClassicJoin { token, rebalance_timeout_ms, ..join })
-        });
-        let ClassicResult::Join(joined) = response.await? else { unreachable!("the token belongs to a join") };
-        let joined = joined?;
-        // Only the leader of a new generation gets the members.
-        self.context.counters.group_rebalances.add((!joined.members.is_empty()).into());
-        Ok(joined)
+        let join = ClassicJoin { rebalance_timeout_ms: rebalance_timeout(join.rebalance_timeout_ms), ..join };
+        Ok(self.shards.ensure_route(group.as_str()).await?.classic_join(group.clone(), join).await??)
     }
 
     pub(crate) async fn classic_sync(
@@ -91,12 +83,9 @@ impl Groups {
         for (_, assignment) in &assignments {
             check_limit("bytes in an assignment", assignment.len(), limits::CLASSIC_METADATA_BYTES_MAX)?;
         }
-        let coordinator = self.coordinator_of_member(group, &caller.member_id)?;
-        let response = self.request_with_token(&coordinator, group, &caller.member_id, |machine, now, token| {
-            machine.classic_sync(now, group, token, caller, assignments)
-        });
-        let ClassicResult::Sync(assignment) = response.await? else { unreachable!("the token belongs to a sync") };
-        Ok(assignment?)
+        let coordinator = self.coordinator_of_member(group, &caller.member_id).await?;
+        let assignments = assignments.into_iter().map(|(member, bytes)| (member, Base64Bytes(bytes))).collect();
+        Ok(coordinator.classic_sync(group.clone(), caller.clone(), assignments).await??.0)
     }
 
     pub(crate) async fn classic_heartbeat(
@@ -104,8 +93,8 @@ impl Groups {
         group: &GroupName,
         caller: &KafkaCaller,
     ) -> Result<(), KafkaGroupError> {
-        let coordinator = self.coordinator_of_member(group, &caller.member_id)?;
-        Ok(coordinator.step(|machine, now, _| machine.classic_heartbeat(now, group, caller)).await??)
+        let coordinator = self.coordinator_of_member(group, &caller.member_id).await?;
+        Ok(coordinator.classic_heartbeat(group.clone(), caller.clone()).await??)
     }
 
     pub(crate) async fn kafka_leave(
@@ -114,8 +103,8 @@ impl Groups {
         member: &MemberId,
         instance: Option<&InstanceId>,
     ) -> Result<(), KafkaGroupError> {
-        let coordinator = self.coordinator_of_member(group, member)?;
-        Ok(coordinator.step(|machine, now, _| machine.kafka_leave(now, group, member, instance)).await??)
+        let coordinator = self.coordinator_of_member(group, member).await?;
+        Ok(coordinator.kafka_leave(group.clone(), member.clone(), instance.cloned()).await??)
     }
 
     pub(crate) async fn member_of_instance(
@@ -123,10 +112,8 @@ impl Groups {
         group: &GroupName,
         instance: &InstanceId,
     ) -> Result<MemberId, KafkaGroupError> {
-        let member = match self.coordinator(group) {
-            Some(coordinator) => {
-                coordinator.read_durable(|machine| machine.member_of_instance(group, instance)).await?
-            }
+        let member = match self.coordinator(group).await? {
+            Some(coordinator) => coordinator.member_of_instance(group.clone(), instance.clone()).await?,
             None => None,
         };
         member.ok_or_else(|| KafkaGroupError::UnknownInstance(instance.clone()))
@@ -150,18 +137,8 @@ impl Groups {
             limits::CONSUMER_PARTITIONS_MAX,
         )?;
         heartbeat.rebalance_timeout_ms = heartbeat.rebalance_timeout_ms.map(rebalance_timeout);
-        let coordinator = self.shards.ensure_by_key(group.as_str()).await?;
-        let version = self.context.catalog.version();
-        let pattern = coordinator.read_latest(|machine| machine.unmatched_pattern(group, &heartbeat, version)).await?;
-        let matched = match (pattern, heartbeat.action) {
-            (Some(pattern), ConsumerAction::Join | ConsumerAction::Stay(_)) => {
-                Some(MatchedTopics { version, topics: self.match_topics(who, pattern).await? })
-            }
-            _ => None,
-        };
-        Ok(coordinator
-            .step(|machine, now, topics| machine.consumer_heartbeat(now, topics, group, heartbeat, matched))
-            .await??)
+        let coordinator = self.shards.ensure_route(group.as_str()).await?;
+        Ok(coordinator.consumer_heartbeat(who.clone(), group.clone(), heartbeat).await???)
     }
 
     pub(crate) async fn kafka_commit(
@@ -171,8 +148,8 @@ impl Groups {
         commits: Vec<KafkaCommit>,
     ) -> Result<(), KafkaGroupError> {
         check_limit("offsets", commits.len(), limits::GROUP_OFFSETS_MAX)?;
-        let coordinator = self.shards.ensure_by_key(group.as_str()).await?;
-        Ok(coordinator.step(|machine, now, topics| machine.kafka_commit(now, topics, group, caller, commits)).await??)
+        let coordinator = self.shards.ensure_route(group.as_str()).await?;
+        Ok(coordinator.kafka_commit(group.clone(), caller.cloned(), commits).await??)
     }
 
     /// Adds offsets to a transaction that already has this group. The inner error concerns the transaction.
@@ -184,18 +161,18 @@ impl Groups {
         commits: Vec<KafkaCommit>,
     ) -> Result<Result<(), PendingOffsetsError>, KafkaGroupError> {
         check_limit("offsets", commits.len(), limits::GROUP_OFFSETS_MAX)?;
-        let coordinator = self.existing_coordinator(group)?;
-        let step = coordinator
-            .step(|machine, now, _| machine.kafka_commit_in_transaction(now, group, caller, transaction, commits));
-        Ok(step.await??.map_err(|error| pending_error(error, &[])))
+        let coordinator = self.existing_coordinator(group).await?;
+        let added = coordinator.add_kafka_pending(group.clone(), caller.cloned(), transaction, commits).await??;
+        Ok(added.map_err(|error| pending_error(error, &[])))
     }
 
     pub(crate) async fn kafka_offsets(&self, group: &GroupName) -> Result<KafkaOffsets, GroupError> {
-        match self.existing_coordinator(group) {
-            Ok(coordinator) => Ok(coordinator.read_durable(|machine| machine.kafka_offsets(group)).await?),
-            Err(GroupError::NotFound(_)) => Ok(KafkaOffsets::default()),
-            Err(error) => Err(error),
-        }
+        let (committed, pending) = match self.existing_coordinator(group).await {
+            Err(GroupError::NotFound(_)) => return Ok(KafkaOffsets::default()),
+            coordinator => coordinator?.kafka_offsets(group.clone()).await?,
+        };
+        self.context.learn_partitions(&committed, |(at, _)| *at).await?;
+        Ok(KafkaOffsets { committed: committed.into_iter().collect(), pending })
     }
 
     pub(crate) async fn delete_offsets(
@@ -204,27 +181,13 @@ impl Groups {
         partitions: &[(TopicName, TopicPartition)],
     ) -> Result<Vec<bool>, KafkaGroupError> {
         check_limit("offsets", partitions.len(), limits::GROUP_OFFSETS_MAX)?;
-        let coordinator = self.existing_coordinator(group)?;
-        let deleted = coordinator.step(|machine, now, _| machine.delete_offsets(now, group, partitions)).await?;
-        Ok(deleted.map_err(|error| delete_error(group, &error))?)
+        let coordinator = self.existing_coordinator(group).await?;
+        Ok(coordinator.delete_offsets(group.clone(), partitions.to_vec()).await?)
     }
 
     pub(crate) async fn kafka_group(&self, group: &GroupName) -> Result<(KafkaGroup, Vec<KafkaMember>), GroupError> {
-        let found = self.existing_coordinator(group)?.read_durable(|machine| machine.kafka_group(group)).await?;
+        let found = self.existing_coordinator(group).await?.kafka_group(group.clone()).await?;
         found.ok_or_else(|| GroupError::NotFound(group.clone()))
-    }
-
-    /// The topics that match and that `who` may read, without the broker's own.
-    async fn match_topics(&self, who: &Principal, pattern: String) -> Result<Vec<TopicName>, PatternError> {
-        if pattern.is_empty() {
-            return Ok(Vec::new());
-        }
-        let names = self.context.catalog.topics().iter().map(|topic| topic.name().clone()).collect();
-        let mut names = select_by_pattern(pattern, names, TopicName::as_str).await?;
-        names.retain(|name| {
-            !name.is_internal() && self.context.authorize(who, Operation::Read, Resource::Topic(name)).is_ok()
-        });
-        Ok(names)
     }
 }
 

@@ -6,12 +6,14 @@ use levada_coordinator::{
     AssignTask, ClassicResponse, Coordinator, CoordinatorOptions, Now, OffsetsMarker, Step, TransactionalAppend,
 };
 use levada_log::{CoordinatorEpoch, Marker};
-use levada_model::{MemberId, Tick, TopicName, limits};
-use levada_partition::Partition;
+use levada_model::{LeaderEpoch, MemberId, PartitionIndex, Tick, TopicName, limits};
 
 use super::assignors;
+use super::coordinator::GroupCall;
+use super::marks::refresh_soon;
 use super::responses::WaitingRequests;
 use crate::catalog::Catalog;
+use crate::error::GroupError;
 use crate::modules::Modules;
 use crate::shards::{Entry, Kind, ShardContext, StepParts, Stored, outcome_of, transaction_end};
 
@@ -34,6 +36,8 @@ impl Kind for GroupKind {
     type Step<T> = Step<T>;
     type Watched = MemberId;
     type Effects = (Vec<AssignTask>, Vec<ClassicResponse>);
+    type Call = GroupCall;
+    type Error = GroupError;
 
     const NAME: &'static str = "groups";
     const PARTITIONS: u32 = limits::CONSUMER_OFFSETS_PARTITIONS;
@@ -43,7 +47,7 @@ impl Kind for GroupKind {
         TopicName::new("__consumer_offsets").expect("a valid name")
     }
 
-    fn machine(&self, _: &Partition) -> Coordinator {
+    fn machine(&self, _: PartitionIndex, _: LeaderEpoch) -> Coordinator {
         Coordinator::new(self.options.clone())
     }
 
@@ -112,10 +116,16 @@ fn transactional_entry(append: TransactionalAppend) -> Entry {
 fn start_assignment(shard: &ShardContext<'_, GroupKind>, task: AssignTask) {
     let AssignTask { group, token, assignor, input } = task;
     let committed = shard.machine().committed(&group).unwrap_or_default();
-    let input = assignors::with_lags(input, &committed, &shard.set().context().catalog.topics());
+    let context = shard.set().context();
+    let partitions = committed.iter().filter_map(|(at, _)| context.partition_at(*at)).collect();
+    let catalog = Arc::downgrade(&context.catalog);
     let machine = shard.machine_ref();
     let modules = shard.set().kind().modules.clone();
     shard.runtime().spawn(async move {
+        refresh_soon(partitions).await;
+        let Some(input) = catalog.upgrade().map(|it| assignors::with_lags(input, &committed, &it.topics())) else {
+            return;
+        };
         let assignment = assignors::assign(&modules, &assignor, input).await;
         machine.step(|machine, now, _| machine.assigned(now, &group, token, assignment)).await;
     });

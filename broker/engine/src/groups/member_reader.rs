@@ -12,14 +12,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_coordinator::{AssignmentEpoch, MemberView, OwnedPartition, PartitionStart};
-use levada_extension::murmur2;
+use levada_extension::{TopicPartition, murmur2};
 use levada_log::StorageError;
 use levada_model::{GroupName, Offset, TopicName};
-use levada_partition::{Isolation, Partition, WaitingReader};
+use levada_partition::{Isolation, WaitingReader};
 use tokio::sync::Notify;
 
+use super::marks::refresh_soon;
 use super::types::{GroupCursor, GroupPart, GroupPosition, OffsetReset, ResetCause};
-use crate::catalog::Topic;
+use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
 use crate::error::{FetchError, GroupError};
 use crate::metadata::StartPosition;
@@ -52,6 +53,9 @@ impl MemberReader {
 
     /// Adds the new partitions of the member, and removes those that it lost or must give up.
     pub(super) async fn follow(&mut self, view: &MemberView) -> Result<(), GroupError> {
+        self.context.learn_partitions(&view.owned_partitions, |holding| holding.partition).await?;
+        let has_ends =
+            refresh_soon(view.owned_partitions.iter().filter_map(|holding| self.behind(holding)).collect()).await;
         let mut held = BTreeMap::new();
         let mut read = Vec::new();
         for holding in &view.owned_partitions {
@@ -61,7 +65,7 @@ impl MemberReader {
                 if let Some(next) = self.set.position(key).filter(|_| is_known) {
                     self.cursor.insert(key, (holding.epoch, next));
                 }
-            } else if (is_known && self.set.position(key).is_some()) || self.begin(key, holding).await? {
+            } else if (is_known && self.set.position(key).is_some()) || self.begin(key, holding, has_ends).await? {
                 read.push(key);
             }
             held.insert(key, Held { topic: holding.topic.clone(), epoch: holding.epoch });
@@ -115,12 +119,29 @@ impl MemberReader {
         (GroupCursor { group: group.clone(), positions: positions.collect() }, self.resets)
     }
 
+    /// Asks the leaders whether the partitions have records that this node does not know yet.
+    pub(super) async fn refresh(&self) {
+        let keys = self.set.positions().map(|((topic, partition), _)| TopicPartition { topic, partition });
+        let stale = keys.filter_map(|at| self.context.partition_at(at)).filter(|it| !it.is_fresh()).collect();
+        refresh_soon(stale).await;
+    }
+
+    /// The partition, if the member would begin beyond the end that this node knows.
+    fn behind(&self, holding: &OwnedPartition) -> Option<Arc<PartitionHandle>> {
+        let at = holding.partition;
+        let delivered = self.cursor.get(&(at.topic, at.partition)).map(|(_, next)| *next);
+        let fixed = if let PartitionStart::Offset(offset) = holding.start { Some(offset) } else { None };
+        let furthest = delivered.max(holding.committed).max(fixed)?;
+        self.context.partition_at(at).filter(|partition| furthest > partition.high_watermark())
+    }
+
     /// Begins to read a partition, if it exists and its start is decided. Returns whether it did.
-    async fn begin(&mut self, key: PartitionKey, holding: &OwnedPartition) -> Result<bool, GroupError> {
+    async fn begin(&mut self, key: PartitionKey, holding: &OwnedPartition, has_ends: bool) -> Result<bool, GroupError> {
         let Some(topic) = self.context.catalog.topics().by_id(key.0).cloned() else { return Ok(false) };
         let Some(partition) = topic.state().partition(key.1).cloned() else { return Ok(false) };
         let delivered = self.cursor.get(&key).filter(|(epoch, _)| *epoch == holding.epoch).map(|(_, next)| *next);
-        if !partition.is_available() {
+        // Only the leader can say that a position is beyond the end.
+        if !partition.is_available() || (!has_ends && self.behind(holding).is_some()) {
             return Ok(false);
         }
         let end = partition.high_watermark();
@@ -153,7 +174,7 @@ impl MemberReader {
     async fn start(
         &self,
         topic: &Topic,
-        partition: &Arc<Partition>,
+        partition: &Arc<PartitionHandle>,
         start: PartitionStart,
     ) -> Result<Offset, GroupError> {
         let (from, end) = match start {
@@ -201,6 +222,7 @@ fn last_partition(set: &PartitionSet) -> Option<PartitionKey> {
 fn read_error(error: FetchError) -> GroupError {
     match error {
         FetchError::Storage(error) => GroupError::Storage(error),
+        FetchError::Cluster(error) => GroupError::Cluster(error),
         FetchError::Closing => GroupError::Closing,
         FetchError::Overloaded => GroupError::Overloaded,
         FetchError::Denied(denied) => GroupError::Denied(denied),

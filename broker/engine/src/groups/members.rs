@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use levada_coordinator::{
-    AssignmentEpoch, JoinError, MemberCommit, MemberError, MemberView, NewMember, Now, OwnedPartition, Step,
+    AssignmentEpoch, MemberCommit, MemberError, MemberView, NewMember, Now, OwnedPartition, Step,
 };
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, MemberId, Offset, PartitionIndex, Tick, Timestamp, TopicName};
@@ -21,6 +21,7 @@ impl Groups {
     /// See [`GroupError`].
     pub(crate) async fn join(&self, group: &GroupName, join: JoinGroup) -> Result<Membership, GroupError> {
         // Before anything is stored for the group.
+        self.context.learn_topics(&join.topics).await?;
         self.refuse_unknown(&join.topics)?;
         // Until the member has joined, its assignor is neither deleted nor replaced by another version.
         let modules = &self.context.modules;
@@ -32,8 +33,7 @@ impl Groups {
                 break Some(unchanged);
             }
         };
-        let coordinator = self.shards.ensure_by_key(group.as_str()).await?;
-        let topics = join.topics.clone();
+        let coordinator = self.shards.ensure_route(group.as_str()).await?;
         let member = NewMember {
             member_id: new_member_id(),
             instance_id: join.instance_id,
@@ -45,20 +45,8 @@ impl Groups {
             max_poll_interval_ms: join.max_poll_interval_ms,
             start: join.start,
         };
-        let joined =
-            coordinator.step(|machine, now, topics| with_time(now, machine.join(now, topics, group, member))).await?;
-        match joined {
-            (now, Ok(view)) => Ok(membership(view, now)),
-            (_, Err(JoinError::UnknownTopics(unknown))) => {
-                let unknown = unknown.into_iter().map(|index| (index, topics[index].clone()));
-                Err(GroupError::UnknownTopics(unknown.collect()))
-            }
-            (_, Err(JoinError::SubscriptionsFull { limit_bytes })) => {
-                Err(GroupError::SubscriptionsFull { limit_bytes })
-            }
-            (_, Err(JoinError::InconsistentProtocol)) => Err(GroupError::InconsistentProtocol),
-            (_, Err(JoinError::GroupFull { limit })) => Err(GroupError::GroupFull { limit }),
-        }
+        let (now, view) = coordinator.join(group.clone(), member).await?;
+        Ok(membership(view, now))
     }
 
     /// Renews the member's session.
@@ -66,10 +54,9 @@ impl Groups {
     /// # Errors
     /// See [`GroupError`].
     pub(crate) async fn heartbeat(&self, group: &GroupName, member: &MemberId) -> Result<Membership, GroupError> {
-        let coordinator = self.coordinator_of_member(group, member)?;
-        let (now, view) =
-            coordinator.step(|machine, now, _| with_time(now, machine.heartbeat(now, group, member))).await?;
-        Ok(membership(view.map_err(member_error)?, now))
+        let coordinator = self.coordinator_of_member(group, member).await?;
+        let (now, view) = coordinator.heartbeat(group.clone(), member.clone()).await?;
+        Ok(membership(view, now))
     }
 
     /// Commits offsets of partitions that the member holds, durably.
@@ -84,8 +71,17 @@ impl Groups {
     ) -> Result<GroupCommitted, GroupError> {
         let commits = match what {
             CommitWhat::Cursor(cursor) if cursor.group != *group => return Err(GroupError::OtherGroup),
-            CommitWhat::Cursor(cursor) => self.commits_of_cursor(cursor),
-            CommitWhat::Offsets(offsets) => self.commits_of_offsets(offsets),
+            CommitWhat::Cursor(cursor) => {
+                self.context.learn_cursor(&cursor).await?;
+                self.commits_of_cursor(cursor)
+            }
+            CommitWhat::Offsets(offsets) => {
+                let learned = self.context.learn_offsets(&offsets, |context, (topic, index, offset)| {
+                    Some((context.partition_named(topic, *index)?, *offset))
+                });
+                learned.await?;
+                self.commits_of_offsets(offsets)
+            }
         };
         let wrong = (0..).zip(&commits).filter_map(|(index, commit)| Some((index, commit.error.clone()?)));
         let wrong: Vec<_> = wrong.collect();
@@ -95,9 +91,8 @@ impl Groups {
             return Err(GroupError::Offsets(wrong));
         }
         let accepted = commits.iter().filter_map(|commit| commit.commit.clone().ok()).collect();
-        let coordinator = self.coordinator_of_member(group, member)?;
-        let results = coordinator.step(|machine, now, _| machine.commit(now, group, member, accepted)).await?;
-        let mut results = results.map_err(member_error)?.into_iter();
+        let coordinator = self.coordinator_of_member(group, member).await?;
+        let mut results = coordinator.commit(group.clone(), member.clone(), accepted).await?.into_iter();
         let mut response = GroupCommitted::default();
         for PartitionCommit { topic, partition, commit, .. } in commits {
             let result = commit.and_then(|_| {
@@ -120,9 +115,7 @@ impl Groups {
     /// # Errors
     /// See [`GroupError`].
     pub(crate) async fn leave(&self, group: &GroupName, member: &MemberId) -> Result<(), GroupError> {
-        let coordinator = self.coordinator_of_member(group, member)?;
-        let left = coordinator.step(|machine, now, _| machine.leave(now, group, member)).await?;
-        left.map_err(member_error)
+        self.coordinator_of_member(group, member).await?.leave(group.clone(), member.clone()).await
     }
 
     /// The partitions that a member holds. This renews its session, but does not count as a response to it: it still has to
@@ -132,13 +125,10 @@ impl Groups {
         group: &GroupName,
         member: &MemberId,
     ) -> Result<Vec<OwnedPartition>, GroupError> {
-        let coordinator = self.coordinator_of_member(group, member)?;
-        let step = coordinator.step(|machine, now, _| {
-            let step = machine.commit(now, group, member, Vec::new());
-            let owned_partitions = machine.owned_partitions(group, member).unwrap_or_default();
-            step.map(|result| result.map(|_| owned_partitions))
-        });
-        step.await?.map_err(member_error)
+        let coordinator = self.coordinator_of_member(group, member).await?;
+        let owned = coordinator.owned_partitions(group.clone(), member.clone()).await?;
+        self.context.learn_partitions(&owned, |owned| owned.partition).await?;
+        Ok(owned)
     }
 
     fn refuse_unknown(&self, topics: &[TopicName]) -> Result<(), GroupError> {

@@ -4,24 +4,27 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_coordinator::{Committed, StandaloneError};
+use levada_coordinator::Committed;
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, Offset, Timestamp, TopicName};
-use levada_partition::{Isolation, Partition};
+use levada_partition::Isolation;
 use tokio::task::JoinSet;
 
 use super::Groups;
+use super::marks::refresh_soon;
 use super::types::{CommittedOffset, GroupOffset, OffsetCommit};
-use crate::catalog::Topic;
+use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
-use crate::error::{FetchError, GroupError};
+use crate::error::{ClusterError, FetchError, GroupError};
 use crate::read::PartitionReader;
 
 /// Partitions whose lag in time is read at once.
 const LAG_READS_MAX: usize = 16;
 
 /// A committed offset, and its partition.
-type OffsetIn = (CommittedOffset, Arc<Topic>, Arc<Partition>);
+type OffsetIn = (CommittedOffset, Arc<Topic>, Arc<PartitionHandle>);
+/// An offset to commit, and its partition.
+type ResolvedOffset = (Arc<Topic>, Arc<PartitionHandle>, Offset);
 
 impl Groups {
     /// The committed offsets of a group, by topic and partition, without those of deleted topics.
@@ -29,10 +32,11 @@ impl Groups {
     /// # Errors
     /// See [`GroupError`].
     pub(crate) async fn offsets(&self, group: &GroupName) -> Result<Vec<CommittedOffset>, GroupError> {
-        let coordinator = self.coordinator(group).ok_or_else(|| GroupError::NotFound(group.clone()))?;
-        let committed = coordinator.read_durable(|machine| machine.committed(group)).await?;
+        let coordinator = self.coordinator(group).await?.ok_or_else(|| GroupError::NotFound(group.clone()))?;
+        let committed = coordinator.committed(group.clone()).await?;
         let committed = committed.ok_or_else(|| GroupError::NotFound(group.clone()))?;
-        Ok(self.existing_offsets(committed).into_iter().map(|(offset, _, _)| offset).collect())
+        self.context.learn_partitions(&committed, |(at, _)| *at).await?;
+        Ok(self.existing_offsets(committed).await.into_iter().map(|(offset, _, _)| offset).collect())
     }
 
     /// Commits offsets of a group without members, durably, all in one batch. With `dry_run`, only returns them.
@@ -45,11 +49,16 @@ impl Groups {
         offsets: Vec<OffsetCommit>,
         dry_run: bool,
     ) -> Result<Vec<CommittedOffset>, GroupError> {
+        // The results have the lags, so the ends of all partitions are needed.
+        let learned = self.context.learn_offsets(&offsets, |context, commit| {
+            Some((context.partition_named(&commit.topic, commit.partition)?, Offset(u64::MAX)))
+        });
+        learned.await?;
         let now = self.context.directory.time_range().latest;
         let (mut commits, mut committed) = (Vec::with_capacity(offsets.len()), Vec::with_capacity(offsets.len()));
         let mut wrong = Vec::new();
         for (index, commit) in offsets.into_iter().enumerate() {
-            match self.resolve(commit).await {
+            match self.resolve(commit).await? {
                 Ok((topic, partition, offset)) => {
                     committed.push(committed_offset(topic.name().clone(), &partition, offset, now));
                     let at = TopicPartition { topic: topic.id(), partition: partition.index() };
@@ -72,8 +81,8 @@ impl Groups {
 
     /// The positions that a processor has committed in its group; empty without a group.
     pub(crate) async fn positions(&self, group: &GroupName) -> Result<BTreeMap<TopicPartition, Committed>, GroupError> {
-        let Some(coordinator) = self.coordinator(group) else { return Ok(BTreeMap::new()) };
-        let committed = coordinator.read_durable(|machine| machine.committed(group)).await?;
+        let Some(coordinator) = self.coordinator(group).await? else { return Ok(BTreeMap::new()) };
+        let committed = coordinator.committed(group.clone()).await?;
         Ok(committed.unwrap_or_default().into_iter().collect())
     }
 
@@ -83,16 +92,22 @@ impl Groups {
         group: &GroupName,
         commits: Vec<(TopicPartition, Committed)>,
     ) -> Result<(), GroupError> {
-        let coordinator = self.shards.ensure_by_key(group.as_str()).await?;
-        let committed =
-            coordinator.step(|machine, now, topics| machine.commit_standalone(now, topics, group, commits)).await?;
-        committed.map_err(|StandaloneError::Active(members)| GroupError::Active(members))
+        self.shards.ensure_route(group.as_str()).await?.commit_standalone(group.clone(), commits, false).await
+    }
+
+    /// The same for those of the partitions that have no committed offset, so that a late node moves no position back.
+    pub(crate) async fn commit_first_positions(
+        &self,
+        group: &GroupName,
+        commits: Vec<(TopicPartition, Committed)>,
+    ) -> Result<(), GroupError> {
+        self.shards.ensure_route(group.as_str()).await?.commit_standalone(group.clone(), commits, true).await
     }
 
     /// Committed offsets with their lag in offsets and in time, sorted, without those of deleted topics and dropped
     /// partitions. Reads a record of each partition, several at once.
     pub(crate) async fn offsets_with_lag(&self, committed: Vec<(TopicPartition, Committed)>) -> Vec<GroupOffset> {
-        let offsets = self.existing_offsets(committed);
+        let offsets = self.existing_offsets(committed).await;
         let mut lags = vec![Some(0); offsets.len()];
         let mut unread = offsets.iter().enumerate().filter(|(_, (offset, ..))| offset.lag > 0);
         let mut reads = JoinSet::new();
@@ -113,7 +128,9 @@ impl Groups {
         offsets.into_iter().zip(lags).map(|((offset, ..), lag_ms)| GroupOffset { offset, lag_ms }).collect()
     }
 
-    fn existing_offsets(&self, committed: Vec<(TopicPartition, Committed)>) -> Vec<OffsetIn> {
+    /// Where a leader is missing, the lag counts up to the last end that this node knows.
+    async fn existing_offsets(&self, committed: Vec<(TopicPartition, Committed)>) -> Vec<OffsetIn> {
+        refresh_soon(committed.iter().filter_map(|(at, _)| self.context.partition_at(*at)).collect()).await;
         let topics = self.context.catalog.topics();
         let offsets = committed.into_iter().filter_map(|(at, committed)| {
             let topic = topics.by_id(at.topic)?;
@@ -128,25 +145,24 @@ impl Groups {
     }
 
     /// The partition and the offset of a commit, or what is wrong with it.
-    async fn resolve(&self, commit: OffsetCommit) -> Result<(Arc<Topic>, Arc<Partition>, Offset), String> {
+    async fn resolve(&self, commit: OffsetCommit) -> Result<Result<ResolvedOffset, String>, ClusterError> {
         let OffsetCommit { topic: name, partition: index, offset } = commit;
-        let topic = self.context.catalog.get(&name).ok_or_else(|| format!("there is no topic {name}"))?;
+        let Some(topic) = self.context.catalog.get(&name) else { return Ok(Err(format!("there is no topic {name}"))) };
         let partition = topic.state().partition(index).cloned();
-        let partition = partition.ok_or_else(|| format!("topic {name} has no partition {index}"))?;
+        let Some(partition) = partition else { return Ok(Err(format!("topic {name} has no partition {index}"))) };
         let isolation = Isolation::ReadCommitted;
         let reader = PartitionReader { context: &self.context, topic: &topic, partition: &partition, isolation };
-        let offset = reader.resolve(offset).await.map_err(|error| error.to_string())?;
-        let end = partition.high_watermark();
-        if offset > end {
-            return Err(format!("offset {offset} is beyond the end {end}"));
-        }
-        Ok((topic, partition, offset))
+        Ok(match (reader.resolve(offset).await, partition.high_watermark()) {
+            (Err(FetchError::Cluster(error)), _) => return Err(error),
+            (Err(error), _) => Err(error.to_string()),
+            (Ok(offset), end) if offset > end => Err(format!("offset {offset} is beyond the end {end}")),
+            (Ok(offset), _) => Ok((topic, partition, offset)),
+        })
     }
 
     async fn refuse_active(&self, group: &GroupName) -> Result<(), GroupError> {
-        let Some(coordinator) = self.coordinator(group) else { return Ok(()) };
-        let members = coordinator.read_durable(|machine| machine.group(group).map_or(0, |view| view.members.len()));
-        match members.await? {
+        let Some(coordinator) = self.coordinator(group).await? else { return Ok(()) };
+        match coordinator.view(group.clone()).await?.map_or(0, |(view, _)| view.members.len()) {
             0 => Ok(()),
             members => Err(GroupError::Active(members)),
         }
@@ -155,7 +171,7 @@ impl Groups {
 
 fn committed_offset(
     topic: TopicName,
-    partition: &Partition,
+    partition: &PartitionHandle,
     committed: Offset,
     committed_at: Timestamp,
 ) -> CommittedOffset {
@@ -170,7 +186,7 @@ fn committed_offset(
 }
 
 /// Milliseconds since the timestamp of the next record to read; none if it cannot be read.
-async fn lag_ms(context: &Context, topic: &Topic, partition: &Arc<Partition>, next: Offset) -> Option<u64> {
+async fn lag_ms(context: &Context, topic: &Topic, partition: &Arc<PartitionHandle>, next: Offset) -> Option<u64> {
     let reader = PartitionReader { context, topic, partition, isolation: Isolation::ReadCommitted };
     let mut from = next;
     loop {

@@ -9,7 +9,7 @@ use levada_model::{GroupName, MemberId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
-use super::{GroupCoordinator, Groups};
+use super::GroupCoordinator;
 use crate::shards::{Receipt, ShardError};
 
 /// The waiting requests of all groups, by their tokens.
@@ -40,34 +40,33 @@ impl Drop for Registration<'_> {
     }
 }
 
-impl Groups {
+impl GroupCoordinator {
     /// Runs a step with a new token. Returns the response with this token, when the step of the response is durable.
     pub(super) async fn request_with_token(
         &self,
-        coordinator: &GroupCoordinator,
         group: &GroupName,
         member: &MemberId,
         step: impl FnOnce(&mut Coordinator, Now, u64) -> Step<()>,
     ) -> Result<ClassicResult, ShardError> {
-        let requests = &self.shards.kind().waiting;
+        let requests = &self.set().kind().waiting;
         let token = requests.next_token.fetch_add(1, Ordering::Relaxed);
         let (sender, mut response) = oneshot::channel();
         requests.senders.lock().insert(token, sender);
         let _registration = Registration { requests, token };
         // It is notified when the coordinator closes or is loaded again.
         let woken = Arc::new(Notify::new());
-        let _watch = coordinator.watches().register(member, &woken);
-        coordinator.step(|machine, now, _| step(machine, now, token)).await?;
+        let _watch = self.watches().register(member, &woken);
+        self.step(|machine, now, _| step(machine, now, token)).await?;
         let received = loop {
             tokio::select! {
                 biased;
                 received = &mut response => break received.ok(),
                 () = woken.notified() => {}
             }
-            if self.context.is_closing() {
+            if self.context().is_closing() {
                 return Err(ShardError::Closing);
             }
-            if coordinator.read_loaded(|machine| machine.is_waiting(group, token)) != Some(true) {
+            if self.read_loaded(|machine| machine.is_waiting(group, token)) != Some(true) {
                 break response.try_recv().ok();
             }
         };

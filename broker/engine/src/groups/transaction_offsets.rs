@@ -14,16 +14,15 @@ use thiserror::Error;
 
 use super::members::member_error;
 use super::types::{TransactionOffset, TransactionOffsets};
-use super::{GroupCoordinator, Groups, refuse_internal};
+use super::{GroupRoute, Groups, refuse_internal};
 use crate::error::{GroupCommitted, GroupError};
-use crate::shards::ShardError;
 
 /// Why a group may not have the end of a transaction. The caller tries again.
 #[derive(Debug, Error)]
 pub(crate) enum EndTransactionError {
     /// The group's coordinator returned no result.
     #[error(transparent)]
-    Coordinator(#[from] ShardError),
+    Coordinator(#[from] GroupError),
     /// It rejected the marker.
     #[error(transparent)]
     Marker(#[from] MarkerError),
@@ -45,7 +44,7 @@ pub(crate) enum PendingOffsetsError {
 
 /// Offsets that were checked, except whether the member still holds the partitions.
 pub(crate) struct PendingOffsets {
-    coordinator: GroupCoordinator,
+    coordinator: GroupRoute,
     offsets: TransactionOffsets,
     commits: Vec<(TopicPartition, Committed)>,
 }
@@ -72,10 +71,10 @@ impl Groups {
     ) -> Result<(), EndTransactionError> {
         // The topic is created before the first group is added to a transaction. Without it, no group has offsets of
         // one.
-        let Some(coordinator) = self.coordinator(group) else { return Ok(()) };
+        let Some(coordinator) = self.coordinator(group).await? else { return Ok(()) };
         let producer = Producer { id: producer_id, epoch: marker_epoch };
         let marker = OffsetsMarker { producer, coordinator_epoch, outcome };
-        Ok(coordinator.step(|machine, now, _| machine.end_transaction(now, marker)).await??)
+        Ok(coordinator.end_transaction(marker).await??)
     }
 
     /// Checks offsets that will be committed with a transaction, and the permissions for them. Changes nothing. The
@@ -95,6 +94,10 @@ impl Groups {
         for offset in list {
             self.context.authorize(who, Operation::Read, Resource::Topic(&offset.topic))?;
         }
+        let learned = self
+            .context
+            .learn_offsets(list, |context, it| Some((context.partition_named(&it.topic, it.partition)?, it.offset)));
+        learned.await?;
         let mut named = BTreeSet::new();
         let mut commits = Vec::with_capacity(list.len());
         let mut wrong = Vec::new();
@@ -114,7 +117,7 @@ impl Groups {
             }
             return Err(GroupError::Offsets(wrong));
         }
-        let coordinator = self.shards.ensure_by_key(group.as_str()).await?;
+        let coordinator = self.shards.ensure_route(group.as_str()).await?;
         Ok(PendingOffsets { coordinator, offsets, commits })
     }
 
@@ -125,7 +128,7 @@ impl Groups {
         group: &GroupName,
         commits: Vec<(TopicPartition, Committed)>,
     ) -> Result<PendingOffsets, GroupError> {
-        let coordinator = self.shards.ensure_by_key(group.as_str()).await?;
+        let coordinator = self.shards.ensure_route(group.as_str()).await?;
         let offsets = TransactionOffsets { group: group.clone(), member_id: None, offsets: Vec::new() };
         Ok(PendingOffsets { coordinator, offsets, commits })
     }
@@ -138,10 +141,8 @@ impl Groups {
     ) -> Result<(), PendingOffsetsError> {
         let PendingOffsets { coordinator, offsets: TransactionOffsets { group, member_id, offsets }, commits } =
             pending;
-        let step = coordinator.step(|machine, now, _| {
-            machine.add_transaction_offsets(now, &group, member_id.as_ref(), transaction, commits)
-        });
-        step.await.map_err(GroupError::from)?.map_err(|error| pending_error(error, &offsets))
+        let added = coordinator.add_pending(group, member_id, transaction, commits).await?;
+        added.map_err(|error| pending_error(error, &offsets))
     }
 
     /// The commit for an offset, or what is wrong with it.

@@ -1,10 +1,13 @@
 //! Why a coordinator returned no result.
 
 use levada_log::{AppendError, StorageError};
+use levada_model::PartitionIndex;
 use levada_partition::PartitionError;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-use crate::error::{GroupError, TopicError, TransactionError};
+use crate::error::{ClusterError, GroupError, TopicError, TransactionError};
 
 /// Why a coordinator returned no result. Groups and transactions convert it to their own errors.
 #[derive(Debug, Error)]
@@ -12,6 +15,9 @@ pub(crate) enum ShardError {
     /// It is loading its state again; the change may be stored. Try again.
     #[error("the coordinator is loading")]
     Loading,
+    /// A leader, replicas or the quorum are missing; the error says whether the change may be stored.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
     /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
@@ -31,10 +37,55 @@ pub(crate) enum ShardError {
     },
 }
 
+/// The error of the calls to a kind of coordinators.
+pub(crate) trait CallError: From<ShardError> + Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// The error as one of the cluster, if the next leader of the partition can answer. `can_move`: it has other replicas, so
+    /// the controller replaces a leader whose disk has failed.
+    fn failover_cause(&self, partition: PartitionIndex, can_move: bool) -> Option<ClusterError>;
+
+    /// The error to return if an earlier attempt has failed with `doubt`, and may have had its effect.
+    fn after(self, doubt: ClusterError) -> Self;
+}
+
+impl CallError for GroupError {
+    fn failover_cause(&self, partition: PartitionIndex, can_move: bool) -> Option<ClusterError> {
+        let possible = match self {
+            Self::Cluster(error) => return Some(error.clone()),
+            Self::Closing => false,
+            Self::Fenced { possible, .. } if can_move => *possible,
+            _ => return None,
+        };
+        Some(ClusterError::leader_moved(partition).or_possible(possible))
+    }
+
+    fn after(self, doubt: ClusterError) -> Self {
+        Self::Cluster(doubt)
+    }
+}
+
+impl CallError for TransactionError {
+    fn failover_cause(&self, partition: PartitionIndex, can_move: bool) -> Option<ClusterError> {
+        match self {
+            Self::Unanswered(error) => Some(error.failover_cause(partition, can_move)?.or_possible(true)),
+            Self::Cluster(error) => Some(error.clone()),
+            Self::Closing => Some(ClusterError::leader_moved(partition)),
+            Self::Fenced { possible, .. } if can_move => {
+                Some(ClusterError::leader_moved(partition).or_possible(*possible))
+            }
+            _ => None,
+        }
+    }
+
+    fn after(self, _: ClusterError) -> Self {
+        self.unanswered()
+    }
+}
+
 impl From<&PartitionError> for ShardError {
     /// The error of a request whose entry, or an earlier one, was not stored.
     fn from(error: &PartitionError) -> Self {
         match error {
+            PartitionError::Cluster(error) => Self::Cluster(error.clone()),
             PartitionError::Closing => Self::Closing,
             PartitionError::Overloaded(_) | PartitionError::OutOfFiles(_) => Self::Overloaded,
             PartitionError::Fenced { reason, possible } => {
@@ -78,6 +129,7 @@ impl From<TopicError> for ShardError {
         match error {
             TopicError::Closing => Self::Closing,
             TopicError::OutOfFiles => Self::Overloaded,
+            TopicError::Cluster(error) => Self::Cluster(ClusterError { possible: false, ..error }),
             TopicError::Storage(error) => Self::Storage(error),
             // Nothing can depend on a topic without records.
             TopicError::Fenced { reason, .. } => Self::Fenced { reason, possible: false },
@@ -93,6 +145,7 @@ impl From<ShardError> for GroupError {
     fn from(error: ShardError) -> Self {
         match error {
             ShardError::Loading => Self::Loading,
+            ShardError::Cluster(error) => Self::Cluster(error),
             ShardError::Closing => Self::Closing,
             ShardError::Overloaded => Self::Overloaded,
             ShardError::Storage(error) => Self::Storage(error),
@@ -105,6 +158,7 @@ impl From<ShardError> for TransactionError {
     fn from(error: ShardError) -> Self {
         match error {
             ShardError::Loading => Self::Loading,
+            ShardError::Cluster(error) => Self::Cluster(error),
             ShardError::Closing => Self::Closing,
             ShardError::Overloaded => Self::Overloaded,
             ShardError::Storage(error) => Self::Storage(error),

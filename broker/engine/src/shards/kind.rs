@@ -2,10 +2,11 @@
 
 use levada_coordinator::{CoordinatorRecord, Now, Producer, TransactionOutcome};
 use levada_log::{BatchBuf, BatchBuilder, Marker, NewBatch, SequenceCheck, TransactionEnd};
-use levada_model::{Record, Sequence, Tick, Timestamp, TopicName};
-use levada_partition::Partition;
+use levada_model::{LeaderEpoch, PartitionIndex, Record, Sequence, Tick, Timestamp, TopicName};
 
+use super::calls::CoordinatorCall;
 use super::context::ShardContext;
+use super::error::CallError;
 use crate::catalog::Catalog;
 
 /// A kind of coordinators. It must not keep an engine alive, since its tasks would.
@@ -18,8 +19,11 @@ pub(crate) trait Kind: Send + Sync + Sized + 'static {
     type Watched: Clone + Ord + Send + Sync + 'static;
     /// The work that follows a step, besides storing it and notifying requests.
     type Effects;
+    /// What any node can ask of a coordinator.
+    type Call: CoordinatorCall<Self>;
+    type Error: CallError;
 
-    /// For log events.
+    /// For log events, and the name of its calls between nodes.
     const NAME: &'static str;
     /// The partitions of its topic. Their number never changes.
     const PARTITIONS: u32;
@@ -30,7 +34,7 @@ pub(crate) trait Kind: Send + Sync + Sized + 'static {
     fn topic() -> TopicName;
 
     /// A machine without state.
-    fn machine(&self, partition: &Partition) -> Self::Machine;
+    fn machine(&self, partition: PartitionIndex, epoch: LeaderEpoch) -> Self::Machine;
 
     /// Adds the next record or marker of the log to the state. After an error the state is unchanged.
     ///

@@ -1,25 +1,32 @@
 //! Loading a coordinator's state from its partition with bounded memory, and the result for all requests that wait for
 //! it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use levada_coordinator::Producer;
 use levada_log::{Batch, BatchHeader, ReadError, StorageError};
-use levada_model::Offset;
+use levada_model::{ClusterError, LeaderEpoch, Offset};
 use levada_partition::{Isolation, Partition, PartitionError, WatchedValue};
+use tokio::time::{sleep, timeout};
 
+use super::ShardSet;
 use super::error::ShardError;
 use super::kind::{Kind, Stored};
 
 /// Stored bytes that are read at once.
 const READ_BYTES: usize = 1 << 20;
+/// How long a load waits for other nodes before it checks whether the engine still exists.
+const COMPLETE_WAIT: Duration = Duration::from_secs(5);
+/// The wait before it asks again.
+const RETRY_WAIT: Duration = Duration::from_millis(100);
 
 /// Why a coordinator was not loaded.
 #[derive(Clone, Debug)]
 pub(super) enum LoadError {
     /// Its log cannot be read.
     Storage(Arc<StorageError>),
-    /// Its first records were not stored.
+    /// Its first records were not stored, or this node does not lead any more.
     Append(PartitionError),
     /// The engine was closed or dropped.
     Closing,
@@ -82,6 +89,39 @@ impl Loading {
     }
 }
 
+/// Waits until this node knows all that earlier coordinators of the partition knew. Returns the epoch in which it leads.
+///
+/// The high watermark of a new leader can be below what was committed. And groups drop the offsets of topics that they do not
+/// find, so the node must know every topic that an earlier coordinator knew.
+#[expect(clippy::disallowed_methods, reason = "the wait is a backoff")]
+pub(super) async fn wait_until_complete<K: Kind>(
+    set: &Weak<ShardSet<K>>,
+    partition: &Weak<Partition>,
+) -> Result<(Arc<Partition>, LeaderEpoch), LoadError> {
+    loop {
+        let (set, partition) = set.upgrade().zip(partition.upgrade()).ok_or(LoadError::Closing)?;
+        let epoch = partition.leads_in();
+        let epoch = epoch.ok_or_else(|| LoadError::Append(ClusterError::leader_moved(partition.index()).into()))?;
+        if set.context.is_alone() {
+            return Ok((partition, epoch));
+        }
+        if set.context.is_closing() {
+            return Err(LoadError::Closing);
+        }
+        let complete = timeout(COMPLETE_WAIT, async {
+            if K::FOLLOWS_TOPICS && partition.log_end() > partition.log_start() {
+                set.context.catch_up().await?;
+            }
+            partition.wait_until_committed().await
+        });
+        if complete.await == Ok(Ok(epoch)) {
+            return Ok((partition, epoch));
+        }
+        drop((set, partition));
+        sleep(RETRY_WAIT).await;
+    }
+}
+
 /// Replays the whole partition up to its high watermark, including records of open transactions. Returns where that
 /// was. Records that cannot be read are reported and left out.
 pub(super) async fn replay<K: Kind>(partition: &Arc<Partition>, machine: &mut K::Machine) -> Result<Offset, LoadError> {
@@ -101,6 +141,10 @@ pub(super) async fn replay<K: Kind>(partition: &Arc<Partition>, machine: &mut K:
             Err(ReadError::BeyondEnd { end, .. }) => return Ok(end),
         };
         let index = partition.index();
+        if !chunk.gaps.is_empty() && partition.must_resign() {
+            // The next leader has the whole state.
+            return Err(LoadError::Append(ClusterError::leader_moved(index).into()));
+        }
         for gap in &chunk.gaps {
             tracing::warn!(coordinator = K::NAME, partition = %index, ?gap, "records of a coordinator are damaged");
         }

@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_coordinator::{CoordinatorRecord, Now, TopicsView};
-use levada_model::{Backoff, Offset, Tick, Timestamp};
+use levada_model::{Backoff, LeaderEpoch, Offset, Tick, Timestamp};
 use levada_partition::{NewAppend, Partition, PartitionError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -81,6 +81,8 @@ impl<K: Kind> State<K> {
 pub(super) struct LoadedShard<K: Kind> {
     pub(super) machine: K::Machine,
     partition: Arc<Partition>,
+    /// The leader epoch of the load. Its batches are stored in no other.
+    epoch: LeaderEpoch,
     /// The offset of its next batch.
     next_offset: Offset,
     pub(super) progress: Arc<Progress>,
@@ -124,6 +126,7 @@ impl<K: Kind> Shard<K> {
     /// The reason for a reload may last, and a load reads much. So there is a wait before each further load without a
     /// stored batch in between, also for all requests that come meanwhile.
     pub(super) fn begin_load(self: &Arc<Self>, set: &Arc<ShardSet<K>>, partition: &Arc<Partition>) -> Option<Loading> {
+        self.unload_if_deposed();
         let mut state = self.state.lock();
         let (previous, is_reload) = match &mut *state {
             State::Loaded(_) => return None,
@@ -142,12 +145,7 @@ impl<K: Kind> Shard<K> {
         };
         let (result, loading) = loading::begin();
         *state = State::Loading(loading.clone());
-        let load = Load {
-            set: Arc::downgrade(set),
-            shard: self.clone(),
-            partition: Arc::downgrade(partition),
-            machine: set.kind().machine(partition),
-        };
+        let load = Load { set: Arc::downgrade(set), shard: self.clone(), partition: Arc::downgrade(partition) };
         Handle::current().spawn(async move { result.send(load.run(previous, wait).await) });
         Some(loading)
     }
@@ -163,6 +161,7 @@ impl<K: Kind> Shard<K> {
         set: &Arc<ShardSet<K>>,
         machine: K::Machine,
         partition: Arc<Partition>,
+        epoch: LeaderEpoch,
         end: Offset,
     ) -> Result<(), LoadError> {
         let progress = Arc::new(Progress::new(end));
@@ -172,6 +171,7 @@ impl<K: Kind> Shard<K> {
         let mut loaded = Box::new(LoadedShard {
             machine,
             partition,
+            epoch,
             next_offset: end,
             progress,
             batches,
@@ -200,6 +200,19 @@ impl<K: Kind> Shard<K> {
     pub(super) fn unload(&self) {
         self.state.lock().unload();
         self.watches.notify_all();
+    }
+
+    /// Drops the machine if its epoch has ended. Another leader may have added to the log since.
+    pub(super) fn unload_if_deposed(&self) {
+        let mut state = self.state.lock();
+        if let State::Loaded(loaded) = &*state
+            && loaded.partition.leads_in() != Some(loaded.epoch)
+        {
+            tracing::debug!(coordinator = K::NAME, partition = %loaded.partition.index(), "a coordinator is deposed");
+            state.unload();
+            self.reloads.store(0, Ordering::Relaxed);
+            self.watches.notify_all();
+        }
     }
 
     /// Runs a step, if the coordinator is loaded. Removes `step` then.
@@ -424,22 +437,26 @@ struct Load<K: Kind> {
     set: Weak<ShardSet<K>>,
     shard: Arc<Shard<K>>,
     partition: Weak<Partition>,
-    machine: K::Machine,
 }
 
 impl<K: Kind> Load<K> {
     #[expect(clippy::disallowed_methods, reason = "the wait is a backoff")]
-    async fn run(mut self, previous: Option<Arc<Progress>>, wait: Duration) -> Result<(), LoadError> {
+    async fn run(self, previous: Option<Arc<Progress>>, wait: Duration) -> Result<(), LoadError> {
         if let Some(previous) = previous {
             previous.until_ended().await;
         }
         if !wait.is_zero() {
             sleep(wait).await;
         }
-        let partition = self.partition.upgrade().ok_or(LoadError::Closing)?;
-        let end = loading::replay::<K>(&partition, &mut self.machine).await?;
+        let (partition, epoch) = loading::wait_until_complete(&self.set, &self.partition).await?;
+        let mut machine = self.set.upgrade().ok_or(LoadError::Closing)?.kind().machine(partition.index(), epoch);
+        let end = loading::replay::<K>(&partition, &mut machine).await?;
         let set = self.set.upgrade().ok_or(LoadError::Closing)?;
-        self.shard.install(&set, self.machine, partition, end)
+        tracing::debug!(coordinator = K::NAME, partition = %partition.index(), %epoch, %end, "a coordinator is loaded");
+        self.shard.install(&set, machine, partition, epoch, end)?;
+        // The epoch may have ended during the replay.
+        self.shard.unload_if_deposed();
+        Ok(())
     }
 }
 
@@ -458,7 +475,8 @@ impl<K: Kind> LoadedShard<K> {
         let (batch, check) = entry.batch(now);
         let count = u64::from(batch.header().record_count);
         let expected_offset = Some(self.next_offset);
-        let append = NewAppend { batches: vec![batch], check, expected_offset, keyless: false };
+        let append =
+            NewAppend { expected_offset, leader_epoch: Some(self.epoch), ..NewAppend::new(vec![batch], check) };
         let append = self.partition.push(append)?;
         self.next_offset = self.next_offset.advance(count);
         // The task ends only with its runtime, and then all waiting requests end too.

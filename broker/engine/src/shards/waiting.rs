@@ -156,11 +156,6 @@ impl WatchEntry {
 }
 
 impl<W: Ord> Watch<W> {
-    /// Whether there was news since the last call.
-    pub(crate) fn take_news(&self) -> bool {
-        self.entry.has_news.swap(false, Ordering::AcqRel)
-    }
-
     /// Whether there is news.
     pub(crate) fn has_news(&self) -> bool {
         self.entry.has_news.load(Ordering::Acquire)

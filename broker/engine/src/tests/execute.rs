@@ -26,7 +26,7 @@ fn request(body: u8) -> ExecuteRequest {
 async fn lost_after_its_begin(engine: &Engine, body: u8) -> (Execution, TransactionHandle) {
     let execution = engine.parts.executor.check(&Principal::anonymous(), request(body)).await.expect("accepted");
     let Executing::Begun(transaction) = execution.begin().await.expect("it begins") else { panic!("it is new") };
-    let coordinator = execution.coordinator.clone();
+    let coordinator = execution.coordinator.here().expect("it is the only node");
     let breaks =
         tokio::spawn(
             async move { coordinator.step(|_, _, _| -> TransactionStep<()> { panic!("a planted bug") }).await },

@@ -7,16 +7,16 @@ use levada_partition::PartitionError;
 
 use super::{create_topic, topic};
 use crate::engine::Engine;
-use crate::transactions::{LocalMarkers, MarkerSender, is_written};
+use crate::transactions::{LeaderMarkers, MarkerSender, is_written};
 
 const MARKER_EPOCH: ProducerEpoch = ProducerEpoch(4);
 
 /// An engine with a topic, the sender to its partition, and the partition's name.
-async fn open() -> (Engine, LocalMarkers, TopicPartition) {
+async fn open() -> (Engine, LeaderMarkers, TopicPartition) {
     let engine = super::open();
     create_topic(&engine, &topic(), 1).await;
     let (context, groups) = (&engine.parts.context, &engine.parts.groups);
-    let sender = LocalMarkers::new(context.clone(), groups.clone());
+    let sender = LeaderMarkers::new(context.clone(), groups.clone());
     let topic = context.catalog.get(&topic()).expect("created");
     let at = TopicPartition { topic: topic.id(), partition: PartitionIndex(0) };
     (engine, sender, at)

@@ -60,7 +60,7 @@ async fn begun(
 ) -> (Arc<ShardSet<TransactionKind>>, TransactionsCoordinator, TransactionHandle) {
     // The engine's own coordinators have loaded nothing, so only these use the log.
     let transactions = Arc::new(ShardSet::new(TransactionKind::new(sender.clone()), engine.parts.topics.clone()));
-    let coordinator = transactions.ensure_by_key(id.as_str()).await.expect("created");
+    let coordinator = transactions.ensure_route(id.as_str()).await.expect("created").here().expect("the only node");
     let started = coordinator.step(|machine, now, _| machine.init(now, id, 10_000, Some(ProducerId(5))));
     let Ok(Progress::Done(producer)) = started.await.expect("durable") else { panic!("it starts") };
     let begun = coordinator.step(|machine, now, _| machine.begin(now, producer.id, producer.epoch, None));

@@ -3,15 +3,13 @@
 //! Between the two steps the transaction may end. Then the second step fails, because a handle never names a later transaction.
 
 use levada_coordinator::{
-    KafkaCaller, KafkaCommit, KafkaTransaction, Producer, Progress, ResolveError, TransactionHandle,
-    TransactionOutcome, TransactionUse,
+    KafkaCaller, KafkaCommit, KafkaTransaction, Producer, TransactionHandle, TransactionOutcome, TransactionUse,
 };
 use levada_extension::TopicPartition;
 use levada_log::{BatchBuf, SequenceCheck};
 use levada_model::{GroupName, Operation, Principal, ProducerEpoch, Resource, TransactionalId};
 
-use super::requests::{Durability, Reply, init_reply};
-use super::{Transactions, producer_of};
+use super::{TransactionRoute, Transactions, producer_of};
 use crate::error::TransactionError;
 use crate::groups::KafkaGroupError;
 
@@ -23,11 +21,7 @@ impl Transactions {
         timeout_ms: u64,
         old: Option<Producer>,
     ) -> Result<Producer, TransactionError> {
-        let coordinator = self.shards.ensure_by_key(id.as_str()).await?;
-        self.request(&coordinator, Durability::Required, |machine, now, spare| {
-            machine.init_kafka(now, id, timeout_ms, old, spare).map(init_reply)
-        })
-        .await
+        self.shards.ensure_route(id.as_str()).await?.start_kafka_producer(id.clone(), timeout_ms, old).await
     }
 
     /// Prepares a transactional batch for its partition: the transaction has the partition durably, and the batch has the
@@ -81,8 +75,7 @@ impl Transactions {
         pair: Producer,
         outcome: TransactionOutcome,
     ) -> Result<Producer, TransactionError> {
-        let handle = self.resolve(transaction, pair, TransactionUse::End(outcome)).await?;
-        self.end(handle, outcome).await
+        self.coordinator_of_id(&transaction.id, pair).await?.end_kafka(transaction.clone(), pair, outcome).await
     }
 
     /// The transaction to which a request with this pair belongs.
@@ -90,22 +83,19 @@ impl Transactions {
         &self,
         transaction: &KafkaTransaction,
         pair: Producer,
-        purpose: TransactionUse<'_>,
+        purpose: TransactionUse,
     ) -> Result<TransactionHandle, TransactionError> {
+        self.coordinator_of_id(&transaction.id, pair).await?.resolve(transaction.clone(), pair, purpose).await
+    }
+
+    async fn coordinator_of_id(
+        &self,
+        id: &TransactionalId,
+        pair: Producer,
+    ) -> Result<TransactionRoute, TransactionError> {
         if self.context.is_closing() {
             return Err(TransactionError::Closing);
         }
-        let coordinator = self.shards.by_key(transaction.id.as_str());
-        let coordinator = coordinator.ok_or(TransactionError::UnknownProducer(pair.id, pair.epoch))?;
-        self.request(&coordinator, Durability::NotNeeded, |machine, now, spare| {
-            machine.resolve(now, transaction, pair, purpose, spare).map(|resolved| match resolved {
-                Ok(Progress::Done(handle)) => Ok(Reply::Done(handle)),
-                Ok(Progress::Wait(id)) => Ok(Reply::Wait(id)),
-                Err(ResolveError::NeedsProducerId) => Ok(Reply::NeedsProducerId),
-                Err(ResolveError::UnknownProducer) => Err(TransactionError::UnknownProducer(pair.id, pair.epoch)),
-                Err(ResolveError::Transaction(error)) => Err(error.into()),
-            })
-        })
-        .await
+        self.shards.route(id.as_str()).await?.ok_or(TransactionError::UnknownProducer(pair.id, pair.epoch))
     }
 }

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use levada_coordinator::{
     Now, TransactionCoordinator, TransactionCounts, TransactionOptions, TransactionStep, WriteMarkers,
 };
-use levada_model::{ProducerEpoch, Tick, TopicName, TransactionalId, limits};
-use levada_partition::Partition;
+use levada_model::{LeaderEpoch, PartitionIndex, ProducerEpoch, Tick, TopicName, TransactionalId, limits};
 
+use super::coordinator::TransactionCall;
 use super::markers::{MarkerSender, Sent};
 use super::participants::KnownPartitions;
 use crate::catalog::Catalog;
+use crate::error::TransactionError;
 use crate::shards::{Entry, Kind, ShardContext, StepParts, Stored};
 
 /// The kind of the coordinators of transactions.
@@ -30,6 +31,8 @@ impl Kind for TransactionKind {
     type Step<T> = TransactionStep<T>;
     type Watched = TransactionalId;
     type Effects = (Vec<WriteMarkers>, TransactionCounts);
+    type Call = TransactionCall;
+    type Error = TransactionError;
 
     const NAME: &'static str = "transactions";
     const PARTITIONS: u32 = limits::TRANSACTION_STATE_PARTITIONS;
@@ -39,10 +42,10 @@ impl Kind for TransactionKind {
         TopicName::new("__transaction_state").expect("a valid name")
     }
 
-    fn machine(&self, partition: &Partition) -> TransactionCoordinator {
+    fn machine(&self, partition: PartitionIndex, epoch: LeaderEpoch) -> TransactionCoordinator {
         TransactionCoordinator::new(TransactionOptions {
-            partition: partition.index(),
-            coordinator_epoch: partition.leader_epoch().0,
+            partition,
+            coordinator_epoch: epoch.0,
             id_expiration_ms: limits::TRANSACTIONAL_ID_EXPIRATION_MS,
             execute_response_ms: limits::EXECUTE_ANSWER_MS,
             marker_retry_ms: limits::MARKER_RETRY_MS,

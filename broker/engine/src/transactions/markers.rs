@@ -9,13 +9,15 @@ use std::sync::Arc;
 use levada_coordinator::{MarkerError, Participants, WriteMarkers};
 use levada_extension::TopicPartition;
 use levada_log::{AppendError, CoordinatorEpoch, Marker, SequenceCheck};
-use levada_model::{GroupName, ProducerId, limits};
-use levada_partition::{NewAppend, Partition, PartitionError, PendingAppend};
+use levada_model::{ClusterError, GroupName, ProducerId, limits};
+use levada_partition::{NewAppend, PartitionError};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use crate::catalog::{AcceptedAppend, PartitionHandle};
 use crate::context::Context;
 use crate::groups::{EndTransactionError, Groups};
+use crate::metadata::Stage;
 use crate::shards::transaction_end;
 
 /// Markers of one transaction that are in the queues of partitions at once.
@@ -37,22 +39,22 @@ pub(crate) struct Sent {
     pub(crate) failed: Participants,
 }
 
-/// Sends markers to the partitions and groups of this node.
+/// Sends markers to the leaders of partitions and to the coordinators of groups, on any node.
 #[derive(Clone)]
-pub(crate) struct LocalMarkers {
+pub(crate) struct LeaderMarkers {
     context: Arc<Context>,
     groups: Arc<Groups>,
     /// For the markers of all transactions that are in the queues of partitions.
     permits: Arc<Semaphore>,
 }
 
-impl LocalMarkers {
+impl LeaderMarkers {
     pub(crate) fn new(context: Arc<Context>, groups: Arc<Groups>) -> Self {
         Self { context, groups, permits: Arc::new(Semaphore::new(limits::MARKERS_IN_FLIGHT_MAX)) }
     }
 }
 
-impl MarkerSender for LocalMarkers {
+impl MarkerSender for LeaderMarkers {
     fn send(&self, markers: WriteMarkers) -> Pin<Box<dyn Future<Output = Sent> + Send>> {
         let this = self.clone();
         Box::pin(async move {
@@ -69,10 +71,11 @@ impl MarkerSender for LocalMarkers {
     }
 }
 
-impl LocalMarkers {
+impl LeaderMarkers {
     async fn send_to_partitions(&self, markers: &WriteMarkers) -> Sent {
         let mut sent = Sent::default();
         let partitions: Vec<_> = markers.participants.partitions.iter().copied().collect();
+        let learned = self.context.learn_partitions(&partitions, |at| *at).await;
         for some in partitions.chunks(AT_ONCE_MAX) {
             let count = u32::try_from(some.len()).expect("a few");
             let _permits = self.permits.acquire_many(count).await.expect("it is never closed");
@@ -80,7 +83,7 @@ impl LocalMarkers {
             for (at, append) in appends {
                 let result = match append {
                     Ok(Some(append)) => append.result().await.map(drop),
-                    Ok(None) => Ok(()),
+                    Ok(None) => learned.clone().and_then(|()| self.check_deleted(at)).map_err(PartitionError::from),
                     Err(error) => Err(error),
                 };
                 let participants = if is_written(at, &result) { &mut sent.written } else { &mut sent.failed };
@@ -90,26 +93,31 @@ impl LocalMarkers {
         sent
     }
 
-    /// Adds a marker to the partition's queue; none if the partition was deleted.
-    fn push(&self, at: TopicPartition, markers: &WriteMarkers) -> Result<Option<PendingAppend>, PartitionError> {
-        let topic = self.context.catalog.topics().by_id(at.topic).cloned();
-        let Some(partition) = topic.and_then(|topic| topic.state().partition(at.partition).cloned()) else {
-            return Ok(None);
-        };
-        self.append(&partition, markers).map(Some)
+    /// Adds a marker to the partition's queue; none if this node does not know the partition.
+    fn push(&self, at: TopicPartition, markers: &WriteMarkers) -> Result<Option<AcceptedAppend>, PartitionError> {
+        self.context.partition_at(at).map(|partition| self.append(&partition, markers)).transpose()
+    }
+
+    /// A partition that this node could not open yet still needs its marker.
+    fn check_deleted(&self, at: TopicPartition) -> Result<(), ClusterError> {
+        let image = self.context.metadata.image();
+        let topic = image.topics.values().find(|topic| topic.id == at.topic);
+        match topic.and_then(|topic| topic.partitions.get(at.partition.0 as usize)) {
+            Some(row) if row.stage != Stage::Dropped => Err(ClusterError::no_leader(at.partition)),
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn append(
         &self,
-        partition: &Arc<Partition>,
+        partition: &PartitionHandle,
         markers: &WriteMarkers,
-    ) -> Result<PendingAppend, PartitionError> {
+    ) -> Result<AcceptedAppend, PartitionError> {
         let coordinator_epoch = CoordinatorEpoch(markers.coordinator_epoch);
         let marker = Marker { end: transaction_end(markers.outcome), coordinator_epoch };
         let producer_id = markers.transaction.producer_id;
         let batch = marker.batch(producer_id, markers.producer_epoch, self.context.directory.now());
-        let append =
-            NewAppend { batches: vec![batch], check: SequenceCheck::Marker, expected_offset: None, keyless: false };
+        let append = NewAppend::new(vec![batch], SequenceCheck::Marker);
         partition.push(append)
     }
 

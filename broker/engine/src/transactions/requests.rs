@@ -8,18 +8,19 @@
 use std::sync::Arc;
 
 use levada_coordinator::{
-    BeginError, EndError, InitError, Now, Producer, Progress, TransactionCoordinator, TransactionHandle,
+    BeginError, EndError, ExecuteError, InitError, Now, Producer, Progress, TransactionCoordinator, TransactionHandle,
     TransactionStep,
 };
-use levada_model::TransactionalId;
+use levada_model::{ClusterError, ProducerId, TransactionalId};
 use tokio::sync::Notify;
 
 use super::TransactionsCoordinator;
 use crate::error::TransactionError;
+use crate::metadata::MetadataError;
 use crate::shards::Watch;
 
 /// The reply of a coordinator to a request.
-pub(crate) enum Reply<T> {
+pub(super) enum Reply<T> {
     /// The result.
     Done(T),
     /// The result, which nothing else implies: the caller gets it when all state of the machine is durable.
@@ -35,7 +36,7 @@ pub(crate) enum Reply<T> {
 /// Whether the state of the machine must be durable before the caller gets a result. It always must be if the step
 /// stored something, and before an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Durability {
+pub(super) enum Durability {
     /// No. That a transaction has begun is only in memory anyway.
     NotNeeded,
     /// Not after a wait: then the result follows from an outcome and markers that are durable.
@@ -45,10 +46,10 @@ pub(crate) enum Durability {
 }
 
 /// The result of a step of the machine for a request.
-pub(crate) type StepReply<T> = TransactionStep<Result<Reply<T>, TransactionError>>;
+pub(super) type StepReply<T> = TransactionStep<Result<Reply<T>, TransactionError>>;
 
 /// A request to a coordinator.
-pub(super) struct CoordinatorRequest<'a> {
+struct CoordinatorRequest<'a> {
     coordinator: &'a TransactionsCoordinator,
     durability: Durability,
     woken: Arc<Notify>,
@@ -57,13 +58,39 @@ pub(super) struct CoordinatorRequest<'a> {
     is_possible: bool,
 }
 
+impl TransactionsCoordinator {
+    /// Repeats a request until it has a result. Gives it a new producer id if it needs one.
+    pub(super) async fn request<T>(
+        &self,
+        durability: Durability,
+        step: impl Fn(&mut TransactionCoordinator, Now, Option<ProducerId>) -> StepReply<T>,
+    ) -> Result<T, TransactionError> {
+        let mut request = CoordinatorRequest::new(self, durability);
+        let mut producer_id = None;
+        loop {
+            match request.run(|machine, now| step(machine, now, producer_id)).await? {
+                Some(result) => return Ok(result),
+                None => producer_id = Some(self.new_producer_id().await.map_err(|error| request.final_error(error))?),
+            }
+        }
+    }
+
+    async fn new_producer_id(&self) -> Result<ProducerId, TransactionError> {
+        // An id that is taken and not used is no effect.
+        self.context().producer_ids.give_transactional().await.map_err(|error| match error {
+            MetadataError::Cluster(error) => ClusterError { possible: false, ..error }.into(),
+            error => TransactionError::Fenced { reason: error.to_string(), possible: false },
+        })
+    }
+}
+
 impl<'a> CoordinatorRequest<'a> {
-    pub(super) fn new(coordinator: &'a TransactionsCoordinator, durability: Durability) -> Self {
+    fn new(coordinator: &'a TransactionsCoordinator, durability: Durability) -> Self {
         Self { coordinator, durability, woken: Arc::default(), watch: None, is_possible: false }
     }
 
     /// Repeats the request until it has a result, or (none) needs a producer id.
-    pub(super) async fn run<T>(
+    async fn run<T>(
         &mut self,
         step: impl Fn(&mut TransactionCoordinator, Now) -> StepReply<T>,
     ) -> Result<Option<T>, TransactionError> {
@@ -71,7 +98,7 @@ impl<'a> CoordinatorRequest<'a> {
     }
 
     /// The error to return after all steps of the request.
-    pub(super) fn final_error(&self, error: TransactionError) -> TransactionError {
+    fn final_error(&self, error: TransactionError) -> TransactionError {
         if self.is_possible { error.unanswered() } else { error }
     }
 
@@ -141,7 +168,7 @@ pub(super) fn begin_reply<T>(producer: Producer, result: Result<T, BeginError>) 
 
 /// The reply to the end of a transaction. The next epoch of the same producer id follows from the outcome and its
 /// markers. A new producer id, after the last epoch, is only in the record of the step.
-pub(crate) fn end_reply(
+pub(super) fn end_reply(
     transaction: TransactionHandle,
     result: Result<Progress<Producer>, EndError>,
 ) -> Result<Reply<Producer>, TransactionError> {
@@ -151,5 +178,20 @@ pub(crate) fn end_reply(
         Ok(Progress::Wait(id)) => Ok(Reply::InProgress(id)),
         Err(EndError::Transaction(error)) => Err(error.into()),
         Err(EndError::AnswerTooLarge { limit }) => Err(TransactionError::AnswerTooLarge { limit }),
+    }
+}
+
+/// The reply of a coordinator to a transaction of one request. With a key, another request may do the same.
+pub(super) fn execute_reply<T>(
+    has_key: bool,
+    result: Result<Progress<T>, ExecuteError>,
+) -> Result<Reply<T>, TransactionError> {
+    match result {
+        Ok(Progress::Done(executing)) => Ok(Reply::Done(executing)),
+        Ok(Progress::Wait(id)) if has_key => Ok(Reply::InProgress(id)),
+        Ok(Progress::Wait(id)) => Ok(Reply::Wait(id)),
+        Err(ExecuteError::NeedsProducerId) => Ok(Reply::NeedsProducerId),
+        Err(ExecuteError::KeyReused) => Err(TransactionError::KeyReused),
+        Err(ExecuteError::TooManyIds { limit }) => Err(TransactionError::TooManyIds { limit }),
     }
 }

@@ -79,6 +79,12 @@ impl Member {
         Self { engine: engine.clone(), group: group(of), id: membership.member_id, cursor: None, got: Vec::new() }
     }
 
+    /// Sends the next requests to this node.
+    pub(crate) fn at(&mut self, engine: Engine) -> &mut Self {
+        self.engine = engine;
+        self
+    }
+
     pub(crate) fn fetching(&self, wait: Duration) -> GroupFetch {
         GroupFetch { cursor: self.cursor.clone(), max_records: 500, max_bytes: 1 << 20, wait }
     }
@@ -104,7 +110,7 @@ impl Member {
         self.fetch_for(Duration::ZERO).await
     }
 
-    async fn heartbeat(&self) -> Result<Membership, GroupError> {
+    pub(crate) async fn heartbeat(&self) -> Result<Membership, GroupError> {
         self.engine.heartbeat(&me(), &self.group, &self.id).await
     }
 
@@ -113,7 +119,7 @@ impl Member {
         names(&self.heartbeat().await.expect("it is a member").assignment)
     }
 
-    async fn commit(&self) -> Result<GroupCommitted, GroupError> {
+    pub(crate) async fn commit(&self) -> Result<GroupCommitted, GroupError> {
         let cursor = self.cursor.clone().expect("it has fetched");
         self.engine.commit_member(&me(), &self.group, &self.id, CommitWhat::Cursor(cursor)).await
     }
@@ -136,7 +142,7 @@ impl Member {
         .await;
     }
 
-    fn values(&self) -> Vec<&str> {
+    pub(crate) fn values(&self) -> Vec<&str> {
         let mut values: Vec<_> = self.got.iter().map(|(_, _, _, value)| value.as_str()).collect();
         values.sort_unstable();
         values
@@ -185,9 +191,9 @@ pub(crate) fn partition_of(group: &str) -> u32 {
 }
 
 /// Advances the clock and runs the pending work.
-pub(crate) fn pass(bench: &Bench, engine: &Engine, millis: i64) {
+pub(crate) async fn pass(bench: &Bench, engine: &Engine, millis: i64) {
     bench.clock.advance(millis);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
 }
 
 fn refused(committed: &GroupCommitted) -> Vec<(String, u32)> {

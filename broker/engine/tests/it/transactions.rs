@@ -1,6 +1,6 @@
 //! Transactions in partitions and groups: what is stored, and what readers see.
 
-mod coordinator;
+pub(crate) mod coordinator;
 mod edges;
 mod groups;
 mod model;

@@ -48,7 +48,7 @@ impl TransactionCoordinator {
         now: Now,
         transaction: &KafkaTransaction,
         pair: Producer,
-        purpose: TransactionUse<'_>,
+        purpose: TransactionUse,
         spare: Option<ProducerId>,
     ) -> TransactionStep<Result<Progress<TransactionHandle>, ResolveError>> {
         let KafkaTransaction { id, is_older } = transaction;

@@ -62,7 +62,7 @@ impl Entry {
         &mut self,
         ctx: &mut Context<'_>,
         pair: Producer,
-        purpose: TransactionUse<'_>,
+        purpose: TransactionUse,
         spare: Option<ProducerId>,
     ) -> Result<Progress<Producer>, ResolveError> {
         if self.record.pairs().client != Some(pair) {
@@ -73,7 +73,7 @@ impl Entry {
             (TransactionUse::Extend, Phase::Ending { .. }) => return Ok(self.wait()),
             (TransactionUse::Extend, _) => self.reserve_successor(spare).ok_or(ResolveError::NeedsProducerId)?,
             (TransactionUse::Produce(at), Phase::Open(open)) if open.participants.partitions.contains(&at) => {}
-            (TransactionUse::CommitOffsets(group), Phase::Open(open)) if open.participants.groups.contains(group) => {}
+            (TransactionUse::CommitOffsets(group), Phase::Open(open)) if open.participants.groups.contains(&group) => {}
             // A late request must not begin a transaction.
             (TransactionUse::Produce(_) | TransactionUse::CommitOffsets(_), _) => {
                 return Err(TransactionError::UnknownTransaction.into());

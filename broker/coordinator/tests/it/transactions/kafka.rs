@@ -18,7 +18,7 @@ impl World {
         &mut self,
         is_older: bool,
         pair: Producer,
-        purpose: TransactionUse<'_>,
+        purpose: TransactionUse,
     ) -> Result<Progress<TransactionHandle>, ResolveError> {
         let (transaction, spare) = (KafkaTransaction { id: transactional_id("t"), is_older }, self.spare());
         let step = self.coordinator.resolve(self.now(), &transaction, pair, purpose, spare);

@@ -18,7 +18,7 @@ use crate::support::{Bench, all, me, name, p, request, to};
 /// Time-out of the transactions of the tests, in milliseconds.
 const TIMEOUT_MS: i64 = 10_000;
 
-fn id(text: &str) -> TransactionalId {
+pub(crate) fn id(text: &str) -> TransactionalId {
     TransactionalId::new(text).expect("a transactional id")
 }
 
@@ -26,15 +26,15 @@ async fn try_start(engine: &Engine, of: &str) -> Result<Producer, TransactionErr
     engine.init_transactional_producer(&me(), &id(of), TIMEOUT_MS.cast_unsigned()).await
 }
 
-async fn start(engine: &Engine, of: &str) -> Producer {
+pub(crate) async fn start(engine: &Engine, of: &str) -> Producer {
     try_start(engine, of).await.expect("it starts")
 }
 
-async fn try_begin(engine: &Engine, producer: Producer) -> Result<TransactionHandle, TransactionError> {
+pub(crate) async fn try_begin(engine: &Engine, producer: Producer) -> Result<TransactionHandle, TransactionError> {
     engine.begin_transaction(&me(), producer.id, producer.epoch).await
 }
 
-async fn begin(engine: &Engine, producer: Producer) -> TransactionHandle {
+pub(crate) async fn begin(engine: &Engine, producer: Producer) -> TransactionHandle {
     try_begin(engine, producer).await.expect("it begins")
 }
 
@@ -63,11 +63,11 @@ async fn try_send(
     Ok(())
 }
 
-async fn send(engine: &Engine, transaction: TransactionHandle, topic: &str, values: &[&str]) {
+pub(crate) async fn send(engine: &Engine, transaction: TransactionHandle, topic: &str, values: &[&str]) {
     try_send(engine, transaction, topic, values).await.expect("stored");
 }
 
-async fn end(
+pub(crate) async fn end(
     engine: &Engine,
     transaction: TransactionHandle,
     outcome: TransactionOutcome,
@@ -75,16 +75,16 @@ async fn end(
     engine.end_transaction(&me(), transaction, outcome).await
 }
 
-async fn commit(engine: &Engine, transaction: TransactionHandle) -> Producer {
+pub(crate) async fn commit(engine: &Engine, transaction: TransactionHandle) -> Producer {
     end(engine, transaction, COMMIT).await.expect("committed")
 }
 
-async fn abort(engine: &Engine, transaction: TransactionHandle) -> Producer {
+pub(crate) async fn abort(engine: &Engine, transaction: TransactionHandle) -> Producer {
     end(engine, transaction, ABORT).await.expect("aborted")
 }
 
 /// Offsets of a group that has no members.
-fn offsets_of(of: &str, topic: &str, offset: u64) -> TransactionOffsets {
+pub(crate) fn offsets_of(of: &str, topic: &str, offset: u64) -> TransactionOffsets {
     let offset = TransactionOffset { topic: name(topic), partition: p(0), offset: Offset(offset) };
     TransactionOffsets { group: group(of), member_id: None, offsets: vec![offset] }
 }
@@ -94,24 +94,24 @@ fn group(text: &str) -> GroupName {
 }
 
 /// The offset that a group has committed in partition 0 of its one topic.
-async fn committed(engine: &Engine, of: &str) -> Option<u64> {
+pub(crate) async fn committed(engine: &Engine, of: &str) -> Option<u64> {
     let offsets = engine.group_offsets(&me(), &group(of)).await.ok()?;
     offsets.first().map(|offset| offset.committed.0)
 }
 
 /// The committed values of partition 0.
-async fn read(engine: &Engine, topic: &str) -> Vec<String> {
+pub(crate) async fn read(engine: &Engine, topic: &str) -> Vec<String> {
     all(engine, topic, 0, 0).await.into_iter().map(|(_, value)| value).collect()
 }
 
 /// Advances the clock and runs the pending work.
-fn pass(bench: &Bench, engine: &Engine, millis: i64) {
+async fn pass(bench: &Bench, engine: &Engine, millis: i64) {
     bench.clock.advance(millis);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
 }
 
 /// Ids of the transactions that are open or being ended.
-async fn open_ids(engine: &Engine) -> Vec<String> {
+pub(crate) async fn open_ids(engine: &Engine) -> Vec<String> {
     let views = engine.transactions(&me(), None, 1_000).await.expect("a list").transactions;
     views.into_iter().map(|view| view.transactional_id.to_string()).collect()
 }

@@ -1,0 +1,254 @@
+//! The calls that run at a group's coordinator. All other work of a request, reading records too, stays at the client's node.
+//!
+//! The coordinator drops the offsets of topics that its node does not know. So it learns the topics of a call first.
+
+mod kafka;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_coordinator::{
+    AddOffsetsError, ClassicJoin, ClassicJoined, CommitResults, Committed, ConsumerAssignment, ConsumerHeartbeat,
+    Coordinator, GroupSummary, GroupView, JoinError, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember,
+    KafkaMemberError, MarkerError, MemberCommit, MemberView, NewMember, Now, OffsetsMarker, OwnedPartition, Producer,
+    StandaloneError, Start,
+};
+use levada_extension::TopicPartition;
+use levada_model::base64_bytes::Base64Bytes;
+use levada_model::{GroupName, InstanceId, MemberId, Principal, TopicId, TopicName};
+use tokio::time::timeout;
+
+use super::assignors::{AssignorVote, votes_of};
+use super::marks::refresh_soon;
+use super::members::{member_error, with_time};
+use super::{GroupCoordinator, GroupKind, delete_error};
+use crate::catalog::{PartitionHandle, refresh_marks};
+use crate::error::GroupError;
+use crate::pattern::PatternError;
+use crate::shards::coordinator_calls;
+
+/// How long one call waits for news of a member: not so long that it counts as lost.
+const NEWS_WAIT: Duration = Duration::from_secs(3);
+
+type Offsets = Vec<(TopicPartition, Committed)>;
+/// The result by the rules of Kafka's protocols.
+type KafkaResult<T> = Result<T, KafkaMemberError>;
+/// For each member, the milliseconds since it last fetched, and after how many it is removed.
+pub(crate) type LastFetches = BTreeMap<MemberId, (u64, u64)>;
+
+coordinator_calls! {
+    GroupKind: GroupCall -> GroupReply;
+
+    OncePerEpoch Join = join(group: GroupName, member: NewMember) -> (Now, MemberView);
+    Repeatable Heartbeat = heartbeat(group: GroupName, member: MemberId) -> (Now, MemberView);
+    Repeatable Poll = poll(group: GroupName, member: MemberId, again: bool) -> (Now, MemberView);
+    Unconfirmed WaitForNews = wait_for_news(group: GroupName, known: MemberView) -> ();
+    Repeatable OwnedPartitions = owned_partitions(group: GroupName, member: MemberId) -> Vec<OwnedPartition>;
+    OncePerEpoch Commit = commit(group: GroupName, member: MemberId, commits: Vec<MemberCommit>) -> CommitResults;
+    Idempotent Leave = leave(group: GroupName, member: MemberId) -> ();
+
+    Gathered Summaries = summaries() -> Vec<GroupSummary>;
+    Gathered Votes = votes() -> Vec<AssignorVote>;
+    Repeatable View = view(group: GroupName) -> Option<(GroupView, LastFetches)>;
+    Repeatable Committed = committed(group: GroupName) -> Option<Offsets>;
+    OncePerEpoch CommitStandalone = commit_standalone(group: GroupName, commits: Offsets, only_first: bool) -> ();
+    OncePerEpoch Delete = delete(group: GroupName) -> ();
+
+    OncePerEpoch AddPending = add_pending(group: GroupName, member: Option<MemberId>, producer: Producer, commits: Offsets)
+        -> Result<(), AddOffsetsError>;
+    Idempotent EndTransaction = end_transaction(marker: OffsetsMarker) -> Result<(), MarkerError>;
+
+    Once ClassicJoin = classic_join(group: GroupName, join: ClassicJoin) -> KafkaResult<ClassicJoined>;
+    Once ClassicSync = classic_sync(group: GroupName, caller: KafkaCaller, assignments: Vec<(MemberId, Base64Bytes)>)
+        -> KafkaResult<Base64Bytes>;
+    Repeatable ClassicHeartbeat = classic_heartbeat(group: GroupName, caller: KafkaCaller) -> KafkaResult<()>;
+    Once ConsumerHeartbeat = consumer_heartbeat(who: Principal, group: GroupName, heartbeat: ConsumerHeartbeat)
+        -> Result<KafkaResult<Option<ConsumerAssignment>>, PatternError>;
+    OncePerEpoch KafkaLeave = kafka_leave(group: GroupName, member: MemberId, instance: Option<InstanceId>)
+        -> KafkaResult<()>;
+    Repeatable MemberOfInstance = member_of_instance(group: GroupName, instance: InstanceId) -> Option<MemberId>;
+    OncePerEpoch KafkaCommit = kafka_commit(group: GroupName, caller: Option<KafkaCaller>, commits: Vec<KafkaCommit>)
+        -> KafkaResult<()>;
+    OncePerEpoch AddKafkaPending = add_kafka_pending(
+        group: GroupName, caller: Option<KafkaCaller>, producer: Producer, commits: Vec<KafkaCommit>
+    ) -> KafkaResult<Result<(), AddOffsetsError>>;
+    Repeatable KafkaOffsets = kafka_offsets(group: GroupName) -> (Offsets, BTreeSet<TopicPartition>);
+    OncePerEpoch DeleteOffsets = delete_offsets(group: GroupName, partitions: Vec<(TopicName, TopicPartition)>)
+        -> Vec<bool>;
+    Repeatable KafkaGroup = kafka_group(group: GroupName) -> Option<(KafkaGroup, Vec<KafkaMember>)>;
+    Gathered KafkaGroups = kafka_groups() -> Vec<(GroupName, KafkaGroup)>;
+}
+
+impl GroupCoordinator {
+    async fn join(&self, group: GroupName, member: NewMember) -> Result<(Now, MemberView), GroupError> {
+        let names = member.topics.clone();
+        self.context().learn_topics(&names).await?;
+        if member.start != Start::Earliest {
+            let unstarted = self.unstarted(&group, &self.topic_ids(&names), |topic| *topic).await?;
+            refresh_marks(&unstarted).await?;
+        }
+        let step = self.step(|machine, now, topics| {
+            // The previous coordinator may have stored this join.
+            if machine.member_view(&group, &member.member_id).is_some() {
+                return with_time(
+                    now,
+                    machine.heartbeat(now, &group, &member.member_id).map(|it| it.map_err(member_error)),
+                );
+            }
+            with_time(
+                now,
+                machine.join(now, topics, &group, member).map(|it| it.map_err(|error| join_error(error, &names))),
+            )
+        });
+        let (now, view) = step.await?;
+        Ok((now, view?))
+    }
+
+    async fn heartbeat(&self, group: GroupName, member: MemberId) -> Result<(Now, MemberView), GroupError> {
+        let (now, view) = self.step(|machine, now, _| with_time(now, machine.heartbeat(now, &group, &member))).await?;
+        Ok((now, view.map_err(member_error)?))
+    }
+
+    async fn poll(&self, group: GroupName, member: MemberId, again: bool) -> Result<(Now, MemberView), GroupError> {
+        let (now, view) =
+            self.step(|machine, now, _| with_time(now, machine.poll(now, &group, &member, again))).await?;
+        Ok((now, view.map_err(member_error)?))
+    }
+
+    /// Returns when a poll may return something else than `known`, or after a while.
+    async fn wait_for_news(&self, group: GroupName, known: MemberView) -> Result<(), GroupError> {
+        let woken = Arc::default();
+        let _watch = self.watches().register(&known.member_id, &woken);
+        if self.read_latest(|machine| machine.member_view(&group, &known.member_id).as_ref() == Some(&known)).await? {
+            // The caller polls with or without news.
+            let _ = timeout(NEWS_WAIT, woken.notified()).await;
+        }
+        Ok(())
+    }
+
+    async fn owned_partitions(&self, group: GroupName, member: MemberId) -> Result<Vec<OwnedPartition>, GroupError> {
+        let step = self.step(|machine, now, _| {
+            let step = machine.commit(now, &group, &member, Vec::new());
+            let owned_partitions = machine.owned_partitions(&group, &member).unwrap_or_default();
+            step.map(|result| result.map(|_| owned_partitions))
+        });
+        step.await?.map_err(member_error)
+    }
+
+    async fn commit(
+        &self,
+        group: GroupName,
+        member: MemberId,
+        commits: Vec<MemberCommit>,
+    ) -> Result<CommitResults, GroupError> {
+        self.step(|machine, now, _| machine.commit(now, &group, &member, commits)).await?.map_err(member_error)
+    }
+
+    async fn leave(&self, group: GroupName, member: MemberId) -> Result<(), GroupError> {
+        self.step(|machine, now, _| machine.leave(now, &group, &member)).await?.map_err(member_error)
+    }
+
+    async fn summaries(&self) -> Result<Vec<GroupSummary>, GroupError> {
+        Ok(self.read_durable(Coordinator::groups).await?)
+    }
+
+    async fn votes(&self) -> Result<Vec<AssignorVote>, GroupError> {
+        Ok(self.read_durable(votes_of).await?)
+    }
+
+    async fn view(&self, group: GroupName) -> Result<Option<(GroupView, LastFetches)>, GroupError> {
+        let read = self.read_durable(|machine| {
+            let (view, now) = (machine.group(&group)?, self.context().directory.tick());
+            let last_fetches = view.members.iter().filter_map(|member| {
+                let last = machine.last_fetch(&group, &member.view.member_id)?;
+                Some((member.view.member_id.clone(), (now.0.saturating_sub(last.at.0), last.max_poll_interval_ms)))
+            });
+            let last_fetches = last_fetches.collect();
+            Some((view, last_fetches))
+        });
+        Ok(read.await?)
+    }
+
+    async fn committed(&self, group: GroupName) -> Result<Option<Offsets>, GroupError> {
+        Ok(self.read_durable(|machine| machine.committed(&group)).await?)
+    }
+
+    /// With `only_first`, a partition that has a committed offset keeps it.
+    async fn commit_standalone(
+        &self,
+        group: GroupName,
+        mut commits: Offsets,
+        only_first: bool,
+    ) -> Result<(), GroupError> {
+        self.context().learn_partitions(&commits, |(at, _)| *at).await?;
+        // The group of a processor stores no ends.
+        if !group.is_internal() {
+            refresh_soon(self.unstarted(&group, &commits, |(at, _)| at.topic).await?).await;
+        }
+        let step = self.step(|machine, now, topics| {
+            if only_first {
+                let committed: BTreeMap<_, _> = machine.committed(&group).into_iter().flatten().collect();
+                commits.retain(|(at, _)| !committed.contains_key(at));
+            }
+            machine.commit_standalone(now, topics, &group, commits)
+        });
+        step.await?.map_err(|StandaloneError::Active(members)| GroupError::Active(members))
+    }
+
+    async fn delete(&self, group: GroupName) -> Result<(), GroupError> {
+        self.step(|machine, now, _| machine.delete(now, &group)).await?.map_err(|error| delete_error(&group, &error))
+    }
+
+    async fn add_pending(
+        &self,
+        group: GroupName,
+        member: Option<MemberId>,
+        producer: Producer,
+        commits: Offsets,
+    ) -> Result<Result<(), AddOffsetsError>, GroupError> {
+        self.context().learn_partitions(&commits, |(at, _)| *at).await?;
+        Ok(self
+            .step(|machine, now, _| machine.add_transaction_offsets(now, &group, member.as_ref(), producer, commits))
+            .await?)
+    }
+
+    async fn end_transaction(&self, marker: OffsetsMarker) -> Result<Result<(), MarkerError>, GroupError> {
+        Ok(self.step(|machine, now, _| machine.end_transaction(now, marker)).await?)
+    }
+
+    /// The partitions whose ends the next step stores, because their topics are new to the group. Older ends than those of
+    /// the leaders would skip no record, but deliver some from before the start.
+    async fn unstarted<T>(
+        &self,
+        group: &GroupName,
+        items: &[T],
+        topic_of: fn(&T) -> TopicId,
+    ) -> Result<Vec<Arc<PartitionHandle>>, GroupError> {
+        let new: BTreeSet<_> = self
+            .read_latest(|machine| {
+                items.iter().map(topic_of).filter(|topic| !machine.has_start(group, *topic)).collect()
+            })
+            .await?;
+        let (topics, mut partitions) = (self.context().catalog.topics(), Vec::new());
+        for topic in new.into_iter().filter_map(|id| topics.by_id(id)) {
+            partitions.extend(topic.state().partitions().cloned());
+        }
+        Ok(partitions)
+    }
+
+    fn topic_ids(&self, names: &[TopicName]) -> Vec<TopicId> {
+        names.iter().filter_map(|name| Some(self.context().catalog.get(name)?.id())).collect()
+    }
+}
+
+fn join_error(error: JoinError, topics: &[TopicName]) -> GroupError {
+    match error {
+        JoinError::UnknownTopics(unknown) => {
+            GroupError::UnknownTopics(unknown.into_iter().map(|index| (index, topics[index].clone())).collect())
+        }
+        JoinError::SubscriptionsFull { limit_bytes } => GroupError::SubscriptionsFull { limit_bytes },
+        JoinError::InconsistentProtocol => GroupError::InconsistentProtocol,
+        JoinError::GroupFull { limit } => GroupError::GroupFull { limit },
+    }
+}

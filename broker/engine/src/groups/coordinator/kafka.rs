@@ -1,0 +1,162 @@
+//! What a coordinator does for the requests of Kafka clients. Not here: their limits, and how joins and syncs wait.
+
+use std::collections::BTreeSet;
+
+use levada_coordinator::{
+    AddOffsetsError, ClassicJoin, ClassicJoined, ClassicResult, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat,
+    Coordinator, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember, MatchedTopics, Producer, TopicsView,
+};
+use levada_extension::TopicPartition;
+use levada_model::base64_bytes::Base64Bytes;
+use levada_model::{GroupName, InstanceId, MemberId, Operation, Principal, Resource, TopicName};
+
+use super::{GroupCoordinator, KafkaResult, Offsets, delete_error, refresh_soon};
+use crate::error::GroupError;
+use crate::pattern::{PatternError, select_by_pattern};
+
+impl GroupCoordinator {
+    pub(super) async fn classic_join(
+        &self,
+        group: GroupName,
+        join: ClassicJoin,
+    ) -> Result<KafkaResult<ClassicJoined>, GroupError> {
+        let member = join.new_id.clone();
+        let response = self.request_with_token(&group, &member, |machine, now, token| {
+            machine.classic_join(now, &group, ClassicJoin { token, ..join })
+        });
+        let ClassicResult::Join(joined) = response.await? else { unreachable!("the token belongs to a join") };
+        // Only the leader of a new generation gets the members.
+        self.context().counters.group_rebalances.add(joined.as_ref().is_ok_and(|it| !it.members.is_empty()).into());
+        Ok(joined)
+    }
+
+    pub(super) async fn classic_sync(
+        &self,
+        group: GroupName,
+        caller: KafkaCaller,
+        assignments: Vec<(MemberId, Base64Bytes)>,
+    ) -> Result<KafkaResult<Base64Bytes>, GroupError> {
+        let assignments = assignments.into_iter().map(|(member, assignment)| (member, assignment.0)).collect();
+        let response = self.request_with_token(&group, &caller.member_id, |machine, now, token| {
+            machine.classic_sync(now, &group, token, &caller, assignments)
+        });
+        let ClassicResult::Sync(assignment) = response.await? else { unreachable!("the token belongs to a sync") };
+        Ok(assignment.map(Base64Bytes))
+    }
+
+    pub(super) async fn classic_heartbeat(
+        &self,
+        group: GroupName,
+        caller: KafkaCaller,
+    ) -> Result<KafkaResult<()>, GroupError> {
+        Ok(self.step(|machine, now, _| machine.classic_heartbeat(now, &group, &caller)).await?)
+    }
+
+    pub(super) async fn consumer_heartbeat(
+        &self,
+        who: Principal,
+        group: GroupName,
+        heartbeat: ConsumerHeartbeat,
+    ) -> Result<Result<KafkaResult<Option<ConsumerAssignment>>, PatternError>, GroupError> {
+        let version = self.context().catalog.version();
+        let pattern = self.read_latest(|machine| machine.unmatched_pattern(&group, &heartbeat, version)).await?;
+        let matched = match (pattern, heartbeat.action) {
+            (Some(pattern), ConsumerAction::Join | ConsumerAction::Stay(_)) => {
+                match self.match_topics(&who, pattern).await {
+                    Ok(topics) => Some(MatchedTopics { version, topics }),
+                    Err(error) => return Ok(Err(error)),
+                }
+            }
+            _ => None,
+        };
+        Ok(Ok(self
+            .step(|machine, now, topics| machine.consumer_heartbeat(now, topics, &group, heartbeat, matched))
+            .await?))
+    }
+
+    pub(super) async fn kafka_leave(
+        &self,
+        group: GroupName,
+        member: MemberId,
+        instance: Option<InstanceId>,
+    ) -> Result<KafkaResult<()>, GroupError> {
+        Ok(self.step(|machine, now, _| machine.kafka_leave(now, &group, &member, instance.as_ref())).await?)
+    }
+
+    pub(super) async fn member_of_instance(
+        &self,
+        group: GroupName,
+        instance: InstanceId,
+    ) -> Result<Option<MemberId>, GroupError> {
+        Ok(self.read_durable(|machine| machine.member_of_instance(&group, &instance)).await?)
+    }
+
+    pub(super) async fn kafka_commit(
+        &self,
+        group: GroupName,
+        caller: Option<KafkaCaller>,
+        commits: Vec<KafkaCommit>,
+    ) -> Result<KafkaResult<()>, GroupError> {
+        self.context().learn_partitions(&commits, |commit| commit.partition).await?;
+        refresh_soon(self.unstarted(&group, &commits, |commit| commit.partition.topic).await?).await;
+        Ok(self
+            .step(|machine, now, topics| machine.kafka_commit(now, topics, &group, caller.as_ref(), commits))
+            .await?)
+    }
+
+    pub(super) async fn add_kafka_pending(
+        &self,
+        group: GroupName,
+        caller: Option<KafkaCaller>,
+        producer: Producer,
+        commits: Vec<KafkaCommit>,
+    ) -> Result<KafkaResult<Result<(), AddOffsetsError>>, GroupError> {
+        self.context().learn_partitions(&commits, |commit| commit.partition).await?;
+        let step = self.step(|machine, now, _| {
+            machine.kafka_commit_in_transaction(now, &group, caller.as_ref(), producer, commits)
+        });
+        Ok(step.await?)
+    }
+
+    /// The committed offsets, and the partitions with pending ones.
+    pub(super) async fn kafka_offsets(
+        &self,
+        group: GroupName,
+    ) -> Result<(Offsets, BTreeSet<TopicPartition>), GroupError> {
+        let offsets = self.read_durable(|machine| machine.kafka_offsets(&group)).await?;
+        Ok((offsets.committed.into_iter().collect(), offsets.pending))
+    }
+
+    pub(super) async fn delete_offsets(
+        &self,
+        group: GroupName,
+        partitions: Vec<(TopicName, TopicPartition)>,
+    ) -> Result<Vec<bool>, GroupError> {
+        let deleted = self.step(|machine, now, _| machine.delete_offsets(now, &group, &partitions)).await?;
+        deleted.map_err(|error| delete_error(&group, &error))
+    }
+
+    pub(super) async fn kafka_group(
+        &self,
+        group: GroupName,
+    ) -> Result<Option<(KafkaGroup, Vec<KafkaMember>)>, GroupError> {
+        Ok(self.read_durable(|machine| machine.kafka_group(&group)).await?)
+    }
+
+    pub(super) async fn kafka_groups(&self) -> Result<Vec<(GroupName, KafkaGroup)>, GroupError> {
+        Ok(self.read_durable(Coordinator::kafka_groups).await?)
+    }
+
+    /// The topics that match and that `who` may read, without the broker's own.
+    async fn match_topics(&self, who: &Principal, pattern: String) -> Result<Vec<TopicName>, PatternError> {
+        if pattern.is_empty() {
+            return Ok(Vec::new());
+        }
+        let names = self.context().catalog.topics().iter().map(|topic| topic.name().clone()).collect();
+        let mut names = select_by_pattern(pattern, names, TopicName::as_str).await?;
+        names.retain(|name| {
+            !name.is_internal() && self.context().authorize(who, Operation::Read, Resource::Topic(name)).is_ok()
+        });
+        Ok(names)
+    }
+}

@@ -1,0 +1,254 @@
+//! Transactions at any node, and over the failover of their coordinator.
+
+use std::time::Duration;
+
+use levada_engine::{
+    Engine, ExecuteRecord, ExecuteRequest, Idempotence, KafkaTransaction, ProduceRequest, TransactionError,
+    TransactionHandle, TransactionOutcome,
+};
+use levada_model::{Operation, Sequence};
+use tokio::time::{Instant, timeout};
+
+use super::groups::group_at;
+use super::{Calls, Cluster, Effect, eventually, pass, simulate};
+use crate::groups::filled;
+use crate::support::{create, me, name, p, produce, request, to};
+use crate::transactions::coordinator::{
+    abort, begin, commit, committed, end, id, offsets_of, open_ids, read, send, start, try_begin,
+};
+
+/// Long enough for every step that is not blocked.
+const MOMENT: Duration = Duration::from_millis(200);
+
+/// Three nodes, records in the topic `in`, and the empty topic `out`.
+async fn cluster() -> Cluster {
+    let cluster = Cluster::start(3).await;
+    filled(&cluster.node(1), "in", 1, 9).await;
+    create(&cluster.node(1), "out", 1, &[]).await;
+    cluster
+}
+
+/// A transactional id whose coordinator is not this node, and that coordinator.
+async fn id_not_at(cluster: &Cluster, node: u32) -> (String, u32) {
+    for id in (0..100).map(|number| format!("p{number}")) {
+        let coordinator = cluster.node(node).transaction_coordinator(&id).await.expect("a coordinator").0;
+        if coordinator != node {
+            return (id, coordinator);
+        }
+    }
+    panic!("node {node} coordinates all transactions");
+}
+
+async fn write(engine: &Engine, transaction: TransactionHandle, group: &str, number: u64) {
+    send(engine, transaction, "out", &[&number.to_string()]).await;
+    engine.add_transaction_offsets(&me(), transaction, offsets_of(group, "in", number)).await.expect("added");
+}
+
+fn execution(value: &str, key: Option<&str>) -> ExecuteRequest {
+    let records = vec![ExecuteRecord { topic: name("out"), record: to(0, value) }];
+    ExecuteRequest { records, group_offsets: None, key: key.map(|key| (key.to_owned(), [7; 32])) }
+}
+
+#[test]
+fn each_step_of_a_transaction_works_at_every_node() {
+    simulate(1, async {
+        let cluster = cluster().await;
+        let mut nodes = [1, 2, 3].map(|node| cluster.node(node));
+        let mut producer = start(&nodes[0], "p").await;
+        for number in 1..=3 {
+            let transaction = begin(&nodes[1], producer).await;
+            write(&nodes[2], transaction, "g", number).await;
+            assert_eq!(open_ids(&nodes[0]).await, ["p"]);
+            producer =
+                if number == 2 { abort(&nodes[0], transaction).await } else { commit(&nodes[0], transaction).await };
+            assert_eq!(committed(&nodes[1], "g").await, Some(if number == 2 { 1 } else { number }));
+            nodes.rotate_left(1);
+        }
+        start(&nodes[0], "p").await;
+        for engine in &nodes {
+            assert_eq!(read(engine, "out").await, ["1", "3"]);
+            assert!(matches!(try_begin(engine, producer).await, Err(TransactionError::ProducerFenced)));
+        }
+    });
+}
+
+#[test]
+fn a_transaction_commits_once_after_a_failover_in_each_of_its_phases() {
+    simulate(2, async {
+        let cluster = cluster().await;
+        for phase in 0..6 {
+            let leader = cluster.leader("out", 0).await;
+            let ((of, victim), group) = (id_not_at(&cluster, leader).await, group_at(&cluster, leader).await);
+            let entry = cluster.node(cluster.other_than(&[leader, victim]));
+            let transaction = begin(&entry, start(&entry, &of).await).await;
+            if phase > 0 {
+                write(&entry, transaction, &group, phase).await;
+            }
+            let (calls, effect) = match phase {
+                // Before its first record; open; its outcome only at the coordinator.
+                0 | 1 => (Calls::all().to(victim).named("transactions"), Effect::Lose),
+                2 => (Calls::all().to(victim).named("fetch"), Effect::Lose),
+                // Without the marker of the partition; without that of the group; complete.
+                3 => (Calls::all().from(victim).named("partitions"), Effect::Hold),
+                4 => (Calls::all().from(victim).named("groups"), Effect::Hold),
+                _ => (Calls::all().to(victim).named("transactions"), Effect::LoseResponse),
+            };
+            cluster.block(calls, effect);
+            let rest = async {
+                if phase == 0 {
+                    write(&entry, transaction, &group, phase).await;
+                }
+                let next = commit(&entry, transaction).await;
+                assert!(!cluster.running().contains(&victim), "phase {phase} ends only at the next coordinator");
+                next
+            };
+            let (producer, ()) = tokio::join!(rest, async {
+                pass(MOMENT).await;
+                cluster.power_cut(victim);
+            });
+            // The markers of the dead coordinator arrive in the next transaction, and must not commit it.
+            let next = begin(&entry, producer).await;
+            write(&entry, next, &group, 9).await;
+            cluster.heal();
+            pass(MOMENT).await;
+            abort(&entry, next).await;
+            assert_eq!(read(&entry, "out").await, (0..=phase).map(|it| it.to_string()).collect::<Vec<_>>());
+            assert_eq!(committed(&entry, &group).await, Some(phase));
+            cluster.restart(victim).await;
+            cluster.in_sync().await;
+        }
+    });
+}
+
+#[test]
+fn the_next_coordinator_aborts_a_transaction_at_its_timeout_without_any_request() {
+    simulate(3, async {
+        let cluster = cluster().await;
+        let leader = cluster.leader("out", 0).await;
+        let ((of, victim), engine) = (id_not_at(&cluster, leader).await, cluster.node(leader));
+        let transaction = begin(&engine, start(&engine, &of).await).await;
+        send(&engine, transaction, "out", &["open"]).await;
+        produce(&engine, "out", vec![to(0, "plain")]).await;
+        cluster.kill(victim);
+        eventually("readers continue", async || read(&engine, "out").await == ["plain"]).await;
+        let late = end(&engine, transaction, TransactionOutcome::Commit).await;
+        assert!(matches!(late, Err(TransactionError::Ended { outcome: TransactionOutcome::Abort })), "{late:?}");
+    });
+}
+
+#[test]
+fn an_append_that_arrives_after_its_marker_opens_no_transaction_and_joins_none() {
+    simulate(4, async {
+        let cluster = cluster().await;
+        let leader = cluster.leader("out", 0).await;
+        let ((of, coordinator), engine) = (id_not_at(&cluster, leader).await, cluster.node(leader));
+        let slow = cluster.other_than(&[leader, coordinator]);
+        let mut producer = start(&engine, &of).await;
+        for (is_next_open, sequence) in
+            [(false, None), (false, Some(Sequence(0))), (true, None), (true, Some(Sequence(0)))]
+        {
+            let transaction = begin(&engine, producer).await;
+            let delay = cluster.block(Calls::all().from(slow).named("partitions"), Effect::Hold);
+            let late = ProduceRequest {
+                once: Idempotence::Transaction { transaction, sequence },
+                ..request(vec![to(0, "late")])
+            };
+            let late = async { cluster.node(slow).produce(&me(), &name("out"), late).await };
+            let (late, next) = tokio::join!(late, async {
+                pass(MOMENT).await;
+                let next = begin(&engine, abort(&engine, transaction).await).await;
+                if is_next_open {
+                    send(&engine, next, "out", &["next"]).await;
+                }
+                cluster.lift(delay);
+                next
+            });
+            assert!(late.expect("it was sent in the open transaction").records[0].is_err());
+            producer = commit(&engine, next).await;
+        }
+        assert_eq!(read(&engine, "out").await, ["next", "next"]);
+    });
+}
+
+#[test]
+fn the_end_of_an_older_kafka_client_is_not_sent_twice_in_one_epoch() {
+    simulate(5, async {
+        let cluster = cluster().await;
+        let ((of, _), engine) = (id_not_at(&cluster, 1).await, cluster.node(1));
+        let (who, transaction) = (me(), KafkaTransaction { id: id(&of), is_older: true });
+        let pair = engine.init_kafka_producer(&who, &id(&of), 60_000, None).await.expect("it starts");
+        let at = engine.find_partition(&who, Operation::Write, &name("out"), p(0)).expect("allowed").expect("created");
+        engine.add_kafka_partitions(&who, &transaction, pair, &[at]).await.expect("added");
+        let sent = cluster.calls("transactions");
+        cluster.block(Calls::all().named("transactions"), Effect::LoseResponse);
+        let lost = engine.end_kafka_transaction(&who, &transaction, pair, TransactionOutcome::Commit).await;
+        assert!(matches!(&lost, Err(TransactionError::Cluster(error)) if error.possible), "{lost:?}");
+        assert_eq!(cluster.calls("transactions"), sent + 1, "a late copy could end its next transaction");
+        cluster.heal();
+        engine
+            .end_kafka_transaction(&who, &transaction, pair, TransactionOutcome::Commit)
+            .await
+            .expect("the client's retry");
+        let ids = engine.list_transactional_ids(&who, None).await.expect("a list");
+        assert_eq!(ids[0].last_outcome, Some(TransactionOutcome::Commit));
+    });
+}
+
+#[test]
+fn a_transaction_of_one_request_is_done_once_when_its_node_dies_and_another_gets_the_retry() {
+    simulate(6, async {
+        let (cluster, who) = (cluster().await, me());
+        let leader = cluster.leader("out", 0).await;
+        let first = cluster.other_than(&[leader]);
+        let (stuck, engine) = (cluster.node(first), cluster.node(leader));
+        stuck.execute_transaction(&who, execution("a", None)).await.expect("done");
+        // Both requests store their records, and their node does not learn it.
+        cluster.block(Calls::all().from(first).named("partitions"), Effect::LoseResponse);
+        for request in [execution("keyed", Some("k")), execution("lost", None)] {
+            timeout(MOMENT, stuck.execute_transaction(&who, request)).await.expect_err("it waits");
+        }
+        cluster.kill(first);
+        let begun = Instant::now();
+        engine.execute_transaction(&who, execution("b", None)).await.expect("done");
+        let done = engine.execute_transaction(&who, execution("keyed", Some("k"))).await.expect("done");
+        assert!(!done.duplicate && begun.elapsed() < Duration::from_secs(15), "it does not wait for the timeout");
+        assert_eq!(open_ids(&engine).await, [format!("__execute-{first}-0")], "each node has its own ids");
+        cluster.heal();
+        cluster.restart(first).await;
+        let again = cluster.node(first).execute_transaction(&who, execution("keyed", Some("k"))).await.expect("known");
+        assert!(again.duplicate && again.records == done.records);
+        cluster.node(first).execute_transaction(&who, execution("c", None)).await.expect("done");
+        assert_eq!(read(&engine, "out").await, ["a", "b", "keyed", "c"]);
+    });
+}
+
+#[test]
+fn a_transaction_of_one_request_begins_again_when_the_leader_of_its_partition_dies() {
+    simulate(7, async {
+        let (cluster, who) = (cluster().await, me());
+        let leader = cluster.leader("out", 0).await;
+        let engine = cluster.node(cluster.other_than(&[leader]));
+        engine.execute_transaction(&who, execution("a", None)).await.expect("done");
+        cluster.block(Calls::all().to(leader).named("partitions"), Effect::LoseResponse);
+        let (done, ()) = tokio::join!(engine.execute_transaction(&who, execution("b", None)), async {
+            pass(MOMENT).await;
+            cluster.kill(leader);
+        });
+        done.expect("done");
+        assert_eq!(read(&engine, "out").await, ["a", "b"]);
+    });
+}
+
+#[test]
+fn producer_ids_of_all_nodes_differ_and_work_at_every_node_at_once() {
+    simulate(8, async {
+        let cluster = cluster().await;
+        for node in 1..=3 {
+            let (id, epoch) = cluster.node(node).init_producer(&me()).await.expect("an id");
+            let once = Idempotence::Producer { id, epoch, sequence: Sequence(0) };
+            let request = ProduceRequest { once, ..request(vec![to(0, "v")]) };
+            let produced = cluster.node(node % 3 + 1).produce(&me(), &name("out"), request).await.expect("it is known");
+            assert!(!produced.duplicate && produced.records[0].is_ok());
+        }
+    });
+}
