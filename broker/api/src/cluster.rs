@@ -1,9 +1,11 @@
-//! The cluster and its health.
+//! The cluster, its health, and the changes that operators request.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The cluster.
+use crate::strict::{whole, whole_if_there};
+
+/// The cluster, as the responding node knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Cluster {
     /// Its id, created when its first node started.
@@ -11,10 +13,21 @@ pub struct Cluster {
     pub cluster_id: String,
     /// The version of the node that responds.
     pub version: String,
-    /// All nodes.
+    /// The node that responds.
+    pub node: u32,
+    /// All nodes, by id.
     pub nodes: Vec<Node>,
-    /// The node that manages the metadata.
-    pub controller: u32,
+    /// The node that manages the metadata; null during its election, and without a quorum.
+    #[schema(required = true)]
+    pub controller: Option<u32>,
+    /// Why the rest may be out of date, and what to do; absent if the controller has confirmed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub warning: Option<String>,
+    /// Numbers of partitions, also those of internal topics.
+    pub partitions: PartitionCounts,
+    /// Partitions with a replica that is not in sync: at most 1,000, those without a leader first.
+    pub out_of_sync: Vec<PartitionReplicas>,
 }
 
 /// A node of the cluster.
@@ -24,6 +37,98 @@ pub struct Node {
     pub id: u32,
     /// Its address, as host:port.
     pub address: String,
+    /// Its rack; absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub rack: Option<String>,
+    /// Whether it runs, as far as the controller knows.
+    pub alive: bool,
+    /// Whether its replicas move to other nodes.
+    pub draining: bool,
+    /// Whether it votes on changes of the metadata.
+    pub voter: bool,
+    /// Number of partitions that it leads.
+    pub leaders: u64,
+    /// Number of partitions of which it has a replica.
+    pub replicas: u64,
+}
+
+/// How many partitions are in which condition. A partition can count several times.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PartitionCounts {
+    /// All partitions.
+    pub total: u64,
+    /// Those with a replica that is not in sync. A replica that is being added does not count.
+    pub under_replicated: u64,
+    /// Those with fewer replicas in sync than `min.insync.replicas`. They reject `acks=all`.
+    pub below_minimum: u64,
+    /// Those without a leader. They reject all writes.
+    pub leaderless: u64,
+    /// Those with a replica that is copying from the leader, to get in sync.
+    pub catching_up: u64,
+}
+
+/// The replicas of a partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PartitionReplicas {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: u32,
+    /// The node that is its leader; null if it has none.
+    #[schema(required = true)]
+    pub leader: Option<u32>,
+    /// Nodes with a copy. The first is the preferred leader.
+    pub replicas: Vec<u32>,
+    /// Nodes whose copy is in sync.
+    pub isr: Vec<u32>,
+    /// Nodes that are not in sync, but have all committed records, and so can become the leader.
+    pub eligible: Vec<u32>,
+    /// Nodes that are copying from the leader, to get in sync.
+    pub catching_up: Vec<u32>,
+    /// Nodes that a reassignment adds.
+    pub adding: Vec<u32>,
+    /// Nodes that a reassignment removes, when the added ones are in sync.
+    pub removing: Vec<u32>,
+}
+
+/// Partitions after a change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ChangedPartitions {
+    /// The partitions.
+    pub partitions: Vec<PartitionReplicas>,
+}
+
+/// New replicas for a partition.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"topic": "orders", "partition": 0, "replicas": [2, 3, 4]}))]
+pub struct ReassignPartition {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    #[serde(deserialize_with = "whole")]
+    pub partition: u32,
+    /// The nodes that should have a copy. The first is the preferred leader.
+    pub replicas: Vec<u32>,
+}
+
+/// Partitions that should get their preferred leaders.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"topic": "orders"}))]
+pub struct ElectLeaders {
+    /// Only partitions of this topic; all topics if it is absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub topic: Option<String>,
+    /// Only this partition of the topic.
+    #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub partition: Option<u32>,
+    /// Instead, give each partition without a leader any live replica. Acknowledged records that it lacks are lost.
+    #[serde(default)]
+    pub unclean: bool,
 }
 
 /// The response of a successful health check.

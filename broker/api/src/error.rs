@@ -95,6 +95,7 @@ codes! {
     TransactionNotFound = "transaction-not-found", 404, final, "The transaction does not exist.";
     ModuleNotFound = "module-not-found", 404, final, "The module or its version does not exist.";
     ProcessorNotFound = "processor-not-found", 404, final, "The processor does not exist.";
+    NodeNotFound = "node-not-found", 404, final, "The cluster has no node with this id.";
     WindowNotFound = "window-not-found", 404, final, "The state of the processor has no such key and window.";
     NoRecord = "no-record", 404, final, "The offset has no record.";
     MethodNotAllowed = "method-not-allowed", 405, final, "The path does not support this method.";
@@ -123,6 +124,7 @@ codes! {
     ProcessorStateConflict = "processor-state-conflict", 409, final, "The change does not fit the state of a processor; pause and reset it first.";
     ProcessorStateless = "processor-stateless", 409, final, "The processor has no aggregate, and so no state.";
     ProcessorsFull = "processors-full", 409, final, "The maximum number of processors is reached.";
+    NodeInUse = "node-in-use", 409, final, "The cluster still needs the node.";
     OffsetOutOfRange = "offset-out-of-range", 410, final, "The offset is before the start of the log; its record was deleted.";
     CursorGone = "cursor-gone", 410, final, "The cursor belongs to another topic or group, or to a deleted topic.";
     PreconditionFailed = "precondition-failed", 412, final, "The topic has another version than the one in If-Match.";
@@ -140,6 +142,7 @@ codes! {
     InvalidConfig = "invalid-config", 422, final, "The value of a topic setting is invalid.";
     ReservedTopicName = "reserved-topic-name", 422, final, "The name is reserved for the broker's own topics.";
     InvalidPartitionCount = "invalid-partition-count", 422, final, "The number of partitions is invalid.";
+    InvalidReplicas = "invalid-replicas", 422, final, "The nodes cannot be the replicas of the partition.";
     InvalidOffset = "invalid-offset", 422, final, "An offset is outside of the allowed range.";
     NoDeadLetters = "no-dead-letters", 422, final, "The topic cannot have dead letters.";
     InvalidRecord = "invalid-record", 422, final, "A record is invalid.";
@@ -161,6 +164,11 @@ codes! {
     ModuleFailed = "module-failed", 503, retry, "A module failed.";
     ModuleTimeout = "module-timeout", 503, retry, "A module did not finish in time and was stopped.";
     NotEnoughReplicas = "not-enough-replicas", 503, retry, "Fewer replicas are in sync than the topic requires.";
+    NoLeader = "no-leader", 503, retry, "No replica that has all records of the partition is alive.";
+    LeaderMoved = "leader-moved", 503, retry, "The leader of the partition changed during the request.";
+    LeaderSettling = "leader-settling", 503, retry, "The leader does not know yet how far the partition is committed.";
+    NoQuorum = "no-quorum", 503, retry, "The metadata cannot be changed or confirmed, because no majority of the voters responds.";
+    NodeUnreachable = "node-unreachable", 503, retry, "Another node that is needed for the request does not respond.";
     CoordinatorLoading = "coordinator-loading", 503, retry, "The coordinator is loading; the request may have been executed.";
     PartitionUnavailable = "partition-unavailable", 503, retry, "Files of the partition are missing; an operator must restore them.";
     StorageFailed = "storage-failed", 503, retry, "The disk could not be read.";

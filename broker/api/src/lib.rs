@@ -23,7 +23,10 @@ mod traffic;
 mod transactions;
 mod ws;
 
-pub use cluster::{Cluster, HealthReport, HealthStatus, Node};
+pub use cluster::{
+    ChangedPartitions, Cluster, ElectLeaders, HealthReport, HealthStatus, Node, PartitionCounts, PartitionReplicas,
+    ReassignPartition,
+};
 pub use error::{Effect, ErrorCode, FieldError, Members, Problem, echo};
 pub use groups::{
     AssignorConfig, AssignorFallback, AssignorWord, CommitGroup, CommittedGroup, DeadLetters, GroupDescription,

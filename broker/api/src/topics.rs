@@ -180,8 +180,9 @@ pub struct PartitionerFallbacks {
 pub struct Partition {
     /// Its number.
     pub partition: u32,
-    /// The node that is its leader.
-    pub leader: u32,
+    /// The node that is its leader; null if it has none.
+    #[schema(required = true)]
+    pub leader: Option<u32>,
     /// The leader's epoch.
     pub leader_epoch: i32,
     /// Nodes with a copy.

@@ -40,7 +40,8 @@ pub(crate) enum BenchCommand {
   levada bench produce --topic linger --create --records 2000 --linger-ms 0
   levada bench produce --topic linger --create --records 2000 --linger-ms 20
 
-The latency of a record includes the time that it waits in the producer.")]
+The latency of a record includes the time that it waits in the producer. The producer is idempotent: each request has an \
+idempotency key, and is retried for 30 seconds.")]
 pub(crate) struct BenchProduce {
     /// The topic to write to.
     #[arg(long, default_value = "bench")]

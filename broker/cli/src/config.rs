@@ -16,6 +16,9 @@ use toml::Table;
 use crate::failure::Usage;
 use crate::host::Limits;
 
+/// The heading of the options for clusters.
+const CLUSTER: &str = "Cluster";
+
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
@@ -189,6 +192,42 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_LOG_LEVEL", value_name = "FILTER")]
     #[serde(skip_serializing_if = "Option::is_none")]
     log_level: Option<String>,
+    /// Nodes of the cluster to join, separated by commas. Without it, an empty data directory founds a new cluster.
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_JOIN", value_name = "HOST:PORT", value_delimiter = ',')]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    join: Option<Vec<String>>,
+    /// The address at which the other nodes reach this one, if it is not the listen address.
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_ADVERTISE", value_name = "HOST:PORT")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    advertise: Option<String>,
+    /// A file with the secret that all nodes share. Without it, only nodes on this machine are accepted.
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_CLUSTER_SECRET_FILE", value_name = "FILE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster_secret_file: Option<PathBuf>,
+    /// The rack or zone of this node. The replicas of a partition are placed in different racks.
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_RACK", value_name = "NAME")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rack: Option<String>,
+    /// Number of nodes that vote on the metadata, if there are so many: 3 or 5. Give all nodes the same value. [default: 3]
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_VOTERS", value_name = "COUNT")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    voters: Option<usize>,
+    /// Most bytes per second that this node copies for replicas that are not in sync. Without it there is no limit.
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_CATCH_UP_BYTES_PER_SECOND", value_name = "BYTES")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    catch_up_bytes_per_second: Option<u64>,
+    /// Milliseconds without a heartbeat until a node is dead. A killed process is found earlier. [default: 6000]
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_NODE_TIMEOUT_MS", value_name = "MS")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node_timeout_ms: Option<u64>,
+    /// Milliseconds until a follower that lacks records leaves the in-sync set (`replica.lag.time.max.ms`). [default: 10000]
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_REPLICA_LAG_MS", value_name = "MS")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replica_lag_ms: Option<u64>,
+    /// Milliseconds until the replicas and the vote of a dead node go to other nodes. [default: 600000]
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_REPLACE_DEAD_NODE_MS", value_name = "MS")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replace_dead_node_ms: Option<u64>,
 }
 
 /// All settings with their values. As TOML it is a configuration file.
@@ -231,11 +270,20 @@ pub(crate) struct ServeConfig {
     pub(crate) ws_slow_reader_timeout_ms: u64,
     pub(crate) log_format: LogFormat,
     pub(crate) log_level: String,
+    pub(crate) join: Vec<String>,
+    pub(crate) advertise: Option<String>,
+    pub(crate) cluster_secret_file: Option<PathBuf>,
+    pub(crate) rack: Option<String>,
+    pub(crate) voters: usize,
+    pub(crate) catch_up_bytes_per_second: Option<u64>,
+    pub(crate) node_timeout_ms: u64,
+    pub(crate) replica_lag_ms: u64,
+    pub(crate) replace_dead_node_ms: u64,
 }
 
 impl Default for ServeConfig {
     fn default() -> Self {
-        let NodeOptions { data_dir, shutdown_timeout, engine, server, kafka } = NodeOptions::default();
+        let NodeOptions { data_dir, shutdown_timeout, engine, server, kafka, cluster } = NodeOptions::default();
         Self {
             data_dir,
             listen: server.listen,
@@ -272,6 +320,15 @@ impl Default for ServeConfig {
             ws_slow_reader_timeout_ms: ms(server.ws_slow_reader_timeout),
             log_format: LogFormat::default(),
             log_level: "info".to_owned(),
+            join: cluster.join,
+            advertise: cluster.advertise,
+            cluster_secret_file: None,
+            rack: cluster.rack,
+            voters: cluster.voters,
+            catch_up_bytes_per_second: cluster.catch_up_bytes_per_second,
+            node_timeout_ms: ms(cluster.node_timeout),
+            replica_lag_ms: ms(cluster.replica_lag),
+            replace_dead_node_ms: ms(cluster.replace_dead_node),
         }
     }
 }

@@ -88,6 +88,7 @@ fn hint(error: &ClientError) -> Option<&'static str> {
             ErrorCode::ModuleNotFound => Some("`levada module list` lists all modules"),
             ErrorCode::ProcessorNotFound => Some("`levada processor list` lists all processors"),
             ErrorCode::ProcessorRunning => Some("pause it first with `levada processor pause NAME`"),
+            ErrorCode::NodeNotFound => Some("`levada cluster describe` lists all nodes"),
             ErrorCode::GroupNotFound => Some("`levada group list` lists all groups"),
             ErrorCode::GroupNotEmpty => Some("stop its members first; `levada group describe NAME` shows them"),
             _ => None,

@@ -3,6 +3,7 @@
 
 mod allocator;
 mod bench;
+mod cluster;
 mod config;
 mod consume;
 mod demo;
@@ -50,7 +51,7 @@ struct Cli {
 /// How to connect to a broker.
 #[derive(Clone, Debug, Args)]
 struct Connection {
-    /// Address of the broker, with http:// or https://.
+    /// Address of the broker, or of any node of a cluster, with http:// or https://.
     #[arg(long, global = true, help_heading = GLOBAL, env = "LEVADA_URL", default_value = "http://127.0.0.1:8080")]
     url: String,
     /// For https: trust the certificate authorities in this file (PEM) instead of those of the system.
@@ -62,6 +63,9 @@ struct Connection {
 enum Command {
     /// Run a broker.
     Serve(Box<serve::ServeCommand>),
+    /// Show and change the nodes and replicas of a cluster, or run one on this machine.
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
     /// Create, list, change and delete topics.
     #[command(subcommand)]
     Topic(topic::TopicCommand),
@@ -125,6 +129,7 @@ async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let (connection, printer) = (cli.connection, Printer::new(cli.output));
     match cli.command {
         Command::Serve(command) => serve::run(*command, printer).await,
+        Command::Cluster(command) => cluster::run(command, &connection, printer).await,
         Command::Topic(command) => topic::run(command, &connection.client()?, printer).await,
         Command::Produce(command) => produce::run(command, connection.client()?, printer).await,
         Command::Consume(command) => consume::run(command, &connection.client()?, printer).await,

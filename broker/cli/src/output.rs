@@ -132,6 +132,11 @@ pub(crate) fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator
     lines.collect::<Vec<_>>().join("\n")
 }
 
+/// Ids of nodes for a table, such as `1,2`, or `-` for none.
+pub(crate) fn node_list(nodes: &[u32]) -> String {
+    if nodes.is_empty() { "-".to_owned() } else { nodes.iter().map(u32::to_string).collect::<Vec<_>>().join(",") }
+}
+
 /// The value of a setting without JSON's quotes.
 pub(crate) fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)

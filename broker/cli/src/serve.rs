@@ -3,14 +3,17 @@
 
 use std::io::{self, IsTerminal as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
 use levada_client::Client;
-use levada_node::{EngineSettings, KafkaSettings, Node, NodeOptions, ServerOptions, ServerStartError, StartError};
+use levada_node::{
+    ClusterSecret, ClusterSettings, EngineSettings, KafkaSettings, Node, NodeOptions, OptionError, ServerOptions,
+    ServerStartError, StartError,
+};
 use serde_json::json;
 use tracing::info;
 use tracing_subscriber::EnvFilter;
@@ -31,12 +34,13 @@ const DEMO_KAFKA_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCA
   levada serve --demo
   levada serve --kafka-listen 127.0.0.1:9092
   levada serve --data-dir /var/lib/levada --listen 127.0.0.1:9000
+  levada serve --data-dir second --listen 127.0.0.1:9001 --join 127.0.0.1:9000
 
 You can set each option in three places. The first that has it counts: the flag, the environment variable, the file of --config. \
 The file is TOML and uses the names of the flags, e.g. max-body-bytes = 1048576.
 
-SIGTERM and SIGINT (Ctrl-C) shut the broker down: it finishes running requests first. A second signal stops it at once. In both \
-cases no acknowledged record is lost.")]
+SIGTERM and SIGINT (Ctrl-C) shut the broker down: it gives its leaderships to other nodes and finishes running requests first. A \
+second signal stops it at once. In both cases no acknowledged record is lost.")]
 pub(crate) struct ServeCommand {
     /// Read options from this TOML file.
     #[arg(long, env = "LEVADA_CONFIG", value_name = "FILE")]
@@ -61,10 +65,12 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
         Limits { memory_bytes: config.modules_memory_bytes, instance_memory_bytes: config.module_memory_bytes };
     limits.check()?;
     let modules = config.modules.then_some(limits);
-    let started = match start_node(config.options(), modules).await {
+    let mut options = config.options();
+    options.server.cluster_secret = config.cluster_secret_file.as_deref().map(read_secret).transpose()?;
+    let started = match start_node(options.clone(), modules).await {
         Err(error @ StartError::Kafka { .. }) if config.kafka_listen.is_none() => {
             note(format!("warning: the demo runs without Kafka clients: {error}"));
-            start_node(NodeOptions { kafka: KafkaSettings::default(), ..config.options() }, modules).await
+            start_node(NodeOptions { kafka: KafkaSettings::default(), ..options }, modules).await
         }
         started => started,
     };
@@ -72,7 +78,7 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     tokio::select! {
         opened = server.opened() => opened?,
         () = signals.next() => {
-            note("stopped before the data directory was open; no request was accepted");
+            note("stopped before the broker was ready; no request was accepted");
             return Ok(ExitCode::SUCCESS);
         }
     }
@@ -100,7 +106,10 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     let pace = Duration::from_millis(config.demo_pace_ms);
     let demo = demo.map(|(client, position)| tokio::spawn(demo::run(client, pace, position)).abort_handle());
 
-    signals.next().await;
+    tokio::select! {
+        () = signals.next() => {}
+        failure = server.failed() => return Err(failure.into()),
+    }
     info!("shutting down; a second signal stops at once");
     if let Some(demo) = demo {
         demo.abort();
@@ -116,6 +125,11 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     Ok(ExitCode::SUCCESS)
 }
 
+fn read_secret(path: &Path) -> Result<ClusterSecret, Usage> {
+    let secret = std::fs::read(path).map_err(|error| error.to_string()).and_then(|bytes| ClusterSecret::new(&bytes));
+    secret.map_err(|rule| Usage(OptionError::new("--cluster-secret-file", path.display(), rule).to_string()))
+}
+
 /// Starts the node; with the limits of modules, it runs modules.
 async fn start_node(options: NodeOptions, modules: Option<Limits>) -> Result<Node, StartError> {
     match modules {
@@ -125,7 +139,7 @@ async fn start_node(options: NodeOptions, modules: Option<Limits>) -> Result<Nod
 }
 
 impl ServeConfig {
-    /// The options of the node.
+    /// The options of the node, without the secret in its file.
     pub(crate) fn options(&self) -> NodeOptions {
         NodeOptions {
             data_dir: self.data_dir.clone(),
@@ -140,6 +154,16 @@ impl ServeConfig {
                 group_initial_rebalance_delay: Duration::from_millis(self.group_initial_rebalance_delay_ms),
                 offsets_retention: Duration::from_millis(self.offsets_retention_ms),
             },
+            cluster: ClusterSettings {
+                join: self.join.clone(),
+                advertise: self.advertise.clone(),
+                rack: self.rack.clone(),
+                voters: self.voters,
+                catch_up_bytes_per_second: self.catch_up_bytes_per_second,
+                node_timeout: Duration::from_millis(self.node_timeout_ms),
+                replica_lag: Duration::from_millis(self.replica_lag_ms),
+                replace_dead_node: Duration::from_millis(self.replace_dead_node_ms),
+            },
             kafka: KafkaSettings {
                 listen: self.kafka_listen.or(self.demo.then_some(DEMO_KAFKA_ADDRESS)),
                 advertise: self.kafka_advertise.clone(),
@@ -147,6 +171,7 @@ impl ServeConfig {
             server: ServerOptions {
                 listen: self.listen,
                 without_login: self.auth == Auth::Off,
+                cluster_secret: None,
                 allowed_hosts: self.allowed_hosts.clone(),
                 allowed_origins: self.allowed_origins.clone(),
                 max_body_bytes: self.max_body_bytes,
@@ -189,7 +214,8 @@ fn start_error(error: StartError) -> anyhow::Error {
 
 /// Writes log lines to standard error, so that standard output can be piped.
 fn start_log(config: &ServeConfig) -> anyhow::Result<()> {
-    let filter = EnvFilter::try_new(&config.log_level)
+    // The Raft library logs an error for each missed heartbeat. A later directive replaces this one.
+    let filter = EnvFilter::try_new(format!("openraft=off,{}", config.log_level))
         .map_err(|error| Usage(format!("invalid value {:?} for --log-level: {error}", config.log_level)))?;
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
     match config.log_format {

@@ -10,7 +10,7 @@ use levada_api::{
 use levada_client::Client;
 use serde_json::{Value, json};
 
-use crate::output::{Printer, note, plain, table};
+use crate::output::{Printer, node_list, note, plain, table};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TopicCommand {
@@ -37,6 +37,10 @@ pub(crate) struct Create {
     /// Number of partitions.
     #[arg(long, default_value_t = 1)]
     partitions: u32,
+    /// Number of nodes with a copy of each partition: the setting `replication.factor`. [default: 3, or all nodes if there are
+    /// fewer]
+    #[arg(long, value_name = "NODES")]
+    replication_factor: Option<u32>,
     /// A setting, e.g. `retention.ms=604800000`. Can be repeated. `levada topic describe` lists all settings.
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     config: Vec<(String, Value)>,
@@ -85,7 +89,8 @@ pub(crate) struct Truncate {
 
 pub(crate) async fn run(command: TopicCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
     match command {
-        TopicCommand::Create(Create { name, partitions, config }) => {
+        TopicCommand::Create(Create { name, partitions, replication_factor, mut config }) => {
+            config.extend(replication_factor.map(|factor| ("replication.factor".to_owned(), factor.into())));
             let topic = client.create_topic(&name, partitions, config.into_iter().collect()).await?;
             let text = format!("created topic {name} with {}", partitions_text(topic.partition_count));
             printer.result(&topic, text)?;
@@ -140,7 +145,8 @@ fn list(topics: &[Topic], printer: &mut Printer) -> anyhow::Result<()> {
 fn describe(topic: &Topic) -> String {
     let kind = if topic.internal { ", internal" } else { "" };
     let mut text = format!("topic {} ({}{kind}), {}\n\n", topic.name, topic.id, partitions_text(topic.partition_count));
-    let headings = ["PARTITION", "STATE", "LEADER", "EPOCH", "START", "END", "STABLE END", "BYTES"];
+    let headings =
+        ["PARTITION", "STATE", "LEADER", "EPOCH", "START", "END", "STABLE END", "BYTES", "REPLICAS", "IN SYNC"];
     let rows = topic.partitions.iter().map(|p| {
         [
             p.partition.to_string(),
@@ -148,12 +154,14 @@ fn describe(topic: &Topic) -> String {
                 PartitionState::Active => "active".to_owned(),
                 PartitionState::Retiring => "retiring".to_owned(),
             },
-            p.leader.to_string(),
+            node_list(p.leader.as_slice()),
             p.leader_epoch.to_string(),
             p.log_start_offset.to_string(),
             p.high_watermark.to_string(),
             p.last_stable_offset.to_string(),
             p.size_bytes.to_string(),
+            node_list(&p.replicas),
+            node_list(&p.isr),
         ]
     });
     text.push_str(&table(headings, rows));

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use levada_api::{Cluster, Problem};
+use levada_api::Problem;
 use reqwest::header::{CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Method, RequestBuilder, Response, Url};
@@ -71,14 +71,6 @@ impl Client {
     #[must_use]
     pub fn url(&self) -> &str {
         self.base.as_str().trim_end_matches('/')
-    }
-
-    /// The cluster with its nodes.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn cluster(&self) -> Result<Cluster, ClientError> {
-        self.send_for_json(self.request(Method::GET, &["v1", "cluster"])?).await
     }
 
     /// Succeeds if the server has recovered its data and accepts writes.

@@ -5,6 +5,7 @@
 //! the command line.
 
 mod client;
+mod cluster;
 mod error;
 mod fetch;
 mod follow;

@@ -3,12 +3,14 @@
 //!
 //! Not here: what a listener does (`levada_server`, `levada_kafka`), what the engine does, and the command line.
 
+mod cluster_settings;
 mod directory_lock;
 mod node;
 mod options;
 mod process_limits;
 
+pub use cluster_settings::ClusterSettings;
 pub use levada_extension::ModuleHost;
-pub use levada_server::{OptionError, ServerOptions, StartError as ServerStartError};
-pub use node::{Node, ShutdownError, StartError, start, start_with, start_with_modules};
+pub use levada_server::{ClusterSecret, OptionError, ServerOptions, StartError as ServerStartError};
+pub use node::{Node, ReadyError, ShutdownError, StartError, recover, start, start_with, start_with_modules};
 pub use options::{EngineSettings, KafkaSettings, NodeOptions};

@@ -1,4 +1,5 @@
-//! The life of a node: lock the data directory, listen, open the engine, serve, and shut down without losing anything.
+//! The life of a node: lock the data directory, listen, open the engine, join the cluster, serve, and shut down without
+//! losing anything.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,13 +7,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{CloseError, Engine, EngineOptions, GroupOptions, OpenError};
+use levada_engine::{CloseError, ClusterOptions, Engine, EngineOptions, GroupOptions, NodeFailure, OpenError};
 use levada_extension::ModuleHost;
 use levada_kafka::{KafkaListener, KafkaOptions};
-use levada_model::{AllowAll, SystemClock};
+use levada_model::{AllowAll, ClusterId, SystemClock};
 use levada_server::{OptionError, Server, ServerOptions};
 use thiserror::Error;
-use tokio::sync::SetOnce;
+use tokio::sync::{SetOnce, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
@@ -47,6 +48,9 @@ pub enum StartError {
         /// The directory.
         path: String,
     },
+    /// [`recover`] could not found a cluster from the data directory.
+    #[error(transparent)]
+    Recover(OpenError),
     /// The HTTP server did not start.
     #[error(transparent)]
     Server(#[from] levada_server::StartError),
@@ -58,6 +62,17 @@ pub enum StartError {
         /// The error of the system.
         error: io::Error,
     },
+}
+
+/// Why a node did not become ready for clients.
+#[derive(Debug, Error)]
+pub enum ReadyError {
+    /// The data directory could not be opened.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The node cannot be a member of its cluster.
+    #[error(transparent)]
+    Failed(#[from] NodeFailure),
 }
 
 /// Why a shutdown was not clean; the next start recovers.
@@ -76,9 +91,11 @@ pub enum ShutdownError {
 pub struct Node {
     server: Server,
     kafka: Option<KafkaListener>,
-    /// The engine, once it is open. All listeners share it.
+    /// The engine, once it is open. Other nodes use it at once, clients when it is ready.
     engine: Arc<SetOnce<Engine>>,
-    opening: Option<JoinHandle<Result<(), OpenError>>>,
+    opening: Option<JoinHandle<Result<(), ReadyError>>>,
+    /// The node waits for its cluster only as long as this exists.
+    waits_for_cluster: Option<oneshot::Sender<()>>,
     shutdown_timeout: Duration,
     /// Locks the data directory until the logs are closed.
     lock: Arc<DirectoryLock>,
@@ -132,16 +149,31 @@ pub async fn start_with(
         );
     }
     let connections_max = (connections_max / listeners).max(1);
-    let engine_options = engine_options(&options, &lock, logs_max)?;
-    let engine = Arc::new(SetOnce::new());
-    let kafka = options.kafka_options()?.map(|kafka| start_kafka(kafka, connections_max, &engine)).transpose()?;
-    let server_options = ServerOptions { max_connections: connections_max, ..options.server };
-    let server = Server::start(&server_options, Arc::clone(&engine)).await?;
+    let for_clients = Arc::new(SetOnce::new());
+    let kafka = options.kafka_options()?.map(|kafka| start_kafka(kafka, connections_max, &for_clients)).transpose()?;
+    let server_options = ServerOptions { max_connections: connections_max, ..options.server.clone() };
+    let server = Server::start(&server_options, Arc::clone(&for_clients)).await?;
     if let Some(kafka) = &kafka {
         server.add_metrics(kafka.metrics());
     }
-    let opening = Some(tokio::spawn(open_engine(Arc::clone(&engine), engine_options, open)));
-    Ok(Node { server, kafka, engine, opening, shutdown_timeout: options.shutdown_timeout, lock })
+    let cluster = options.cluster.options(&server, kafka.as_ref(), options.kafka.advertise.clone());
+    let engine_options = engine_options(&options, cluster, &lock, logs_max)?;
+    let (engine, (waits, gives_up)) = (server.engine_for_peers(), oneshot::channel());
+    let opening = tokio::task::spawn_blocking(move || open(engine_options));
+    let opening = Some(tokio::spawn(publish_engine(opening, Arc::clone(&engine), for_clients, gives_up)));
+    let shutdown_timeout = options.shutdown_timeout;
+    Ok(Node { server, kafka, engine, opening, waits_for_cluster: Some(waits), shutdown_timeout, lock })
+}
+
+/// Founds a new cluster from the data directory of a stopped node, after its cluster has lost its quorum for ever. It blocks.
+///
+/// # Errors
+/// When a broker uses the directory, or it is not that of a node.
+pub fn recover(data_dir: &Path) -> Result<ClusterId, StartError> {
+    // The lock would create a directory whose name is mistyped.
+    data_dir.metadata().map_err(|source| StartError::DataDir { path: data_dir.display().to_string(), source })?;
+    let lock = DirectoryLock::acquire(data_dir)?;
+    Engine::recover(&lock.storage(data_dir)?, data_dir).map_err(StartError::Recover)
 }
 
 fn start_kafka(
@@ -154,20 +186,28 @@ fn start_kafka(
         .map_err(|error| StartError::Kafka { address, error })
 }
 
-async fn open_engine(
-    engine: Arc<SetOnce<Engine>>,
-    options: EngineOptions,
-    open: impl FnOnce(EngineOptions) -> Result<Engine, OpenError> + Send + 'static,
-) -> Result<(), OpenError> {
-    let opened = tokio::task::spawn_blocking(move || open(options)).await;
-    let opened = opened.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
-    assert!(engine.set(opened).is_ok(), "the engine is opened once");
+/// Gives the engine to other nodes when it is open, and to clients when it is ready.
+async fn publish_engine(
+    opening: JoinHandle<Result<Engine, OpenError>>,
+    for_peers: Arc<SetOnce<Engine>>,
+    for_clients: Arc<SetOnce<Engine>>,
+    gives_up: oneshot::Receiver<()>,
+) -> Result<(), ReadyError> {
+    let engine = opening.await.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
+    assert!(for_peers.set(engine.clone()).is_ok(), "the engine is opened once");
+    tokio::select! {
+        biased;
+        ready = engine.ready() => ready?,
+        _ = gives_up => return Ok(()),
+    }
+    assert!(for_clients.set(engine).is_ok(), "the engine is opened once");
     tracing::info!("ready");
     Ok(())
 }
 
 fn engine_options(
     options: &NodeOptions,
+    cluster: ClusterOptions,
     lock: &DirectoryLock,
     log_files_max: usize,
 ) -> Result<EngineOptions, StartError> {
@@ -191,6 +231,7 @@ fn engine_options(
             ..GroupOptions::default()
         },
         modules: None,
+        cluster,
     })
 }
 
@@ -207,24 +248,37 @@ impl Node {
         self.kafka.as_ref().map(KafkaListener::address)
     }
 
-    /// Waits until the engine is open and has recovered.
+    /// Waits until the engine is open, has recovered, and is a member of its cluster. That needs a quorum of the cluster.
     ///
     /// # Errors
     /// When it could not be opened; the node then responds with 503 until it is shut down.
-    pub async fn opened(&mut self) -> Result<(), OpenError> {
-        match self.opening.take() {
-            Some(opening) => opening.await.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic())),
-            None => Ok(()),
-        }
+    pub async fn opened(&mut self) -> Result<(), ReadyError> {
+        let Some(opening) = &mut self.opening else { return Ok(()) };
+        let opened = opening.await;
+        self.opening = None;
+        opened.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))
     }
 
-    /// Stops accepting connections, lets running requests finish, ends the waiting reads, and closes the logs. Accepted
+    /// Returns when the node cannot continue, for example because it was removed from its cluster.
+    pub async fn failed(&self) -> NodeFailure {
+        self.engine.wait().await.failed().await
+    }
+
+    /// First gives its leaderships to other nodes, which takes at most 10 s.
+    ///
+    /// Then stops accepting connections, lets running requests finish, ends the waiting reads, and closes the logs. Accepted
     /// records are stored, and their requests get responses. It takes at most `shutdown_timeout`, and a little more if closing
     /// the logs needs it.
     ///
     /// # Errors
     /// When the logs could not be closed cleanly; the next start recovers.
     pub async fn shutdown(mut self) -> Result<(), ShutdownError> {
+        self.server.announce_shutdown();
+        drop(self.waits_for_cluster.take());
+        if let Some(engine) = self.engine.get() {
+            // The other nodes call this one meanwhile, so it still listens.
+            engine.hand_over().await;
+        }
         let deadline = Instant::now() + self.shutdown_timeout;
         if let Some(kafka) = &self.kafka {
             kafka.drain();

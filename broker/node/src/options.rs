@@ -9,6 +9,7 @@ use levada_kafka::{InvalidAddress, KafkaOptions};
 use levada_model::limits::{COMPACTION_MEMORY_BYTES, PRODUCER_EXPIRATION_MS};
 use levada_server::{OptionError, ServerOptions};
 
+use crate::cluster_settings::ClusterSettings;
 use crate::process_limits::memory_bytes;
 
 /// Least memory for compaction: some ten thousand keys a pass.
@@ -31,6 +32,8 @@ pub struct NodeOptions {
     pub server: ServerOptions,
     /// The settings of the Kafka listener.
     pub kafka: KafkaSettings,
+    /// The settings of the node as a member of a cluster.
+    pub cluster: ClusterSettings,
 }
 
 /// The settings of the Kafka listener. Its limit of connections and its time-outs are those of the HTTP server.
@@ -71,6 +74,7 @@ impl Default for NodeOptions {
             engine: EngineSettings::default(),
             server: ServerOptions::default(),
             kafka: KafkaSettings::default(),
+            cluster: ClusterSettings::default(),
         }
     }
 }
@@ -125,6 +129,7 @@ impl NodeOptions {
         self.server.check()?;
         self.kafka_options()?;
         self.engine.check()?;
+        self.cluster.check(&self.server)?;
         OptionError::check_time("--shutdown-timeout-ms", self.shutdown_timeout)
     }
 }

@@ -6,33 +6,38 @@
 mod activity;
 mod body;
 mod head_rules;
+mod permits;
 mod service;
 
 pub(crate) use head_rules::HeadRules;
+pub(crate) use permits::{ConnectionPermit, Permits};
 pub(crate) use service::{HttpService, no_route, note_route};
 
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::response::Response;
 use http::{Request, header};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use levada_engine::PeerRejection;
 use levada_model::limits::CURSOR_CHARS_MAX;
-use prometheus_client::metrics::gauge::Gauge;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::options::ServerOptions;
+use crate::peers::{self, PeerEndpoint};
 use activity::{Activity, Busy, OpenConnections, Times, WatchedStream, now_ms};
 use body::{LingeringBody, ResponseBody};
+use permits::WaitingConnections;
 
 /// hyper keeps this many headers on the stack; more cost an allocation for each request.
 const HEADERS_ON_STACK: usize = 100;
@@ -59,8 +64,8 @@ pub(crate) enum Phase {
 pub(crate) struct Acceptor {
     service: HttpService,
     phase: watch::Receiver<Phase>,
-    permits: Arc<Semaphore>,
-    connections: Gauge,
+    permits: Arc<Permits>,
+    peers: PeerEndpoint,
     http: http1::Builder,
     times: Times,
     open: Arc<OpenConnections>,
@@ -71,23 +76,24 @@ impl Acceptor {
         options: &ServerOptions,
         service: HttpService,
         phase: watch::Receiver<Phase>,
-        permits: Arc<Semaphore>,
-        connections: Gauge,
+        permits: Arc<Permits>,
+        peers: PeerEndpoint,
     ) -> Self {
         let (http, times) = (http(options), Times::new(options));
-        Self { service, phase, permits, connections, http, times, open: Arc::default() }
+        Self { service, phase, permits, peers, http, times, open: Arc::default() }
     }
 
-    /// Accepts until the server drains. While all permits are used and no connection is idle, one more waits here and the
-    /// others in the system's queue.
+    /// Accepts until the server drains.
     pub(crate) async fn run(self, listener: TcpListener) {
         let this = Arc::new(self);
         let mut phase = this.phase.clone();
+        let mut waiting = WaitingConnections::default();
         loop {
             let accepted = tokio::select! {
-                accepted = this.accept(&listener) => accepted,
+                accepted = this.accept(&listener, &mut waiting) => accepted,
                 _ = phase.wait_for(|phase| *phase != Phase::Serving) => return,
             };
+            this.open.set_full(false);
             match accepted {
                 Ok((stream, permit)) => {
                     let this = Arc::clone(&this);
@@ -102,19 +108,39 @@ impl Acceptor {
         }
     }
 
-    async fn accept(&self, listener: &TcpListener) -> io::Result<(TcpStream, OwnedSemaphorePermit)> {
-        let (stream, _) = listener.accept().await?;
-        Ok((stream, self.permit().await))
+    /// The next connection that has a permit. While all permits are used and no connection is idle, one more waits here and the
+    /// others in the system's queue. A node with peers continues to accept, to find their connections.
+    async fn accept(
+        &self,
+        listener: &TcpListener,
+        waiting: &mut WaitingConnections,
+    ) -> io::Result<(TcpStream, ConnectionPermit)> {
+        if waiting.is_empty() {
+            waiting.push(listener.accept().await?.0);
+        }
+        let mut permit = pin!(self.permit());
+        loop {
+            tokio::select! {
+                biased;
+                permit = permit.as_mut() => {
+                    return Ok((waiting.pop().expect("one was accepted"), self.permits.for_client(permit)));
+                }
+                of_peer = waiting.next_peer(&self.permits) => return Ok(of_peer),
+                accepted = async { self.permits.has_peers.wait().await; listener.accept().await } => {
+                    waiting.push(accepted?.0);
+                }
+            }
+        }
     }
 
     /// A permit for a new connection. If none is free, the connection that is idle for longest is closed.
     async fn permit(&self) -> OwnedSemaphorePermit {
-        if let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
+        if let Ok(permit) = Arc::clone(&self.permits.clients).try_acquire_owned() {
             return permit;
         }
         // From now on connections notify it when they become idle.
         self.open.set_full(true);
-        let mut permit = pin!(Arc::clone(&self.permits).acquire_owned());
+        let mut permit = pin!(Arc::clone(&self.permits.clients).acquire_owned());
         let permit = loop {
             tokio::select! {
                 biased;
@@ -122,14 +148,11 @@ impl Acceptor {
                 () = self.open.close_idle() => {}
             }
         };
-        self.open.set_full(false);
         permit.expect("the semaphore is never closed")
     }
 
-    async fn serve(&self, stream: TcpStream, permit: OwnedSemaphorePermit) {
-        self.connections.inc();
-        let permit = Arc::new(ConnectionPermit { _permit: permit, connections: self.connections.clone() });
-        if let Err(error) = self.serve_http(stream, permit).await {
+    async fn serve(&self, stream: TcpStream, permit: ConnectionPermit) {
+        if let Err(error) = self.serve_http(stream, Arc::new(permit)).await {
             tracing::debug!(%error, "a connection broke");
         }
     }
@@ -141,11 +164,12 @@ impl Acceptor {
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         stream.set_nodelay(true)?;
         limit_unsent(&stream)?;
-        let info = ConnectionInfo { local: LocalAddress(stream.local_addr()?), permit, phase: self.phase.clone() };
+        let (local, remote) = (LocalAddress(stream.local_addr()?), stream.peer_addr()?.ip());
+        let info = ConnectionInfo { local, remote, permit, phase: self.phase.clone() };
         let activity = Arc::new(Activity::new(&self.open));
         let _listed = self.open.list(&activity);
         let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&activity)));
-        let service = service_fn(|request| respond(&self.service, request, &info, Busy::begin(&activity)));
+        let service = service_fn(|request| self.respond(request, &info, &activity, Busy::begin(&activity)));
         let mut connection = pin!(self.http.serve_connection(io, service).with_upgrades());
         let mut phase = self.phase.clone();
         let mut draining = false;
@@ -175,22 +199,46 @@ impl Acceptor {
         }
     }
 
+    async fn respond(
+        &self,
+        request: Request<Incoming>,
+        info: &ConnectionInfo,
+        activity: &Activity,
+        busy: Busy,
+    ) -> Result<hyper::Response<ResponseBody>, Infallible> {
+        let response = if request.uri().path().starts_with(peers::PATH_PREFIX) {
+            // This future is large, and the connections of clients should not reserve its memory.
+            let response = Box::pin(self.respond_to_peer(request, info, activity)).await;
+            response.unwrap_or_else(|rejection| peers::reject(&rejection))
+        } else {
+            let expects_continue = request.headers().contains_key(header::EXPECT);
+            let mut request = request.map(|body| Body::new(LingeringBody::new(body, expects_continue)));
+            if request.headers().contains_key(header::UPGRADE) {
+                request.extensions_mut().insert(info.clone());
+            }
+            request.extensions_mut().insert(info.local);
+            self.service.respond(request).await
+        };
+        Ok(response.map(|body| ResponseBody::new(body, busy)))
+    }
+
+    async fn respond_to_peer(
+        &self,
+        request: Request<Incoming>,
+        info: &ConnectionInfo,
+        activity: &Activity,
+    ) -> Result<Response, PeerRejection> {
+        let (head, body) = request.into_parts();
+        self.peers.authorize(&head, info.remote)?;
+        self.permits.change_to_peer(&info.permit);
+        activity.set_peer();
+        self.peers.respond(&head.uri.path()[peers::PATH_PREFIX.len()..], body).await
+    }
+
     async fn phase_is_draining(&self) {
         let mut phase = self.phase.clone();
         // If the sender was dropped, the server has stopped, which is the same here.
         let _ = phase.wait_for(|phase| *phase != Phase::Serving).await;
-    }
-}
-
-/// The permit of a connection, and its part of the metric, for as long as its socket is used.
-pub(crate) struct ConnectionPermit {
-    _permit: OwnedSemaphorePermit,
-    connections: Gauge,
-}
-
-impl Drop for ConnectionPermit {
-    fn drop(&mut self) {
-        self.connections.dec();
     }
 }
 
@@ -202,6 +250,7 @@ pub(crate) struct LocalAddress(pub(crate) SocketAddr);
 #[derive(Clone)]
 pub(crate) struct ConnectionInfo {
     local: LocalAddress,
+    remote: IpAddr,
     /// To be kept until the socket is closed.
     pub(crate) permit: Arc<ConnectionPermit>,
     /// The phase of the server.
@@ -218,21 +267,6 @@ fn http(options: &ServerOptions) -> http1::Builder {
         http.max_headers(options.max_headers.saturating_mul(HEAD_SLACK_FACTOR));
     }
     http
-}
-
-async fn respond(
-    service: &HttpService,
-    request: Request<Incoming>,
-    info: &ConnectionInfo,
-    busy: Busy,
-) -> Result<hyper::Response<ResponseBody>, Infallible> {
-    let expects_continue = request.headers().contains_key(header::EXPECT);
-    let mut request = request.map(|body| Body::new(LingeringBody::new(body, expects_continue)));
-    if request.headers().contains_key(header::UPGRADE) {
-        request.extensions_mut().insert(info.clone());
-    }
-    request.extensions_mut().insert(info.local);
-    Ok(service.respond(request).await.map(|body| ResponseBody::new(body, busy)))
 }
 
 /// Limits the data that the system buffers for a client. The socket accepts more only after half of it was sent, so this

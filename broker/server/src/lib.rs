@@ -1,15 +1,16 @@
 //! The HTTP server, as a library: a [`Server`] with its [`ServerOptions`] and an engine that is opened elsewhere.
 //!
 //! The modules depend on each other in one direction. From the bottom: `options`, `metrics`, `readers`, `sample_ring`,
-//! `response`, `problems` (errors of the engine), `state`, `request`, `cursor`, `openapi`, `connection` (sockets and what happens
-//! with every request), `routes` (a folder for each subject, and the router) and `server`. Not here: wire types (`levada_api`), and
-//! what the calls do (`levada_engine`).
+//! `response`, `problems` (errors of the engine), `state`, `request`, `cursor`, `openapi`, `peers` (calls between nodes),
+//! `connection` (sockets and what happens with every request), `routes` (a folder for each subject, and the router) and `server`.
+//! Not here: wire types (`levada_api`), and what the calls do (`levada_engine`).
 
 mod connection;
 mod cursor;
 mod metrics;
 mod openapi;
 mod options;
+mod peers;
 mod problems;
 mod readers;
 mod request;
@@ -19,5 +20,5 @@ mod sample_ring;
 mod server;
 mod state;
 
-pub use options::{OptionError, ServerOptions, WebFiles};
+pub use options::{ClusterSecret, OptionError, ServerOptions, WebFiles};
 pub use server::{Server, StartError};

@@ -1,5 +1,9 @@
 //! Metrics for Prometheus: those of HTTP are counted here, those of the engine are read for each request of the page.
 
+mod cluster;
+
+pub(crate) use cluster::PartitionHealth;
+
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
@@ -114,6 +118,13 @@ impl EncodeLabelValue for StateLabel {
 /// Increments a gauge until it is dropped.
 pub(crate) struct GaugeGuard(Gauge);
 
+impl GaugeGuard {
+    pub(crate) fn new(gauge: &Gauge) -> Self {
+        gauge.inc();
+        Self(gauge.clone())
+    }
+}
+
 impl Drop for GaugeGuard {
     fn drop(&mut self) {
         self.0.dec();
@@ -168,20 +179,17 @@ impl Metrics {
 
     /// Counts a running request until the guard is dropped.
     pub(crate) fn running(&self) -> GaugeGuard {
-        self.in_flight.inc();
-        GaugeGuard(self.in_flight.clone())
+        GaugeGuard::new(&self.in_flight)
     }
 
     /// Counts an open WebSocket until the guard is dropped.
     pub(crate) fn open_websocket(&self) -> GaugeGuard {
-        self.websockets.inc();
-        GaugeGuard(self.websockets.clone())
+        GaugeGuard::new(&self.websockets)
     }
 
     /// Counts a subscription until the guard is dropped.
     pub(crate) fn subscription(&self) -> GaugeGuard {
-        self.subscriptions.inc();
-        GaugeGuard(self.subscriptions.clone())
+        GaugeGuard::new(&self.subscriptions)
     }
 
     /// The gauge of open connections.
@@ -221,7 +229,7 @@ impl EncodeMetric for EngineHistogram {
 }
 
 fn engine_registry(engine: &Engine) -> Registry {
-    let stats = engine.stats();
+    let (stats, replication) = (engine.stats(), engine.replication_stats());
     let modules = engine.module_usage().unwrap_or_default();
     let serving = u64::from(engine.health() == Health::Serving);
     let mut registry = Registry::with_prefix("levada");
@@ -239,6 +247,7 @@ fn engine_registry(engine: &Engine) -> Registry {
         ("reads_held_bytes", "Bytes of the log in memory that clients have not read yet", stats.reads_held_bytes),
         ("damaged_ranges", "Ranges of offsets lost to damage", stats.damaged_ranges),
         ("partitions_unavailable", "Partitions with missing files", stats.partitions_unavailable),
+        ("replicas_catching_up", "Replicas of this node that copy to get in sync", replication.catching_up),
         ("compaction_failing", "Partitions whose last compaction failed", stats.compaction_failing),
         ("group_members", "Members of consumer groups", stats.groups.members),
         ("transactions_open", "Transactions that are open or ending", stats.transactions_open),
@@ -253,10 +262,9 @@ fn engine_registry(engine: &Engine) -> Registry {
         ("processor_state_bytes", "Memory of the state of processors", stats.processor_state_bytes),
         ("processor_state_bytes_max", "Limit of processor_state_bytes", stats.processor_state_bytes_max),
     ] {
-        let gauge = Gauge::<i64>::default();
-        gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
-        registry.register(name, help, gauge);
+        registry.register(name, help, gauge(value));
     }
+    cluster::register(&mut registry, &engine.describe_cluster());
     registry.register("groups", "Consumer groups", groups(&stats.groups));
     registry.register(
         "processor_commit_seconds",
@@ -277,6 +285,12 @@ fn engine_registry(engine: &Engine) -> Registry {
         ("compaction_read_bytes", "Segment bytes read by compaction", stats.compaction_read_bytes),
         ("compaction_written_bytes", "Segment bytes written by compaction", stats.compaction_written_bytes),
         ("compaction_failures", "Failed compactions", stats.compaction_failures),
+        ("replica_copied_bytes", "Bytes copied from leaders", replication.copied_bytes),
+        ("replica_truncations", "Logs that were cut where they differed from the leader's", replication.truncations),
+        ("replica_restarts", "Replicas that began again at the leader's log start", replication.restarts),
+        ("replica_resignations", "Damaged replicas that were copied again", replication.resignations),
+        ("isr_expands", "Followers that joined an in-sync set", replication.isr_expands),
+        ("isr_shrinks", "Followers that left an in-sync set", replication.isr_shrinks),
         ("group_rebalances", "Rebalances of consumer groups", stats.group_rebalances),
         ("dead_letters", "Records copied to dead letters", stats.dead_letters),
         (
@@ -300,6 +314,12 @@ fn engine_registry(engine: &Engine) -> Registry {
         registry.register(name, help, counter);
     }
     registry
+}
+
+fn gauge(value: u64) -> Gauge {
+    let gauge = Gauge::default();
+    gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
+    gauge
 }
 
 fn groups(stats: &GroupStats) -> Family<GroupLabels, Gauge> {

@@ -7,9 +7,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::HeaderValue;
 use http::uri::Authority;
 use levada_model::limits::{BODY_BYTES_MAX, MODULE_BYTES_MAX};
+use sha2::{Digest, Sha256};
 use thiserror::Error;
 use tokio::sync::Semaphore;
 
@@ -21,6 +23,8 @@ const HEADERS_CEILING: usize = 4_096;
 const HEADER_BYTES_CEILING: usize = 16 << 20;
 /// Longest time of an option: a hundred years, which every clock can still count.
 const TIME_CEILING: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+/// The shortest secret of a cluster.
+const SECRET_BYTES_MIN: usize = 16;
 /// The shortest time that an option can have.
 const MS: Duration = Duration::from_millis(1);
 
@@ -54,6 +58,18 @@ impl OptionError {
         Err(Self::new(name, value, format!("expected a number from {} to {}", range.start(), range.end())))
     }
 
+    /// Checks the address of a node.
+    ///
+    /// # Errors
+    /// When it is not a host with a port.
+    pub fn check_node_address(name: &'static str, value: &str) -> Result<(), Self> {
+        let address = Authority::try_from(value).ok().filter(|address| address.port_u16().is_some_and(|port| port > 0));
+        if address.is_some_and(|address| !matches!(address.host(), "" | "0.0.0.0" | "[::]")) && !value.contains('@') {
+            return Ok(());
+        }
+        Err(Self::new(name, value, "expected the host and port of one node, such as 127.0.0.1:8081"))
+    }
+
     /// Checks a time of at least a millisecond.
     ///
     /// # Errors
@@ -75,6 +91,37 @@ impl OptionError {
     }
 }
 
+/// What a node sends to prove that it belongs to the cluster. `Debug` does not show it.
+#[derive(Clone, Debug)]
+pub struct ClusterSecret(HeaderValue);
+
+impl ClusterSecret {
+    /// The secret in these bytes, without white space around them.
+    ///
+    /// # Errors
+    /// The rule, when it is too short.
+    pub fn new(secret: &[u8]) -> Result<Self, String> {
+        let secret = secret.trim_ascii();
+        if secret.len() < SECRET_BYTES_MIN {
+            return Err(format!("expected {SECRET_BYTES_MIN} bytes or more, such as from `openssl rand -hex 32`"));
+        }
+        let token = BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(secret));
+        let mut value = HeaderValue::try_from(format!("Bearer {token}")).expect("base64 is plain text");
+        value.set_sensitive(true);
+        Ok(Self(value))
+    }
+
+    /// The value of the header `Authorization`.
+    pub(crate) fn authorization(&self) -> &HeaderValue {
+        &self.0
+    }
+
+    /// It compares digests, so that the time of the comparison says nothing about the secret.
+    pub(crate) fn matches(&self, sent: &HeaderValue) -> bool {
+        Sha256::digest(sent) == Sha256::digest(&self.0)
+    }
+}
+
 /// Files for browsers: the path of each, such as `/index.html`, and its content.
 pub type WebFiles = &'static [(&'static str, &'static [u8])];
 
@@ -86,6 +133,8 @@ pub struct ServerOptions {
     /// Whether clients on the network may use this server without a login. There is no login yet, so an address beyond
     /// loopback needs this.
     pub without_login: bool,
+    /// The secret that all nodes have. Without one, only nodes on this machine may call this one.
+    pub cluster_secret: Option<ClusterSecret>,
     /// Names (`host` or `host:port`) that requests may have in `Host`, besides loopback and the listen address.
     pub allowed_hosts: Vec<String>,
     /// Origins (`scheme://host[:port]`) whose web pages may read and write.
@@ -123,6 +172,7 @@ impl Default for ServerOptions {
         Self {
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 8080)),
             without_login: false,
+            cluster_secret: None,
             allowed_hosts: Vec::new(),
             allowed_origins: Vec::new(),
             max_body_bytes: BODY_BYTES_MAX,

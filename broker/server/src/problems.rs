@@ -3,6 +3,7 @@
 //!
 //! Not here: problems as responses (`response`), and requests that never reach the engine.
 
+pub(crate) mod cluster;
 pub(crate) mod fetch;
 pub(crate) mod groups;
 pub(crate) mod modules;
@@ -61,7 +62,7 @@ pub(crate) fn unknown_member(group: &GroupName, member: &str) -> Problem {
     Problem::new(ErrorCode::UnknownMember, detail)
 }
 
-/// The effect of a write that failed with the disk.
+/// The effect of a write that failed with the disk, or in the cluster.
 fn effect(is_possible: bool) -> Effect {
     if is_possible { Effect::Possible } else { Effect::None }
 }

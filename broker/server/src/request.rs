@@ -20,8 +20,8 @@ pub(crate) use media::{accepts, content_type, require_json, unsupported_media_ty
 pub(crate) use page::{Page, PageParams, next_cursor};
 pub(crate) use params::{NoParams, Params, digits, invalid_value, json_integer};
 pub(crate) use path::{
-    FilePath, GroupPath, MemberPath, ModulePath, OffsetPath, PartitionPath, ProcessorPath, TopicPath, TransactionPath,
-    VersionPath, transaction_handle,
+    FilePath, GroupPath, MemberPath, ModulePath, NodePath, OffsetPath, PartitionPath, ProcessorPath, TopicPath,
+    TransactionPath, VersionPath, transaction_handle,
 };
 
 /// The client's `User-Agent`, without control characters.

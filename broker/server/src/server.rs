@@ -7,17 +7,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::Engine;
+use levada_engine::{Engine, Peers};
 use prometheus_client::registry::Registry;
 use socket2::SockRef;
 use thiserror::Error;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, SetOnce, watch};
+use tokio::sync::{SetOnce, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::connection::{Acceptor, HeadRules, HttpService, Phase};
+use crate::connection::{Acceptor, HeadRules, HttpService, Permits, Phase};
 use crate::options::{OptionError, ServerOptions};
+use crate::peers::{HttpPeers, PeerEndpoint};
 use crate::routes::{router, take_samples};
 use crate::state::AppState;
 
@@ -46,8 +47,8 @@ pub struct Server {
     address: SocketAddr,
     state: AppState,
     phase: watch::Sender<Phase>,
-    permits: Arc<Semaphore>,
-    connections_max: u32,
+    permits: Arc<Permits>,
+    peers: Arc<HttpPeers>,
     accepting: JoinHandle<()>,
     /// One task, which ends when this is dropped.
     sampling: JoinSet<()>,
@@ -65,21 +66,39 @@ impl Server {
         let listener =
             listen(options.listen).map_err(|source| StartError::Listen { address: options.listen, source })?;
         let address = listener.local_addr().map_err(|source| StartError::Listen { address: options.listen, source })?;
-        let state = AppState::new(options, address.to_string(), engine);
+        let state = AppState::new(options, engine);
         let service = HttpService::new(router(state.clone(), options.dashboard), head_rules, state.clone());
         let (phase, phase_changes) = watch::channel(Phase::Serving);
-        let permits = Arc::new(Semaphore::new(options.max_connections));
-        let connections = state.metrics().connections().clone();
-        let acceptor = Acceptor::new(options, service, phase_changes, Arc::clone(&permits), connections);
+        let permits = Arc::new(Permits::new(connections_max, state.metrics().connections().clone()));
+        let endpoint = PeerEndpoint::new(options.cluster_secret.clone(), state.engine_for_peers());
+        let peers = Arc::new(HttpPeers::new(address, options.cluster_secret.clone(), Arc::clone(&permits.has_peers)));
+        let acceptor = Acceptor::new(options, service, phase_changes, Arc::clone(&permits), endpoint);
         let accepting = tokio::spawn(acceptor.run(listener));
         let sampling = JoinSet::from_iter([take_samples(state.clone())]);
-        Ok(Self { address, state, phase, permits, connections_max, accepting, sampling })
+        Ok(Self { address, state, phase, permits, peers, accepting, sampling })
     }
 
     /// The address on which the server listens, with the port that the system selected.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The transport with which this node calls the others.
+    #[must_use]
+    pub fn peers(&self) -> Arc<dyn Peers> {
+        self.peers.clone()
+    }
+
+    /// The cell for the engine that responds to other nodes. Set it before the engine joins them.
+    #[must_use]
+    pub fn engine_for_peers(&self) -> Arc<SetOnce<Engine>> {
+        self.state.engine_for_peers()
+    }
+
+    /// Makes `/readyz` fail, so that load balancers choose other nodes. All requests are still served.
+    pub fn announce_shutdown(&self) {
+        self.state.announce_shutdown();
     }
 
     /// Shows the metrics of another listener with its own.
@@ -94,22 +113,16 @@ impl Server {
         self.sampling.shutdown().await;
         // The task owns the listener.
         let _ = (&mut self.accepting).await;
-        let _ = timeout(time_max, self.all_closed()).await;
+        let _ = timeout(time_max, self.permits.all_closed()).await;
         self.state.close();
     }
 
     /// Waits until `deadline` for the connections that are left, and closes those that still run then. Call
     /// [`drain`](Self::drain) before.
     pub async fn stop(self, deadline: Instant) {
-        let _ = timeout_at(deadline, self.all_closed()).await;
+        let _ = timeout_at(deadline, self.permits.clients_closed()).await;
         self.phase.send_replace(Phase::Aborting);
-        self.all_closed().await;
-    }
-
-    /// Returns when no connection is left.
-    async fn all_closed(&self) {
-        let all = self.permits.acquire_many(self.connections_max).await;
-        drop(all.expect("the semaphore is never closed"));
+        self.permits.all_closed().await;
     }
 }
 

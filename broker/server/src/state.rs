@@ -1,6 +1,7 @@
 //! What all handlers share: the engine once it is open, limits, memory budgets and metrics.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
@@ -46,12 +47,13 @@ pub(crate) struct AppState(Arc<Shared>);
 
 struct Shared {
     engine: Arc<SetOnce<Engine>>,
+    engine_for_peers: Arc<SetOnce<Engine>>,
     limits: BodyLimits,
     module_limits: BodyLimits,
     metrics: Metrics,
     samples: SampleRing,
     readers: LiveReaders,
-    address: String,
+    is_stopping: AtomicBool,
     heartbeat: Duration,
     ws: WsTimes,
     incoming: ByteBudget,
@@ -61,10 +63,11 @@ struct Shared {
 }
 
 impl AppState {
-    pub(crate) fn new(options: &ServerOptions, address: String, engine: Arc<SetOnce<Engine>>) -> Self {
+    pub(crate) fn new(options: &ServerOptions, engine: Arc<SetOnce<Engine>>) -> Self {
         let (body_timeout, ping_interval) = (options.body_timeout, options.ws_ping_interval);
         Self(Arc::new(Shared {
             engine,
+            engine_for_peers: Arc::default(),
             limits: BodyLimits {
                 bytes_max: options.max_body_bytes,
                 setting: "--max-body-bytes",
@@ -78,7 +81,7 @@ impl AppState {
             metrics: Metrics::new(),
             samples: SampleRing::default(),
             readers: LiveReaders::default(),
-            address,
+            is_stopping: AtomicBool::new(false),
             heartbeat: options.sse_heartbeat,
             ws: WsTimes { ping_interval, slow_reader_timeout: options.ws_slow_reader_timeout },
             incoming: ByteBudget::new(INCOMING_BYTES_MAX, INCOMING_BYTES_FREE),
@@ -99,6 +102,11 @@ impl AppState {
         self.0.engine.wait().await
     }
 
+    /// It is set before clients get the engine: a node must respond to its peers while it joins them.
+    pub(crate) fn engine_for_peers(&self) -> Arc<SetOnce<Engine>> {
+        Arc::clone(&self.0.engine_for_peers)
+    }
+
     /// Notifies the responses without an end that the engine closes.
     pub(crate) fn close(&self) {
         self.0.closing.send_replace(true);
@@ -113,17 +121,20 @@ impl AppState {
     /// The engine, or 503 while it opens.
     pub(crate) fn engine(&self) -> Result<&Engine, Problem> {
         self.0.engine.get().ok_or_else(|| {
-            let detail = "the broker is recovering its logs; GET /readyz returns 200 when it is ready";
-            Problem::new(ErrorCode::Starting, detail)
+            let waiting_for = self.0.engine_for_peers.get().and_then(Engine::waiting_for);
+            let reason = waiting_for.as_deref().unwrap_or("the broker is recovering its logs");
+            Problem::new(ErrorCode::Starting, format!("{reason}; GET /readyz returns 200 when it is ready"))
         })
     }
 
     /// Whether writes are accepted, or why not.
     pub(crate) fn ready(&self) -> Result<(), Problem> {
         match self.engine()?.health() {
-            Health::Serving => Ok(()),
+            Health::Serving if !self.0.is_stopping.load(Ordering::Relaxed) => Ok(()),
             Health::Fenced { reason } => Err(Problem::new(ErrorCode::LogFenced, reason)),
-            Health::Closing => Err(Problem::new(ErrorCode::ShuttingDown, "the broker is shutting down")),
+            Health::Serving | Health::Closing => {
+                Err(Problem::new(ErrorCode::ShuttingDown, "the broker is shutting down"))
+            }
         }
     }
 
@@ -173,9 +184,9 @@ impl AppState {
         &self.0.unread_responses
     }
 
-    /// The address that the broker listens on.
-    pub(crate) fn address(&self) -> &str {
-        &self.0.address
+    /// From now on the node is not [`ready`](Self::ready).
+    pub(crate) fn announce_shutdown(&self) {
+        self.0.is_stopping.store(true, Ordering::Relaxed);
     }
 }
 

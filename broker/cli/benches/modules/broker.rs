@@ -9,6 +9,11 @@ use tokio::runtime::Runtime;
 
 use crate::process::Server;
 
+/// The program that cargo has built, or the one that `LEVADA_PROGRAM` names.
+pub(crate) fn program() -> Command {
+    Command::new(std::env::var_os("LEVADA_PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_levada").into()))
+}
+
 /// `levada serve`, and a client.
 pub(crate) struct Broker {
     pub(crate) server: Server,
@@ -19,8 +24,8 @@ pub(crate) struct Broker {
 impl Broker {
     /// Starts it over `dir` and waits until it is ready.
     pub(crate) fn start(dir: &Path, flags: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_levada"));
-        command.args(["serve", "--output", "json", "--log-level", "off", "--listen", "127.0.0.1:0"]);
+        let mut command = program();
+        command.args(["serve", "--output", "json", "--log-level", "off"]).env("LEVADA_LISTEN", "127.0.0.1:0");
         let server = Server::spawn(command.arg("--data-dir").arg(dir).args(flags), |line: &str| {
             let ready: Value = serde_json::from_str(line).ok()?;
             ready["url"].as_str()?.rsplit(':').next()?.parse().ok()

@@ -12,7 +12,7 @@ use levada_model::{GroupName, Offset, PartitionIndex, TopicName};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 
-use self::http_broker::HttpBroker;
+pub(crate) use self::http_broker::HttpBroker;
 use crate::program::{PATIENCE, Server, pause_between_checks, soak};
 
 const PRODUCERS: u32 = 6;
@@ -33,7 +33,7 @@ fn partition(topic: &str, index: u32) -> Partition {
     Partition { topic: TopicName::new(topic).expect("a name"), index: PartitionIndex(index) }
 }
 
-async fn prepare(server: &Server) -> Setting {
+pub(crate) async fn prepare(server: &Server) -> Setting {
     for (topic, durability) in TOPICS {
         let create = ["topic", "create", topic, "--partitions", "2", "--config", "segment.bytes=8192"];
         server.levada(&[&create[..], &["--config", &format!("durability={durability}")]].concat()).ok();
@@ -81,7 +81,7 @@ async fn follow(load: &Workload<HttpBroker>, topic: &str, view: View, is_over: i
     }
 }
 
-fn start(load: &Arc<Workload<HttpBroker>>, seed: u64) -> JoinSet<()> {
+pub(crate) fn start(load: &Arc<Workload<HttpBroker>>, seed: u64) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for producer in 0..PRODUCERS {
         let load = Arc::clone(load);
@@ -104,13 +104,26 @@ fn start(load: &Arc<Workload<HttpBroker>>, seed: u64) -> JoinSet<()> {
     tasks
 }
 
+/// Ends the workload, and checks its history.
+pub(crate) async fn judge(load: &Workload<HttpBroker>, tasks: JoinSet<()>, seed: u64) {
+    load.stop();
+    let settled = async {
+        tasks.join_all().await;
+        load.settle(PRODUCERS).await;
+    };
+    tokio::time::timeout(PATIENCE, settled).await.unwrap_or_else(|_| panic!("seed {seed} does not come to an end"));
+    let found = load.history().check();
+    let shown: String = found.iter().take(5).map(|violation| format!("\n{violation}")).collect();
+    assert!(found.is_empty(), "seed {seed}: {} violations{shown}", found.len());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_keep_all_guarantees_under_kill_9() {
     let seed = u64::from(std::process::id());
     let dir = TempDir::new().expect("a temporary directory");
     let mut server = Server::on(dir.path(), FLAGS);
     let port = server.port();
-    let load = Arc::new(Workload::new(HttpBroker::new(), prepare(&server).await));
+    let load = Arc::new(Workload::new(HttpBroker::new(1), prepare(&server).await));
     load.broker().up(&server.url);
     let (tasks, mut dice, begun) = (start(&load, seed), Dice::new(seed), Instant::now());
     let mut enough = 0;
@@ -123,7 +136,7 @@ async fn transactions_keep_all_guarantees_under_kill_9() {
             );
             pause_between_checks().await;
         }
-        load.broker().down();
+        load.broker().down(&server.url);
         load.history().note(Event::Down("killed"));
         server.running.signal(rustix::process::Signal::KILL);
         drop(server);
@@ -131,15 +144,7 @@ async fn transactions_keep_all_guarantees_under_kill_9() {
         load.history().note(Event::Up);
         load.broker().up(&server.url);
     }
-    load.stop();
-    let settled = async {
-        tasks.join_all().await;
-        load.settle(PRODUCERS).await;
-    };
-    tokio::time::timeout(PATIENCE, settled).await.unwrap_or_else(|_| panic!("seed {seed} does not come to an end"));
-    let found = load.history().check();
-    let shown: String = found.iter().take(5).map(|violation| format!("\n{violation}")).collect();
-    assert!(found.is_empty(), "seed {seed}: {} violations{shown}", found.len());
+    judge(&load, tasks, seed).await;
     let (committed, aborted) = load.ended();
     assert!(committed > KILLS * PACE / 2 && aborted > 5, "it was about something: {committed} and {aborted}");
     let (status, _) = server.terminate();

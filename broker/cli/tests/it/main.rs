@@ -3,6 +3,7 @@
 
 mod bench;
 mod client;
+mod cluster;
 mod compaction;
 mod config;
 mod consume;

@@ -169,7 +169,11 @@ impl Server {
     /// A broker that this command starts. The arguments of the program follow those of the command.
     pub(crate) fn by(command: &mut Command, dir: &Path, port: u16, flags: &[&str]) -> Self {
         command.args(["serve", "--output", "json", "--log-level", "off", "--listen", &format!("127.0.0.1:{port}")]);
-        let running = Running::start(command.arg("--data-dir").arg(dir).args(flags));
+        Self::when_ready(Running::start(command.arg("--data-dir").arg(dir).args(flags)), dir)
+    }
+
+    /// Waits until `levada serve --output json` is ready.
+    pub(crate) fn when_ready(running: Running, dir: &Path) -> Self {
         let ready: Value = serde_json::from_str(&running.line()).expect("the ready line is JSON");
         let url = ready["url"].as_str().expect("it has a url").to_owned();
         Self { running, url, dir: dir.to_owned(), own: None }

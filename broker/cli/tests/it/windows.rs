@@ -22,12 +22,12 @@ const HOUR_MS: u64 = 60 * 60 * 1000;
 type Window = (String, i64, i64);
 
 impl Broker {
-    async fn put_example(&self, name: &str) {
+    pub(crate) async fn put_example(&self, name: &str) {
         self.put(name, levada_examples::example(name).expect("an example").wasm).await;
     }
 
     /// Creates a processor that counts the records of topic `in`, unless `more` says otherwise. Its sink has its name.
-    async fn aggregate(&self, name: &str, sink_partitions: u32, more: Value) {
+    pub(crate) async fn aggregate(&self, name: &str, sink_partitions: u32, more: Value) {
         self.topic(name, sink_partitions, json!({})).await;
         let mut document =
             json!({ "sources": [{ "topic": "in" }], "aggregate": { "count": {} }, "sink": { "topic": name } });
@@ -38,7 +38,7 @@ impl Broker {
     }
 
     /// Waits until partition 0 of a sink has at least this number of rows. Returns each as `KEY [START,END)=VALUE`.
-    async fn rows(&self, sink: &str, count: usize) -> Vec<String> {
+    pub(crate) async fn rows(&self, sink: &str, count: usize) -> Vec<String> {
         let (mut records, mut next, begun) = (Vec::new(), 0, Instant::now());
         while records.len() < count {
             assert!(begun.elapsed() < PATIENCE, "{sink} has only {records:?}");

@@ -20,6 +20,8 @@ use crate::options::ServerOptions;
 
 /// While all connections are in use, one that has not sent a whole head of a request for so long is closed for another.
 const SILENT_MS: u64 = 1_000;
+/// The times of another node's connection. That node closes an idle one earlier, whatever the options for clients are.
+const PEER_TIMES: Times = Times { header_ms: 30_000, idle_ms: 75_000, write_ms: 30_000 };
 
 /// How long a connection may be without activity, in milliseconds.
 #[derive(Clone, Copy)]
@@ -75,7 +77,8 @@ impl OpenConnections {
     pub(super) async fn close_idle(&self) {
         let longest = {
             let (listed, now_ms) = (self.listed.lock(), now_ms());
-            let idle = listed.values().filter(|activity| activity.is_idle() || activity.is_silent(now_ms));
+            let clients = listed.values().filter(|activity| !activity.is_peer.load(Ordering::Relaxed));
+            let idle = clients.filter(|activity| activity.is_idle() || activity.is_silent(now_ms));
             idle.min_by_key(|activity| activity.since_ms.load(Ordering::Relaxed)).cloned()
         };
         if let Some(longest) = longest {
@@ -100,6 +103,7 @@ impl Drop for Listed<'_> {
 
 /// What a connection is doing, and since when.
 pub(super) struct Activity {
+    is_peer: AtomicBool,
     doing: AtomicU8,
     since_ms: AtomicU64,
     /// When the client stopped reading; [`NEVER`] while it reads.
@@ -126,6 +130,7 @@ pub(super) fn now_ms() -> u64 {
 impl Activity {
     pub(super) fn new(open: &Arc<OpenConnections>) -> Self {
         Self {
+            is_peer: AtomicBool::new(false),
             doing: AtomicU8::new(HEAD),
             since_ms: AtomicU64::new(now_ms()),
             stalled_ms: AtomicU64::new(NEVER),
@@ -137,6 +142,11 @@ impl Activity {
     /// Returns when the connection has to close as soon as it is idle.
     pub(super) async fn close_requested(&self) {
         self.close_requests.notified().await;
+    }
+
+    /// Notes that another node uses the connection, which is then never closed for a client.
+    pub(super) fn set_peer(&self) {
+        self.is_peer.store(true, Ordering::Relaxed);
     }
 
     fn set(&self, doing: u8) {
@@ -180,6 +190,7 @@ impl Activity {
 
     /// Why the connection has to be closed, if it has to.
     pub(super) fn close_reason(&self, now_ms: u64, times: Times) -> Option<&'static str> {
+        let times = if self.is_peer.load(Ordering::Relaxed) { PEER_TIMES } else { times };
         if is_over(&self.stalled_ms, times.write_ms, now_ms) {
             return Some("the client reads nothing");
         }

@@ -242,7 +242,7 @@ mod tests {
 
     fn service(router: Router) -> HttpService {
         let options = ServerOptions::default();
-        let state = AppState::new(&options, String::new(), Arc::new(SetOnce::new()));
+        let state = AppState::new(&options, Arc::new(SetOnce::new()));
         HttpService::new(router, HeadRules::new(&options).expect("the defaults are valid"), state)
     }
 

@@ -4,12 +4,13 @@ use levada_api::{ErrorCode, Problem};
 use levada_engine::FetchError;
 use levada_log::RecordsError;
 
-use super::{denied, module_fault};
+use super::{cluster, denied, module_fault};
 
 /// A read that failed, or ended.
 pub(crate) fn problem(error: &FetchError) -> Problem {
     let code = match error {
         FetchError::Denied(error) => return denied(error),
+        FetchError::Cluster(error) => return cluster::problem(error),
         FetchError::Filter { fault, at, .. } => {
             let problem = module_fault(fault, error.to_string());
             return match at {

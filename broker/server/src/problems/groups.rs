@@ -4,7 +4,7 @@ use levada_api::{Effect, ErrorCode, Problem, RefusedCommit};
 use levada_engine::GroupError;
 use levada_model::{GroupName, PartitionIndex, TopicName};
 
-use super::{denied, effect, invalid_field, unknown_member};
+use super::{cluster, denied, effect, invalid_field, unknown_member};
 use crate::response::ProblemResponse;
 
 impl From<GroupError> for ProblemResponse {
@@ -25,6 +25,7 @@ fn problem(error: GroupError, pointer: impl Fn(usize) -> String) -> Problem {
     let detail = error.to_string();
     match error {
         GroupError::Denied(error) => denied(&error),
+        GroupError::Cluster(error) => cluster::problem(&error),
         GroupError::NotFound(_) => Problem::new(ErrorCode::GroupNotFound, detail),
         GroupError::UnknownMember(_) => Problem::new(ErrorCode::UnknownMember, detail),
         GroupError::Offsets(wrong) => {

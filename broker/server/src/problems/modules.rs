@@ -3,13 +3,14 @@
 use levada_api::{ErrorCode, ModuleUse, ModuleUseKind, Problem};
 use levada_engine::ModuleError;
 
-use super::{denied, effect, fetch};
+use super::{cluster, denied, effect, fetch};
 
 /// A call that failed.
 pub(crate) fn problem(error: ModuleError) -> Problem {
     let detail = error.to_string();
     match error {
         ModuleError::Denied(error) => denied(&error),
+        ModuleError::Cluster(error) => cluster::problem(&error),
         ModuleError::NotFound(_) | ModuleError::NoVersion { .. } => Problem::new(ErrorCode::ModuleNotFound, detail),
         ModuleError::Invalid(_) => Problem::new(ErrorCode::InvalidModule, detail),
         ModuleError::Config { .. } | ModuleError::ConfigTooLong { .. } => {

@@ -3,13 +3,14 @@
 use levada_api::{ErrorCode, Problem};
 use levada_engine::ProcessorError;
 
-use super::{denied, effect};
+use super::{cluster, denied, effect};
 
 /// A call that failed.
 pub(crate) fn problem(error: ProcessorError) -> Problem {
     let detail = error.to_string();
     match error {
         ProcessorError::Denied(error) => denied(&error),
+        ProcessorError::Cluster(error) => cluster::problem(&error),
         ProcessorError::NotFound(_) => Problem::new(ErrorCode::ProcessorNotFound, detail),
         ProcessorError::Document(errors) => document(errors),
         ProcessorError::Running => Problem::new(ErrorCode::ProcessorRunning, detail),

@@ -6,7 +6,7 @@ use levada_extension::ModuleCallError;
 use levada_log::AppendError;
 use levada_model::limits::REQUEST_RECORDS_MAX;
 
-use super::{denied, effect, invalid_field, module_fault, transactions};
+use super::{cluster, denied, effect, invalid_field, module_fault, transactions};
 use crate::response::ProblemResponse;
 
 /// Returns the JSON pointer of a record in the body; none if the body has no pointers to records.
@@ -49,6 +49,7 @@ pub(crate) fn problem(error: ProduceError, pointer: RecordPointer) -> Problem {
         ProduceError::Transaction(error) => transactions::problem(*error),
         ProduceError::TransactionAcks => Problem::new(ErrorCode::InvalidParameter, detail),
         ProduceError::Denied(error) => denied(&error),
+        ProduceError::Cluster(error) => cluster::problem(&error),
         ProduceError::NotFound(_) => Problem::new(ErrorCode::TopicNotFound, detail),
         ProduceError::Internal(_) => Problem::new(ErrorCode::InternalTopic, detail),
         ProduceError::Records(faults) => records(&faults, pointer),
@@ -142,6 +143,7 @@ pub(crate) fn append(error: &StoreError) -> Problem {
     let detail = error.to_string();
     match error {
         StoreError::Partition(PartitionError::Rejected(error)) => rejected(error, detail),
+        StoreError::Partition(PartitionError::Cluster(error)) => cluster::problem(error),
         StoreError::Transaction(error) => transactions::transaction_problem(error),
         // Also a partition that has begun to retire meanwhile: the next try is placed elsewhere, or rejected for good if its
         // records name the partition.
@@ -177,7 +179,7 @@ fn rejected(error: &AppendError, detail: String) -> Problem {
             Problem::new(ErrorCode::RecordTooLarge, detail).limited("bytes per record batch", *limit_bytes as u64)
         }
         // The partition has a new leader, which a repeated request will find.
-        AppendError::StaleEpoch { .. } => Problem::new(ErrorCode::PartitionUnavailable, detail),
+        AppendError::StaleEpoch { .. } => Problem::new(ErrorCode::LeaderMoved, detail),
         AppendError::TransactionOpen { .. } => Problem::new(ErrorCode::TransactionOpen, detail),
         AppendError::TransactionEnded { .. } => Problem::new(ErrorCode::TransactionEnded, detail),
         // Only markers are fenced so, and no client sends them through this interface.

@@ -5,7 +5,7 @@ use levada_api::{Effect, ErrorCode, Problem};
 use levada_engine::{ModuleError, TopicError};
 use levada_model::ConfigError;
 
-use super::{denied, effect, modules};
+use super::{cluster, denied, effect, modules};
 use crate::response::ProblemResponse;
 
 fn config(error: &ConfigError) -> Problem {
@@ -26,6 +26,7 @@ fn is_invalid_setting(error: &ModuleError) -> bool {
         | ModuleError::Config { .. }
         | ModuleError::ConfigTooLong { .. } => true,
         ModuleError::Denied(_)
+        | ModuleError::Cluster(_)
         | ModuleError::InUse { .. }
         | ModuleError::StateConflict { .. }
         | ModuleError::TooLarge { .. }
@@ -48,6 +49,7 @@ impl From<TopicError> for ProblemResponse {
         };
         let code = match &error {
             TopicError::Denied(error) => return Self(denied(error)),
+            TopicError::Cluster(error) => return Self(cluster::problem(error)),
             TopicError::Config(error) => return Self(config(error)),
             TopicError::NotFound(_) => ErrorCode::TopicNotFound,
             TopicError::Exists(_) => ErrorCode::TopicExists,
@@ -57,7 +59,7 @@ impl From<TopicError> for ProblemResponse {
             TopicError::VersionMismatch { .. } => ErrorCode::PreconditionFailed,
             // Only bodies name partitions in these calls.
             TopicError::NoPartition { .. } => ErrorCode::InvalidOffset,
-            TopicError::Repeated(_) => ErrorCode::InvalidField,
+            TopicError::Repeated(_) | TopicError::Assignment(_) => ErrorCode::InvalidField,
             TopicError::BeyondEnd { .. } => ErrorCode::InvalidOffset,
             TopicError::Keyless { .. } => ErrorCode::KeylessRecords,
             TopicError::NotCompacted(_) => ErrorCode::NotCompacted,

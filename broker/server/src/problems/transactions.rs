@@ -4,7 +4,7 @@ use levada_api::{ErrorCode, Problem};
 use levada_engine::{GroupError, ProduceError, TransactionError};
 use levada_model::GroupName;
 
-use super::{denied, effect, groups, invalid_field, produce};
+use super::{cluster, denied, effect, groups, invalid_field, produce};
 use crate::response::ProblemResponse;
 
 /// The offsets of a request.
@@ -44,6 +44,7 @@ pub(crate) fn transaction_problem(error: &TransactionError) -> Problem {
     let detail = error.to_string();
     match error {
         TransactionError::Denied(error) => denied(error),
+        TransactionError::Cluster(error) => cluster::problem(error),
         TransactionError::InvalidTimeout { .. } => invalid_field("/timeout_ms", detail),
         TransactionError::ReservedId => invalid_field("/transactional_id", detail),
         TransactionError::TooManyIds { limit } => Problem::new(ErrorCode::TransactionalIdsFull, detail)

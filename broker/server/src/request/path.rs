@@ -5,7 +5,7 @@ use http::request::Parts;
 use levada_api::{ErrorCode, Problem, echo};
 use levada_engine::TransactionHandle;
 use levada_model::limits::JSON_INTEGER_MAX;
-use levada_model::{GroupName, MemberId, ModuleName, Offset, PartitionIndex, ProcessorName, TopicName};
+use levada_model::{GroupName, MemberId, ModuleName, NodeId, Offset, PartitionIndex, ProcessorName, TopicName};
 
 use super::params::{digits, invalid_value, json_integer};
 use crate::problems::{group_name, module_name, processor_name, topic_name, unknown_member};
@@ -48,6 +48,19 @@ impl<S: Sync> FromRequestParts<S> for PartitionPath {
             digits(text).ok_or_else(|| invalid_number("partition", u32::MAX.into(), text))
         });
         Ok(Self(topic, PartitionIndex(partition.await?)))
+    }
+}
+
+/// `{node}`.
+pub(crate) struct NodePath(pub(crate) NodeId);
+
+impl<S: Sync> FromRequestParts<S> for NodePath {
+    type Rejection = ProblemResponse;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
+        let id =
+            segment(parts, "node", |text| digits(text).ok_or_else(|| invalid_number("node", u32::MAX.into(), text)));
+        Ok(Self(NodeId(id.await?)))
     }
 }
 

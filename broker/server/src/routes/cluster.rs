@@ -1,45 +1,29 @@
 //! The cluster, its health and its metrics.
 
+mod replicas;
+
 use axum::extract::State;
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use http::header;
-use levada_api::{Cluster, HealthReport, HealthStatus, Node};
+use levada_api::{HealthReport, HealthStatus};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::request::{NoParams, require_json};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{AppState, OpenEngine};
+use crate::state::AppState;
 
 /// The media type of OpenMetrics text, which Prometheus reads.
 const METRICS_TEXT: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The routes of this file.
 pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new()
-        .routes(routes!(cluster))
+    replicas::routes()
         .routes(routes!(alive))
         .routes(routes!(ready))
         .route_layer(middleware::from_fn(require_json))
         .routes(routes!(metrics))
-}
-
-/// Describe the cluster
-#[utoipa::path(get, path = "/v1/cluster", operation_id = "describe_cluster", tag = "Cluster",
-    responses((status = 200, description = "The cluster as this node sees it", body = Cluster)))]
-async fn cluster(
-    OpenEngine(engine): OpenEngine,
-    State(state): State<AppState>,
-    _: NoParams,
-) -> Result<Json<Cluster>, ProblemResponse> {
-    let id = engine.node_id().0;
-    Ok(Json(Cluster {
-        cluster_id: engine.cluster_id().to_string(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        nodes: vec![Node { id, address: state.address().to_owned() }],
-        controller: id,
-    }))
 }
 
 /// Check that the process is running

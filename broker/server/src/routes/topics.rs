@@ -134,7 +134,8 @@ async fn alter(
         if_match => Some(if_match.version_of(&engine.inspect_topic(&who, &name).await?)?),
     };
     let config = with_reset(change.config, change.reset)?;
-    let change = levada_engine::AlterTopic { partitions: change.partitions, config, if_version, assignments: Vec::new() };
+    let change =
+        levada_engine::AlterTopic { partitions: change.partitions, config, if_version, assignments: Vec::new() };
     let topic = engine.alter_topic(&who, &name, change).await?;
     Ok(described(&engine, &who, topic).await)
 }

@@ -140,3 +140,19 @@ async fn a_connection_whose_client_reads_nothing_is_closed_and_its_records_are_d
     assert!(stalled.ends().await);
     assert_eq!(harness.metric("levada_reads_held_bytes").await, 0);
 }
+
+#[tokio::test]
+async fn a_node_joins_while_clients_use_all_connections_and_more_wait() {
+    let first = Harness::start(|options| options.server.max_connections = 1).await;
+    let second = Harness::start(|options| options.cluster.join.push(first.authority())).await;
+    second.topic("t").await;
+    assert_eq!(first.metric("levada_http_connections").await, 1, "those of nodes do not count");
+    let mut clients = Vec::new();
+    for _ in 0..150 {
+        let mut client = Raw::connect(first.node.address()).await;
+        client.send("GET /v1/topics/t/records HTTP/1.1\r\nhost: localhost\r\naccept: text/event-stream\r\n\r\n").await;
+        clients.push(client);
+    }
+    let third = Harness::start(|options| options.cluster.join.push(first.authority()));
+    tokio::time::timeout(Duration::from_secs(120), third).await.expect("it joins");
+}

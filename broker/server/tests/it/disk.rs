@@ -29,7 +29,7 @@ fn on(disk: &SimStorage) -> impl FnOnce(EngineOptions) -> Result<Engine, OpenErr
     move |options| Engine::open(EngineOptions { storage: Arc::new(disk), data_dir: "data".into(), ..options })
 }
 
-async fn start_on(disk: &SimStorage) -> Result<Harness, OpenError> {
+async fn start_on(disk: &SimStorage) -> Result<Harness, levada_node::ReadyError> {
     let mut harness = Harness::start_with(Arc::new(Contract::load()), |_| {}, on(disk)).await;
     harness.node.opened().await.map(|()| harness)
 }

@@ -1,5 +1,6 @@
 //! A broker behind plain HTTP requests. They wait while it is down.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use levada_api::{BegunTransaction, Effect, ErrorCode, Problem};
@@ -24,8 +25,10 @@ const READ_RECORDS_MAX: u64 = 50;
 /// The broker of the workload.
 pub(crate) struct HttpBroker {
     client: Client,
-    /// Its address. None while it is down.
-    url: watch::Sender<Option<String>>,
+    /// The addresses of its running nodes. Requests use them in turn.
+    urls: watch::Sender<Vec<String>>,
+    requests: AtomicUsize,
+    is_cluster: bool,
 }
 
 /// A producer id with its epoch.
@@ -73,18 +76,23 @@ struct GroupOffset {
 }
 
 impl HttpBroker {
-    pub(crate) fn new() -> Self {
-        Self { client: http_client(), url: watch::Sender::new(None) }
+    pub(crate) fn new(nodes: usize) -> Self {
+        Self {
+            client: http_client(),
+            urls: watch::Sender::default(),
+            requests: AtomicUsize::new(0),
+            is_cluster: nodes > 1,
+        }
     }
 
-    /// Sets the address after a start.
+    /// Adds the address of a node after its start.
     pub(crate) fn up(&self, url: &str) {
-        self.url.send_replace(Some(url.to_owned()));
+        self.urls.send_modify(|urls| urls.push(url.to_owned()));
     }
 
-    /// Makes requests wait before a kill.
-    pub(crate) fn down(&self) {
-        self.url.send_replace(None);
+    /// Removes the address of a node before a kill. Without any, requests wait.
+    pub(crate) fn down(&self, url: &str) {
+        self.urls.send_modify(|urls| urls.retain(|other| other != url));
     }
 
     /// Reads a topic from a cursor, or from its start.
@@ -127,8 +135,8 @@ impl HttpBroker {
 
     /// Sends one request. It waits while the broker is down.
     async fn ask<T: DeserializeOwned>(&self, request: impl Fn(&Client, &str) -> RequestBuilder) -> Result<T, Refusal> {
-        let url = self.url.subscribe().wait_for(Option::is_some).await.expect("the sender exists").clone();
-        let response = request(&self.client, &url.expect("waited for"))
+        let urls = self.urls.subscribe().wait_for(|urls| !urls.is_empty()).await.expect("the sender exists").clone();
+        let response = request(&self.client, &urls[self.requests.fetch_add(1, Ordering::Relaxed) % urls.len()])
             .timeout(TIMEOUT)
             .send()
             .await
@@ -268,10 +276,11 @@ impl Broker for HttpBroker {
                 .map(|record: &Record| Ok((Offset(record.offset), value(record)?)))
                 .collect::<Result<_, Refusal>>()?,
             next: Offset(fetched.next_offset),
-            marks: Marks {
+            // The marks of different nodes have no order.
+            marks: (!self.is_cluster).then_some(Marks {
                 high_watermark: Offset(fetched.high_watermark),
                 last_stable: Offset(fetched.last_stable_offset),
-            },
+            }),
         })
     }
 

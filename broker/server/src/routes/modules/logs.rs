@@ -84,7 +84,7 @@ pub(super) async fn stats(
 ) -> Result<Json<ModuleStats>, ProblemResponse> {
     let version = version(&mut params)?;
     params.finish()?;
-    let version = resolve(&engine, &who, &name, version).map_err(problem)?;
+    let version = resolve(&engine, &who, &name, version).await.map_err(problem)?;
     let module = ModuleRef { name, version: Some(version) };
     let stats = engine.module_stats(&who, &module).await.map_err(problem)?;
     Ok(Json(ModuleStats {
@@ -115,7 +115,12 @@ fn version(params: &mut Params) -> Result<Option<u32>, Problem> {
 }
 
 /// The requested version, or else the active one.
-fn resolve(engine: &Engine, who: &Principal, name: &ModuleName, version: Option<u32>) -> Result<u32, ModuleError> {
+async fn resolve(
+    engine: &Engine,
+    who: &Principal,
+    name: &ModuleName,
+    version: Option<u32>,
+) -> Result<u32, ModuleError> {
     let active = engine.module(who, name).await?.active_version;
     Ok(version.unwrap_or(active))
 }
@@ -128,7 +133,7 @@ async fn page(
     from: u64,
     lines_max: usize,
 ) -> Result<ModuleLog, ModuleError> {
-    let version = resolve(engine, who, name, version)?;
+    let version = resolve(engine, who, name, version).await?;
     let module = ModuleRef { name: name.clone(), version: Some(version) };
     let page = engine.module_logs(who, &module, from, lines_max).await?;
     let lines = page.lines.into_iter().map(|line| log_line(version, line)).collect();
@@ -164,7 +169,7 @@ impl LogReader for Reader {
 impl Reader {
     /// Writes new lines.
     async fn read_new(&mut self, out: &mut String) -> Result<(), ModuleError> {
-        let version = resolve(&self.engine, &self.who, &self.name, self.version)?;
+        let version = resolve(&self.engine, &self.who, &self.name, self.version).await?;
         let from = match self.position {
             Some((of, next)) if of == version => next,
             before => {

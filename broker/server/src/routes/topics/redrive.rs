@@ -58,7 +58,7 @@ pub(super) async fn redrive(
     let wait_ms = request.wait_ms.unwrap_or(limits::REDRIVE_WAIT_MS_DEFAULT).min(limits::READ_WAIT_MS_MAX);
     let run = Run {
         group: GroupName::new(&redrive_group(topic.as_str())).map_err(|error| group_name(&error))?,
-        topic: engine.describe_topic(&who, &topic)?,
+        topic: engine.inspect_topic(&who, &topic).await?,
         deadline: Instant::now() + Duration::from_millis(wait_ms),
         ticks: request.rate.map(ticks),
         left: request.max.unwrap_or(u64::MAX),
@@ -195,8 +195,10 @@ impl Run {
             };
             let gaps = fetched.gaps.iter().map(|gap| RedriveRange { from: gap.from.0, to: gap.to.0, ..*range });
             self.report.lost.extend(gaps);
-            // An open transaction hides what follows.
-            range.to = range.to.min(fetched.last_stable_offset.0).max(range.from);
+            // An open transaction hides what follows. Only an empty read proves this: the marks of a follower can be old.
+            if fetched.next_offset.0 <= range.from {
+                range.to = range.from;
+            }
             for record in fetched.take_records() {
                 let record = record.map_err(|error| fetch::undecodable(&error))?;
                 range.from = record.offset.0.min(range.to);

@@ -383,7 +383,7 @@ impl End {
 
 /// Whether the next try may succeed.
 fn may_pass(error: &GroupError) -> bool {
-    matches!(error, GroupError::Overloaded | GroupError::Loading | GroupError::Storage(_))
+    matches!(error, GroupError::Overloaded | GroupError::Loading | GroupError::Storage(_) | GroupError::Cluster(_))
 }
 
 impl MemberCalls {

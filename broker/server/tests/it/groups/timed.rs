@@ -34,6 +34,6 @@ impl Timed {
     pub(crate) async fn advance(&self, millis: i64) {
         self.clock.advance(millis);
         let engine = self.engine.get().expect("it is open").clone();
-        tokio::task::spawn_blocking(move || engine.run_maintenance()).await.expect("it ends");
+        engine.run_maintenance().await;
     }
 }

@@ -119,3 +119,23 @@ async fn a_comparison_at_the_limit_of_rows_has_no_false_differences() {
     let report = dry_run(&harness, &counting(more)).await;
     assert_eq!(json!([report["truncated"], report["records_in"], report["rows"]]), json!([true, 9, []]));
 }
+
+#[tokio::test]
+async fn an_explanation_names_the_versions_of_the_steps_before_a_regrouping() {
+    let harness = start().await;
+    harness.topic("more").await;
+    let old = modules::put(&harness, "m", module(&["transform"], json!({}))).await.expect(201).json();
+    let more =
+        json!({ "sources": [{ "topic": "in" }, { "topic": "more" }], "steps": [{ "transform": { "module": "m" } }] });
+    put(&harness, "p", &counting(more)).await.expect(201);
+    produce(&harness, "in", "a@1 b@1").await;
+    sink(&harness, 2, "/value").await;
+    let new = module(&["transform"], json!({ "n": 2 }));
+    let new = modules::put(&harness, "m?activate=true", new).await.expect(201).json();
+    produce(&harness, "more", "b@2 c@2").await;
+    sink(&harness, 4, "/value").await;
+    let (old, new) = (&old["digest"], &new["digest"]);
+    for (key, digests) in [("a", json!([old])), ("b", json!([old, new])), ("c", json!([new]))] {
+        assert_eq!(column(&explain(&harness, key, 0).await["modules"], "/digest"), digests, "{key}");
+    }
+}

@@ -116,7 +116,7 @@ fn filled(template: &str) -> String {
 
 fn fill_segment(segment: &str) -> String {
     match segment {
-        "{partition}" | "{offset}" | "{version}" => "0".to_owned(),
+        "{node}" | "{partition}" | "{offset}" | "{version}" => "0".to_owned(),
         "{transaction}" => "0-0-0".to_owned(),
         parameter if parameter.starts_with('{') => "common".to_owned(),
         literal => literal.to_owned(),

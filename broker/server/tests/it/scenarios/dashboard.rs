@@ -16,6 +16,7 @@ pub(crate) async fn run(harness: &Harness) {
         ("/v1/readers?topic=a%20b", 400),
         ("/v1/topics/viewed/volume", 200),
         ("/v1/topics/viewed/volume?from=5&to=5", 400),
+        ("/v1/topics/viewed/volume?to=0", 400),
         ("/v1/topics/viewed/volume?buckets=0", 400),
         ("/v1/topics/viewed/volume?to=9007199254740992", 422),
         ("/v1/topics/nowhere/volume", 404),

@@ -1,0 +1,110 @@
+//! Three nodes against one, all on this machine: `cargo bench -p levada-cli --bench cluster`.
+//!
+//! `-- NAME…` runs only the named ones of: produce, failover, partitions. `LEVADA_BENCH_TURNS` (default 3) says how often a figure
+//! is measured, `LEVADA_BENCH_PARTITIONS` (default 10,000) scales the last one, `LEVADA_BENCH_IN` is a folder on the disk under
+//! test, and `LEVADA_PROGRAM` another build of the program.
+
+#[path = "../modules/broker.rs"]
+#[expect(dead_code, reason = "the other benches use the rest")]
+mod broker;
+#[path = "../modules/measuring.rs"]
+#[expect(dead_code, reason = "the other benches use the rest")]
+mod measuring;
+mod nodes;
+#[path = "../../../server/benches/ratios/process.rs"]
+#[expect(dead_code, reason = "the server's bench uses the rest")]
+mod process;
+#[path = "../../../server/benches/ratios/table.rs"]
+mod table;
+
+use std::time::Instant;
+
+use measuring::{is_wanted, median, number};
+use nodes::Nodes;
+use serde_json::Value;
+
+/// The medians of several runs of `levada bench produce`.
+#[derive(Clone, Copy)]
+struct Speed {
+    records_per_second: f64,
+    p50_ms: f64,
+}
+
+fn main() {
+    let turns = number("LEVADA_BENCH_TURNS", 3);
+    table::head();
+    if is_wanted("produce") {
+        produce(turns);
+    }
+    if is_wanted("failover") {
+        failover(turns);
+    }
+    if is_wanted("partitions") {
+        many_partitions(number("LEVADA_BENCH_PARTITIONS", 10_000));
+    }
+}
+
+/// All requests go to one node, so two thirds of them are for a leader on another node.
+fn produce(turns: u64) {
+    let both = [3, 1].map(|count| Nodes::start(count).with_topic(6));
+    let [single, _, batched] = [
+        ("1 connection, linger 0", "--linger-ms 0"),
+        ("32 connections, linger 0", "--linger-ms 0 --connections 32"),
+        ("1 connection, linger 20 ms", "--linger-ms 20"),
+    ]
+    .map(|(what, flags)| {
+        let speeds = measure(&both, flags, turns);
+        compare_rates(&format!("three nodes against one, `acks=all`, 1 KiB, {what}"), speeds, "");
+        speeds
+    });
+    compare_rates("three nodes, linger 20 ms against linger 0", [batched[0], single[0]], "≥ 2");
+    let [three, one] = single.map(|speed| speed.p50_ms);
+    let what = "three nodes against one, p50 of 1 connection, linger 0";
+    table::row(what, &format!("{three:.2} ms"), &format!("{one:.2} ms"), three / one, "≤ 3");
+}
+
+/// The two take turns, so that a change of the machine's load affects both.
+fn measure(both: &[Nodes; 2], flags: &str, turns: u64) -> [Speed; 2] {
+    let line = format!("bench produce --acks all --seconds 2 {flags}");
+    let runs: Vec<[Value; 2]> = (0..turns).map(|_| both.each_ref().map(|nodes| nodes.levada(&line))).collect();
+    [0, 1].map(|side| {
+        let [records_per_second, p50_ms] = ["records_per_second", "latency_ms_p50"]
+            .map(|name| median(runs.iter().map(|run| run[side][name].as_f64().expect("a number")).collect()));
+        Speed { records_per_second, p50_ms }
+    })
+}
+
+fn compare_rates(what: &str, speeds: [Speed; 2], target: &str) {
+    let [ours, theirs] = speeds.map(|speed| speed.records_per_second);
+    table::row(what, &format!("{ours:.0} records/s"), &format!("{theirs:.0} records/s"), ours / theirs, target);
+}
+
+fn failover(turns: u64) {
+    for (is_controller, what, target) in [
+        (false, "leader killed to the next acknowledgement", "≤ 2 s"),
+        (true, "the same if the leader is also the controller", "≤ 4 s"),
+    ] {
+        let seconds: Vec<_> = (0..turns).map(|_| Nodes::start(3).with_topic(6).kill_leader(is_controller).1).collect();
+        let longest = seconds.iter().copied().fold(0.0, f64::max);
+        table::figure(what, &format!("{:.2} s (longest {longest:.2} s)", median(seconds)), target);
+    }
+}
+
+fn many_partitions(partitions: u64) {
+    let nodes = Nodes::start(3);
+    let (empty_kib, begun) = (nodes.any().server.resident_kib(), Instant::now());
+    let mut nodes = nodes.with_topic(partitions);
+    let (created_s, full_kib) = (begun.elapsed().as_secs_f64(), nodes.any().server.resident_kib());
+    table::figure(&format!("{partitions} partitions, 3 replicas each: create"), &format!("{created_s:.1} s"), "");
+    let each_kib = full_kib.saturating_sub(empty_kib) as f64 / partitions as f64;
+    let memory = format!("{} MiB ({each_kib:.1} KiB a partition)", full_kib / 1024);
+    table::figure("… memory of a node: metadata and open replicas", &memory, "");
+    let (killed, seconds) = nodes.kill_leader(false);
+    assert_eq!(nodes.any().get("/v1/cluster")["partitions"]["leaderless"], 0);
+    table::figure("… node killed to all elections and the next acknowledgement", &format!("{seconds:.2} s"), "");
+    let begun = Instant::now();
+    nodes.start_node(killed);
+    table::figure("… its start", &format!("{:.2} s", begun.elapsed().as_secs_f64()), "");
+    nodes.wait_until_in_sync();
+    table::figure("… its start until all replicas are in sync", &format!("{:.2} s", begun.elapsed().as_secs_f64()), "");
+}

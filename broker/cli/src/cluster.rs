@@ -1,0 +1,182 @@
+//! `levada cluster`: shows nodes and replicas, and changes them. Not here: a cluster on one machine (`local.rs`).
+
+mod local;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Subcommand;
+use levada_api::{Cluster, ElectLeaders, Node, PartitionCounts, PartitionReplicas, ReassignPartition};
+use levada_client::Client;
+use serde_json::json;
+use tokio::time::{Instant, sleep_until};
+
+use crate::Connection;
+use crate::output::{Printer, node_list, note, table};
+
+/// The time between two requests of `describe --wait`.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Run a cluster of three nodes on this machine, to try things out.
+    Local(local::LocalCommand),
+    /// Show the nodes, and the partitions that are not in sync.
+    Describe {
+        /// First wait until all replicas are in sync, and draining nodes are empty. Fail after so many seconds.
+        #[arg(long, value_name = "SECONDS")]
+        wait: Option<u32>,
+    },
+    /// Move the leaders and replicas of a node to other nodes.
+    Drain {
+        /// The id of the node.
+        node: u32,
+        /// Stop draining, so that the node can get replicas again.
+        #[arg(long)]
+        cancel: bool,
+    },
+    /// Remove a drained or dead node for ever. Its data directory cannot be used again.
+    Remove {
+        /// The id of the node.
+        node: u32,
+    },
+    /// Move a partition to other nodes. Old replicas are deleted when the new ones are in sync.
+    Reassign {
+        /// Name of the topic.
+        topic: String,
+        /// The partition.
+        #[arg(long)]
+        partition: u32,
+        /// Ids of the nodes, separated by commas. The first is the preferred leader.
+        #[arg(long, required = true, value_name = "NODE", value_delimiter = ',')]
+        replicas: Vec<u32>,
+    },
+    /// Give partitions their preferred leaders now, where these are in sync.
+    Elect {
+        /// Only partitions of this topic.
+        topic: Option<String>,
+        /// Only this partition.
+        #[arg(long, requires = "topic")]
+        partition: Option<u32>,
+        /// Instead, give each partition without a leader any live replica. Acknowledged records that it lacks are lost.
+        #[arg(long)]
+        unclean: bool,
+    },
+    /// Found a new cluster from one stopped node, after most voters are lost for ever.
+    Recover {
+        /// The data directory of that node.
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+        /// Confirm that everything that this node does not have is lost.
+        #[arg(long, required = true)]
+        accept_loss: bool,
+    },
+}
+
+pub(crate) async fn run(
+    command: ClusterCommand,
+    connection: &Connection,
+    mut printer: Printer,
+) -> anyhow::Result<ExitCode> {
+    match command {
+        ClusterCommand::Local(command) => local::run(&command, printer).await?,
+        ClusterCommand::Describe { wait } => return describe(&connection.client()?, wait, printer).await,
+        ClusterCommand::Drain { node, cancel } => {
+            connection.client()?.set_draining(node, !cancel).await?;
+            let state = if cancel { "not draining" } else { "draining; `levada cluster describe` shows the progress" };
+            printer.result(&json!({ "node": node, "draining": !cancel }), format!("node {node} is {state}"))?;
+        }
+        ClusterCommand::Remove { node } => {
+            connection.client()?.remove_node(node).await?;
+            printer.result(&json!({ "removed": node }), format!("removed node {node}"))?;
+        }
+        ClusterCommand::Reassign { topic, partition, replicas } => {
+            let changed = connection.client()?.reassign(&ReassignPartition { topic, partition, replicas }).await?;
+            printer.result(&changed, partition_table(&changed.partitions, "nothing has changed"))?;
+        }
+        ClusterCommand::Elect { topic, partition, unclean } => {
+            let changed = connection.client()?.elect(&ElectLeaders { topic, partition, unclean }).await?;
+            printer.result(&changed, partition_table(&changed.partitions, "no leader has changed"))?;
+        }
+        ClusterCommand::Recover { data_dir, .. } => {
+            let id = levada_node::recover(&data_dir)?.to_string();
+            let text = format!("founded cluster {id}; start this node, and join others with empty data directories");
+            printer.result(&json!({ "cluster_id": id }), text)?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn describe(client: &Client, wait_s: Option<u32>, mut printer: Printer) -> anyhow::Result<ExitCode> {
+    let deadline = Instant::now() + Duration::from_secs(wait_s.unwrap_or(0).into());
+    let cluster = loop {
+        let cluster = client.cluster().await;
+        if Instant::now() >= deadline || cluster.as_ref().is_ok_and(is_in_sync) {
+            break cluster?;
+        }
+        sleep_until(Instant::now() + POLL_INTERVAL).await;
+    };
+    printer.result(&cluster, cluster_text(&cluster))?;
+    if let Some(wait_s) = wait_s.filter(|_| !is_in_sync(&cluster)) {
+        note(format!("error: the cluster is not in sync after {wait_s} s"));
+        return Ok(ExitCode::FAILURE);
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn is_in_sync(cluster: &Cluster) -> bool {
+    let is_drained = cluster.nodes.iter().all(|node| !node.draining || node.replicas == 0);
+    cluster.warning.is_none() && cluster.out_of_sync.is_empty() && is_drained
+}
+
+fn cluster_text(cluster: &Cluster) -> String {
+    let Cluster { cluster_id, node, version, .. } = cluster;
+    let PartitionCounts { total, under_replicated, below_minimum, leaderless, catching_up } = cluster.partitions;
+    let warning = cluster.warning.as_ref().map(|warning| format!("\nwarning: {warning}")).unwrap_or_default();
+    let rows = cluster.nodes.iter().map(|node| node_row(node, cluster.controller));
+    let nodes = table(["NODE", "ADDRESS", "RACK", "STATE", "ROLE", "LEADERS", "REPLICAS"], rows);
+    let in_sync = if warning.is_empty() { "all replicas are in sync" } else { "these numbers may be out of date" };
+    let partitions = partition_table(&cluster.out_of_sync, in_sync);
+    format!(
+        "cluster {cluster_id}, as node {node} (version {version}) knows it{warning}\n\n{nodes}\n\n{total} partitions: \
+         {under_replicated} under-replicated, {below_minimum} below their minimum, {leaderless} leaderless, {catching_up} \
+         catching up\n{partitions}"
+    )
+}
+
+fn node_row(node: &Node, controller: Option<u32>) -> [String; 7] {
+    let role = match (controller == Some(node.id), node.voter) {
+        (true, _) => "controller",
+        (false, true) => "voter",
+        (false, false) => "learner",
+    };
+    [
+        node.id.to_string(),
+        node.address.clone(),
+        node.rack.as_deref().unwrap_or("-").to_owned(),
+        [if node.alive { "alive" } else { "dead" }, if node.draining { ", draining" } else { "" }].concat(),
+        role.to_owned(),
+        node.leaders.to_string(),
+        node.replicas.to_string(),
+    ]
+}
+
+fn partition_table(partitions: &[PartitionReplicas], if_empty: &str) -> String {
+    if partitions.is_empty() {
+        return if_empty.to_owned();
+    }
+    let rows = partitions.iter().map(|p| {
+        [
+            p.topic.clone(),
+            p.partition.to_string(),
+            node_list(p.leader.as_slice()),
+            node_list(&p.replicas),
+            node_list(&p.isr),
+            node_list(&p.eligible),
+            node_list(&p.catching_up),
+            node_list(&p.removing),
+        ]
+    });
+    table(["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC", "ELIGIBLE", "CATCHING UP", "REMOVING"], rows)
+}

@@ -1,0 +1,136 @@
+//! `levada cluster local`: runs `levada serve` several times. Each node is a process, so that a user can kill one.
+
+use std::io::{BufRead as _, BufReader};
+use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinSet;
+
+use crate::failure::Usage;
+use crate::output::{Printer, note, table};
+use crate::signals::Signals;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Prints the process id and the command of each node. If you kill a node, the others continue, and you \
+can start it again with its command. Ctrl-C stops the nodes that this command has started."
+)]
+pub(crate) struct LocalCommand {
+    /// Directory for the data directories of the nodes.
+    #[arg(long, value_name = "DIR", default_value = "levada-cluster")]
+    data_dir: PathBuf,
+    /// An address for each node, separated by commas.
+    #[arg(
+        long,
+        value_name = "ADDRESS:PORT",
+        value_delimiter = ',',
+        default_value = "127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083"
+    )]
+    listen: Vec<SocketAddr>,
+}
+
+/// A node that this command has started. It is killed when it is dropped.
+struct NodeProcess {
+    child: Child,
+    url: String,
+    command: String,
+}
+
+pub(super) async fn run(command: &LocalCommand, mut printer: Printer) -> anyhow::Result<()> {
+    if let Some(address) = command.listen.iter().find(|address| address.port() == 0) {
+        return Err(Usage(format!("invalid value {address} for --listen: each node needs a fixed port")).into());
+    }
+    let (mut signals, mut hangup) = (Signals::new()?, signal(SignalKind::hangup())?);
+    let mut nodes = Vec::new();
+    let serving = async {
+        command.start(&mut nodes).await?;
+        print(&nodes, &mut printer)?;
+        std::future::pending().await
+    };
+    tokio::select! {
+        failed = serving => return failed,
+        () = signals.next() => {}
+        _ = hangup.recv() => {}
+    }
+    tokio::select! {
+        stopped = stop(&mut nodes) => stopped,
+        () = signals.next() => Ok(()),
+    }
+}
+
+impl LocalCommand {
+    /// Starts all nodes, and waits until they are ready.
+    async fn start(&self, nodes: &mut Vec<NodeProcess>) -> anyhow::Result<()> {
+        let dirs: Vec<_> = (1..=self.listen.len()).map(|number| self.data_dir.join(format!("node-{number}"))).collect();
+        let is_new = !dirs.iter().skip(1).any(|dir| dir.exists());
+        let mut starting = JoinSet::new();
+        for (dir, address) in dirs.iter().zip(self.listen.iter().copied()) {
+            let mut flags = vec![format!("--data-dir={}", dir.display()), format!("--listen={address}")];
+            if !(is_new && nodes.is_empty()) {
+                let others: Vec<_> = self.listen.iter().filter(|it| **it != address).map(ToString::to_string).collect();
+                flags.push(format!("--join={}", others.join(",")));
+            }
+            let mut node = NodeProcess::start(address, &flags)?;
+            let output = BufReader::new(node.child.stdout.take().expect("it is piped"));
+            starting.spawn_blocking(move || (address, output.lines().next().is_some()));
+            nodes.push(node);
+            // New nodes get their ids in order. Those of an existing cluster need each other to become ready.
+            if is_new || nodes.len() == dirs.len() {
+                while let Some((address, is_ready)) = starting.join_next().await.transpose()? {
+                    ensure!(is_ready, "the node for {address} did not start");
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl NodeProcess {
+    fn start(address: SocketAddr, flags: &[String]) -> anyhow::Result<Self> {
+        let mut serve = Command::new(std::env::current_exe()?);
+        serve.arg("serve").args(flags).stdin(Stdio::null()).stdout(Stdio::piped());
+        serve.env("LEVADA_LOG_LEVEL", std::env::var_os("LEVADA_LOG_LEVEL").unwrap_or_else(|| "warn".into()));
+        // In the terminal's process group it would get Ctrl-C twice, and stop at once.
+        let child = serve.process_group(0).spawn().context("cannot start a node")?;
+        Ok(Self { child, url: format!("http://{address}"), command: format!("levada serve {}", flags.join(" ")) })
+    }
+}
+
+impl Drop for NodeProcess {
+    fn drop(&mut self) {
+        // It fails if the process has ended.
+        drop(self.child.kill().and_then(|()| self.child.wait()));
+    }
+}
+
+fn print(nodes: &[NodeProcess], printer: &mut Printer) -> std::io::Result<()> {
+    let items: Vec<_> =
+        nodes.iter().map(|node| json!({ "url": node.url, "pid": node.child.id(), "command": node.command })).collect();
+    let rows = nodes.iter().map(|node| [node.url.clone(), node.child.id().to_string(), node.command.clone()]);
+    printer.list(&items, table(["URL", "PROCESS", "COMMAND"], rows))?;
+    note("the cluster is ready; Ctrl-C stops it");
+    Ok(())
+}
+
+/// Shuts all nodes down, and waits for them.
+async fn stop(nodes: &mut [NodeProcess]) -> anyhow::Result<()> {
+    let mut child_ended = signal(SignalKind::child())?;
+    for node in nodes.iter_mut() {
+        if node.child.try_wait()?.is_none() {
+            kill_process(Pid::from_child(&node.child), Signal::TERM)?;
+        }
+    }
+    for node in nodes {
+        while node.child.try_wait()?.is_none() {
+            child_ended.recv().await;
+        }
+    }
+    Ok(())
+}

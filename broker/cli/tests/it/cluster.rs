@@ -1,0 +1,9 @@
+//! Clusters of real processes. Not here: the rules under all orders of events, which the engine's simulation tests.
+
+mod any_node;
+mod bad_input;
+mod failover;
+mod history;
+mod links;
+mod nodes;
+mod operation;

@@ -1,0 +1,79 @@
+//! Each kind of request at a node that has no copy of its records.
+
+use futures_util::{SinkExt, StreamExt};
+use levada_client::NewRecord;
+use serde_json::{Value, json};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
+
+use super::nodes::Nodes;
+use crate::module_proofs::broker::texts;
+use crate::program::PATIENCE;
+
+type Socket = WebSocketStream<TcpStream>;
+
+async fn send(socket: &mut Socket, frame: Value) {
+    socket.send(Message::text(frame.to_string())).await.expect("it is open");
+}
+
+/// The next frame of this type.
+async fn receive(socket: &mut Socket, kind: &str) -> Value {
+    let receiving = async {
+        loop {
+            let Message::Text(text) = socket.next().await.expect("it is open").expect("a message") else { continue };
+            let frame: Value = serde_json::from_str(&text).expect("JSON");
+            assert_ne!(frame["type"], "error", "{frame}");
+            if frame["type"] == kind {
+                return frame;
+            }
+        }
+    };
+    timeout(PATIENCE, receiving).await.expect("the frame arrives")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cursors_long_polls_event_streams_websockets_and_groups_work_at_every_node() {
+    let nodes = Nodes::new().with_three().await;
+    nodes.levada(2, "topic create t --replication-factor 1").ok();
+    let mut cursor = nodes.at(3).client.fetch_topic("t", "latest", None, 0).await.expect("it exists at once").cursor;
+    for node in 1..=3 {
+        let events = nodes.spawn(node, &format!("consume t --follow --from={cursor}"));
+        let stream = TcpStream::connect(nodes.address(node)).await.expect("it listens");
+        let url = format!("ws://{}/v1/ws", nodes.address(node));
+        let (mut socket, _) = tokio_tungstenite::client_async(url, stream).await.expect("a WebSocket");
+        send(&mut socket, json!({ "type": "subscribe", "id": 1, "topics": ["t"], "cursor": cursor })).await;
+        receive(&mut socket, "subscribed").await;
+        send(&mut socket, json!({ "type": "credit", "id": 1, "records": 10 })).await;
+
+        let produce = json!({ "type": "produce", "id": 2, "topic": "t", "records": [{ "value": node }] });
+        let poll = nodes.at(node).client.fetch_topic("t", &cursor, None, 60_000);
+        let polled = tokio::join!(poll, send(&mut socket, produce)).0.expect("a page");
+        assert_eq!(texts(&polled.records), [Some(node.to_string())]);
+        assert_eq!(events.line(), node.to_string());
+        assert_eq!(receive(&mut socket, "records").await["records"][0]["value"], node);
+        // The group continues after what it has committed at the node before.
+        assert_eq!(nodes.levada(node, "consume t --group g --follow --max 1").ok(), format!("{node}\n"));
+        cursor = polled.cursor;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_module_counts_each_record_once_after_the_node_of_its_upload_and_of_its_task_is_killed() {
+    let mut nodes = Nodes::new().with_three().await;
+    let source = nodes.at(1).client.create_topic("in", 1, [].into()).await.expect("it is created");
+    let first = source.partitions[0].replicas[0];
+    let other = first % 3 + 1;
+    nodes.at(first).put_example("record-count").await;
+    let count = json!({ "window": { "tumbling": { "size_ms": 1000 } }, "aggregate": { "module": "record-count" } });
+    nodes.at(other).aggregate("counts", 1, count).await;
+    let record = [NewRecord { timestamp: Some(1), ..NewRecord::text("x").with_key("k") }];
+    nodes.at(other).store("in", &record).await;
+    assert_eq!(nodes.at(other).rows("counts", 1).await, ["k [0,1000)=1"]);
+    nodes.wait_until_in_sync();
+    nodes.kill(first);
+    nodes.until("the node is dead", |cluster| !cluster.nodes[first as usize - 1].alive).await;
+    nodes.at(other).store("in", &record).await;
+    assert_eq!(nodes.at(other).rows("counts", 2).await, ["k [0,1000)=1", "k [0,1000)=2"]);
+}

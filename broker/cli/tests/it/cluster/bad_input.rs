@@ -1,0 +1,65 @@
+//! Nodes that must not become members, with the messages of the program.
+
+use std::process::Command;
+
+use super::nodes::Nodes;
+use crate::program::{run, write_file};
+
+#[tokio::test]
+async fn only_a_node_with_the_same_secret_joins() {
+    let mut nodes = Nodes::new();
+    for (node, secret) in [(1, "0123456789abcdef"), (2, "0123456789abcdef\n"), (3, "another secret, long enough")] {
+        let file = nodes.path(format!("{node}.secret"));
+        write_file(&file, secret);
+        nodes.flags.insert(node, format!("--cluster-secret-file={}", file.display()));
+    }
+    nodes.start(1);
+    nodes.start(2);
+    for stranger in [3, 4] {
+        nodes.start_until_logged(stranger, "the nodes do not have the same secret").await;
+    }
+    assert_eq!(nodes.at(1).client.cluster().await.expect("a cluster").nodes.len(), 2);
+}
+
+#[tokio::test]
+async fn a_joiner_that_cannot_be_reached_back_is_no_member_until_its_address_is_right() {
+    let mut nodes = Nodes::new();
+    nodes.start(1);
+    nodes.flags.insert(2, format!("--advertise={}", nodes.address(3)));
+    nodes.start_until_logged(2, "--advertise").await;
+    assert_eq!(nodes.at(1).client.cluster().await.expect("a cluster").nodes.len(), 1);
+    nodes.flags.clear();
+    nodes.start(2);
+}
+
+#[tokio::test]
+async fn a_node_of_another_cluster_stops_and_keeps_its_records() {
+    let mut nodes = Nodes::new();
+    nodes.start(2);
+    nodes.at(2).server.pipe(&["produce", "t"], "1\n").ok();
+    nodes.stop(2);
+    nodes.start(1);
+    assert_eq!(nodes.start_until_logged(2, "belongs to cluster").await.wait().code(), Some(1));
+    assert_eq!(nodes.levada(1, "topic list").ok(), "no topics\n");
+    nodes.stop(1);
+    nodes.start(2);
+    assert_eq!(nodes.levada(2, "consume t").ok(), "1\n");
+}
+
+#[tokio::test]
+async fn a_node_with_an_old_copy_of_its_directory_stops() {
+    let mut nodes = Nodes::new();
+    nodes.start(1);
+    nodes.start(2);
+    assert!(run(&mut nodes.command(2), b"").failed(1).contains("is in use by another broker"));
+    nodes.stop(2);
+    run(Command::new("cp").arg("-R").arg(nodes.path(2)).arg(nodes.path("copy")), b"").ok();
+    nodes.start(2);
+    nodes.at(2).server.pipe(&["produce", "t"], "1\n").ok();
+    nodes.wait_until_in_sync();
+    nodes.stop(2);
+    std::fs::remove_dir_all(nodes.path(2)).expect("it is ours");
+    std::fs::rename(nodes.path("copy"), nodes.path(2)).expect("it is ours");
+    assert_eq!(nodes.start_until_logged(2, "old copy").await.wait().code(), Some(1));
+    assert_eq!(nodes.levada(1, "consume t").ok(), "1\n");
+}

@@ -1,0 +1,158 @@
+//! The processes of a cluster. Their numbers are their ids if they are first started in order.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use levada_api::Cluster;
+use rustix::process::Signal;
+use tempfile::TempDir;
+use tokio::net::TcpSocket;
+
+use crate::module_proofs::broker::Broker;
+use crate::program::{PATIENCE, Printed, Running, Server, program};
+
+const NODES_MAX: usize = 4;
+/// The time between two checks of a condition, which leaves the CPU to the nodes.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How much of each node's log a failed test shows.
+const LOG_LINES_SHOWN: usize = 60;
+
+/// Nodes with their ports, directories and logs.
+pub(super) struct Nodes {
+    running: BTreeMap<u32, Broker>,
+    /// Further flags for each start of a node.
+    pub(super) flags: BTreeMap<u32, String>,
+    /// Bound, but not listening: while a node is down, connections are refused, and no other test gets its port.
+    ports: [TcpSocket; NODES_MAX],
+    root: TempDir,
+}
+
+impl Nodes {
+    /// No node runs yet.
+    pub(super) fn new() -> Self {
+        let ports = std::array::from_fn(|_| {
+            let socket = TcpSocket::new_v4().expect("a socket");
+            socket.bind(([127, 0, 0, 1], 0).into()).and_then(|()| socket.set_reuseaddr(true)).expect("a free port");
+            socket
+        });
+        Self { running: BTreeMap::new(), flags: BTreeMap::new(), ports, root: TempDir::new().expect("a directory") }
+    }
+
+    /// Starts nodes 1 to 3, and waits until all of them vote.
+    pub(super) async fn with_three(mut self) -> Self {
+        (1..=3).for_each(|node| self.start(node));
+        self.until("all vote", |cluster| cluster.nodes.iter().filter(|node| node.voter).count() == 3).await;
+        self
+    }
+
+    pub(super) fn address(&self, node: u32) -> SocketAddr {
+        self.ports[node as usize - 1].local_addr().expect("it is bound")
+    }
+
+    /// A path in the test's directory. The number of a node is the name of its data directory.
+    pub(super) fn path(&self, name: impl ToString) -> PathBuf {
+        self.root.path().join(name.to_string())
+    }
+
+    pub(super) fn at(&self, node: u32) -> &Broker {
+        &self.running[&node]
+    }
+
+    /// Runs a command at a node. Spaces separate its arguments.
+    pub(super) fn levada(&self, node: u32, line: &str) -> Printed {
+        self.at(node).server.levada(&Vec::from_iter(line.split(' ')))
+    }
+
+    /// Starts a command at a node.
+    pub(super) fn spawn(&self, node: u32, line: &str) -> Running {
+        Running::start(&mut self.at(node).server.command(&Vec::from_iter(line.split(' '))))
+    }
+
+    /// The command that starts a node. It joins the running nodes.
+    pub(super) fn command(&self, node: u32) -> Command {
+        let mut command = program();
+        command.args(["serve", "--output=json", "--log-level=info,levada::access=error", "--data-dir"]);
+        command.arg(self.path(node)).arg(format!("--listen={}", self.address(node)));
+        command.args(self.running.keys().map(|other| format!("--join={}", self.address(*other))));
+        command.args(self.flags.get(&node).into_iter().flat_map(|flags| flags.split(' ')));
+        command.stderr(File::options().create(true).append(true).open(self.log_path(node)).expect("a log"));
+        command
+    }
+
+    /// Starts a node, and waits until it is ready.
+    pub(super) fn start(&mut self, node: u32) {
+        let server = Server::when_ready(Running::start(&mut self.command(node)), &self.path(node));
+        self.running.insert(node, Broker::of(server));
+    }
+
+    /// Starts a node that must not become ready, and waits until it has logged these words.
+    pub(super) async fn start_until_logged(&self, node: u32, words: &str) -> Running {
+        let before = self.log(node).len();
+        let running = Running::start(&mut self.command(node));
+        until(words, async || self.log(node)[before..].contains(words)).await;
+        running
+    }
+
+    /// Takes a node out of the running ones, without ending it.
+    pub(super) fn take(&mut self, node: u32) -> Server {
+        self.running.remove(&node).expect("it runs").server
+    }
+
+    pub(super) fn kill(&mut self, node: u32) {
+        self.take(node).running.signal(Signal::KILL);
+    }
+
+    pub(super) fn stop(&mut self, node: u32) {
+        assert!(self.take(node).terminate().0.success(), "node {node} shuts down cleanly");
+    }
+
+    /// Waits until each running node has reported a condition.
+    pub(super) async fn until(&self, what: &str, is_true: impl Fn(&Cluster) -> bool) {
+        for broker in self.running.values() {
+            until(what, async || broker.client.cluster().await.is_ok_and(|cluster| is_true(&cluster))).await;
+        }
+    }
+
+    /// Waits as an operator does.
+    pub(super) fn wait_until_in_sync(&self) {
+        for node in self.running.keys() {
+            self.levada(*node, &format!("cluster describe --wait {}", PATIENCE.as_secs())).ok();
+        }
+    }
+
+    pub(super) fn log(&self, node: u32) -> String {
+        fs::read_to_string(self.log_path(node)).unwrap_or_default()
+    }
+
+    fn log_path(&self, node: u32) -> PathBuf {
+        self.path(format!("{node}.log"))
+    }
+}
+
+impl Drop for Nodes {
+    #[expect(clippy::print_stderr, reason = "it is the report of a test")]
+    fn drop(&mut self) {
+        for node in (1..).take(NODES_MAX) {
+            let log = self.log(node);
+            if std::thread::panicking() {
+                let earlier = log.lines().count().saturating_sub(LOG_LINES_SHOWN);
+                log.lines().skip(earlier).for_each(|line| eprintln!("node {node}: {line}"));
+            } else {
+                assert!(!log.contains("panicked"), "node {node}: {log}");
+            }
+        }
+    }
+}
+
+/// Waits until a condition is true.
+pub(super) async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
+    let begun = Instant::now();
+    while !is_true().await {
+        assert!(begun.elapsed() < PATIENCE, "it never happened: {what}");
+        tokio::time::sleep_until(tokio::time::Instant::now() + POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,109 @@
+//! The commands of `levada cluster`, as `broker/docs/operations.md` uses them.
+
+use levada_api::{Effect, ErrorCode};
+use rustix::process::Signal;
+use serde_json::json;
+
+use super::nodes::{Nodes, until};
+use crate::program::{Running, levada, program, run};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_node_grows_to_a_cluster_and_is_then_replaced_and_cannot_return() {
+    let mut nodes = Nodes::new();
+    nodes.flags.insert(4, "--rack=north --catch-up-bytes-per-second=1000000".to_owned());
+    nodes.start(1);
+    nodes.levada(1, "topic create single --replication-factor 1").ok();
+    for topic in ["single", "grown"] {
+        nodes.at(1).server.pipe(&["produce", topic], "1\n2\n").ok();
+    }
+    (2..=4).for_each(|node| nodes.start(node));
+    nodes.until("the topic has three replicas", |it| it.nodes.iter().map(|node| node.replicas).sum::<u64>() >= 4).await;
+    assert!(nodes.levada(2, "cluster describe").ok().contains("north"));
+    assert!(nodes.levada(2, "cluster remove 1").failed(1).contains("node-in-use"));
+
+    nodes.levada(3, "cluster reassign single --partition 0 --replicas 4").ok();
+    nodes.wait_until_in_sync();
+    nodes.levada(2, "cluster drain 1").ok();
+    nodes.wait_until_in_sync();
+    assert_eq!(nodes.levada(2, "topic describe single --output json").json()["partitions"][0]["replicas"], json!([4]));
+    nodes.levada(2, "cluster remove 1").ok();
+    until("node 1 stops", async || nodes.log(1).contains("\nerror: ")).await;
+    assert_eq!(nodes.take(1).ended().0.code(), Some(1));
+    assert_eq!(nodes.start_until_logged(1, "was removed").await.wait().code(), Some(1));
+    nodes.until("the others vote", |it| it.nodes.len() == 3 && it.nodes.iter().all(|node| node.voter)).await;
+    for topic in ["single", "grown"] {
+        assert_eq!(nodes.levada(2, &format!("consume {topic}")).ok(), "1\n2\n");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_without_a_quorum_says_so_and_can_found_a_new_cluster_with_its_records() {
+    let mut nodes = Nodes::new().with_three().await;
+    nodes.at(1).server.pipe(&["produce", "t"], "1\n2\n").ok();
+    nodes.wait_until_in_sync();
+    let dir = format!("--data-dir={}", nodes.path(3).display());
+    let recover = ["cluster", "recover", &dir, "--accept-loss"];
+    assert!(levada(&recover).failed(1).contains("is in use by another broker"));
+    nodes.kill(1);
+    nodes.kill(2);
+    let described = nodes.levada(3, "cluster describe --wait 0");
+    assert!(described.code == Some(1) && described.out.contains("quorum"), "{described:?}");
+    nodes.kill(3);
+
+    assert!(levada(&recover[..3]).failed(2).contains("--accept-loss"));
+    levada(&recover).ok();
+    nodes.start(3);
+    nodes.start(4);
+    nodes.at(4).server.pipe(&["produce", "t"], "3\n").ok();
+    assert_eq!(nodes.levada(4, "consume t").ok(), "1\n2\n3\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn missing_replicas_stop_writes_and_only_an_unclean_election_loses_records() {
+    let mut nodes = Nodes::new().with_three().await;
+    nodes.levada(1, "topic create strict --config min.insync.replicas=3").ok();
+    nodes.levada(1, "topic create t --replication-factor 2").ok();
+    nodes.levada(1, "cluster reassign t --partition 0 --replicas 2,3").ok();
+    nodes.at(1).server.pipe(&["produce", "t"], "1\n").ok();
+    nodes.wait_until_in_sync();
+    nodes.stop(2);
+    nodes.until("node 2 is dead", |cluster| !cluster.nodes[1].alive).await;
+    let rejected = nodes.at(1).produce("strict", "x").await.expect_err("a replica is missing");
+    assert_eq!((rejected.code, rejected.effect), (ErrorCode::NotEnoughReplicas, Effect::None));
+    nodes.at(1).server.pipe(&["produce", "strict", "--acks", "leader"], "1\n").ok();
+
+    nodes.at(1).server.pipe(&["produce", "t"], "2\n").ok();
+    nodes.stop(3);
+    nodes.start(2);
+    nodes.until("the partition has no leader", |it| !it.nodes[2].alive && it.partitions.leaderless == 1).await;
+    assert!(nodes.levada(1, "cluster remove 3").failed(1).contains("only node 3 may have all records"));
+    assert_eq!(nodes.levada(1, "cluster elect t").ok(), "no leader has changed\n");
+    assert_eq!(nodes.levada(1, "cluster elect t --unclean --output json").json()["partitions"][0]["leader"], 2);
+    assert_eq!(nodes.levada(2, "consume t").ok(), "1\n");
+}
+
+/// `levada cluster local`. A kill would leave its nodes running, so it gets SIGTERM also if the test fails.
+struct LocalCluster(Running);
+
+impl Drop for LocalCluster {
+    fn drop(&mut self) {
+        self.0.signal(Signal::TERM);
+        assert!(self.0.wait().success() || std::thread::panicking());
+    }
+}
+
+#[tokio::test]
+async fn one_command_starts_three_nodes_and_starts_them_again_with_their_records() {
+    let nodes = Nodes::new();
+    let addresses = [1, 2, 3].map(|node| nodes.address(node).to_string());
+    let urls = addresses.each_ref().map(|address| format!("--url=http://{address}"));
+    for stored in ["1\n", "1\n1\n"] {
+        let mut command = program();
+        command.args(["cluster", "local", "--output=ndjson", "--listen", &addresses.join(",")]);
+        command.arg("--data-dir").arg(nodes.path("all")).env("LEVADA_LOG_LEVEL", "error");
+        let cluster = LocalCluster(Running::start(&mut command));
+        assert!(addresses.iter().all(|address| cluster.0.line().contains(&format!("http://{address}"))));
+        run(program().args(["produce", "t", &urls[1]]), b"1\n").ok();
+        assert_eq!(levada(&["consume", "t", &urls[2]]).ok(), stored);
+    }
+}

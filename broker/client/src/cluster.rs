@@ -1,0 +1,49 @@
+//! Requests about the cluster: describe it, drain and remove nodes, move replicas and leaders.
+
+use levada_api::{ChangedPartitions, Cluster, ElectLeaders, ReassignPartition};
+use reqwest::Method;
+
+use crate::{Client, ClientError};
+
+impl Client {
+    /// The cluster with its nodes, and the partitions that are not in sync.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn cluster(&self) -> Result<Cluster, ClientError> {
+        self.send_for_json(self.request(Method::GET, &["v1", "cluster"])?).await
+    }
+
+    /// Begins or stops moving the replicas of a node to other nodes.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn set_draining(&self, node: u32, is_draining: bool) -> Result<(), ClientError> {
+        let action = if is_draining { "drain" } else { "resume" };
+        self.send(self.request(Method::POST, &["v1", "cluster", "nodes", &node.to_string(), action])?).await.map(drop)
+    }
+
+    /// Removes a node from the cluster for ever.
+    ///
+    /// # Errors
+    /// See [`ClientError`]; `node-in-use` if the cluster still needs it.
+    pub async fn remove_node(&self, node: u32) -> Result<(), ClientError> {
+        self.send(self.request(Method::DELETE, &["v1", "cluster", "nodes", &node.to_string()])?).await.map(drop)
+    }
+
+    /// Begins to move a partition to other nodes.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn reassign(&self, change: &ReassignPartition) -> Result<ChangedPartitions, ClientError> {
+        self.send_for_json(self.request(Method::POST, &["v1", "cluster", "reassign"])?.json(change)).await
+    }
+
+    /// Elects leaders. Returns the partitions that got a new one.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn elect(&self, election: &ElectLeaders) -> Result<ChangedPartitions, ClientError> {
+        self.send_for_json(self.request(Method::POST, &["v1", "cluster", "elect"])?.json(election)).await
+    }
+}

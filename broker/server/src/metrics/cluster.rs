@@ -1,0 +1,79 @@
+//! The metrics of the cluster. Each node reports all nodes and partitions, as its image has them.
+
+use levada_api::PartitionCounts;
+use levada_engine::{ClusterDescription, PartitionReplicas};
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+
+/// Most partitions that are named, in the metrics and in the description of the cluster.
+const NAMED_MAX: usize = 1_000;
+
+/// The condition of all partitions.
+#[derive(Default)]
+pub(crate) struct PartitionHealth {
+    pub(crate) counts: PartitionCounts,
+    /// The worst of the partitions that are under-replicated or being reassigned.
+    pub(crate) out_of_sync: Vec<PartitionReplicas>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct PartitionLabels {
+    topic: String,
+    partition: u32,
+    condition: &'static str,
+}
+
+impl PartitionHealth {
+    pub(crate) fn of(cluster: &ClusterDescription) -> Self {
+        let Self { mut counts, mut out_of_sync } = Self::default();
+        for partition in cluster.partitions() {
+            counts.total += 1;
+            counts.under_replicated += u64::from(partition.is_under_replicated());
+            counts.below_minimum += u64::from(partition.is_below_minimum());
+            counts.leaderless += u64::from(partition.leader.is_none());
+            counts.catching_up += u64::from(!partition.catching_up.is_empty());
+            if partition.is_under_replicated() || partition.row.is_reassigning() {
+                out_of_sync.push(partition);
+            }
+        }
+        out_of_sync.sort_by_key(|partition| (partition.leader.is_some(), !partition.is_below_minimum()));
+        out_of_sync.truncate(NAMED_MAX);
+        Self { counts, out_of_sync }
+    }
+}
+
+pub(super) fn register(registry: &mut Registry, cluster: &ClusterDescription) {
+    let PartitionHealth { counts, out_of_sync } = PartitionHealth::of(cluster);
+    let dead = cluster.nodes.iter().filter(|node| !node.is_live).count();
+    for (name, help, value) in [
+        ("nodes", "Nodes of the cluster", cluster.nodes.len() as u64),
+        ("nodes_dead", "Nodes that are dead", dead as u64),
+        (
+            "controller",
+            "The id of the controller, or 0 if there is none",
+            cluster.controller.map_or(0, |id| id.0.into()),
+        ),
+        ("partitions_under_replicated", "Partitions with a replica that is not in sync", counts.under_replicated),
+        ("partitions_below_minimum", "Partitions that reject acks=all", counts.below_minimum),
+        ("partitions_leaderless", "Partitions without a leader", counts.leaderless),
+        ("partitions_catching_up", "Partitions with a replica that copies to get in sync", counts.catching_up),
+    ] {
+        registry.register(name, help, super::gauge(value));
+    }
+    let named = Family::<PartitionLabels, Gauge>::default();
+    for replicas in out_of_sync {
+        let conditions = [
+            ("under_replicated", replicas.is_under_replicated()),
+            ("below_minimum", replicas.is_below_minimum()),
+            ("leaderless", replicas.leader.is_none()),
+            ("catching_up", !replicas.catching_up.is_empty()),
+        ];
+        for (condition, _) in conditions.into_iter().filter(|(_, is_true)| *is_true) {
+            let (topic, partition) = (replicas.topic.to_string(), replicas.partition.0);
+            named.get_or_create(&PartitionLabels { topic, partition, condition }).set(1);
+        }
+    }
+    registry.register("partition_condition", "1 for each condition of a partition that is not in sync", named);
+}

@@ -1,0 +1,51 @@
+//! Calls between nodes over HTTP, on the port that clients use: `POST /peer/v1/CALL`, with one message as each body.
+//!
+//! Not here: what the calls mean (`levada_engine`), and the permits of their connections (`connection`).
+
+mod client;
+mod endpoint;
+
+pub(crate) use client::HttpPeers;
+pub(crate) use endpoint::{PeerEndpoint, reject};
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use axum::body::Body;
+use bytes::Bytes;
+use http_body::{Frame, SizeHint};
+use hyper::body::Incoming;
+use levada_model::limits::PEER_BODY_BYTES_MAX;
+
+/// The path of a call, without its name.
+pub(crate) const PATH_PREFIX: &str = "/peer/v1/";
+/// The media type of a message. A web page cannot send it to another origin without a preflight, which is rejected.
+const MESSAGE: &str = "application/vnd.levada.peer";
+/// The media type of a rejection. It tells the node's own response from that of a proxy.
+const REJECTION: &str = "application/vnd.levada.peer-rejection+json";
+
+/// The chunks of a message as a body of known length. They reach the socket without a copy.
+struct MessageBody(std::vec::IntoIter<Bytes>);
+
+impl http_body::Body for MessageBody {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        Poll::Ready(self.0.next().map(|chunk| Ok(Frame::data(chunk))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.as_slice().is_empty()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.0.as_slice().iter().map(|chunk| chunk.len() as u64).sum())
+    }
+}
+
+/// Reads a whole body. It is copied once if it arrives in several pieces.
+async fn read_body(body: Incoming) -> Result<Bytes, axum::Error> {
+    axum::body::to_bytes(Body::new(body), PEER_BODY_BYTES_MAX).await
+}

@@ -1,0 +1,142 @@
+//! Sends calls to other nodes. A connection has one call at a time, so a call that waits delays no other.
+
+use std::error::Error;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderValue, Request, Response, header};
+use hyper::body::Incoming;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::{self, Client};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use levada_engine::{PeerError, PeerFuture, PeerMessage, Peers};
+use tokio::sync::SetOnce;
+
+use super::{MESSAGE, MessageBody, PATH_PREFIX, REJECTION, read_body};
+use crate::options::ClusterSecret;
+
+/// Shorter than the deadlines of client requests, so that a call to an unreachable machine ends as "not sent".
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Shorter than the time after which the other node closes an idle connection: a call must not meet that.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Most idle connections to one node.
+const IDLE_CONNECTIONS_MAX: usize = 256;
+
+/// The transport of the program.
+pub(crate) struct HttpPeers {
+    client: Client<HttpConnector, MessageBody>,
+    /// Names this node in the logs of proxies.
+    user_agent: HeaderValue,
+    secret: Option<ClusterSecret>,
+    first_call: Arc<SetOnce<()>>,
+}
+
+impl HttpPeers {
+    /// It sets `first_call` when it is first used: from then on, the node has peers.
+    pub(crate) fn new(listen: SocketAddr, secret: Option<ClusterSecret>, first_call: Arc<SetOnce<()>>) -> Self {
+        let mut connector = HttpConnector::new();
+        connector.set_nodelay(true);
+        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        let client = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+            .build(connector);
+        let user_agent = format!("levada/{} ({listen})", env!("CARGO_PKG_VERSION"));
+        Self { client, user_agent: user_agent.try_into().expect("an address is plain text"), secret, first_call }
+    }
+}
+
+impl Peers for HttpPeers {
+    fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture {
+        // It fails for all later calls.
+        let _ = self.first_call.set(());
+        let mut request = Request::post(format!("http://{address}{PATH_PREFIX}{name}"))
+            .header(header::CONTENT_TYPE, MESSAGE)
+            .header(header::USER_AGENT, &self.user_agent);
+        if let Some(secret) = &self.secret {
+            request = request.header(header::AUTHORIZATION, secret.authorization());
+        }
+        let response = match request.body(MessageBody(message.into_chunks().into_iter())) {
+            Ok(request) => Ok(self.client.request(request)),
+            Err(error) => Err(PeerError::NotSent(format!("invalid address {address:?}: {error}"))),
+        };
+        Box::pin(async move { read_response(response?.await.map_err(|error| send_error(&error))?).await })
+    }
+}
+
+/// The pool takes another connection if one closes before the first byte is written. So only a failure to connect is left
+/// as proof that nothing was sent.
+fn send_error(error: &legacy::Error) -> PeerError {
+    let mut cause: &(dyn Error + 'static) = error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    match (error.is_connect(), cause.downcast_ref::<io::Error>().map(io::Error::kind)) {
+        (true, Some(io::ErrorKind::ConnectionRefused)) => PeerError::Refused,
+        (true, _) => PeerError::NotSent(cause.to_string()),
+        (false, _) => PeerError::MaybeSent(cause.to_string()),
+    }
+}
+
+async fn read_response(response: Response<Incoming>) -> Result<PeerMessage, PeerError> {
+    let (head, body) = response.into_parts();
+    match head.headers.get(header::CONTENT_TYPE).and_then(|media| media.to_str().ok()) {
+        Some(MESSAGE) => PeerMessage::decode(read_body(body).await.map_err(maybe_sent)?).map_err(maybe_sent),
+        Some(REJECTION) => {
+            let body = read_body(body).await.map_err(maybe_sent)?;
+            Err(PeerError::Rejected(serde_json::from_slice(&body).map_err(maybe_sent)?))
+        }
+        // A proxy may have passed the call on.
+        _ => Err(maybe_sent(format!("the address returned {}, and is no node of a Levada cluster", head.status))),
+    }
+}
+
+fn maybe_sent(error: impl ToString) -> PeerError {
+    PeerError::MaybeSent(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpSocket};
+
+    use super::*;
+
+    async fn error_of_call_to(address: impl ToString) -> PeerError {
+        let peers = HttpPeers::new(([127, 0, 0, 1], 1).into(), None, Arc::default());
+        let call = peers.call(&address.to_string(), "x", PeerMessage::default());
+        call.await.expect_err("no node is there")
+    }
+
+    #[tokio::test]
+    async fn a_call_without_a_connection_is_refused_or_not_sent() {
+        let bound = TcpSocket::new_v4().expect("a socket");
+        bound.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+        assert_eq!(error_of_call_to(bound.local_addr().expect("it is bound")).await, PeerError::Refused);
+        assert!(matches!(error_of_call_to("no address").await, PeerError::NotSent(_)));
+    }
+
+    #[tokio::test]
+    async fn a_call_may_have_run_unless_the_node_itself_rejects_it() {
+        for (response, may_have_run) in [
+            (String::new(), true),
+            ("HTTP/1.1 502 Bad Gateway\r\n\r\n".to_owned(), true),
+            (format!("HTTP/1.1 200 OK\r\ncontent-type: {MESSAGE}\r\n\r\nno frame"), true),
+            (format!("HTTP/1.1 503 Later\r\ncontent-type: {REJECTION}\r\n\r\n\"not-ready\""), false),
+        ] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+            let serving = async {
+                let (mut stream, _) = listener.accept().await.expect("a connection");
+                stream.read_u8().await.expect("a request");
+                stream.write_all(response.as_bytes()).await.expect("it is open");
+                stream.shutdown().await.expect("it is open");
+                stream
+            };
+            let (error, _open) = tokio::join!(error_of_call_to(listener.local_addr().expect("it is bound")), serving);
+            assert_eq!(error.may_have_run(), may_have_run, "{response}: {error}");
+        }
+    }
+}

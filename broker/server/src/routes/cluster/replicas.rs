@@ -1,0 +1,200 @@
+//! Nodes and replicas: their description, and the changes that operators request.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use http::StatusCode;
+use levada_api::{ChangedPartitions, Cluster, ElectLeaders, Node, PartitionReplicas, Problem, ReassignPartition};
+use levada_engine::{ClusterDescription, Election, ElectionOutcome};
+use levada_model::{NodeId, PartitionIndex, TopicName};
+use tokio::time::timeout;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::metrics::PartitionHealth;
+use crate::problems::{invalid_field, topic_name};
+use crate::request::{JsonBody, NoParams, NodePath};
+use crate::response::{Json, ProblemResponse};
+use crate::routes::topics::node_numbers;
+use crate::state::{AppState, Caller, OpenEngine};
+
+/// Longest wait for the controller. An operator needs the description most when there is none.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The routes of this file.
+pub(super) fn routes() -> OpenApiRouter<AppState> {
+    OpenApiRouter::new()
+        .routes(routes!(describe))
+        .routes(routes!(drain))
+        .routes(routes!(resume))
+        .routes(routes!(remove))
+        .routes(routes!(reassign))
+        .routes(routes!(elect))
+}
+
+/// Describe the cluster
+///
+/// It also works without a quorum, and then has a `warning`.
+#[utoipa::path(get, path = "/v1/cluster", operation_id = "describe_cluster", tag = "Cluster",
+    responses((status = 200, description = "The cluster as this node sees it", body = Cluster)))]
+async fn describe(OpenEngine(engine): OpenEngine, _: NoParams) -> Json<Cluster> {
+    let confirmed = timeout(CONFIRM_TIMEOUT, engine.confirm_metadata()).await;
+    let warning = confirmed.unwrap_or_else(|_| Err(engine.no_quorum())).err().map(|error| error.to_string());
+    let cluster = engine.describe_cluster();
+    let PartitionHealth { counts, out_of_sync } = PartitionHealth::of(&cluster);
+    Json(Cluster {
+        cluster_id: cluster.cluster_id.to_string(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        node: cluster.node.0,
+        controller: cluster.controller.filter(|_| warning.is_none()).map(|node| node.0),
+        warning,
+        nodes: nodes(&cluster),
+        partitions: counts,
+        out_of_sync: out_of_sync.iter().map(partition).collect(),
+    })
+}
+
+/// Drain a node
+///
+/// Its leaders and replicas begin to move to other nodes. A replica stays if no other node can take it.
+#[utoipa::path(post, path = "/v1/cluster/nodes/{node}/drain", operation_id = "drain_node", tag = "Cluster",
+    params(("node" = u32, Path, description = "The node's id")),
+    responses(
+        (status = 204, description = "The node is draining"),
+        (status = 404, description = "`node-not-found`"),
+        (status = 409, description = "`node-in-use`: no other node can take its work"),
+    ))]
+async fn drain(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    NodePath(node): NodePath,
+    _: NoParams,
+) -> Result<StatusCode, ProblemResponse> {
+    engine.drain_node(&who, node, true).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Stop draining a node
+#[utoipa::path(post, path = "/v1/cluster/nodes/{node}/resume", operation_id = "resume_node", tag = "Cluster",
+    params(("node" = u32, Path, description = "The node's id")),
+    responses(
+        (status = 204, description = "The node can get leaders and replicas again"),
+        (status = 404, description = "`node-not-found`"),
+    ))]
+async fn resume(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    NodePath(node): NodePath,
+    _: NoParams,
+) -> Result<StatusCode, ProblemResponse> {
+    engine.drain_node(&who, node, false).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Remove a drained or dead node for ever
+#[utoipa::path(delete, path = "/v1/cluster/nodes/{node}", operation_id = "remove_node", tag = "Cluster",
+    params(("node" = u32, Path, description = "The node's id")),
+    responses(
+        (status = 204, description = "The node is removed; if it runs, it stops"),
+        (status = 404, description = "`node-not-found`"),
+        (status = 409, description = "`node-in-use`: it is not drained, or no other node has all its committed records"),
+    ))]
+async fn remove(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    NodePath(node): NodePath,
+    _: NoParams,
+) -> Result<StatusCode, ProblemResponse> {
+    engine.remove_node(&who, node).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Move a partition to other nodes
+///
+/// Old replicas are deleted when all new ones are in sync. To cancel a reassignment, name the old replicas again.
+#[utoipa::path(post, path = "/v1/cluster/reassign", operation_id = "reassign_partition", tag = "Cluster",
+    request_body = ReassignPartition,
+    responses(
+        (status = 200, description = "The partition, whose reassignment has begun", body = ChangedPartitions),
+        (status = 404, description = "`topic-not-found`, `partition-not-found`"),
+        (status = 422, description = "`invalid-field`, `invalid-replicas`"),
+    ))]
+async fn reassign(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    _: NoParams,
+    JsonBody(change): JsonBody<ReassignPartition>,
+) -> Result<Json<ChangedPartitions>, ProblemResponse> {
+    let (topic, replicas): (_, Vec<_>) = (topic(&change.topic)?, change.replicas.into_iter().map(NodeId).collect());
+    let changed = engine.reassign_partition(&who, &topic, PartitionIndex(change.partition), Some(&replicas)).await?;
+    Ok(Json(ChangedPartitions { partitions: vec![partition(&changed)] }))
+}
+
+/// Elect leaders
+///
+/// The first replica of each partition becomes its leader, if it is in sync. The controller also does this by itself.
+#[utoipa::path(post, path = "/v1/cluster/elect", operation_id = "elect_leaders", tag = "Cluster", request_body = ElectLeaders,
+    responses(
+        (status = 200, description = "The partitions that have a new leader", body = ChangedPartitions),
+        (status = 404, description = "`topic-not-found`, `partition-not-found`"),
+        (status = 422, description = "`invalid-field`"),
+    ))]
+async fn elect(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    _: NoParams,
+    JsonBody(request): JsonBody<ElectLeaders>,
+) -> Result<Json<ChangedPartitions>, ProblemResponse> {
+    let topic = request.topic.as_deref().map(topic).transpose()?;
+    if topic.is_none() && request.partition.is_some() {
+        return Err(invalid_field("/partition", "a partition needs a topic").into());
+    }
+    let only = topic.as_ref().map(|topic| (topic, request.partition.map(PartitionIndex)));
+    let election = if request.unclean { Election::Unclean } else { Election::Preferred };
+    let outcomes = engine.elect_leaders(&who, election, only).await?;
+    let elected = outcomes.iter().filter(|(_, outcome)| *outcome == ElectionOutcome::Elected);
+    Ok(Json(ChangedPartitions { partitions: elected.map(|(replicas, _)| partition(replicas)).collect() }))
+}
+
+fn topic(name: &str) -> Result<TopicName, Problem> {
+    TopicName::new(name).map_err(|error| topic_name(&error).at("/topic", error.to_string()))
+}
+
+fn nodes(cluster: &ClusterDescription) -> Vec<Node> {
+    let mut loads = BTreeMap::<NodeId, (u64, u64)>::new();
+    for partition in cluster.partitions() {
+        for node in &partition.row.replicas {
+            let (leaders, replicas) = loads.entry(*node).or_default();
+            *leaders += u64::from(partition.leader == Some(*node));
+            *replicas += 1;
+        }
+    }
+    let nodes = cluster.nodes.iter().map(|node| {
+        let (leaders, replicas) = loads.get(&node.id).copied().unwrap_or_default();
+        Node {
+            id: node.id.0,
+            address: node.details.address.clone(),
+            rack: node.details.rack.clone(),
+            alive: node.is_live,
+            draining: node.is_draining,
+            voter: node.is_voter,
+            leaders,
+            replicas,
+        }
+    });
+    nodes.collect()
+}
+
+fn partition(replicas: &levada_engine::PartitionReplicas) -> PartitionReplicas {
+    PartitionReplicas {
+        topic: replicas.topic.to_string(),
+        partition: replicas.partition.0,
+        leader: replicas.leader.map(|node| node.0),
+        replicas: node_numbers(&replicas.row.replicas),
+        isr: node_numbers(&replicas.row.isr),
+        eligible: node_numbers(&replicas.row.eligible),
+        catching_up: node_numbers(&replicas.catching_up),
+        adding: node_numbers(&replicas.row.adding),
+        removing: node_numbers(&replicas.row.removing),
+    }
+}
