@@ -1,0 +1,51 @@
+//! Which part of the engine answers which call of another node. Not here: what the calls do.
+
+use crate::compaction::{CompactReplicas, CompactionStates};
+use crate::catalog::{PartitionCalls, WatchMarks};
+use crate::cluster::{Heartbeat, Ping};
+use crate::broadcast::CatchUp;
+use crate::node_reports::{ReadLog, ReadModuleStats};
+use crate::processors::{NotifyRunner, ReadTasks, ReadWindows};
+use crate::engine::Engine;
+use crate::groups::GroupKind;
+use crate::shards::{LeaderEpochs, ShardCall};
+use crate::transactions::TransactionKind;
+use crate::replicas::FetchCall;
+use crate::peers::{PeerCall, PeerMessage, PeerRejection};
+
+impl Engine {
+    /// Answers a call of another node. The transport has checked that the caller may make such calls.
+    ///
+    /// The future may be dropped at any await, and a call may arrive after its retry.
+    ///
+    /// # Errors
+    /// When the call was not run. A call that ran and failed has its error in the response.
+    pub async fn serve_peer(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
+        let parts = &self.parts;
+        let peers = &parts.context.peers;
+        match name {
+            _ if name.starts_with("quorum-") => Box::pin(parts.membership.serve(name, message)).await,
+            // A node is live while it opens its logs.
+            Heartbeat::NAME => peers.serve(message, |call: Heartbeat| parts.heartbeats.receive(call)).await,
+            Ping::NAME => peers.serve(message, |Ping| async {}).await,
+            _ if !parts.context.is_ready() => Err(PeerRejection::NotReady),
+            PartitionCalls::NAME => {
+                peers.serve_with_parts(message, |request| parts.context.catalog.serve_partitions(request)).await
+            }
+            CompactReplicas::NAME => peers.serve(message, |call| parts.compaction.serve_compact(call)).await,
+            CompactionStates::NAME => peers.serve(message, |call| parts.compaction.serve_states(call)).await,
+            WatchMarks::NAME => peers.serve(message, |call| parts.context.catalog.serve_watch(call)).await,
+            CatchUp::NAME => peers.serve(message, |CatchUp| parts.context.catch_up()).await,
+            NotifyRunner::NAME => peers.serve(message, |call| parts.processors.serve_notice(call)).await,
+            ReadTasks::NAME => peers.serve(message, |call: ReadTasks| async move { parts.processors.serve_tasks(&call) }).await,
+            ReadWindows::NAME => peers.serve(message, |call| parts.processors.serve_windows(call)).await,
+            ReadLog::NAME => peers.serve(message, |call| parts.reports.serve_log(call)).await,
+            ReadModuleStats::NAME => peers.serve(message, |call: ReadModuleStats| async move { parts.reports.serve_stats(&call) }).await,
+            FetchCall::NAME => peers.serve_with_parts(message, |request| parts.replicas.serve_fetch(request.call)).await,
+            ShardCall::<GroupKind>::NAME => peers.serve(message, |call| parts.groups.shards().serve(call)).await,
+            ShardCall::<TransactionKind>::NAME => peers.serve(message, |call| parts.transactions.shards().serve(call)).await,
+            LeaderEpochs::NAME => peers.serve(message, |call: LeaderEpochs| async move { call.answer(&parts.context) }).await,
+            _ => Err(PeerRejection::UnknownCall(name.to_owned())),
+        }
+    }
+}

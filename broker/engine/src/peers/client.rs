@@ -1,0 +1,169 @@
+//! Typed calls: each request names its cluster, its sender and its receiver, and the receiver checks them.
+//!
+//! The metadata's quorum uses these calls, so nothing here reads the image: the metadata report the addresses.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use levada_model::{ClusterId, NodeId};
+use parking_lot::RwLock;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout_at};
+
+use super::{PeerError, PeerMessage, PeerRejection, Peers};
+
+/// A request to another node. It and its response travel as JSON, so keys of maps must be strings or numbers.
+pub(crate) trait PeerCall: Serialize + DeserializeOwned {
+    /// The name on the wire: lowercase words with hyphens.
+    const NAME: &'static str;
+    /// Whether the call may come from, or go to, a node that has no cluster yet.
+    const BEFORE_JOINING: bool = false;
+    /// What the other node returns; a `Result` if the call can fail there.
+    type Response: Serialize + DeserializeOwned;
+}
+
+/// A call that arrived and passed the checks.
+pub(crate) struct PeerRequest<C> {
+    /// The caller. None only in calls that are allowed before joining.
+    pub(crate) sender: Option<NodeId>,
+    pub(crate) call: C,
+    pub(crate) parts: Vec<Bytes>,
+}
+
+/// This node's end of the calls between nodes.
+pub(crate) struct PeerClient {
+    transport: Arc<dyn Peers>,
+    identity: OnceLock<Identity>,
+    addresses: RwLock<BTreeMap<NodeId, Arc<str>>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+struct Identity {
+    cluster: ClusterId,
+    node: NodeId,
+}
+
+/// The head of a request.
+#[derive(Serialize, Deserialize)]
+struct Envelope<C> {
+    from: Option<Identity>,
+    to: Option<NodeId>,
+    call: C,
+}
+
+impl PeerClient {
+    pub(crate) fn new(transport: Arc<dyn Peers>) -> Self {
+        Self { transport, identity: OnceLock::new(), addresses: RwLock::default() }
+    }
+
+    /// Sets who this node is, as soon as that is known. It never changes afterwards.
+    pub(crate) fn set_identity(&self, cluster: ClusterId, node: NodeId) {
+        let identity = Identity { cluster, node };
+        assert_eq!(*self.identity.get_or_init(|| identity), identity, "a node keeps its identity");
+    }
+
+    /// Sets where a node is called.
+    pub(crate) fn set_address(&self, node: NodeId, address: &str) {
+        self.addresses.write().insert(node, address.into());
+    }
+
+    /// Calls a node once, and waits for its response until the deadline.
+    pub(crate) async fn call<C: PeerCall>(
+        &self,
+        node: NodeId,
+        call: &C,
+        deadline: Instant,
+    ) -> Result<C::Response, PeerError> {
+        Ok(self.call_with_parts(node, call, Vec::new(), deadline).await?.0)
+    }
+
+    /// As [`call`](Self::call), with raw bytes beside the request and beside the response.
+    pub(crate) async fn call_with_parts<C: PeerCall>(
+        &self,
+        node: NodeId,
+        call: &C,
+        parts: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<(C::Response, Vec<Bytes>), PeerError> {
+        let address = self.addresses.read().get(&node).cloned();
+        let address = address.ok_or_else(|| PeerError::NotSent(format!("the address of node {node} is not known")))?;
+        self.call_address(&address, Some(node), call, parts, deadline).await
+    }
+
+    /// Calls an address. If `node` is given, any other node at that address rejects the call.
+    pub(crate) async fn call_address<C: PeerCall>(
+        &self,
+        address: &str,
+        node: Option<NodeId>,
+        call: &C,
+        parts: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<(C::Response, Vec<Bytes>), PeerError> {
+        let request = PeerMessage::new(&Envelope { from: self.identity.get().copied(), to: node, call }, parts);
+        let response = self.send(address, C::NAME, request, deadline).await?;
+        let head = response.read_head().map_err(|error| PeerError::MaybeSent(error.to_string()))?;
+        Ok((head, response.parts))
+    }
+
+    /// Reads and checks a request, and returns the response of `handler`.
+    pub(crate) async fn serve<C: PeerCall, F: Future<Output = C::Response>>(
+        &self,
+        message: PeerMessage,
+        handler: impl FnOnce(C) -> F,
+    ) -> Result<PeerMessage, PeerRejection> {
+        // Boxed, so that the dispatch is not as large as its largest call.
+        let response = Box::pin(handler(self.accept(message)?.call));
+        Ok(PeerMessage::new(&response.await, Vec::new()))
+    }
+
+    /// As [`serve`](Self::serve), for a handler that needs the sender or raw bytes.
+    pub(crate) async fn serve_with_parts<C: PeerCall, F: Future<Output = (C::Response, Vec<Bytes>)>>(
+        &self,
+        message: PeerMessage,
+        handler: impl FnOnce(PeerRequest<C>) -> F,
+    ) -> Result<PeerMessage, PeerRejection> {
+        let response = Box::pin(handler(self.accept(message)?));
+        let (head, parts) = response.await;
+        Ok(PeerMessage::new(&head, parts))
+    }
+
+    async fn send(
+        &self,
+        address: &str,
+        name: &'static str,
+        request: PeerMessage,
+        deadline: Instant,
+    ) -> Result<PeerMessage, PeerError> {
+        if deadline <= Instant::now() {
+            return Err(PeerError::NotSent("its deadline had passed".to_owned()));
+        }
+        let response = timeout_at(deadline, self.transport.call(address, name, request)).await;
+        response.unwrap_or_else(|_| Err(PeerError::MaybeSent(format!("{address} did not answer in time"))))
+    }
+
+    fn accept<C: PeerCall>(&self, message: PeerMessage) -> Result<PeerRequest<C>, PeerRejection> {
+        let Envelope { from, to, call } = message.read_head()?;
+        self.check(from, to, C::BEFORE_JOINING)?;
+        Ok(PeerRequest { sender: from.map(|from| from.node), call, parts: message.parts })
+    }
+
+    fn check(&self, from: Option<Identity>, to: Option<NodeId>, before_joining: bool) -> Result<(), PeerRejection> {
+        let Some(own) = self.identity.get() else {
+            return if before_joining { Ok(()) } else { Err(PeerRejection::NotReady) };
+        };
+        match (from, to) {
+            (None, _) if !before_joining => {
+                Err(PeerRejection::Forbidden("the caller has not joined the cluster".to_owned()))
+            }
+            (Some(from), _) if from.cluster != own.cluster => {
+                Err(PeerRejection::OtherCluster { sender: from.cluster, receiver: own.cluster })
+            }
+            (_, Some(intended)) if intended != own.node => {
+                Err(PeerRejection::OtherNode { intended, receiver: own.node })
+            }
+            _ => Ok(()),
+        }
+    }
+}
