@@ -86,8 +86,8 @@ class Process:
 
 
 class Levada:
-    def __init__(self, sandbox, program):
-        self.sandbox, self.program = sandbox, program
+    def __init__(self, sandbox, program, *options):
+        self.sandbox, self.program, self.options = sandbox, program, options
         self._start()
 
     def kill_and_restart(self):
@@ -118,7 +118,7 @@ class Levada:
 
     def _start(self):
         options = "--listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0 --output ndjson --log-level info,levada::access=off"
-        self.process = self.sandbox.start(self.program, "serve", *options.split())
+        self.process = self.sandbox.start(self.program, "serve", *options.split(), *self.options)
         ready = json.loads(self.process.read())
         self.url, self.address = ready["url"], ready["kafka_address"]
 

@@ -12,7 +12,8 @@ import zipfile
 
 FILES = {
     "records": "Produce Fetch ListOffsets OffsetForLeaderEpoch DeleteRecords",
-    "topics": "Metadata DescribeTopicPartitions CreateTopics DeleteTopics CreatePartitions ListPartitionReassignments",
+    "topics": "Metadata DescribeTopicPartitions CreateTopics DeleteTopics CreatePartitions",
+    "replicas": "ElectLeaders AlterPartitionReassignments ListPartitionReassignments",
     "configs": "DescribeConfigs AlterConfigs IncrementalAlterConfigs ListConfigResources",
     "nodes": "ApiVersions DescribeCluster DescribeLogDirs FindCoordinator",
     "groups": "JoinGroup SyncGroup Heartbeat LeaveGroup DescribeGroups ListGroups DeleteGroups ConsumerGroupHeartbeat "

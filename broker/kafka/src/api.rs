@@ -5,6 +5,7 @@
 //! The engine often returns without waiting. So a loop with much work for each element calls `consume_budget`, which lets other
 //! connections use the thread.
 
+mod brokers;
 mod classic;
 mod configs;
 mod consumer;
@@ -18,6 +19,7 @@ mod offset_commit;
 mod offset_fetch;
 mod produce;
 mod producers;
+mod replicas;
 mod settings;
 mod topics;
 mod transactions;
@@ -101,7 +103,9 @@ handlers! {
     describe_cluster => nodes::describe_cluster,
     describe_log_dirs => nodes::describe_log_dirs,
     find_coordinator => nodes::find_coordinator,
-    list_partition_reassignments => nodes::list_partition_reassignments,
+    elect_leaders => replicas::elect_leaders,
+    alter_partition_reassignments => replicas::alter_partition_reassignments,
+    list_partition_reassignments => replicas::list_partition_reassignments,
     create_topics => topics::create_topics,
     delete_topics => topics::delete_topics,
     create_partitions => topics::create_partitions,

@@ -10,11 +10,16 @@ use levada_model::{
     GroupName, HeldBytes, MemberId, NodeId, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName, limits,
 };
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::error_code::ErrorCode;
 use crate::failure::Failure;
 use crate::options::AdvertisedAddress;
+
+/// How long a request waits for the newest metadata. Without a quorum, clients still need what this node knows.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(5);
 
 /// One request that is being served.
 pub(crate) struct Call<'a> {
@@ -27,6 +32,8 @@ pub(crate) struct Call<'a> {
     pub(crate) session: &'a Session,
     /// The memory of the records in the response; it is freed when the client has received them.
     pub(crate) read_memory: Mutex<Option<HeldBytes>>,
+    /// The result of [`catch_up`](Self::catch_up).
+    pub(crate) caught_up: OnceCell<bool>,
 }
 
 /// What the requests of one connection share.
@@ -61,6 +68,29 @@ impl Session {
 }
 
 impl Call<'_> {
+    /// Waits, once in a request, until this node has the changes that were made through other nodes. Returns whether it has.
+    pub(crate) async fn catch_up(&self) -> bool {
+        let confirmed = async { timeout(CATCH_UP_WAIT, self.engine.confirm_metadata()).await == Ok(Ok(())) };
+        *self.caught_up.get_or_init(|| confirmed).await
+    }
+
+    /// Describes the topic that a request names. It is unknown only if the controller does not know it either.
+    pub(crate) async fn describe_topic(&self, name: &str, id: Uuid) -> Result<TopicDescription, Failure> {
+        match self.known_topic(name, id) {
+            Err(Failure { code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID, .. }) => {}
+            found => return found,
+        }
+        if !self.catch_up().await {
+            let message = "this node does not know the topic, and cannot reach the controller";
+            return Err(Failure::new(ErrorCode::LEADER_NOT_AVAILABLE, message));
+        }
+        self.known_topic(name, id)
+    }
+
+    fn known_topic(&self, name: &str, id: Uuid) -> Result<TopicDescription, Failure> {
+        Ok(self.engine.describe_topic(self.who, &self.topic(name, id)?)?)
+    }
+
     /// All topics that the client may see, by name.
     pub(crate) fn all_topics(&self) -> Vec<TopicDescription> {
         let page = self.engine.list_topics(self.who, None, usize::MAX);

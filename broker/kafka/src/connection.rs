@@ -166,7 +166,15 @@ impl Connection<'_> {
             RequestHeader::decode(bytes).map_err(ConnectionError::Header)?;
         let (Self { engine, who, session, .. }, client_id) = (self, client_id.unwrap_or_default());
         tracing::trace!(peer = %session.peer, client_id, api = api.name, version, "a Kafka request begins");
-        let mut call = Call { engine, who, version, client_id, session, read_memory: Mutex::default() };
+        let mut call = Call {
+            engine,
+            who,
+            version,
+            client_id,
+            session,
+            read_memory: Mutex::default(),
+            caught_up: Default::default(),
+        };
         let response = if !api.versions.contains(&version) {
             // Only ApiVersions comes here. Every client can read version 0 of its response.
             call.version = 0;

@@ -8,7 +8,7 @@ pub(crate) mod transactions;
 use std::fmt::Display;
 use std::io;
 
-use levada_engine::TopicError;
+use levada_engine::{AdminError, TopicError};
 use levada_model::limits::DETAIL_CHARS_MAX;
 use thiserror::Error;
 
@@ -73,16 +73,34 @@ impl From<TopicError> for Failure {
             TopicError::Reserved(_) | TopicError::Internal(_) => ErrorCode::INVALID_TOPIC_EXCEPTION,
             TopicError::Config(_) | TopicError::Module { .. } | TopicError::Keyless { .. } => ErrorCode::INVALID_CONFIG,
             TopicError::PartitionCount { .. } => ErrorCode::INVALID_PARTITIONS,
+            TopicError::Assignment(_) => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
             TopicError::Repeated(_) | TopicError::NotCompacted(_) => ErrorCode::INVALID_REQUEST,
             TopicError::BeyondEnd { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
             // Clients retry.
             TopicError::Closing | TopicError::VersionMismatch { .. } => ErrorCode::NOT_CONTROLLER,
+            TopicError::Cluster(_) => ErrorCode::REQUEST_TIMED_OUT,
             TopicError::CompactionFailed { .. }
             | TopicError::Damaged { .. }
             | TopicError::Storage(_)
             | TopicError::Unavailable(_)
             | TopicError::OutOfFiles
             | TopicError::Fenced { .. } => ErrorCode::KAFKA_STORAGE_ERROR,
+        };
+        Self::new(code, error)
+    }
+}
+
+impl From<AdminError> for Failure {
+    fn from(error: AdminError) -> Self {
+        let code = match error {
+            AdminError::Denied(_) => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+            AdminError::NoTopic(_) | AdminError::NoPartition(..) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            AdminError::NoNode(_) | AdminError::InvalidReplicas(_) | AdminError::NodeNeeded(_) => {
+                ErrorCode::INVALID_REPLICA_ASSIGNMENT
+            }
+            AdminError::NotReassigning(..) => ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
+            AdminError::Unavailable { .. } => ErrorCode::KAFKA_STORAGE_ERROR,
+            AdminError::Cluster(_) => ErrorCode::REQUEST_TIMED_OUT,
         };
         Self::new(code, error)
     }

@@ -76,6 +76,7 @@ mod groups;
 mod nodes;
 mod offsets;
 mod records;
+mod replicas;
 mod topics;
 mod transactions;
 
@@ -84,5 +85,6 @@ pub use groups::*;
 pub use nodes::*;
 pub use offsets::*;
 pub use records::*;
+pub use replicas::*;
 pub use topics::*;
 pub use transactions::*;

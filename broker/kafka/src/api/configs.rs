@@ -6,7 +6,7 @@ use levada_engine::{AlterTopic, TopicDescription};
 use levada_model::{Operation, Resource};
 use serde_json::Value;
 
-use super::settings::{self, CLEANUP_POLICY};
+use super::settings::{self, CLEANUP_POLICY, REPLICATION_FACTOR};
 use super::topics::change_topic;
 use crate::call::{Call, topic_name};
 use crate::error_code::ErrorCode;
@@ -35,6 +35,7 @@ pub(super) async fn describe_configs(
     call: &Call<'_>,
     request: describe_configs::Request,
 ) -> describe_configs::Response {
+    call.catch_up().await;
     let (mut response, mut seen) = (describe_configs::Response::default(), HashSet::new());
     for describe_configs::Resource { resource_type, resource_name, configuration_keys } in request.resources {
         // Otherwise a small request could ask for a response of any size.
@@ -67,6 +68,7 @@ pub(super) async fn alter_configs(call: &Call<'_>, request: alter_configs::Reque
     for alter_configs::Resource { resource_type, resource_name, configs } in request.resources {
         let result = alter(call, resource_type, &resource_name, request.validate_only, |topic| {
             let mut changes: Changes = topic.config.keys().map(|name| (name.clone(), None)).collect();
+            changes.remove(REPLICATION_FACTOR);
             for config in configs.iter().filter(|config| config.value.is_some()) {
                 changes.insert(config.name.clone(), Some(settings::parse(&config.name, config.value.as_deref())?));
             }
@@ -124,7 +126,10 @@ pub(super) async fn list_config_resources(
 fn describe(call: &Call<'_>, resource_type: i8, name: &str) -> Result<Vec<describe_configs::ResourceResult>, Failure> {
     let node = call.session.node_id;
     match resource_type {
-        TOPIC => Ok(settings::of_topic(&call.engine.describe_topic(call.who, &topic_name(name)?)?.config)),
+        TOPIC => {
+            let topic = call.engine.describe_topic(call.who, &topic_name(name)?)?;
+            Ok(settings::of_topic(&topic.config, &topic.effective_config))
+        }
         BROKER if !call.engine.allows(call.who, Operation::Describe, Resource::Cluster) => Err(Failure::new(
             ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
             format!("{} may not describe the cluster", call.who),

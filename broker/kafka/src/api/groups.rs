@@ -8,6 +8,7 @@ use bytes::Bytes;
 use levada_engine::{GroupState, KafkaGroup, KafkaMember, KafkaSubscription, TopicPartition};
 use levada_model::{Resource, TopicName};
 
+use super::brokers::{Brokers, CoordinatorKey};
 use super::names::{code_of, distinct, group_name};
 use crate::call::Call;
 use crate::codec::{Encoder, Wire};
@@ -24,7 +25,10 @@ const NOT_FOUND_FROM: i16 = 6;
 const CONSUMER_MEMBER: i8 = 1;
 
 pub(super) async fn list_groups(call: &Call<'_>, request: list_groups::Request) -> list_groups::Response {
-    let groups = call.engine.list_kafka_groups(call.who).await.map_err(Failure::from);
+    let groups = match call.engine.list_kafka_groups(call.who).await {
+        Ok(all) => Brokers::coordinated_here(call, all, |(name, _)| CoordinatorKey::Group(name.as_str())).await,
+        Err(error) => Err(error.into()),
+    };
     let error_code = code_of(&groups);
     let groups = groups.into_iter().flatten().map(|(name, group)| list_groups::ListedGroup {
         group_id: name.into(),

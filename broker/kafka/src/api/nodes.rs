@@ -1,24 +1,25 @@
-//! Requests about the nodes: their versions, addresses and log directories. This node is the only one, so it is also the
-//! controller and every coordinator.
+//! Requests about the nodes: their versions, addresses and log directories, and which of them is a coordinator.
 
 use std::collections::HashSet;
 
 use levada_model::{Operation, Resource};
 
 use super::APIS;
+use super::brokers::{Brokers, CoordinatorKey};
 use crate::call::Call;
 use crate::codec::{Api, ApiRequest};
 use crate::error_code::ErrorCode;
+use crate::failure::{Failure, code_and_message};
 use crate::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use crate::messages::{
-    api_versions, describe_cluster, describe_log_dirs, find_coordinator, list_partition_reassignments, produce,
-};
+use crate::messages::{api_versions, describe_cluster, describe_log_dirs, find_coordinator, produce};
 
 /// With these levels, clients use the groups of KIP-848 and the transactions of KIP-890.
 const FEATURES: [(&str, i16); 2] = [("group.version", 1), ("transaction.version", 2)];
 const BROKER_ENDPOINT: i8 = 1;
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;
+/// The first version of FindCoordinator with a list of keys (KIP-699).
+const MANY_KEYS_FROM: i16 = 4;
 
 pub(super) async fn api_versions(_: &Call<'_>, _: api_versions::Request) -> api_versions::Response {
     // Java ignores the features if their epoch is negative.
@@ -59,11 +60,11 @@ pub(super) async fn describe_cluster(
             ..Default::default()
         };
     }
-    let (broker_id, host, port) = call.session.node();
+    let brokers = Brokers::new(call);
     describe_cluster::Response {
         cluster_id: call.engine.cluster_id().to_string(),
-        controller_id: broker_id,
-        brokers: vec![describe_cluster::Broker { broker_id, host, port, ..Default::default() }],
+        controller_id: brokers.controller_id(),
+        brokers: if request.include_fenced_brokers { [brokers.live, brokers.dead].concat() } else { brokers.live },
         cluster_authorized_operations: call
             .operations(Resource::Cluster, request.include_cluster_authorized_operations),
         ..Default::default()
@@ -74,19 +75,16 @@ pub(super) async fn find_coordinator(
     call: &Call<'_>,
     request: find_coordinator::Request,
 ) -> find_coordinator::Response {
-    let ((node_id, host, port), error_code, error_message) = match request.key_type {
-        GROUP_KEY | TRANSACTION_KEY => (call.session.node(), ErrorCode::NONE, None),
-        other => {
-            let message = format!("invalid key type {other}: expected 0 (group) or 1 (transaction)");
-            ((-1, String::new(), -1), ErrorCode::INVALID_REQUEST, Some(message))
-        }
-    };
-    let coordinators = request.coordinator_keys.into_iter().map(|key| {
-        let (host, error_message) = (host.clone(), error_message.clone());
-        find_coordinator::Coordinator { key, node_id, host, port, error_code, error_message }
-    });
-    let coordinators = coordinators.collect();
-    find_coordinator::Response { error_code, error_message, node_id, host, port, coordinators, ..Default::default() }
+    let (brokers, mut response) = (Brokers::new(call), find_coordinator::Response::default());
+    if call.version < MANY_KEYS_FROM {
+        let find_coordinator::Coordinator { node_id, host, port, error_code, error_message, .. } =
+            coordinator(call, &brokers, request.key_type, request.key).await;
+        return find_coordinator::Response { error_code, error_message, node_id, host, port, ..response };
+    }
+    for key in request.coordinator_keys {
+        response.coordinators.push(coordinator(call, &brokers, request.key_type, key).await);
+    }
+    response
 }
 
 pub(super) async fn describe_log_dirs(
@@ -104,7 +102,8 @@ pub(super) async fn describe_log_dirs(
         requested.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic.as_str(), *index))).collect();
     let mut topics = Vec::new();
     for topic in call.all_topics() {
-        let all = topic.partitions.iter().map(|partition| describe_log_dirs::Partition {
+        let here = topic.partitions.iter().filter(|partition| partition.replicas.contains(&call.engine.node_id()));
+        let all = here.map(|partition| describe_log_dirs::Partition {
             partition_index: partition.partition.0.cast_signed(),
             partition_size: partition.size_bytes.cast_signed(),
             ..Default::default()
@@ -122,17 +121,28 @@ pub(super) async fn describe_log_dirs(
     describe_log_dirs::Response { results: vec![directory], ..Default::default() }
 }
 
-/// With one node, no partition is ever moved. `kafka-topics --describe` asks nevertheless.
-pub(super) async fn list_partition_reassignments(
-    _: &Call<'_>,
-    _: list_partition_reassignments::Request,
-) -> list_partition_reassignments::Response {
-    list_partition_reassignments::Response::default()
-}
-
 pub(super) fn log_dir(call: &Call<'_>) -> String {
     let path = call.engine.logs_dir();
     std::path::absolute(&path).unwrap_or(path).display().to_string()
+}
+
+async fn coordinator(call: &Call<'_>, brokers: &Brokers, key_type: i8, key: String) -> find_coordinator::Coordinator {
+    let found = match key_type {
+        GROUP_KEY | TRANSACTION_KEY => {
+            let key =
+                if key_type == GROUP_KEY { CoordinatorKey::Group(&key) } else { CoordinatorKey::TransactionalId(&key) };
+            // The one code that all clients retry here.
+            let found = brokers.coordinator(call, key).await;
+            found.map_err(|failure| Failure { code: ErrorCode::COORDINATOR_NOT_AVAILABLE, ..failure })
+        }
+        other => {
+            let message = format!("invalid key type {other}: expected 0 (group) or 1 (transaction)");
+            Err(Failure::new(ErrorCode::INVALID_REQUEST, message))
+        }
+    };
+    let (error_code, error_message) = code_and_message(&found);
+    let (node_id, host, port) = found.map_or((-1, String::new(), -1), |it| (it.broker_id, it.host.clone(), it.port));
+    find_coordinator::Coordinator { key, node_id, host, port, error_code, error_message }
 }
 
 fn offered(api: &Api) -> ApiVersion {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use levada_engine::{TransactionOutcome, TransactionState, TransactionalIdView, select_by_pattern};
 use tokio::task::coop::consume_budget;
 
+use super::brokers::{Brokers, CoordinatorKey};
 use super::names::{code_of, distinct, transactional_id};
 use crate::call::{Call, partition_index, topic_name};
 use crate::error_code::ErrorCode;
@@ -132,6 +133,7 @@ async fn describe(call: &Call<'_>, id: &str) -> Result<describe_transactions::Tr
 
 async fn list(call: &Call<'_>, open_ms: i64, pattern: Option<String>) -> Result<Vec<TransactionalIdView>, Failure> {
     let ids = call.engine.list_transactional_ids(call.who, open_ms.try_into().ok()).await?;
+    let ids = Brokers::coordinated_here(call, ids, |view| CoordinatorKey::TransactionalId(view.id.as_str())).await?;
     let Some(pattern) = pattern.filter(|pattern| !pattern.is_empty()) else { return Ok(ids) };
     let selected = select_by_pattern(pattern, ids, |view| view.id.as_str()).await;
     selected.map_err(|error| Failure::new(ErrorCode::INVALID_REGULAR_EXPRESSION, error))

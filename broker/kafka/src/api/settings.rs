@@ -13,6 +13,8 @@ use crate::messages::describe_configs::{ResourceResult as Setting, Synonym};
 
 /// The only setting that is a list.
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
+/// Kafka has no such setting. So it is always shown as a default: tools copy, compare and reset all other settings.
+pub(super) const REPLICATION_FACTOR: &str = "replication.factor";
 
 // Where a value comes from.
 const FROM_TOPIC: i8 = 1;
@@ -62,9 +64,14 @@ pub(super) fn parse(name: &str, text: Option<&str>) -> Result<Value, Failure> {
 }
 
 /// All settings of a topic with these values, by name. A setting that only tunes Kafka has no default, so it is absent
-/// unless it is set.
-pub(super) fn of_topic(set: &BTreeMap<String, Value>) -> Vec<Setting> {
-    let ours = ConfigKey::all().iter().map(|key| (key.name, Some(key.default_value()), key.effect));
+/// unless it is set. `effective` has the defaults that depend on the cluster.
+pub(super) fn of_topic(set: &BTreeMap<String, Value>, effective: &BTreeMap<String, Value>) -> Vec<Setting> {
+    let mut set = set.clone();
+    set.remove(REPLICATION_FACTOR);
+    let ours = ConfigKey::all().iter().map(|key| {
+        let default = effective.get(key.name).filter(|_| !set.contains_key(key.name));
+        (key.name, Some(default.cloned().unwrap_or_else(|| key.default_value())), key.effect)
+    });
     let others =
         KafkaSetting::all().iter().map(|key| (key.name, key.only_value.map(Value::from), "has no effect in Levada"));
     let mut settings = Vec::new();
@@ -85,7 +92,7 @@ pub(super) fn of_broker(call: &Call<'_>) -> Vec<Setting> {
         ("auto.create.topics.enable", (call.engine.creates_topics().into(), FROM_BROKER)),
         ("broker.id", (call.session.node_id.into(), FROM_BROKER)),
         ("connections.max.idle.ms", (limits::KAFKA_IDLE_MS_MAX.into(), FROM_DEFAULT)),
-        ("default.replication.factor", (1.into(), FROM_DEFAULT)),
+        ("default.replication.factor", (default_factor(call).into(), FROM_DEFAULT)),
         ("delete.topic.enable", (true.into(), FROM_DEFAULT)),
         ("group.max.session.timeout.ms", ((*limits::SESSION_TIMEOUT_MS.end()).into(), FROM_DEFAULT)),
         ("group.max.size", (limits::GROUP_MEMBERS_MAX.into(), FROM_DEFAULT)),
@@ -101,6 +108,11 @@ pub(super) fn of_broker(call: &Call<'_>) -> Vec<Setting> {
     all.iter()
         .map(|(name, (value, source))| Setting { read_only: true, ..setting(name, &[(value, *source)]) })
         .collect()
+}
+
+/// How many replicas a new topic gets if it names no number.
+pub(super) fn default_factor(call: &Call<'_>) -> usize {
+    call.engine.describe_cluster().nodes.len().min(limits::REPLICATION_FACTOR_DEFAULT as usize)
 }
 
 /// `values` has the value in use with its source, and then those that it overrides.

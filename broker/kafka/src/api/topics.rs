@@ -1,11 +1,15 @@
 //! CreateTopics, DeleteTopics, CreatePartitions and DeleteRecords. Each topic of a request succeeds or fails alone.
 
+use std::collections::BTreeMap;
+
 use levada_engine::{AlterTopic, CreateTopic, OffsetQuery, TopicDescription, TopicError};
-use levada_model::{Offset, TopicName};
+use levada_model::{NodeId, Offset, TopicName};
 use tokio::task::coop::consume_budget;
 use uuid::Uuid;
 
+use super::brokers::node_ids;
 use super::metadata::listed_count;
+use super::settings::REPLICATION_FACTOR;
 use super::{lookups, settings};
 use crate::call::{Call, topic_name};
 use crate::error_code::ErrorCode;
@@ -16,7 +20,17 @@ use crate::messages::{create_partitions, create_topics, delete_records, delete_t
 /// In DeleteRecords: all records up to the high watermark.
 const ALL_RECORDS: i64 = -1;
 
+/// The partitions and replicas of a new topic.
+struct Layout {
+    partitions: u32,
+    /// None: the default, which grows with the cluster.
+    factor: Option<usize>,
+    /// Empty: the cluster chooses the nodes.
+    assignments: Vec<Vec<NodeId>>,
+}
+
 pub(super) async fn create_topics(call: &Call<'_>, request: create_topics::Request) -> create_topics::Response {
+    call.catch_up().await;
     let mut response = create_topics::Response::default();
     let is_too_many = request.topics.len() > levada_model::limits::KAFKA_NEW_TOPICS_MAX;
     for topic in request.topics {
@@ -90,6 +104,7 @@ pub(super) async fn change_topic(
     compute: impl Fn(&TopicDescription) -> Result<AlterTopic, Failure>,
 ) -> Result<(), Failure> {
     let name = topic_name(name)?;
+    call.catch_up().await;
     loop {
         consume_budget().await;
         let topic = call.engine.describe_topic(call.who, &name)?;
@@ -107,25 +122,27 @@ pub(super) async fn change_topic(
 async fn create(call: &Call<'_>, topic: &CreatableTopic, validate_only: bool) -> Result<CreatableTopicResult, Failure> {
     let name = TopicName::new(&topic.name).map_err(|error| Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error))?;
     let config = topic.configs.iter().map(|it| Ok((it.name.clone(), settings::parse(&it.name, it.value.as_deref())?)));
-    let new = CreateTopic {
-        name,
-        partitions: partition_count(call, topic)?,
-        config: config.collect::<Result<_, Failure>>()?,
-    };
-    let topic_id = if validate_only {
+    let Layout { partitions, factor, assignments } = layout(call, topic)?;
+    let mut new = CreateTopic { name, partitions, config: config.collect::<Result<_, Failure>>()? };
+    new.config.extend(factor.map(|factor| (REPLICATION_FACTOR.to_owned(), factor.into())));
+    let (topic_id, effective) = if validate_only {
         call.engine.check_new_topic(call.who, new.clone()).await?;
-        Uuid::nil()
+        let factor =
+            new.config.get(REPLICATION_FACTOR).cloned().unwrap_or_else(|| settings::default_factor(call).into());
+        (Uuid::nil(), BTreeMap::from([(REPLICATION_FACTOR.to_owned(), factor)]))
     } else {
-        call.engine.create_topic(call.who, new.clone()).await?.id.0
+        let created = call.engine.create_topic_on(call.who, new.clone(), assignments).await?;
+        (created.id.0, created.effective_config)
     };
-    let configs = settings::of_topic(&new.config).into_iter().map(|setting| CreatableTopicConfigs {
+    let replication_factor = effective[REPLICATION_FACTOR].as_i64().map_or(-1, |factor| factor as i16);
+    let configs = settings::of_topic(&new.config, &effective).into_iter().map(|setting| CreatableTopicConfigs {
         name: setting.name,
         value: setting.value,
         config_source: setting.config_source,
         ..Default::default()
     });
     let (num_partitions, configs) = (new.partitions.cast_signed(), Some(configs.collect()));
-    Ok(CreatableTopicResult { topic_id, num_partitions, replication_factor: 1, configs, ..Default::default() })
+    Ok(CreatableTopicResult { topic_id, num_partitions, replication_factor, configs, ..Default::default() })
 }
 
 fn too_many_topics() -> Failure {
@@ -134,25 +151,23 @@ fn too_many_topics() -> Failure {
 }
 
 /// A request has either the replicas of each partition, or their numbers. The number -1 means the default.
-fn partition_count(call: &Call<'_>, topic: &CreatableTopic) -> Result<u32, Failure> {
+fn layout(call: &Call<'_>, topic: &CreatableTopic) -> Result<Layout, Failure> {
     match (topic.num_partitions, topic.replication_factor, &topic.assignments[..]) {
-        (-1, -1 | 1, []) => Ok(1),
-        (count, -1 | 1, []) => count.try_into().map_err(|_| {
-            Failure::new(
-                ErrorCode::INVALID_PARTITIONS,
-                format!("invalid number {count} of partitions: expected 1 or more"),
-            )
-        }),
-        (_, factor, []) => {
-            let message = format!("invalid replication factor {factor}: expected 1, because the cluster has one node");
-            Err(Failure::new(ErrorCode::INVALID_REPLICATION_FACTOR, message))
+        (count @ ..-1, _, []) => {
+            let message = format!("invalid number {count} of partitions: expected 1 or more");
+            Err(Failure::new(ErrorCode::INVALID_PARTITIONS, message))
         }
-        (-1, -1, assignments) => {
-            let mut numbers: Vec<_> = assignments.iter().map(|assignment| assignment.partition_index).collect();
-            numbers.sort_unstable();
-            let is_complete = numbers.into_iter().eq(0..assignments.len() as i32);
-            check_replicas(call, is_complete, assignments.iter().map(|assignment| &assignment.broker_ids))?;
-            Ok(assignments.len() as u32)
+        (count, factor, []) => Ok(Layout {
+            partitions: count.try_into().unwrap_or(1),
+            factor: check_factor(call, factor)?,
+            assignments: Vec::new(),
+        }),
+        (-1, -1, all) => {
+            let by_number: BTreeMap<_, _> = all.iter().map(|it| (it.partition_index, &it.broker_ids)).collect();
+            let assignments: Vec<_> = by_number.range(0..all.len() as i32).map(|(_, ids)| node_ids(ids)).collect();
+            let factor = all[0].broker_ids.len().max(1);
+            check_replicas(call, &assignments, all.len(), factor)?;
+            Ok(Layout { partitions: all.len() as u32, factor: Some(factor), assignments })
         }
         _ => Err(Failure::new(
             ErrorCode::INVALID_REQUEST,
@@ -161,16 +176,35 @@ fn partition_count(call: &Call<'_>, topic: &CreatableTopic) -> Result<u32, Failu
     }
 }
 
-fn check_replicas<'a>(
+fn check_factor(call: &Call<'_>, factor: i16) -> Result<Option<usize>, Failure> {
+    let expected = match call.engine.describe_cluster().nodes.len() {
+        _ if factor == -1 => return Ok(None),
+        nodes if (1..=nodes).contains(&(factor as usize)) => return Ok(Some(factor as usize)),
+        1 => "1, because the cluster has one node".to_owned(),
+        nodes => format!("1 to {nodes}, the number of nodes"),
+    };
+    Err(Failure::new(
+        ErrorCode::INVALID_REPLICATION_FACTOR,
+        format!("invalid replication factor {factor}: expected {expected}"),
+    ))
+}
+
+fn check_replicas(
     call: &Call<'_>,
-    is_complete: bool,
-    mut replicas: impl Iterator<Item = &'a Vec<i32>>,
+    assignments: &[Vec<NodeId>],
+    partitions: usize,
+    factor: usize,
 ) -> Result<(), Failure> {
-    let node = call.session.node_id;
-    if is_complete && replicas.all(|nodes| *nodes == [node]) {
+    let nodes: Vec<_> = call.engine.describe_cluster().nodes.iter().map(|node| node.id).collect();
+    let are_valid = assignments.iter().all(|replicas| {
+        replicas.len() == factor && nodes.iter().filter(|node| replicas.contains(node)).count() == factor
+    });
+    if are_valid && assignments.len() == partitions {
         return Ok(());
     }
-    let message = format!("expected one assignment for each new partition, with node {node} as its only replica");
+    let nodes = nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ");
+    let message =
+        format!("expected one assignment for each new partition, with {factor} of these as its replicas: {nodes}");
     Err(Failure::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message))
 }
 
@@ -181,15 +215,19 @@ fn growth(call: &Call<'_>, topic: &TopicDescription, wanted: &create_partitions:
             format!("invalid number {count} of partitions: expected more than the {listed} that the topic has");
         return Err(Failure::new(ErrorCode::INVALID_PARTITIONS, message));
     }
-    if let Some(assignments) = wanted.assignments.as_ref().filter(|assignments| !assignments.is_empty()) {
-        let is_complete = assignments.len() == (count - listed) as usize;
-        check_replicas(call, is_complete, assignments.iter().map(|assignment| &assignment.broker_ids))?;
+    let mut assignments: Vec<_> = wanted.assignments.iter().flatten().map(|it| node_ids(&it.broker_ids)).collect();
+    if !assignments.is_empty() {
+        let factor = topic.effective_config[REPLICATION_FACTOR].as_u64().map_or(1, |factor| factor as usize);
+        check_replicas(call, &assignments, (count - listed) as usize, factor)?;
+        // The engine also expects one for each retiring partition, although that keeps its replicas.
+        let retiring = vec![assignments[0].clone(); listed as usize - topic.partition_count as usize];
+        assignments = [retiring, assignments].concat();
     }
-    Ok(AlterTopic { partitions: Some(count.cast_unsigned()), ..AlterTopic::default() })
+    Ok(AlterTopic { partitions: Some(count.cast_unsigned()), assignments, ..AlterTopic::default() })
 }
 
 async fn delete(call: &Call<'_>, name: &str, id: Uuid) -> Result<TopicDescription, Failure> {
-    let topic = call.engine.describe_topic(call.who, &call.topic(name, id)?)?;
+    let topic = call.describe_topic(name, id).await?;
     call.engine.delete_topic(call.who, &topic.name).await?;
     Ok(topic)
 }

@@ -41,9 +41,10 @@ pub(super) fn group_code(error: &GroupError) -> ErrorCode {
         GroupError::Active(_) => ErrorCode::NON_EMPTY_GROUP,
         GroupError::Loading => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
         GroupError::Closing | GroupError::Fenced { .. } => ErrorCode::NOT_COORDINATOR,
-        GroupError::Overloaded | GroupError::Storage(_) | GroupError::TooManyPending { .. } => {
-            ErrorCode::COORDINATOR_NOT_AVAILABLE
-        }
+        GroupError::Cluster(_)
+        | GroupError::Overloaded
+        | GroupError::Storage(_)
+        | GroupError::TooManyPending { .. } => ErrorCode::COORDINATOR_NOT_AVAILABLE,
         // Only calls over HTTP return the others.
         _ => ErrorCode::INVALID_REQUEST,
     }

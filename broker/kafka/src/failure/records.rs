@@ -3,6 +3,7 @@
 use levada_engine::{FetchError, KafkaProduceError, KafkaReadError, PartitionError, ProduceError, RecordFault};
 use levada_extension::ModuleCallError;
 use levada_log::{AppendError, BatchError, CompressionError, RecordsError};
+use levada_model::{ClusterCause, ClusterError};
 
 use super::transactions::produce_code;
 use crate::error_code::ErrorCode;
@@ -45,7 +46,7 @@ pub(crate) fn read_code(error: &KafkaReadError) -> ErrorCode {
                 tracing::warn!(%error, "a partition could not be read for a Kafka client");
                 ErrorCode::KAFKA_STORAGE_ERROR
             }
-            FetchError::Closing | FetchError::Overloaded | FetchError::Filter { .. } => {
+            FetchError::Closing | FetchError::Cluster(_) | FetchError::Overloaded | FetchError::Filter { .. } => {
                 ErrorCode::NOT_LEADER_OR_FOLLOWER
             }
         },
@@ -59,6 +60,7 @@ fn refusal_code(error: &ProduceError, version: i16) -> ErrorCode {
         ProduceError::Internal(_) => ErrorCode::INVALID_TOPIC_EXCEPTION,
         ProduceError::TooManyRecords => ErrorCode::MESSAGE_TOO_LARGE,
         ProduceError::NotEnoughReplicas { .. } => ErrorCode::NOT_ENOUGH_REPLICAS,
+        ProduceError::Cluster(error) => append_code(error),
         ProduceError::Validator { fault: ModuleCallError::Busy(_), .. } => ErrorCode::REQUEST_TIMED_OUT,
         ProduceError::Closing | ProduceError::Fenced(_) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         ProduceError::Transaction(error) => produce_code(error, version),
@@ -84,11 +86,22 @@ fn partition_code(error: &PartitionError) -> ErrorCode {
             AppendError::Poisoned(_) => ErrorCode::KAFKA_STORAGE_ERROR,
             AppendError::KeyReused | AppendError::OffsetMismatch { .. } => ErrorCode::INVALID_RECORD,
         },
+        PartitionError::Cluster(error) => append_code(error),
         PartitionError::Overloaded(_) | PartitionError::Keyless(_) => ErrorCode::REQUEST_TIMED_OUT,
         PartitionError::OutOfFiles(_) | PartitionError::Fenced { .. } | PartitionError::Unavailable(_) => {
             ErrorCode::KAFKA_STORAGE_ERROR
         }
         PartitionError::Uncommitted(_) | PartitionError::Closing => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         PartitionError::TopicDeleted | PartitionError::Retiring(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+    }
+}
+
+/// Producers retry all of these. librdkafka concludes from the code whether the batch may be stored.
+fn append_code(error: &ClusterError) -> ErrorCode {
+    match (error.cause, error.possible) {
+        (ClusterCause::NotEnoughReplicas, false) => ErrorCode::NOT_ENOUGH_REPLICAS,
+        (ClusterCause::NotEnoughReplicas, true) => ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+        (_, false) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        (_, true) => ErrorCode::REQUEST_TIMED_OUT,
     }
 }

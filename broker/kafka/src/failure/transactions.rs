@@ -68,7 +68,9 @@ pub(super) fn transaction_code(error: &TransactionError) -> ErrorCode {
         // The client retries until the result is certain.
         TransactionError::Loading | TransactionError::Unanswered(_) => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
         TransactionError::Closing | TransactionError::Fenced { .. } => ErrorCode::NOT_COORDINATOR,
-        TransactionError::Overloaded | TransactionError::Storage(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        TransactionError::Cluster(_) | TransactionError::Overloaded | TransactionError::Storage(_) => {
+            ErrorCode::COORDINATOR_NOT_AVAILABLE
+        }
         // Only transactions of one request have these.
         TransactionError::KeyReused
         | TransactionError::Empty

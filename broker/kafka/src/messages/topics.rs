@@ -189,33 +189,3 @@ pub mod create_partitions {
         }
     }
 }
-
-pub mod list_partition_reassignments {
-    api!(ListPartitionReassignments, key 46, versions 0..=0, flexible Some(0));
-    structures! {
-        Request {
-            timeout_ms: i32 [0..] = 60000,
-            topics: Option<Vec<Topics>> [0..] null [0..],
-        }
-        Topics {
-            name: String [0..],
-            partition_indexes: Vec<i32> [0..],
-        }
-        Response {
-            throttle_time_ms: i32 [0..],
-            error_code: crate::ErrorCode [0..],
-            error_message: Option<String> [0..] null [0..],
-            topics: Vec<OngoingTopicReassignment> [0..],
-        }
-        OngoingTopicReassignment {
-            name: String [0..],
-            partitions: Vec<OngoingPartitionReassignment> [0..],
-        }
-        OngoingPartitionReassignment {
-            partition_index: i32 [0..],
-            replicas: Vec<i32> [0..],
-            adding_replicas: Vec<i32> [0..],
-            removing_replicas: Vec<i32> [0..],
-        }
-    }
-}

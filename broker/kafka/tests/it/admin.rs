@@ -16,7 +16,12 @@ use crate::records::{batch, store};
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-fn new_topic(name: &str, num_partitions: i32, replication_factor: i16, settings: &[(&str, &str)]) -> CreatableTopic {
+pub(crate) fn new_topic(
+    name: &str,
+    num_partitions: i32,
+    replication_factor: i16,
+    settings: &[(&str, &str)],
+) -> CreatableTopic {
     let configs = settings
         .iter()
         .map(|(name, value)| CreatableTopicConfig { name: (*name).into(), value: Some((*value).into()) });

@@ -22,7 +22,7 @@ pub(crate) async fn start() -> Broker {
 pub(crate) async fn pass(broker: &Broker, millis: i64) {
     broker.clock.advance(millis);
     let engine = broker.engine.clone();
-    tokio::task::spawn_blocking(move || engine.run_maintenance()).await.expect("no panic");
+    engine.run_maintenance().await;
 }
 
 pub(crate) fn join(member_id: &str) -> join_group::Request {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{CreateTopic, Engine, EngineOptions, GroupOptions};
+use levada_engine::{ClusterOptions, CreateTopic, Engine, EngineOptions, GroupOptions};
 use levada_kafka::{KafkaListener, KafkaOptions, TestClient};
 use levada_log::SimStorage;
 use levada_model::{AllowAll, ManualClock, Principal, Timestamp, TopicName};
@@ -33,10 +33,21 @@ impl Broker {
 
     pub(crate) async fn start_with(change: fn(&mut EngineOptions)) -> Self {
         let clock = Arc::new(ManualClock::at(START));
-        Self::open(SimStorage::new(clock.clone()), clock, change)
+        Self::open(SimStorage::new(clock.clone()), clock, ClusterOptions::default(), change)
     }
 
-    fn open(disk: SimStorage, clock: Arc<ManualClock>, change: fn(&mut EngineOptions)) -> Self {
+    /// A node of a cluster, which is not ready yet.
+    pub(crate) fn start_in(cluster: ClusterOptions) -> Self {
+        let clock = Arc::new(ManualClock::at(START));
+        Self::open(SimStorage::new(clock.clone()), clock, cluster, |_| {})
+    }
+
+    fn open(
+        disk: SimStorage,
+        clock: Arc<ManualClock>,
+        cluster: ClusterOptions,
+        change: fn(&mut EngineOptions),
+    ) -> Self {
         let mut options = EngineOptions {
             clock: clock.clone(),
             storage: Arc::new(disk.clone()),
@@ -52,6 +63,7 @@ impl Broker {
             file_bytes_max: None,
             streams_memory_bytes: 1 << 30,
             modules: None,
+            cluster,
         };
         change(&mut options);
         let engine = Engine::open(options).expect("the engine opens");
@@ -67,7 +79,7 @@ impl Broker {
     pub(crate) async fn restart(self) -> Self {
         drop(self.listener);
         self.engine.close().await.expect("the engine closes");
-        Self::open(self.disk.restart(), self.clock, self.change)
+        Self::open(self.disk.restart(), self.clock, ClusterOptions::default(), self.change)
     }
 
     pub(crate) async fn client(&self) -> TestClient {

@@ -2,6 +2,7 @@
 
 mod admin;
 mod classic;
+mod cluster;
 mod codec;
 mod connections;
 mod consumers;

@@ -5,6 +5,7 @@ use levada_kafka::messages::{
     api_versions, describe_cluster, describe_log_dirs, describe_topic_partitions, find_coordinator, metadata,
 };
 use levada_kafka::{ErrorCode, TestClient};
+use levada_model::limits::KAFKA_AUTO_CREATED_TOPICS_MAX;
 
 use crate::harness::{Broker, me, name};
 use crate::records::{batch, store};
@@ -24,7 +25,7 @@ async fn the_offered_versions_are_the_whole_ranges_of_one_release_and_produce_be
         response.api_keys.iter().map(|api| format!("{}:{}-{}", api.api_key, api.min_version, api.max_version));
     let expected = "0:0-13 1:4-18 2:1-11 3:0-13 8:2-10 9:1-10 10:0-6 11:0-9 12:0-4 13:0-5 14:0-5 15:0-6 16:0-5 18:0-4 \
                     19:2-7 20:1-6 21:0-2 22:0-5 23:2-4 24:0-3 25:0-4 26:0-5 28:0-5 32:1-4 33:0-2 35:1-5 37:0-3 42:0-2 \
-                    44:0-1 46:0-0 47:0-0 60:0-2 61:0-0 65:0-0 66:0-2 68:0-1 69:0-1 74:0-1 75:0-0";
+                    43:0-2 44:0-1 45:0-1 46:0-0 47:0-0 60:0-2 61:0-0 65:0-0 66:0-2 68:0-1 69:0-1 74:0-1 75:0-0";
     assert_eq!(offered.collect::<Vec<_>>().join(" "), expected);
     let feature = response.finalized_features.iter().find(|feature| feature.name == "transaction.version");
     assert_eq!((feature.map(|feature| feature.max_version_level), response.finalized_features_epoch), (Some(2), 0));
@@ -79,6 +80,17 @@ async fn a_missing_topic_is_created_and_described_at_once_if_client_and_broker_a
 }
 
 #[tokio::test]
+async fn one_request_creates_a_limited_number_of_topics_and_the_next_one_creates_the_others() {
+    let broker = Broker::start_with(|options| options.auto_create_topics = true).await;
+    let names: Vec<_> = (0..KAFKA_AUTO_CREATED_TOPICS_MAX + 2).map(|number| format!("t{number}")).collect();
+    let (names, mut client) = (Vec::from_iter(names.iter().map(String::as_str)), broker.client().await);
+    for (create, code) in [(true, 5), (false, 3), (true, 0)] {
+        let codes: Vec<_> = topics(&mut client, &names, create).await.iter().map(|topic| topic.error_code.0).collect();
+        assert_eq!(codes, [vec![0; KAFKA_AUTO_CREATED_TOPICS_MAX], vec![code; 2]].concat());
+    }
+}
+
+#[tokio::test]
 async fn null_means_all_topics_except_the_internal_ones_and_an_id_finds_its_topic() {
     let broker = Broker::start().await;
     let (topic_id, mut client) = (broker.create_topic("t", 1).await, broker.client().await);
@@ -109,7 +121,7 @@ async fn retiring_partitions_are_listed_without_gaps_and_accept_batches_until_th
     assert_eq!((store(&mut client, 1, batch(&["b"])).await, store(&mut client, 2, batch(&["c"])).await), (0, 1));
     for _ in 0..2 {
         broker.clock.advance(2_000);
-        broker.engine.run_maintenance();
+        broker.engine.run_maintenance().await;
     }
     assert_eq!(topics(&mut client, &["t"], false).await[0].partitions.len(), 1);
 }

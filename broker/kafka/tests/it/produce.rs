@@ -138,7 +138,7 @@ async fn a_retry_gets_its_first_offset_however_old_its_records_are() {
     for sequence in [0, 2] {
         store(&mut broker.client().await, 0, idempotent(id, 0, sequence)).await;
     }
-    broker.engine.run_maintenance();
+    broker.engine.run_maintenance().await;
     let broker = broker.restart().await;
     let mut client = broker.client().await;
     // The producer increases its own epoch after the error.

@@ -1,0 +1,92 @@
+//! The nodes that Kafka clients can reach: those that are live and have a Kafka listener.
+//!
+//! Every node answers every request. So for a leader or coordinator without a listener, clients get another node.
+
+use levada_engine::{ClusterDescription, NodeDescription};
+use levada_model::NodeId;
+
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::messages::describe_cluster::Broker;
+use crate::options::AdvertisedAddress;
+
+/// The cluster at one moment, for one client.
+pub(super) struct Brokers {
+    pub(super) cluster: ClusterDescription,
+    /// By id. This node is always among them, because the client has reached it.
+    pub(super) live: Vec<Broker>,
+    pub(super) dead: Vec<Broker>,
+}
+
+/// What a coordinator is found by.
+#[derive(Clone, Copy)]
+pub(super) enum CoordinatorKey<'a> {
+    Group(&'a str),
+    TransactionalId(&'a str),
+}
+
+impl Brokers {
+    pub(super) fn new(call: &Call<'_>) -> Self {
+        let cluster = call.engine.describe_cluster();
+        let others = cluster.nodes.iter().filter(|node| node.id != cluster.node).filter_map(other_broker);
+        let (dead, mut live): (Vec<_>, Vec<_>) = others.partition(|broker| broker.is_fenced);
+        let rack = cluster.nodes.iter().find(|node| node.id == cluster.node).and_then(|own| own.details.rack.clone());
+        let (broker_id, host, port) = call.session.node();
+        live.push(Broker { broker_id, host, port, rack, is_fenced: false });
+        live.sort_by_key(|broker| broker.broker_id);
+        Self { cluster, live, dead }
+    }
+
+    /// The broker that gets the requests for a node: the node itself, if clients can reach it. All nodes choose the same.
+    pub(super) fn serving(&self, node: NodeId) -> &Broker {
+        let found = self.live.binary_search_by_key(&node.0.cast_signed(), |broker| broker.broker_id);
+        &self.live[found.unwrap_or(node.0 as usize % self.live.len())]
+    }
+
+    /// Without a controller it is this node, whose errors then say what is missing.
+    pub(super) fn controller_id(&self) -> i32 {
+        self.serving(self.cluster.controller.unwrap_or(self.cluster.node)).broker_id
+    }
+
+    pub(super) async fn coordinator(&self, call: &Call<'_>, key: CoordinatorKey<'_>) -> Result<&Broker, Failure> {
+        Ok(match key {
+            _ if self.live.len() == 1 => &self.live[0],
+            CoordinatorKey::Group(group) => self.serving(call.engine.group_coordinator(group).await?),
+            CoordinatorKey::TransactionalId(id) => self.serving(call.engine.transaction_coordinator(id).await?),
+        })
+    }
+
+    /// The items whose coordinator is this broker. Clients ask all brokers for their lists, and join them.
+    pub(super) async fn coordinated_here<T>(
+        call: &Call<'_>,
+        items: Vec<T>,
+        key: fn(&T) -> CoordinatorKey<'_>,
+    ) -> Result<Vec<T>, Failure> {
+        let (brokers, mut own) = (Self::new(call), Vec::new());
+        for item in items {
+            if brokers.coordinator(call, key(&item)).await?.broker_id == call.session.node_id {
+                own.push(item);
+            }
+        }
+        Ok(own)
+    }
+
+    pub(super) fn is_live(&self, node: NodeId) -> bool {
+        self.cluster.nodes.iter().any(|known| known.id == node && known.is_live)
+    }
+}
+
+pub(super) fn broker_ids(nodes: &[NodeId]) -> Vec<i32> {
+    nodes.iter().map(|node| node.0.cast_signed()).collect()
+}
+
+/// A negative id becomes one that no node has.
+pub(super) fn node_ids(brokers: &[i32]) -> Vec<NodeId> {
+    brokers.iter().map(|id| NodeId(id.cast_unsigned())).collect()
+}
+
+fn other_broker(node: &NodeDescription) -> Option<Broker> {
+    let AdvertisedAddress { host, port } = node.details.kafka_address.as_ref()?.parse().ok()?;
+    let (broker_id, rack) = (node.id.0.cast_signed(), node.details.rack.clone());
+    Some(Broker { broker_id, host, port: port.into(), rack, is_fenced: !node.is_live })
+}

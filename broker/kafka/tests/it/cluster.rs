@@ -1,0 +1,222 @@
+//! Three nodes: what clients learn about them, where replicas go, and what a stopped node changes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_engine::{
+    ClusterOptions, ClusterTiming, Engine, OffsetCommit, PeerError, PeerFuture, PeerMessage, Peers, StartPosition,
+};
+use levada_kafka::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic};
+use levada_kafka::messages::{
+    alter_configs, alter_partition_reassignments as reassign, create_partitions, create_topics, describe_cluster,
+    describe_log_dirs, describe_topic_partitions, elect_leaders, find_coordinator, list_groups,
+    list_partition_reassignments, metadata, produce,
+};
+use levada_kafka::{ErrorCode, TestClient};
+use levada_model::GroupName;
+use parking_lot::Mutex;
+use tokio::time::{Instant, interval};
+
+use crate::admin::new_topic;
+use crate::harness::{Broker, LONG, me, name};
+use crate::metadata::topics;
+use crate::records::{self, batch, fetch, outline, produce_request, store, waiting_fetch};
+
+/// The engines of one process, by address.
+#[derive(Default)]
+struct Engines(Mutex<BTreeMap<String, Engine>>);
+
+struct Cluster {
+    engines: Arc<Engines>,
+    brokers: Vec<Broker>,
+}
+
+impl Peers for Engines {
+    fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture {
+        let engine = self.0.lock().get(address).cloned();
+        Box::pin(async move { Ok(engine.ok_or(PeerError::Refused)?.serve_peer(name, message).await?) })
+    }
+}
+
+impl Cluster {
+    /// The first `with_kafka` nodes register a Kafka address. No node is taken for dead, however busy the machine is.
+    async fn start(with_kafka: usize) -> Self {
+        let mut cluster = Self { engines: Arc::default(), brokers: Vec::new() };
+        let never = 100 * LONG.as_millis() as u64;
+        for node in 1..=3 {
+            let broker = Broker::start_in(ClusterOptions {
+                peers: Some(cluster.engines.clone()),
+                advertise: format!("node-{node}:8080"),
+                kafka_address: (node <= with_kafka).then(|| format!("node-{node}:9092")),
+                rack: Some(format!("rack-{node}")),
+                join: Vec::from_iter((node > 1).then(|| "node-1:8080".to_owned())),
+                voters: 1,
+                timing: ClusterTiming { session_ms: never, preferred_leader_ms: never, ..ClusterTiming::default() },
+                ..ClusterOptions::default()
+            });
+            cluster.engines.0.lock().insert(format!("node-{node}:8080"), broker.engine.clone());
+            broker.engine.ready().await.expect("it joins");
+            cluster.brokers.push(broker);
+        }
+        cluster
+    }
+
+    /// A client of a node that has the newest metadata.
+    async fn client(&self, node: usize) -> TestClient {
+        self.brokers[node - 1].engine.confirm_metadata().await.expect("a quorum");
+        self.brokers[node - 1].client().await
+    }
+
+    async fn create(&self, topic: CreatableTopic) -> (i16, i16) {
+        let request = create_topics::Request { topics: vec![topic], ..Default::default() };
+        let result = self.client(2).await.call(&request).await.topics.remove(0);
+        (result.error_code.0, result.replication_factor)
+    }
+
+    async fn stop(&self, node: usize) {
+        self.brokers[node - 1].engine.close().await.expect("it closes");
+    }
+
+    /// Waits until node 1 describes the partitions of `t` so: leader, epoch, replicas, in-sync replicas, offline replicas.
+    async fn wait_for(&self, expected: &[&str]) {
+        let (begun, mut ticks, mut client) =
+            (Instant::now(), interval(Duration::from_millis(10)), self.client(1).await);
+        loop {
+            ticks.tick().await;
+            let found = topics(&mut client, &["t"], false).await.remove(0).partitions.into_iter().map(|it| {
+                format!(
+                    "{} e{} {:?} {:?} {:?}",
+                    it.leader_id, it.leader_epoch, it.replica_nodes, it.isr_nodes, it.offline_replicas
+                )
+            });
+            let found: Vec<_> = found.collect();
+            if found == expected {
+                return;
+            }
+            assert!(begun.elapsed() < LONG, "expected {expected:?}, found {found:?}");
+        }
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        let engines = std::mem::take(&mut *self.engines.0.lock());
+        drop(engines);
+    }
+}
+
+fn assigned(replicas: &[&[i32]], settings: &[(&str, &str)]) -> CreatableTopic {
+    let assignments = (0..)
+        .zip(replicas)
+        .map(|(partition_index, ids)| CreatableReplicaAssignment { partition_index, broker_ids: ids.to_vec() });
+    CreatableTopic { assignments: assignments.collect(), ..new_topic("t", -1, -1, settings) }
+}
+
+async fn move_to(client: &mut TestClient, replicas: Option<&[i32]>) -> i16 {
+    let partitions =
+        vec![reassign::ReassignablePartition { partition_index: 0, replicas: replicas.map(<[i32]>::to_vec) }];
+    let topics = vec![reassign::ReassignableTopic { name: "t".into(), partitions }];
+    client.call(&reassign::Request { topics, ..Default::default() }).await.responses[0].partitions[0].error_code.0
+}
+
+async fn elect(client: &mut TestClient, election_type: i8, partitions: Option<Vec<i32>>) -> Vec<i16> {
+    let topic_partitions =
+        partitions.map(|partitions| vec![elect_leaders::TopicPartitions { topic: "t".into(), partitions }]);
+    let response = client.call(&elect_leaders::Request { election_type, topic_partitions, ..Default::default() }).await;
+    response
+        .replica_election_results
+        .iter()
+        .flat_map(|topic| &topic.partition_result)
+        .map(|it| it.error_code.0)
+        .collect()
+}
+
+#[tokio::test]
+async fn clients_learn_all_nodes_and_leaders_and_what_a_stopped_node_changes() {
+    let cluster = Cluster::start(3).await;
+    assert_eq!(cluster.create(assigned(&[&[3, 2], &[1, 2]], &[("min.insync.replicas", "2")])).await, (0, 2));
+    cluster.wait_for(&["3 e0 [3, 2] [3, 2] []", "1 e0 [1, 2] [1, 2] []"]).await;
+    let mut client = cluster.client(2).await;
+    let all = client.call(&metadata::Request::default()).await;
+    let brokers: Vec<_> =
+        all.brokers.iter().map(|it| (it.node_id, &*it.host, it.rack.as_deref().expect("a rack"))).collect();
+    assert_eq!(brokers, [(1, "node-1", "rack-1"), (2, "127.0.0.1", "rack-2"), (3, "node-3", "rack-3")]);
+    assert_eq!((all.controller_id, store(&mut client, 0, batch(&["a"])).await), (1, 0));
+    let logs =
+        cluster.client(1).await.call(&describe_log_dirs::Request { topics: None }).await.results.remove(0).topics;
+    assert_eq!(Vec::from_iter(logs[0].partitions.iter().map(|it| it.partition_index)), [1]);
+
+    cluster.stop(3).await;
+    cluster.wait_for(&["2 e1 [3, 2] [2] [3]", "1 e0 [1, 2] [1, 2] []"]).await;
+    let page = client.call(&describe_topic_partitions::Request::default()).await;
+    assert_eq!(page.topics[0].partitions[0].eligible_leader_replicas, Some(vec![3]));
+    let mut client = cluster.client(2).await;
+    for (include_fenced_brokers, fenced) in [(false, &[false; 2][..]), (true, &[false, false, true])] {
+        let found = client.call(&describe_cluster::Request { include_fenced_brokers, ..Default::default() }).await;
+        assert_eq!(Vec::from_iter(found.brokers.iter().map(|it| it.is_fenced)), fenced);
+    }
+    for (acks, code) in [(-1, ErrorCode::NOT_ENOUGH_REPLICAS), (1, ErrorCode::NONE)] {
+        let request = produce::Request { acks, ..produce_request(0, batch(&["b"])) };
+        assert_eq!(records::produce(&mut client, &request).await.error_code, code);
+    }
+    assert_eq!(elect(&mut client, 0, Some(vec![0, 1, 2])).await, [80, 84, 3]);
+}
+
+#[tokio::test]
+async fn replicas_are_placed_as_requested_and_moved_by_reassignments() {
+    let cluster = Cluster::start(3).await;
+    for (factor, expected) in [(-1, (0, 3)), (2, (0, 2)), (4, (38, -1)), (0, (38, -1))] {
+        assert_eq!(cluster.create(new_topic(&format!("f{factor}"), 1, factor, &[])).await, expected);
+    }
+    for replicas in [&[&[1, 1][..]][..], &[&[4]], &[&[]], &[&[1], &[1, 2]]] {
+        assert_eq!(cluster.create(assigned(replicas, &[])).await.0, 39, "{replicas:?}");
+    }
+    cluster.create(assigned(&[&[1, 3]], &[])).await;
+    let mut client = cluster.client(2).await;
+    // This resets all settings, and must keep the number of replicas.
+    let resources = vec![alter_configs::Resource { resource_type: 2, resource_name: "t".into(), configs: Vec::new() }];
+    client.call(&alter_configs::Request { resources, validate_only: false }).await;
+    store(&mut client, 0, batch(&["a"])).await;
+    for (replicas, code) in [(None, 85), (Some(&[1, 7][..]), 39), (Some(&[1, 2, 3]), 39), (Some(&[2, 1]), 0)] {
+        assert_eq!(move_to(&mut client, replicas).await, code, "{replicas:?}");
+    }
+    cluster.wait_for(&["1 e1 [2, 1] [2, 1] []"]).await;
+    assert_eq!([elect(&mut client, 1, Some(vec![0])).await, elect(&mut client, 0, None).await], [[84], [0]]);
+    let assignments = Some(vec![create_partitions::Assignment { broker_ids: vec![3, 1] }]);
+    let topics = vec![create_partitions::Topic { name: "t".into(), count: 2, assignments }];
+    client.call(&create_partitions::Request { topics, ..Default::default() }).await;
+    cluster.wait_for(&["2 e2 [2, 1] [2, 1] []", "3 e0 [3, 1] [3, 1] []"]).await;
+
+    cluster.stop(3).await;
+    assert_eq!(move_to(&mut client, Some(&[2, 3])).await, 0);
+    let list = list_partition_reassignments::Request::default();
+    let moving = cluster.client(1).await.call(&list).await.topics.remove(0).partitions.remove(0);
+    assert_eq!((moving.replicas, moving.adding_replicas, moving.removing_replicas), (vec![2, 3, 1], vec![3], vec![1]));
+    assert_eq!((move_to(&mut client, None).await, client.call(&list).await.topics), (0, Vec::new()));
+}
+
+#[tokio::test]
+async fn another_broker_serves_the_partitions_and_groups_of_a_node_without_a_listener() {
+    let cluster = Cluster::start(2).await;
+    cluster.create(assigned(&[&[3]], &[])).await;
+    cluster.wait_for(&["2 e0 [3] [3] []"]).await;
+    let mut client = cluster.client(2).await;
+    store(&mut client, 0, batch(&["a", "b"])).await;
+    assert_eq!(outline(&fetch(&mut client, &waiting_fetch(&[0], 1)).await[0]), "0-1");
+
+    let (engine, mut by_broker) = (&cluster.brokers[0].engine, BTreeMap::<_, Vec<_>>::new());
+    let coordinator_keys = (0..9).map(|number| format!("g{number}")).collect();
+    for found in client.call(&find_coordinator::Request { coordinator_keys, ..Default::default() }).await.coordinators {
+        let node = engine.group_coordinator(&found.key).await.expect("a coordinator").0;
+        assert_eq!(found.node_id, node.min(2).cast_signed());
+        let commit = OffsetCommit { topic: name("t"), partition: Default::default(), offset: StartPosition::Latest };
+        let group = GroupName::new(&found.key).expect("a name");
+        engine.commit_group_offsets(&me(), &group, vec![commit], false).await.expect("a commit");
+        by_broker.entry(found.node_id as usize).or_default().push(found.key);
+    }
+    for node in [1, 2] {
+        let listed = cluster.client(node).await.call(&list_groups::Request::default()).await.groups;
+        assert_eq!(Vec::from_iter(listed.into_iter().map(|group| group.group_id)), by_broker[&node]);
+    }
+}
