@@ -30,8 +30,8 @@ pub struct Found {
     pub records: Vec<(Offset, Value)>,
     /// The offset at which the next read starts.
     pub next: Offset,
-    /// The high watermark and last stable offset at the same moment.
-    pub marks: Marks,
+    /// The high watermark and last stable offset at the same moment. None in a cluster, where those of a follower lag.
+    pub marks: Option<Marks>,
 }
 
 /// The broker under test. A call made while the broker is down waits until it is up again, or returns

@@ -3,6 +3,7 @@
 //!
 //! A longer soak: `LEVADA_HISTORY_SEEDS=1000`.
 
+pub(crate) mod client;
 pub(crate) mod node;
 mod planted;
 pub(crate) mod run;

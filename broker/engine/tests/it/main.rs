@@ -3,6 +3,7 @@
 mod batches;
 mod budgets;
 mod clock;
+mod cluster;
 mod compaction;
 mod damage;
 mod earlier_version;

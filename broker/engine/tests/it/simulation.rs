@@ -15,6 +15,7 @@ use tokio::runtime::Builder;
 use tokio::time::{Instant, advance};
 
 use crate::groups::{group, joining};
+use crate::history::client::Client;
 use crate::history::node::Node;
 use crate::history::run::{Ends, Run};
 use crate::support::{LONG, me, name, request, to, values};
@@ -60,7 +61,7 @@ async fn node(seed: u64) -> Vec<String> {
     let consumed = member.await.expect("no panic");
     let violations = load.history().check();
     assert!(violations.is_empty(), "seed {seed}: {}", violations[0]);
-    let engine = load.broker().engine().await;
+    let engine = load.broker().engines.engine().await;
     engine.close().await.expect("the disk works");
     let mut trace: Vec<_> = load.history().events().iter().map(|event| format!("{event:?}")).collect();
     trace.extend(consumed);
@@ -69,10 +70,10 @@ async fn node(seed: u64) -> Vec<String> {
 }
 
 /// A member of a group that joins again after each failure. Now and then it creates a topic.
-async fn consume(load: Arc<Workload<Node>>) -> Vec<String> {
+async fn consume(load: Arc<Workload<Client<Node>>>) -> Vec<String> {
     let mut trace = Vec::new();
     while !load.is_stopped() {
-        let engine = load.broker().engine().await;
+        let engine = load.broker().engines.engine().await;
         if let Err(error) = consume_until_failure(&load, &engine, &mut trace).await {
             trace.push(error.to_string());
             tokio::task::yield_now().await;
@@ -86,7 +87,7 @@ async fn consume(load: Arc<Workload<Node>>) -> Vec<String> {
 }
 
 async fn consume_until_failure(
-    load: &Workload<Node>,
+    load: &Workload<Client<Node>>,
     engine: &Engine,
     trace: &mut Vec<String>,
 ) -> Result<(), GroupError> {
@@ -108,13 +109,12 @@ async fn consume_until_failure(
 }
 
 /// Crates whose code runs in a simulation.
-const SIMULATED: [&str; 5] = ["coordinator", "engine", "extension", "log", "partition"];
-/// The seam itself; the metadata have a thread of their own, which a simulation does not use; and tests of an engine.
-const SEAM: [&str; 5] = [
+const SIMULATED: [&str; 6] = ["coordinator", "engine", "extension", "log", "partition", "quorum"];
+/// The seam itself, and tests of an engine.
+const SEAM: [&str; 4] = [
     "partition/src/log_threads.rs",
     "partition/src/simulation.rs",
     "partition/src/threads.rs",
-    "engine/src/metadata/store.rs",
     "engine/src/tests/shards.rs",
 ];
 /// What makes a run differ from the one before.

@@ -37,7 +37,7 @@ impl<B: Broker> Workload<B> {
                 from,
                 records: found.records,
                 next,
-                marks: Some(found.marks),
+                marks: found.marks,
             }));
         }
         Ok(next)

@@ -289,7 +289,7 @@ impl Broker for Memory {
             Ok(Found {
                 records,
                 next: Offset(bound).max(from),
-                marks: Marks { high_watermark: Offset(high_watermark), last_stable: Offset(last_stable) },
+                marks: Some(Marks { high_watermark: Offset(high_watermark), last_stable: Offset(last_stable) }),
             })
         })
     }

@@ -4,24 +4,17 @@ use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use levada_engine::{
-    Engine, EngineOptions, ExecuteRecord, ExecuteRequest, FetchError, FetchRequest, GroupError, GroupOptions,
-    Idempotence, Isolation, OffsetCommit, PartitionError, ProduceError, ProduceRequest, Produced, Producer,
-    StartPosition, StoreError, TransactionError, TransactionHandle, TransactionOffset, TransactionOffsets,
-};
-use levada_history::{Broker, Event, Found, History, Marks, Partition, Refusal, TransactionOutcome, Value, View};
-use levada_log::{AppendError, CrashPlan, PlantedFaults, SimStorage};
-use levada_model::{GroupName, Offset, Sequence, Timestamp, TransactionalId};
+use futures_util::future::BoxFuture;
+use levada_engine::{Engine, EngineOptions, GroupOptions};
+use levada_history::{Event, History, Refusal};
+use levada_log::{CrashPlan, PlantedFaults, SimStorage};
+use levada_model::Timestamp;
 use levada_partition::WatchedValue;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::support::{Bench, START, me, to};
-
-/// How long a reader waits for new records.
-const READ_WAIT: Duration = Duration::from_millis(5);
-/// Most records in a read. It is small, so that reads end at many offsets.
-const READ_RECORDS_MAX: usize = 50;
+use super::client::Engines;
+use crate::support::{Bench, START};
 
 /// How an engine stops.
 #[derive(Clone, Debug)]
@@ -110,256 +103,28 @@ impl Node {
         let passed = i64::try_from(self.since.elapsed().as_millis()).expect("a short test");
         self.bench.clock.set(Timestamp(START.0 + passed));
     }
+}
+
+impl Engines for Node {
+    const READ_WAIT: Duration = Duration::from_millis(5);
+    const HAS_FOLLOWERS: bool = false;
 
     /// Calls the running engine. A result that arrives after the engine has stopped is discarded.
-    async fn ask<T, F>(&self, work: impl FnOnce(Engine) -> F + Send) -> Result<T, Refusal>
+    fn ask<'a, T, F>(&'a self, work: impl FnOnce(Engine) -> F + Send + 'a) -> BoxFuture<'a, Result<T, Refusal>>
     where
-        T: Send,
-        F: Future<Output = Result<T, Refusal>> + Send,
+        T: Send + 'a,
+        F: Future<Output = Result<T, Refusal>> + Send + 'a,
     {
-        let (number, engine) = self.numbered().await;
-        let answer = work(engine).await;
-        if answer.is_err() {
-            // The client retries at once. Other tasks run before that, also on one thread.
-            tokio::task::yield_now().await;
-        }
-        let is_running = self.running.read(|running| running.as_ref().is_some_and(|(running, _)| *running == number));
-        if is_running { answer } else { Err(Refusal::Unknown) }
-    }
-}
-
-fn wrong(error: impl std::fmt::Debug) -> Refusal {
-    Refusal::Wrong(format!("{error:?}"))
-}
-
-fn of_transaction(error: &TransactionError) -> Refusal {
-    match error {
-        TransactionError::ProducerFenced => Refusal::Fenced,
-        TransactionError::Ended { .. } => Refusal::Ended,
-        TransactionError::ConcurrentTransactions | TransactionError::Overloaded => Refusal::Later,
-        TransactionError::Loading | TransactionError::Closing | TransactionError::Fenced { .. } => Refusal::Unknown,
-        TransactionError::Produce { error, .. } => of_produce(error),
-        TransactionError::Append { fault, .. } => of_append(fault),
-        TransactionError::Group(error) => of_group(error),
-        other => wrong(other),
-    }
-}
-
-fn of_produce(error: &ProduceError) -> Refusal {
-    match error {
-        ProduceError::Transaction(error) => of_transaction(error),
-        ProduceError::Closing | ProduceError::Fenced(_) => Refusal::Unknown,
-        other => wrong(other),
-    }
-}
-
-fn of_append(fault: &StoreError) -> Refusal {
-    match fault {
-        StoreError::Partition(PartitionError::Rejected(AppendError::ProducerFenced { .. })) => Refusal::Fenced,
-        StoreError::Transaction(error) => of_transaction(error),
-        StoreError::Partition(PartitionError::Overloaded(_)) | StoreError::Partition(PartitionError::OutOfFiles(_)) => {
-            Refusal::Later
-        }
-        StoreError::Partition(PartitionError::Closing) | StoreError::Partition(PartitionError::Fenced { .. }) => {
-            Refusal::Unknown
-        }
-        other => wrong(other),
-    }
-}
-
-fn of_group(error: &GroupError) -> Refusal {
-    match error {
-        GroupError::Loading | GroupError::Closing | GroupError::Fenced { .. } => Refusal::Unknown,
-        GroupError::Overloaded => Refusal::Later,
-        other => wrong(other),
-    }
-}
-
-fn of_fetch(error: FetchError) -> Refusal {
-    match error {
-        // Records were lost. A reader that starts at the beginning finds out which.
-        FetchError::Closing | FetchError::BeyondEnd { .. } => Refusal::Unknown,
-        other => wrong(other),
-    }
-}
-
-fn offsets(produced: Result<Produced, ProduceError>) -> Result<Vec<Offset>, Refusal> {
-    let placed = produced.map_err(|error| of_produce(&error))?.records.into_iter();
-    placed.map(|placed| placed.map_err(|fault| of_append(&fault))?.offset.ok_or_else(|| wrong("no offset"))).collect()
-}
-
-async fn produce(
-    engine: Engine,
-    partition: &Partition,
-    once: Idempotence,
-    values: Vec<Value>,
-) -> Result<Vec<Offset>, Refusal> {
-    offsets(engine.produce(&me(), &partition.topic, of(partition, once, &values)).await)
-}
-
-fn of(partition: &Partition, once: Idempotence, values: &[Value]) -> ProduceRequest {
-    let records = values.iter().map(|value| to(partition.index.0, &value.to_string())).collect();
-    ProduceRequest { records, once, ..ProduceRequest::default() }
-}
-
-fn with_transaction(group: &GroupName, partition: &Partition, offset: Offset) -> TransactionOffsets {
-    let offset = TransactionOffset { topic: partition.topic.clone(), partition: partition.index, offset };
-    TransactionOffsets { group: group.clone(), member_id: None, offsets: vec![offset] }
-}
-
-impl Broker for Node {
-    type Producer = Producer;
-    type Transaction = TransactionHandle;
-
-    async fn start(&self, id: &str, timeout_ms: u64) -> Result<Producer, Refusal> {
-        let id = TransactionalId::new(id).expect("an id");
-        self.ask(|engine: Engine| async move {
-            engine.init_transactional_producer(&me(), &id, timeout_ms).await.map_err(|error| of_transaction(&error))
+        Box::pin(async move {
+            let (number, engine) = self.numbered().await;
+            let answer = work(engine).await;
+            if answer.is_err() {
+                // The client retries at once. Other tasks run before that, also on one thread.
+                tokio::task::yield_now().await;
+            }
+            let is_running =
+                self.running.read(|running| running.as_ref().is_some_and(|(running, _)| *running == number));
+            if is_running { answer } else { Err(Refusal::Unknown) }
         })
-        .await
-    }
-
-    async fn begin(&self, producer: &Producer) -> Result<TransactionHandle, Refusal> {
-        let Producer { id, epoch } = *producer;
-        self.ask(|engine: Engine| async move {
-            engine.begin_transaction(&me(), id, epoch).await.map_err(|error| of_transaction(&error))
-        })
-        .await
-    }
-
-    async fn send(
-        &self,
-        transaction: &TransactionHandle,
-        partition: &Partition,
-        sequence: Option<u32>,
-        values: &[Value],
-    ) -> Result<Vec<Offset>, Refusal> {
-        let sequence = sequence.map(|sequence| Sequence(i32::try_from(sequence).expect("few")));
-        let once = Idempotence::Transaction { transaction: *transaction, sequence };
-        self.ask(|engine| produce(engine, partition, once, values.to_vec())).await
-    }
-
-    async fn add_offset(
-        &self,
-        transaction: &TransactionHandle,
-        group: &GroupName,
-        partition: &Partition,
-        offset: Offset,
-    ) -> Result<(), Refusal> {
-        let offsets = with_transaction(group, partition, offset);
-        self.ask(|engine: Engine| async move {
-            engine.add_transaction_offsets(&me(), *transaction, offsets).await.map_err(|error| of_transaction(&error))
-        })
-        .await
-    }
-
-    async fn end(&self, transaction: &TransactionHandle, outcome: TransactionOutcome) -> Result<Producer, Refusal> {
-        self.ask(|engine: Engine| async move {
-            engine.end_transaction(&me(), *transaction, outcome).await.map_err(|error| of_transaction(&error))
-        })
-        .await
-    }
-
-    async fn send_outside(&self, producer: &Producer, partition: &Partition, value: Value) -> Result<Offset, Refusal> {
-        // The engine rejects it by its id alone; the partition must, too.
-        let once = Idempotence::Producer { id: producer.id, epoch: producer.epoch, sequence: Sequence(0) };
-        Ok(self
-            .ask(|engine: Engine| async move {
-                offsets(engine.produce_unchecked(&me(), &partition.topic, of(partition, once, &[value])).await)
-            })
-            .await?[0])
-    }
-
-    async fn store(&self, partition: &Partition, value: Value) -> Result<Offset, Refusal> {
-        Ok(self.ask(|engine| produce(engine, partition, Idempotence::No, vec![value])).await?[0])
-    }
-
-    async fn commit_offset(&self, group: &GroupName, partition: &Partition, offset: Offset) -> Result<(), Refusal> {
-        let commit = OffsetCommit {
-            topic: partition.topic.clone(),
-            partition: partition.index,
-            offset: StartPosition::Offset(offset),
-        };
-        self.ask(|engine: Engine| async move {
-            engine
-                .commit_group_offsets(&me(), group, vec![commit], false)
-                .await
-                .map(drop)
-                .map_err(|error| of_group(&error))
-        })
-        .await
-    }
-
-    async fn execute(
-        &self,
-        key: &str,
-        records: &[(Partition, Value)],
-        offset: Option<&(GroupName, Partition, Offset)>,
-    ) -> Result<Vec<Offset>, Refusal> {
-        let request = ExecuteRequest {
-            records: records
-                .iter()
-                .map(|(partition, value): &(Partition, Value)| ExecuteRecord {
-                    topic: partition.topic.clone(),
-                    record: to(partition.index.0, &value.to_string()),
-                })
-                .collect(),
-            group_offsets: offset.map(|(group, partition, offset)| with_transaction(group, partition, *offset)),
-            key: Some((key.to_owned(), [7; 32])),
-        };
-        self.ask(|engine: Engine| async move {
-            let executed = engine.execute_transaction(&me(), request).await.map_err(|error| of_transaction(&error))?;
-            Ok(executed.records.iter().filter_map(|record| record.placed.offset).collect())
-        })
-        .await
-    }
-
-    async fn read(&self, view: View, partition: &Partition, from: Offset) -> Result<Found, Refusal> {
-        let isolation = match view {
-            View::Committed => Isolation::ReadCommitted,
-            View::Uncommitted => Isolation::ReadUncommitted,
-        };
-        let request = FetchRequest {
-            from: StartPosition::Offset(from),
-            max_records: READ_RECORDS_MAX,
-            max_bytes: 1 << 20,
-            wait: READ_WAIT,
-            isolation,
-            filter: None,
-            as_stored: false,
-        };
-        let fetched = self
-            .ask(|engine: Engine| async move {
-                engine.fetch(&me(), &partition.topic, partition.index, request).await.map_err(of_fetch)
-            })
-            .await?;
-        let record = |record: Result<levada_log::RecordRef, _>| {
-            let record = record.map_err(|error: levada_log::RecordsError| wrong(error))?;
-            let text = String::from_utf8(record.record.value.unwrap_or_default().to_vec()).map_err(wrong)?;
-            Ok((record.offset, text.parse().map_err(Refusal::Wrong)?))
-        };
-        Ok(Found {
-            records: fetched.records().map(record).collect::<Result<_, Refusal>>()?,
-            next: fetched.next_offset,
-            marks: Marks { high_watermark: fetched.high_watermark, last_stable: fetched.last_stable_offset },
-        })
-    }
-
-    async fn group_offset(&self, group: &GroupName, partition: &Partition) -> Result<Option<Offset>, Refusal> {
-        let offsets = self
-            .ask(|engine: Engine| async move {
-                match engine.group_offsets(&me(), group).await {
-                    Ok(offsets) => Ok(offsets),
-                    Err(GroupError::NotFound(_)) => Ok(Vec::new()),
-                    Err(error) => Err(of_group(&error)),
-                }
-            })
-            .await?;
-        Ok(offsets
-            .iter()
-            .find(|committed: &&levada_engine::CommittedOffset| {
-                (&committed.topic, committed.partition) == (&partition.topic, partition.index)
-            })
-            .map(|committed| committed.committed))
     }
 }

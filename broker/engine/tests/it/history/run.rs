@@ -11,6 +11,7 @@ use serde_json::json;
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::Instant;
 
+use super::client::Client;
 use super::node::{End, Node};
 use crate::support::{create, name, p, produce, to};
 
@@ -59,14 +60,14 @@ impl Run {
     }
 
     /// A load that has not begun, on an engine of its own.
-    pub(crate) async fn load(self) -> Arc<Workload<Node>> {
+    pub(crate) async fn load(self) -> Arc<Workload<Client<Node>>> {
         let node = Node::start(self.faults);
         let setting = self.prepare(&node.engine().await).await;
-        Workload::new(node, setting).into()
+        Workload::new(Client { engines: node }, setting).into()
     }
 
     /// Runs the load to its end, while time passes.
-    pub(crate) async fn run(self, load: &Arc<Workload<Node>>) {
+    pub(crate) async fn run(self, load: &Arc<Workload<Client<Node>>>) {
         let is_over = tokio::select! {
             biased;
             () = self.work(load) => true,
@@ -79,7 +80,7 @@ impl Run {
     }
 
     /// Runs the load through all restarts of the engine, then stops it.
-    async fn work(self, load: &Arc<Workload<Node>>) {
+    async fn work(self, load: &Arc<Workload<Client<Node>>>) {
         let tasks = self.tasks(load);
         let mut dice = Dice::new(self.seed);
         for end in 1..=ENDS {
@@ -87,7 +88,7 @@ impl Run {
                 yield_now().await;
             }
             let how = self.end(end, &mut dice);
-            load.broker().restart(how, load.history()).await;
+            load.broker().engines.restart(how, load.history()).await;
         }
         load.stop();
         tasks.join_all().await;
@@ -122,7 +123,7 @@ impl Run {
         }
     }
 
-    fn tasks(self, load: &Arc<Workload<Node>>) -> JoinSet<()> {
+    fn tasks(self, load: &Arc<Workload<Client<Node>>>) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         for producer in 0..PRODUCERS {
             let load = load.clone();
@@ -142,15 +143,15 @@ impl Run {
     }
 }
 
-fn partition_of(topic: &str, index: u32) -> Partition {
+pub(crate) fn partition_of(topic: &str, index: u32) -> Partition {
     Partition { topic: name(topic), index: p(index) }
 }
 
 /// Advances the engine's clock for this duration.
-async fn time_passes(load: &Workload<Node>, duration: Duration) {
+async fn time_passes(load: &Workload<Client<Node>>, duration: Duration) {
     let begun = Instant::now();
     while begun.elapsed() < duration {
-        load.broker().keep_time();
+        load.broker().engines.keep_time();
         yield_now().await;
     }
 }

@@ -1,0 +1,113 @@
+//! Planted faults that need whole engines: disks, compaction, coordinators. Each scenario passes without its fault, and shows
+//! the harm with it. The model of `levada_cluster` finds the faults of the rules, and the log's tests those of the log.
+
+use std::time::Duration;
+
+use levada_cluster::PlantedFault;
+use levada_engine::{CreateTopic, Engine, OffsetCommit, StartPosition};
+use levada_model::{NodeId, Offset};
+use serde_json::{Value, json};
+
+use super::seeds::Invariants;
+use super::{Calls, Cluster, Effect, pass, simulate};
+use crate::groups::group;
+use crate::support::{LONG, all, me, name, p, produce, record, set, to};
+
+/// The results of a scenario without the fault and with it.
+fn without_and_with<T>(fault: PlantedFault, scenario: impl AsyncFn() -> T) -> [T; 2] {
+    [None, Some(fault)].map(|fault| {
+        PlantedFault::plant(fault);
+        let result = simulate(0, scenario());
+        PlantedFault::plant(None);
+        result
+    })
+}
+
+/// Three nodes, and the topic `t` on the first of them.
+async fn start(replicas: u32, config: &[(&str, Value)]) -> Cluster {
+    let cluster = Cluster::start(3).await;
+    let new = CreateTopic { name: name("t"), partitions: 1, config: set(config) };
+    cluster.node(1).create_topic_on(&me(), new, vec![(1..=replicas).map(NodeId).collect()]).await.expect("a topic");
+    cluster
+}
+
+/// Both replicas lose power after an acknowledgement, and one comes back. Returns what the invariants say.
+async fn return_after_power_cut(survivor: u32) -> Result<(), String> {
+    let (cluster, invariants) = (start(2, &[("min.insync.replicas", json!(2))]).await, Invariants::default());
+    produce(&cluster.node(1), "t", vec![to(0, "a")]).await;
+    invariants.check(&cluster).expect("both replicas have it");
+    cluster.power_cut(1);
+    cluster.power_cut(2);
+    cluster.restart(survivor).await;
+    assert_eq!(cluster.leader("t", 0).await, survivor);
+    invariants.check(&cluster)
+}
+
+#[test]
+fn a_leader_or_follower_that_counts_unsynced_records_is_found() {
+    for (fault, survivor) in [(PlantedFault::UnsyncedLeaderEnd, 1), (PlantedFault::AckBeforeSync, 2)] {
+        let [sound, faulty] = without_and_with(fault, async || return_after_power_cut(survivor).await);
+        assert_eq!(sound, Ok(()));
+        assert!(faulty.is_err_and(|broken| broken.contains("lacks committed records")), "{fault:?}");
+    }
+}
+
+#[test]
+fn a_follower_that_misses_a_dropped_tombstone_is_found() {
+    let found = without_and_with(PlantedFault::DroppedIgnored, async || {
+        let cluster = start(3, &[("cleanup.policy", json!("compact")), ("delete.retention.ms", json!(1))]).await;
+        produce(&cluster.node(1), "t", vec![record("a", "kept"), record("b", "deleted")]).await;
+        cluster.stop(3).await;
+        let mut tombstone = record("b", "");
+        tombstone.record.value = None;
+        produce(&cluster.node(1), "t", vec![tombstone]).await;
+        for _ in 0..3 {
+            produce(&cluster.node(1), "t", vec![record("c", "last")]).await;
+            pass(Duration::from_secs(1)).await;
+            cluster.node(1).compact_topic(&me(), &name("t"), LONG, false).await.expect("it is compacted");
+        }
+        cluster.restart(3).await;
+        cluster.in_sync().await;
+        all(&cluster.node(3), "t", 0, 0).await.into_iter().map(|(_, value)| value).collect::<Vec<_>>().join(" ")
+    });
+    assert_eq!(found, ["kept last", "kept deleted last"]);
+}
+
+/// Kills a leader before its followers learn its last high watermark. The next leader hears from no follower for a while.
+async fn ask_after_failover<T>(cluster: &Cluster, leader: u32, ask: impl AsyncFnOnce(Engine) -> T) -> T {
+    cluster.block(Calls::all().named("fetch"), Effect::Hold);
+    cluster.kill(leader);
+    cluster.in_sync().await;
+    let healed = async {
+        pass(Duration::from_secs(1)).await;
+        cluster.heal();
+    };
+    tokio::join!(ask(cluster.node(cluster.other_than(&[]))), healed).0
+}
+
+#[test]
+fn a_new_leader_that_denies_an_acknowledged_record_is_found() {
+    let found = without_and_with(PlantedFault::SettledEarly, async || {
+        let cluster = start(3, &[]).await;
+        produce(&cluster.node(1), "t", vec![to(0, "a")]).await;
+        ask_after_failover(&cluster, 1, async |engine| all(&engine, "t", 0, 0).await.len()).await
+    });
+    assert_eq!(found, [1, 0]);
+}
+
+#[test]
+fn a_coordinator_that_loads_too_early_is_found() {
+    let found = without_and_with(PlantedFault::SettledEarly, async || {
+        let cluster = start(3, &[]).await;
+        produce(&cluster.node(1), "t", vec![to(0, "a"), to(0, "b")]).await;
+        let coordinator = cluster.node(1).group_coordinator("g").await.expect("a coordinator").0;
+        for offset in [1, 2].map(Offset).map(StartPosition::Offset) {
+            let commit = vec![OffsetCommit { topic: name("t"), partition: p(0), offset }];
+            cluster.node(coordinator).commit_group_offsets(&me(), &group("g"), commit, false).await.expect("a commit");
+        }
+        let offsets =
+            ask_after_failover(&cluster, coordinator, async |engine| engine.group_offsets(&me(), &group("g")).await);
+        offsets.await.expect("the group exists")[0].committed
+    });
+    assert_eq!(found, [Offset(2), Offset(1)]);
+}

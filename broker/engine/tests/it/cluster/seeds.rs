@@ -1,0 +1,149 @@
+//! Seeded runs: clients work at random nodes while faults strike. Then all heals, or all but one node, and the cluster must
+//! get in sync and answer within a bound. The history's checks judge the transactions, `writers` the plain records, and
+//! `invariants` the logs of all replicas.
+//!
+//! A soak: `LEVADA_SOAK=2000`, from `LEVADA_FIRST_SEED` on. It runs all its seeds, and then names those that failed.
+
+mod clients;
+mod faults;
+mod invariants;
+mod writers;
+
+use std::panic::catch_unwind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_engine::{ClusterTiming, EngineOptions};
+use levada_history::{Setting, View, Workload};
+use levada_model::{GroupName, Offset};
+use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use self::clients::RandomNodes;
+use self::faults::Faults;
+pub(super) use self::invariants::Invariants;
+use self::writers::{TOPICS, Writer};
+use super::harness::random_seed;
+use super::{Cluster, pass, simulate};
+use crate::history::client::Client;
+use crate::history::run::partition_of;
+use crate::support::{create, produce, to};
+
+const SEEDS: u64 = 2;
+/// Of so many seeds one runs twice.
+const REPLAY_EVERY: u64 = 10;
+const PRODUCERS: u32 = 2;
+/// Offsets of the topic that groups read.
+const SOURCE_END: u64 = 300;
+/// After the healing, all requests must end within this time. It includes the deadline of a call that was lost before.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(90);
+
+type Load = Workload<Client<RandomNodes>>;
+
+#[test]
+fn a_cluster_keeps_all_guarantees_under_faults_and_heals_and_a_seed_replays() {
+    let (first, count) = (number_from("LEVADA_FIRST_SEED", 0), number_from("LEVADA_SOAK", SEEDS));
+    let failed: Vec<_> = (first..first + count).filter(|seed| !passes(*seed)).collect();
+    assert!(failed.is_empty(), "of {count} seeds these failed: {failed:?}");
+}
+
+fn number_from(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |number| number.parse().expect("a number"))
+}
+
+#[expect(clippy::print_stderr, reason = "the progress of a soak, and the seed of a panic")]
+fn passes(seed: u64) -> bool {
+    let result = catch_unwind(|| {
+        let trace = simulate(seed, run(seed));
+        if seed.is_multiple_of(REPLAY_EVERY) {
+            let replay = simulate(seed, run(seed));
+            assert_eq!(trace.iter().zip(&replay).find(|(first, second)| first != second), None, "the replay differs");
+        }
+        trace.last().cloned().unwrap_or_default()
+    });
+    eprintln!("seed {seed}: {}", result.as_deref().unwrap_or("failed"));
+    result.is_ok()
+}
+
+/// Returns all messages and all that clients saw, and a summary as the last line.
+async fn run(seed: u64) -> Vec<String> {
+    let nodes = [3, 4, 3, 5, 3][(seed % 5) as usize];
+    let cluster = Arc::new(Cluster::start_with(nodes, configure).await);
+    let load = Arc::new(Workload::new(Client { engines: RandomNodes::new(&cluster) }, prepare(&cluster).await));
+    let invariants = Invariants::default();
+    tokio::select! {
+        biased;
+        broken = invariants.watch(&cluster) => panic!("{broken}"),
+        () = work(&cluster, &load, &invariants, seed % 2 == 1) => {}
+    }
+    let violations = load.history().check();
+    assert!(violations.is_empty(), "{} violations, the first: {}", violations.len(), violations[0]);
+    let (messages, events, (committed, _)) = (cluster.network.trace(), load.history().events(), load.ended());
+    let summary = format!("{nodes} nodes, {} messages, {committed} commits, {}", messages.len(), invariants.summary());
+    let messages = messages.iter().map(|message| format!("{message:?}"));
+    messages.chain(events.iter().map(|event| format!("{event:?}"))).chain([summary]).collect()
+}
+
+/// Short times, so that a short run has deaths, elections, compactions and snapshots.
+fn configure(_: u32, options: &mut EngineOptions) {
+    options.maintenance_interval = Duration::from_secs(3);
+    options.cluster.kept_entries = 10;
+    options.cluster.timing = ClusterTiming {
+        session_ms: 2_000,
+        replica_lag_ms: 2_500,
+        contact_ms: 1_000,
+        preferred_leader_ms: 8_000,
+        ..ClusterTiming::default()
+    };
+}
+
+async fn prepare(cluster: &Cluster) -> Setting {
+    let engine = cluster.node(1);
+    create(&engine, "transactions", 2, &[("segment.bytes", json!(4_096))]).await;
+    create(&engine, "source", 1, &[]).await;
+    produce(&engine, "source", (0..SOURCE_END).map(|_| to(0, "x")).collect()).await;
+    Setting {
+        partitions: vec![partition_of("transactions", 0), partition_of("transactions", 1)],
+        groups: vec![GroupName::new("g").expect("a name")],
+        source: partition_of("source", 0),
+        source_end: Offset(SOURCE_END),
+        timeout_ms: 4_000,
+    }
+}
+
+async fn work(cluster: &Arc<Cluster>, load: &Arc<Load>, invariants: &Invariants, leaves_one_dead: bool) {
+    let mut writers = JoinSet::new();
+    for topic in TOPICS {
+        writers.spawn(Writer::create(cluster, topic).await.run(load.clone()));
+    }
+    let clients = start_clients(load);
+    pass(Duration::from_secs(1)).await;
+    Faults::new(cluster, invariants).strike_and_heal(leaves_one_dead).await;
+    load.stop();
+    let ended = async {
+        clients.join_all().await;
+        for writer in writers.join_all().await {
+            writer.check_at_all_nodes().await;
+        }
+        load.settle(PRODUCERS).await;
+    };
+    let is_over = timeout(ANSWER_TIME_MAX, ended).await.is_ok();
+    assert!(is_over, "the healed cluster does not answer: {:?}", load.history().events().last());
+    cluster.wait(&|| invariants.check_quiet(cluster)).await;
+}
+
+fn start_clients(load: &Arc<Load>) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    for producer in 0..PRODUCERS {
+        let load = load.clone();
+        tasks.spawn(async move { load.produce(producer, random_seed()).await });
+    }
+    for (partition, view) in load.setting().partitions.iter().zip([View::Committed, View::Uncommitted]) {
+        let (load, partition) = (load.clone(), partition.clone());
+        tasks.spawn(async move { load.read(view, &partition, random_seed()).await });
+    }
+    let load = load.clone();
+    tasks.spawn(async move { load.execute(random_seed()).await });
+    tasks
+}

@@ -1,0 +1,58 @@
+//! Clients that send each request to a random node, also to one that is cut off.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use levada_engine::Engine;
+use levada_history::{Dice, Refusal};
+use parking_lot::Mutex;
+
+use crate::cluster::harness::random_seed;
+use crate::cluster::{Cluster, pass};
+use crate::history::client::Engines;
+
+/// The longest pause before a request. It decides how much work a run has.
+const PAUSE_MS_MAX: usize = 400;
+
+pub(super) struct RandomNodes {
+    pub(super) cluster: Arc<Cluster>,
+    dice: Mutex<Dice>,
+}
+
+impl RandomNodes {
+    pub(super) fn new(cluster: &Arc<Cluster>) -> Self {
+        Self { cluster: cluster.clone(), dice: Mutex::new(Dice::new(random_seed())) }
+    }
+
+    /// Half of the requests follow the one before at once, and so reach nodes that do not know of it yet.
+    fn draw_pause(&self) -> Duration {
+        let mut dice = self.dice.lock();
+        Duration::from_millis(if dice.falls(50) { 0 } else { dice.below(PAUSE_MS_MAX) as u64 })
+    }
+}
+
+impl Engines for RandomNodes {
+    const READ_WAIT: Duration = Duration::from_millis(300);
+    const HAS_FOLLOWERS: bool = true;
+
+    fn ask<'a, T, F>(&'a self, work: impl FnOnce(Engine) -> F + Send + 'a) -> BoxFuture<'a, Result<T, Refusal>>
+    where
+        T: Send + 'a,
+        F: Future<Output = Result<T, Refusal>> + Send + 'a,
+    {
+        Box::pin(async move {
+            pass(self.draw_pause()).await;
+            let running = self.cluster.running();
+            if running.is_empty() {
+                return Err(Refusal::Later);
+            }
+            let node = *self.dice.lock().pick(&running);
+            let process = self.cluster.process(node).expect("it runs");
+            let result = process.run(Box::pin(work(self.cluster.node(node)))).await.unwrap_or(Err(Refusal::Unknown));
+            result.inspect_err(
+                |refusal| tracing::debug!(target: "sim", node, ?refusal, call = std::any::type_name::<F>()),
+            )
+        })
+    }
+}
