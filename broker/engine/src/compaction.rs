@@ -4,6 +4,7 @@
 //! need one, the dirtiest first. Not here: what a pass does (`levada_log`), and what a partition knows about its passes
 //! (`levada_partition`).
 
+mod replicas;
 mod requests;
 mod types;
 
@@ -23,6 +24,7 @@ use crate::context::Context;
 use crate::error::TopicError;
 use requests::Requests;
 
+pub(crate) use replicas::{CompactReplicas, CompactionStates};
 pub use types::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
 
 /// The least time between two searches for failed logs that can be retried, whatever a clock says.
@@ -88,22 +90,22 @@ impl Compaction {
             return Err(TopicError::Fenced { reason: reason.to_string(), possible: false });
         }
         if accept_loss {
-            state.partitions().for_each(|partition| partition.accept_loss());
+            state.replicas().for_each(|partition| partition.accept_loss());
         }
         let waits = !wait.is_zero();
         let requested: Vec<_> =
-            state.partitions().map(|partition| (partition, self.cleaner.request(partition, waits))).collect();
+            state.replicas().map(|partition| (self.cleaner.request(&partition, waits), partition)).collect();
         let mut compacted = CompactedTopic { partitions: Vec::new(), is_done: true };
         let mut failed = Vec::new();
         let deadline = Instant::now() + wait;
-        for (partition, result) in requested {
+        for (result, partition) in requested {
             match result_until(deadline, result).await {
                 None => compacted.is_done = false,
                 Some(Ok(pass)) => compacted.partitions.push(CompactedPartition::new(partition.index(), pass)),
                 Some(Err(error)) => failed.push((partition, error)),
             }
         }
-        match failed.into_iter().find_map(|(partition, error)| self.topic_error(&topic, partition, error)) {
+        match failed.into_iter().find_map(|(partition, error)| self.topic_error(&topic, &partition, error)) {
             None => Ok(compacted),
             Some(error) => Err(error),
         }
@@ -124,7 +126,7 @@ impl Compaction {
         }
         let context = self.context.clone();
         Ok(run_blocking(move || {
-            state.partitions().filter_map(|partition| partition_compaction(&context, partition)).collect()
+            state.replicas().filter_map(|partition| partition_compaction(&context, &partition)).collect()
         })
         .await)
     }
@@ -159,7 +161,7 @@ impl Compaction {
             CompactError::Gone if topic.is_deleted() => TopicError::NotFound(topic.name().clone()),
             CompactError::Gone => match self.context.directory.fenced() {
                 Some(reason) => TopicError::Fenced { reason: reason.to_string(), possible: false },
-                None if topic.state().partitions().all(|other| !Arc::ptr_eq(other, partition)) => return None,
+                None if topic.state().replicas().all(|other| !Arc::ptr_eq(&other, partition)) => return None,
                 // Nothing else ends a log that its topic has.
                 None => TopicError::Closing,
             },
@@ -310,6 +312,6 @@ fn retry_in(context: &Context) -> Option<Duration> {
 fn compacted_partitions(context: &Context) -> Vec<Arc<Partition>> {
     let topics = context.catalog.topics();
     let states = topics.iter().map(|topic| topic.state_full()).filter(|state| state.config.cleanup.compact);
-    let partitions = states.flat_map(|state| state.partitions().cloned().collect::<Vec<_>>());
+    let partitions = states.flat_map(|state| state.replicas().collect::<Vec<_>>());
     partitions.filter(|partition| partition.is_available()).collect()
 }

@@ -1,14 +1,11 @@
-//! The data directory at a start and at a stop: the clean-shutdown marker, and the directories of topics and partitions.
+//! The data directory at a start and at a stop: the clean-shutdown marker. Not here: the directories of topics (`topics`).
 
-use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use levada_log::{Storage, StorageError};
-use levada_model::{PartitionIndex, Timestamp};
+use levada_model::Timestamp;
 
 use crate::error::OpenError;
-use crate::metadata::{Image, Stage, TopicImage};
 use levada_partition::LogDirectory;
 
 /// Says that every log was closed cleanly. It is removed before any log is opened.
@@ -24,15 +21,6 @@ pub(crate) struct Start {
 }
 
 impl Start {
-    /// Reports directories of topics that the metadata do not know. They stay: only a person can tell what they are.
-    pub(crate) fn report_unknown(&self, image: &Image) {
-        let topics = image.topics.values().map(|topic| topic.id).chain(image.deletions.keys().copied());
-        let known: BTreeSet<_> = topics.map(|id| id.to_string()).collect();
-        for unknown in self.topic_dirs.iter().filter(|name| !known.contains(*name)) {
-            tracing::warn!(directory = %unknown, "no topic of this id is known; the directory is left alone");
-        }
-    }
-
     /// When a file of a partition was last changed, if any file shows it.
     pub(crate) fn newest_change(&self, storage: &dyn Storage, directory: &LogDirectory) -> Option<Timestamp> {
         let topics = self.topic_dirs.iter().map(|name| directory.logs_dir().join(name));
@@ -62,39 +50,6 @@ pub(crate) fn prepare(storage: &dyn Storage, data_dir: &Path, directory: &LogDir
     Ok(Start { clean, may_be_new: topic_dirs.is_empty(), topic_dirs })
 }
 
-/// Creates missing directories of a topic and its partitions, durably and with one sync for all.
-pub(crate) fn make_dirs(directory: &LogDirectory, topic: &TopicImage) -> Result<(), StorageError> {
-    let storage = &**directory.storage();
-    let path = directory.topic_dir(topic.id);
-    let names: BTreeSet<_> = match storage.list(&path) {
-        Ok(names) => names.into_iter().collect(),
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            create_dir(storage, &path)?;
-            BTreeSet::new()
-        }
-        Err(error) => return Err(StorageError::at("list", &path)(error)),
-    };
-    let there = topic.partitions.iter().zip(0_u32..).filter(|(slot, _)| slot.stage != Stage::Dropped);
-    let missing: Vec<_> = there.map(|(_, index)| index).filter(|index| !names.contains(&index.to_string())).collect();
-    for index in &missing {
-        let path = directory.partition_dir(topic.id, PartitionIndex(*index));
-        storage.create_dir(&path).map_err(StorageError::at("create", &path))?;
-    }
-    if missing.is_empty() { Ok(()) } else { sync_dir(storage, &path) }
-}
-
-/// Removes the directories of dropped partitions.
-pub(crate) fn remove_dropped(directory: &LogDirectory, topic: &TopicImage) -> Result<(), StorageError> {
-    let storage = &**directory.storage();
-    let names = list(storage, &directory.topic_dir(topic.id))?;
-    for (slot, index) in topic.partitions.iter().zip(0_u32..) {
-        if slot.stage == Stage::Dropped && names.contains(&index.to_string()) {
-            remove_dir(storage, &directory.partition_dir(topic.id, PartitionIndex(index)))?;
-        }
-    }
-    Ok(())
-}
-
 /// Leaves the marker that spares the next start the scan.
 pub(crate) fn leave_clean_marker(storage: &dyn Storage, data_dir: &Path) -> Result<(), StorageError> {
     let marker = data_dir.join(CLEAN_MARKER);
@@ -102,13 +57,8 @@ pub(crate) fn leave_clean_marker(storage: &dyn Storage, data_dir: &Path) -> Resu
     sync_dir(storage, data_dir)
 }
 
-/// Removes a directory and all in it, durably.
-pub(crate) fn remove_dir(storage: &dyn Storage, path: &Path) -> Result<(), StorageError> {
-    storage.remove_dir_all(path).map_err(StorageError::at("remove", path))?;
-    sync_dir(storage, path.parent().expect("a directory of ours has a parent"))
-}
-
-fn create_dir(storage: &dyn Storage, path: &Path) -> Result<(), StorageError> {
+/// Creates a directory durably, if it does not exist.
+pub(crate) fn create_dir(storage: &dyn Storage, path: &Path) -> Result<(), StorageError> {
     storage.create_dir(path).map_err(StorageError::at("create", path))?;
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => sync_dir(storage, parent),
@@ -116,7 +66,7 @@ fn create_dir(storage: &dyn Storage, path: &Path) -> Result<(), StorageError> {
     }
 }
 
-fn sync_dir(storage: &dyn Storage, path: &Path) -> Result<(), StorageError> {
+pub(crate) fn sync_dir(storage: &dyn Storage, path: &Path) -> Result<(), StorageError> {
     storage.sync_dir(path).map_err(StorageError::at("sync", path))
 }
 

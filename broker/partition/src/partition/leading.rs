@@ -109,7 +109,7 @@ impl Partition {
         let mut chunk = read.inspect_err(|error| self.log_failed_read(error)).ok()?;
         if let Some(gap) = chunk.gaps.first() {
             // Another replica has these records, and will lead soon.
-            if self.replica.lock().can_resign {
+            if self.must_resign() {
                 return None;
             }
             chunk.batches.retain(|batch| batch.header().base_offset < gap.from);

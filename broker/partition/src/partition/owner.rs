@@ -15,7 +15,7 @@ use levada_log::{
     AbortedTransaction, Append, AppendError, Appended, Batch, BatchHeader, Marker, PartitionLog, SequenceCheck,
     StorageError, TransactionEnd,
 };
-use levada_model::{ClusterError, LeaderEpoch, Offset, TimeRange, Timestamp};
+use levada_model::{ClusterCause, ClusterError, LeaderEpoch, Offset, TimeRange, Timestamp};
 use parking_lot::MutexGuard;
 use tokio::time::Instant;
 
@@ -47,7 +47,7 @@ impl Partition {
     fn enqueue(self: &Arc<Self>, also_if_retiring: bool, append: NewAppend) -> Result<PendingAppend, PartitionError> {
         self.check_available()?;
         if let Some(reason) = self.directory.fenced() {
-            return Err(PartitionError::Fenced { reason, possible: false });
+            return Err(self.fenced_error(reason, false));
         }
         let (pending, results) = Pending::new(append);
         let mut queue = self.queue.lock();
@@ -154,7 +154,7 @@ impl Partition {
 
     fn store(self: &Arc<Self>, log: Option<&mut PartitionLog>, group: VecDeque<Pending>) {
         if let Some(reason) = self.directory.fenced() {
-            return reject(group, &fenced(&reason, false));
+            return reject(group, &self.fenced_error(reason, false));
         }
         // Roles change only while the log is held.
         let (Some(log), Some(epoch)) = (log, self.leads_in()) else {
@@ -178,7 +178,8 @@ impl Partition {
                 results.push((reply, accepted_at, acks, self.stage(log, append, now, &mut staged)));
             }
         }
-        let written = self.write(log, now.latest, staged).map_err(|error| fenced(&self.directory.fence(&error), true));
+        let written =
+            self.write(log, now.latest, staged).map_err(|error| self.fenced_error(self.directory.fence(&error), true));
         let stored_at = Instant::now();
         for (reply, accepted_at, acks, mut results) in results {
             self.directory.counters().append_latencies.add(stored_at.saturating_duration_since(accepted_at));
@@ -212,7 +213,7 @@ impl Partition {
                 tracing::warn!(path = %self.path.display(), %error, "appends are rejected until a file can be opened");
                 return PartitionError::OutOfFiles(self.index);
             }
-            fenced(&self.directory.fence(&error), false)
+            self.fenced_error(self.directory.fence(&error), false)
         })
     }
 
@@ -296,7 +297,7 @@ impl Partition {
                 staged.duplicates_end = staged.duplicates_end.max(base_offset.advance(1));
                 Ok(AppendResult { base_offset, appended_at: timestamp, append_time, duplicate: true })
             }
-            Err(AppendError::Poisoned(error)) => Err(fenced(&self.directory.fence(&error), false)),
+            Err(AppendError::Poisoned(error)) => Err(self.fenced_error(self.directory.fence(&error), false)),
             Err(error) => Err(error.into()),
         }
     }
@@ -326,6 +327,18 @@ impl Partition {
         self.report_safe_end(&log.marks());
         log.raise_high_watermark(self.high_watermark());
         Ok(())
+    }
+
+    /// The error of an append in a directory that rejects writes. If another replica can lead, a retry succeeds there soon.
+    fn fenced_error(&self, reason: Arc<str>, possible: bool) -> PartitionError {
+        if !self.replica.lock().can_resign {
+            return PartitionError::Fenced { reason, possible };
+        }
+        let message = format!(
+            "the leader of partition {} cannot write, and another replica must take over: {reason}",
+            self.index
+        );
+        ClusterError::new(ClusterCause::LeaderMoved, message).or_possible(possible).into()
     }
 
     /// Syncs what was written, if the topic promises that or it ends a transaction.
@@ -379,10 +392,6 @@ fn reject(group: VecDeque<Pending>, error: &PartitionError) {
     group.into_iter().for_each(|pending| pending.reject(error));
 }
 
-fn fenced(reason: &Arc<str>, possible: bool) -> PartitionError {
-    PartitionError::Fenced { reason: reason.clone(), possible }
-}
-
 /// Sends an error to all waiting clients if the thread that holds the log panics, which is a bug. Else they would wait for ever.
 pub(crate) struct PanicGuard<'a>(pub(crate) &'a Partition);
 
@@ -393,7 +402,7 @@ impl Drop for PanicGuard<'_> {
         }
         let partition = self.0;
         let reason = partition.directory.fence_as(&"the owner of a partition panicked", false);
-        let error = fenced(&reason, true);
+        let error = PartitionError::Fenced { reason, possible: true };
         while let Some(group) = partition.take_group() {
             reject(group, &error);
         }

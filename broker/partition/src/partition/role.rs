@@ -97,7 +97,7 @@ impl Partition {
     /// As [`leads_in`](Self::leads_in), if the leader may also say that nothing is committed above its high watermark.
     pub fn settled_in(&self) -> Option<LeaderEpoch> {
         let replica = self.replica.lock();
-        let leader = replica.leader()?;
+        let leader = replica.leader().filter(|_| !(replica.can_resign && self.is_damaged()))?;
         (!replica.has_others || leader.is_settled(self.directory.tick(), self.timing())).then(|| leader.epoch())
     }
 
@@ -123,6 +123,9 @@ impl Partition {
     /// Also when too few replicas are in sync to commit them.
     pub async fn wait_until_committed(self: &Arc<Self>) -> Result<LeaderEpoch, ClusterError> {
         let epoch = self.wait_until_settled().await?;
+        if PlantedFault::SettledEarly.is_planted() {
+            return Ok(epoch);
+        }
         let end = self.committing.safe_end();
         if let Some(barrier) = self.append_barrier() {
             barrier.results().await;
@@ -145,11 +148,16 @@ impl Partition {
     /// Whether the copy must be given up, because it is damaged and another replica has all that is committed. From then on it
     /// neither leads nor follows, and the caller proposes its resignation. Blocks if it has just found damage.
     pub fn resign_if_damaged(&self) -> bool {
-        if self.is_damaged() {
+        if self.must_resign() {
             let _log = self.log.lock();
             self.resign();
         }
         matches!(self.replica.lock().role, Role::Resigning(_))
+    }
+
+    /// Whether it is damaged and another replica has all that is committed. Then readers must not accept a gap from this one.
+    pub fn must_resign(&self) -> bool {
+        self.is_damaged() && self.replica.lock().can_resign
     }
 
     /// Whether the row shows the resignation of this copy, so that it can be replaced by an empty one.
