@@ -234,8 +234,8 @@ impl Recomputation {
     /// Begins to compute an entry of an operator with these options and this [`needs_merge`](WindowOperator::needs_merge).
     #[must_use]
     pub fn new(options: WindowOptions, needs_merge: bool, entry: &StateEntry) -> Self {
-        let all_time = Windows::Hopping { size_ms: TIME_MS_MAX + 1, advance_ms: TIME_MS_MAX + 1 };
-        let windows = if needs_merge { options.windows } else { all_time };
+        let all_time = Windows::Hopping { size_ms: TIME_MS_MAX, advance_ms: TIME_MS_MAX };
+        let windows = if needs_merge || options.windows == Windows::None { options.windows } else { all_time };
         Self {
             options,
             key: entry.key.clone(),
