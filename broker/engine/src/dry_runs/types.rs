@@ -185,7 +185,7 @@ pub struct Explanation {
     pub matches: Option<bool>,
     /// In the order in which they were processed.
     pub records: Vec<ExplainedRecord>,
-    /// The oldest first. For regrouped records it has only the aggregators.
+    /// The oldest first.
     pub modules: Vec<(ModuleName, ModuleDigest)>,
     /// Whether a limit cut the list of records.
     pub truncated: bool,

@@ -21,7 +21,7 @@ use super::definition::TaskId;
 use super::halt::Halt;
 use super::outcome::Output;
 use super::positions::Position;
-use super::regrouped::{partition_of, wrap};
+use super::regrouped::{StepVersion, partition_of, wrap};
 use super::session::CommitSession;
 use super::source::{Batch, Source};
 use super::task::{Task, Turn, Work};
@@ -43,6 +43,8 @@ pub(super) struct RegroupTask {
     /// The partitions that got records since the last time records.
     written: BTreeSet<PartitionIndex>,
     time_records_at: Instant,
+    /// For each partition, the versions that its last record has named or continued.
+    named: Vec<Vec<StepVersion>>,
 }
 
 /// The next outputs of a partition.
@@ -50,6 +52,7 @@ struct Queue {
     topic: TopicName,
     partition: PartitionIndex,
     ahead_ms: i64,
+    versions: Vec<StepVersion>,
     outputs: Arc<Vec<Output>>,
     /// The index of the first one that is not taken.
     next: usize,
@@ -59,7 +62,14 @@ struct Queue {
 
 impl RegroupTask {
     pub(super) fn new(layout: StateLayout, groups: Arc<Topic>) -> Self {
-        Self { layout, groups, batches: BTreeMap::new(), written: BTreeSet::new(), time_records_at: Instant::now() }
+        Self {
+            layout,
+            groups,
+            batches: BTreeMap::new(),
+            written: BTreeSet::new(),
+            time_records_at: Instant::now(),
+            named: Vec::new(),
+        }
     }
 
     /// Reads the next batch of each source that has none. Returns the turn if it is over.
@@ -85,11 +95,12 @@ impl RegroupTask {
     /// Writes the earliest records of the batches, and moves the positions.
     async fn write_earliest(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         let pauses = task.plan.spec.on_error.then == Then::Pause;
-        let mut queues: Vec<_> =
-            self.batches.values().map(|batch| Queue::new(&task.sources[batch.source], batch, pauses)).collect();
+        let mut queues: Vec<_> = self.batches.values().map(|batch| Queue::new(task, batch, pauses)).collect();
         let bytes = queues.iter().map(|queue| size_of_val(&queue.outputs[queue.next..])).sum();
-        let count = self.layout.task_count;
-        let (records, queues) = run_cpu_work(CpuWork::Parse, bytes, move || (merge(&mut queues, count), queues)).await;
+        let mut named = std::mem::take(&mut self.named);
+        let merged = run_cpu_work(CpuWork::Parse, bytes, move || (merge(&mut queues, &mut named), queues, named));
+        let (records, queues, named) = merged.await;
+        self.named = named;
         self.batches.keys().for_each(|source| task.sources[*source].is_whole = false);
         self.written.extend(records.keys());
         self.append(task, processors, records).await?;
@@ -144,6 +155,7 @@ impl RegroupTask {
 impl Work for RegroupTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         self.batches.clear();
+        self.named = vec![Vec::new(); self.layout.task_count as usize];
         let plan = &task.plan;
         task.session = CommitSession::open(processors, &plan.definition, TaskId::Regroup).await?;
         task.refresh_sources().await?;
@@ -179,12 +191,14 @@ impl Work for RegroupTask {
 }
 
 impl Queue {
-    fn new(source: &Source, batch: &Batch, pauses: bool) -> Self {
+    fn new(task: &Task, batch: &Batch, pauses: bool) -> Self {
+        let (source, digests) = (&task.sources[batch.source], task.pipeline.digests(&batch.versions));
         let ends_early = pauses && !batch.judged.rejected.is_empty();
         Self {
             topic: source.topic.name().clone(),
             partition: source.partition.index(),
             ahead_ms: source.ahead_ms(),
+            versions: digests.map(|(step, module, digest)| (step, module.name.clone(), digest)).collect(),
             outputs: batch.outputs.clone(),
             next: batch.index_of(source.position.next),
             has_more: ends_early || batch.input.next < source.partition.last_stable_offset(),
@@ -199,15 +213,20 @@ impl Queue {
 }
 
 /// Takes records in the order of time, until a partition must be read again. The outputs of one input stay together.
-fn merge(queues: &mut [Queue], task_count: u32) -> Regrouped {
+fn merge(queues: &mut [Queue], named: &mut [Vec<StepVersion>]) -> Regrouped {
     let heads = queues.iter().enumerate().filter_map(|(index, queue)| Some(Reverse((queue.next_time()?, index))));
     let (mut heads, mut records) = (heads.collect::<BinaryHeap<_>>(), Regrouped::new());
     while let Some(Reverse((_, index))) = heads.pop() {
         let queue = &mut queues[index];
         let Some(outputs) = queue.outputs[queue.next..].chunk_by(|a, b| a.offset == b.offset).next() else { break };
         for output in outputs {
-            let record = wrap(output, &queue.topic, queue.partition, queue.ahead_ms);
-            records.entry(partition_of(&output.group, task_count)).or_default().push((output.timestamp, record));
+            let (task, mut versions) = (partition_of(&output.group, named.len() as u32), &[][..]);
+            if named[task.0 as usize] != queue.versions {
+                named[task.0 as usize].clone_from(&queue.versions);
+                versions = &queue.versions;
+            }
+            let record = wrap(output, &queue.topic, queue.partition, queue.ahead_ms, versions);
+            records.entry(task).or_default().push((output.timestamp, record));
         }
         queue.next += outputs.len();
         heads.extend(queue.next_time().map(|time| Reverse((time, index))));

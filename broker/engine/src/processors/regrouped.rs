@@ -2,7 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use levada_extension::partition_of_key;
-use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, TopicName};
+use levada_model::{Header, ModuleDigest, ModuleName, Offset, PartitionIndex, Record, Timestamp, TopicName};
 
 use super::outcome::Output;
 use crate::dead_letters::RecordLocation;
@@ -13,8 +13,13 @@ const ORIGIN: &str = "origin";
 const HAS_KEY: u8 = 1;
 /// The flag for an event time that is too far ahead of the stored timestamp.
 const IS_AHEAD: u8 = 2;
+/// The flag for a record that names the versions of the steps' modules.
+const HAS_MODULES: u8 = 4;
 /// The bytes of the header before the name of the topic.
 const FIXED_BYTES: usize = 22;
+
+/// A step that is a module: its index, the module, and its version.
+pub(super) type StepVersion = (usize, ModuleName, ModuleDigest);
 
 /// The header with the origin.
 struct OriginHeader<'a> {
@@ -23,6 +28,7 @@ struct OriginHeader<'a> {
     partition: PartitionIndex,
     offset: Offset,
     topic: &'a [u8],
+    modules: &'a [u8],
     key: &'a [u8],
 }
 
@@ -31,8 +37,10 @@ impl<'a> OriginHeader<'a> {
         let (mut fixed, rest) = bytes.split_at_checked(FIXED_BYTES)?;
         let (flags, stored_at) = (fixed.get_u8(), Timestamp(fixed.get_i64()));
         let (partition, offset) = (PartitionIndex(fixed.get_u32()), Offset(fixed.get_u64()));
-        let (topic, key) = rest.split_at_checked(fixed.get_u8().into())?;
-        Some(Self { flags, stored_at, partition, offset, topic, key })
+        let (topic, mut rest) = rest.split_at_checked(fixed.get_u8().into())?;
+        let length = if flags & HAS_MODULES == 0 { 0 } else { rest.try_get_u32().ok()? };
+        let (modules, key) = rest.split_at_checked(length as usize)?;
+        Some(Self { flags, stored_at, partition, offset, topic, modules, key })
     }
 }
 
@@ -42,6 +50,12 @@ impl Output {
         let origin = OriginHeader::decode(self.origin.as_ref()?)?;
         let topic = TopicName::new(str::from_utf8(origin.topic).ok()?).ok()?;
         Some(((topic, origin.partition, origin.offset), origin.stored_at))
+    }
+
+    /// The versions that made this regrouped record and the following ones of its partition; none if they have not changed.
+    pub(super) fn step_versions(&self) -> Option<Vec<StepVersion>> {
+        let origin = OriginHeader::decode(self.origin.as_ref()?).filter(|origin| !origin.modules.is_empty())?;
+        serde_json::from_slice(origin.modules).ok()
     }
 
     /// The time to which it advances stream time. If its event time is more than `ahead_ms` after its stored timestamp, it is the
@@ -62,7 +76,13 @@ pub(crate) fn partition_of(group: &[u8], count: u32) -> PartitionIndex {
 }
 
 /// The regrouped record for an output of this partition.
-pub(super) fn wrap(output: &Output, topic: &TopicName, partition: PartitionIndex, ahead_ms: i64) -> Record {
+pub(super) fn wrap(
+    output: &Output,
+    topic: &TopicName,
+    partition: PartitionIndex,
+    ahead_ms: i64,
+    versions: &[StepVersion],
+) -> Record {
     let (topic, key) = (topic.as_str(), output.record.key.as_deref());
     let is_ahead = output.advances_to(ahead_ms) != output.timestamp;
     let mut origin = Vec::with_capacity(FIXED_BYTES + topic.len() + key.map_or(0, <[u8]>::len));
@@ -72,6 +92,12 @@ pub(super) fn wrap(output: &Output, topic: &TopicName, partition: PartitionIndex
     origin.put_u64(output.offset.0);
     origin.put_u8(u8::try_from(topic.len()).expect("a topic's name has at most 249 bytes"));
     origin.put_slice(topic.as_bytes());
+    if !versions.is_empty() {
+        let text = serde_json::to_vec(versions).expect("plain data has a JSON form");
+        origin[0] |= HAS_MODULES;
+        origin.put_u32(u32::try_from(text.len()).expect("the number of steps is limited"));
+        origin.put_slice(&text);
+    }
     origin.put_slice(key.unwrap_or_default());
     let origin = Header { name: ORIGIN.to_owned(), value: Some(origin.into()) };
     let headers = output.record.headers.iter().cloned().chain([origin]).collect();
