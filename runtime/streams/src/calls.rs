@@ -6,7 +6,7 @@ use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
 use crate::types::ProcessError;
 
 /// Enough to hide the cost of a call, and few enough for the CPU's cache.
-const CALL_GROUPS_MAX: usize = 1_024;
+pub(crate) const CALL_GROUPS_MAX: usize = 1_024;
 
 /// Whether an aggregator can merge accumulators.
 ///

@@ -13,7 +13,7 @@ use levada_extension::{CallBatch, Group, GroupWindow, ModuleCallError, SectionWr
 use levada_model::Timestamp;
 use levada_model::limits::{WINDOW_PLAN_BYTES_MAX, WINDOW_PLAN_ROWS_MAX};
 
-use crate::calls::Caller;
+use crate::calls::{CALL_GROUPS_MAX, Caller};
 use crate::types::{Calls, KeyedRecord, Row};
 
 /// An accumulator of a plan. It has a value after the execution.
@@ -29,7 +29,7 @@ pub(crate) struct Plan {
     failed_merges: BTreeMap<Handle, ModuleCallError>,
     rows: Vec<Row>,
     /// The index of each row that is not a tombstone, and its accumulator.
-    row_sources: Vec<(usize, Handle)>,
+    row_sources: Vec<(u32, Handle)>,
     /// An estimate of the bytes that the calls move.
     pub(crate) bytes: usize,
 }
@@ -129,7 +129,7 @@ impl Plan {
         if let Some(source) = source {
             self.keep(source);
             self.bytes += key.len() + self.node(source).size;
-            self.row_sources.push((self.rows.len(), source));
+            self.row_sources.push((index_u32(self.rows.len()), source));
         }
         self.rows.push(Row {
             key: key.clone(),
@@ -177,9 +177,11 @@ impl Plan {
         let (stepwise, at_once): (Vec<&Chain>, _) = chains
             .iter()
             .partition(|chain| chain.folds.iter().rev().skip(1).any(|(_, into)| self.node(*into).is_needed));
-        for (all, each_record) in [(stepwise, true), (at_once, false)] {
+        // One call at a time, so that the answers need no large buffer.
+        let stepwise = stepwise.chunks(CALL_GROUPS_MAX).map(|chains| (chains, true));
+        for (all, each_record) in stepwise.chain(at_once.chunks(CALL_GROUPS_MAX).map(|chains| (chains, false))) {
             let answers = caller.call(
-                &all,
+                all,
                 0,
                 |chain, group| {
                     group.key.push_str(&chain.key);
@@ -223,27 +225,33 @@ impl Plan {
         &mut self,
         caller: &mut Caller,
         calls: Calls<'_>,
-        failures_max: usize,
+        mut failures_max: usize,
     ) -> Result<PlanRows, ModuleCallError> {
         let (mut rows, mut sources) = (mem::take(&mut self.rows), mem::take(&mut self.row_sources));
-        let mut errors: BTreeMap<_, _> =
-            sources.iter().filter_map(|(row, source)| Some((*row, self.failed_merges.get(source)?.clone()))).collect();
-        sources.retain(|(row, _)| !errors.contains_key(row));
-        let answers = caller.call(
-            &sources,
-            failures_max,
-            |(row, source), group| {
-                group.key.push_str(&rows[*row].key);
-                group.window = rows[*row].window;
-                group.accumulators.push(self.node(*source).value.clone());
-            },
-            |groups| calls.aggregator.result(groups),
-        )?;
-        for ((row, source), value) in sources.iter().zip(answers.items) {
-            rows[*row].value = value;
-            rows[*row].accumulator = self.node(*source).value.clone();
+        let failed =
+            sources.iter().filter_map(|(row, source)| Some((*row as usize, self.failed_merges.get(source)?.clone())));
+        let mut errors: BTreeMap<_, _> = failed.collect();
+        sources.retain(|(row, _)| !errors.contains_key(&(*row as usize)));
+        // One call at a time, so that its rows are still in the CPU's cache when they get their values.
+        for sources in sources.chunks(CALL_GROUPS_MAX) {
+            let answers = caller.call(
+                sources,
+                failures_max,
+                |(row, source), group| {
+                    let row = &rows[*row as usize];
+                    group.key.push_str(&row.key);
+                    group.window = row.window;
+                    group.accumulators.push(self.node(*source).value.clone());
+                },
+                |groups| calls.aggregator.result(groups),
+            )?;
+            for ((row, source), value) in sources.iter().zip(answers.items) {
+                let row = &mut rows[*row as usize];
+                (row.value, row.accumulator) = (value, self.node(*source).value.clone());
+            }
+            failures_max -= answers.failures.len();
+            errors.extend(answers.failures.into_iter().map(|(index, error)| (sources[index].0 as usize, error)));
         }
-        errors.extend(answers.failures.into_iter().map(|(index, error)| (sources[index].0, error)));
         Ok(PlanRows { rows, errors })
     }
 

@@ -95,6 +95,8 @@ pub(crate) struct Store {
     unchanged_bytes: usize,
     /// The bytes of the accumulators in `before_commit`.
     old_bytes: usize,
+    /// The index of that part in its group. The windows of a record are side by side, so the next one needs no search.
+    last_edited: usize,
 }
 
 impl Bounds {
@@ -276,10 +278,14 @@ impl Store {
     /// A part for a change in this run, and its key. A missing part is created empty. The caller must not change its bounds
     /// or its stored accumulator.
     pub(crate) fn edit(&mut self, slot: Slot, bounds: Bounds) -> (&Arc<str>, &mut Part) {
-        let index = self.groups[slot].position(bounds).unwrap_or_else(|index| {
+        let (group, next) = (&self.groups[slot], self.last_edited + 1);
+        let is_next = group.parts.get(next).is_some_and(|part| part.bounds == bounds);
+        let index = if is_next { Ok(next) } else { group.position(bounds) };
+        let index = index.unwrap_or_else(|index| {
             self.insert(slot, Part::empty(bounds));
             index
         });
+        self.last_edited = index;
         let part = &mut self.groups[slot].parts[index];
         if part.run != self.run {
             let before = Some(part.clone());

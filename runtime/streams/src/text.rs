@@ -1,6 +1,8 @@
 //! The JSON text of group keys and of rows.
 
 use std::borrow::Cow;
+use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_model::Record;
@@ -35,12 +37,22 @@ pub fn group_key<'a>(found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
 /// One record for each row. The value is `{"key","window_start","window_end","value"}`, or null for a tombstone. The key is
 /// the same without `value`. With `plain_key`, and without a window, it is the group key.
 #[must_use]
-pub fn sink_records(rows: &[Row], plain_key: bool) -> Vec<Record> {
+pub fn sink_records<'a>(
+    rows: impl IntoIterator<Item = &'a Row, IntoIter: ExactSizeIterator>,
+    plain_key: bool,
+) -> Vec<Record> {
+    let rows = rows.into_iter();
     let mut text = Vec::with_capacity(rows.len() * 192);
     let mut ranges = Vec::with_capacity(rows.len());
+    // The last key and its text. A record gives consecutive rows for all its windows.
+    let mut last_key = None::<(&Arc<str>, Range<usize>)>;
     for row in rows {
         let start = text.len();
-        put_member(&mut text, b"{\"key\":", &*row.key);
+        match last_key.filter(|(key, _)| Arc::ptr_eq(key, &row.key)) {
+            Some((_, same)) => text.extend_from_within(same),
+            None => put_member(&mut text, b"{\"key\":", &*row.key),
+        }
+        last_key = Some((&row.key, start..text.len()));
         if let Some(window) = row.window {
             put_member(&mut text, b",\"window_start\":", window.start);
             put_member(&mut text, b",\"window_end\":", window.end);

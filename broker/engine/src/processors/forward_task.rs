@@ -40,7 +40,7 @@ impl Work for ForwardTask {
         let mut rest = &outputs[..];
         while !rest.is_empty() {
             // All outputs of one input are in the same portion.
-            let last = rest[portion_len(rest.iter().map(|output| &output.record)) - 1].offset;
+            let last = rest[portion_len(rest.iter().map(|output| output.record.size_bytes())) - 1].offset;
             let portion;
             (portion, rest) = rest.split_at(rest.partition_point(|output| output.offset <= last));
             if let Some(failed) = store(task, processors, &mut batch, portion.iter().collect()).await? {

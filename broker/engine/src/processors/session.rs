@@ -9,7 +9,7 @@ use std::sync::Arc;
 use levada_coordinator::{Committed, Producer, TransactionHandle, TransactionOutcome};
 use levada_extension::{ModuleCallError, TopicPartition};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
-use levada_model::{GroupName, Offset, Principal, ProcessorName, Record, Sequence, Timestamp, limits};
+use levada_model::{GroupName, Principal, ProcessorName, Record, Sequence, Timestamp, limits};
 use levada_partition::{CpuWork, NewAppend, run_cpu_work};
 
 use super::Processors;
@@ -51,14 +51,11 @@ pub(super) struct CommitSession {
     has_outputs: bool,
     pending: Vec<PendingWrite>,
     pending_bytes: usize,
-    /// The offset after the last records of an internal topic that are known to be stored.
-    pub(super) appended_end: Option<Offset>,
 }
 
 enum PendingWrite {
     Outputs(Accepted),
-    /// With the number of its records.
-    Internal(AcceptedAppend, u64),
+    Internal(AcceptedAppend),
 }
 
 impl Processors {
@@ -158,7 +155,7 @@ impl CommitSession {
         let new = NewBatch { producer, transactional: true, ..NewBatch::default() };
         let mut rest = records.into_iter();
         while rest.len() > 0 {
-            let count = portion_len(rest.as_slice().iter().map(|(_, record)| record));
+            let count = portion_len(rest.as_slice().iter().map(|(_, record)| record.size_bytes()));
             let portion: Vec<_> = rest.by_ref().take(count).collect();
             let bytes = portion.iter().map(|(_, record)| record.size_bytes()).sum();
             let keyless = portion.iter().any(|(_, record)| record.key.is_none());
@@ -169,7 +166,7 @@ impl CommitSession {
             });
             let (batches, check) = (vec![batch.await], SequenceCheck::Assigned);
             let append = partition.push(NewAppend { keyless, ..NewAppend::new(batches, check) })?;
-            self.add_pending(PendingWrite::Internal(append, count as u64), bytes, partition.waiting_appends()).await?;
+            self.add_pending(PendingWrite::Internal(append), bytes, partition.waiting_appends()).await?;
         }
         Ok(())
     }
@@ -231,9 +228,7 @@ impl CommitSession {
         self.pending_bytes = 0;
         for pending in std::mem::take(&mut self.pending) {
             match pending {
-                PendingWrite::Internal(append, count) => {
-                    self.appended_end = Some(append.result().await?.base_offset.advance(count))
-                }
+                PendingWrite::Internal(append) => _ = append.result().await?,
                 PendingWrite::Outputs(accepted) => {
                     if let Some(error) = accepted.produced().await.records.into_iter().find_map(Result::err) {
                         return Err((&*error).into());
@@ -245,11 +240,11 @@ impl CommitSession {
     }
 }
 
-/// How many of the first records are stored in one append: at least one.
-pub(super) fn portion_len<'a>(records: impl Iterator<Item = &'a Record>) -> usize {
+/// How many of the first records with these sizes are stored in one append: at least one.
+pub(super) fn portion_len(sizes: impl Iterator<Item = usize>) -> usize {
     let mut bytes = 0;
-    let fitting = records.take(PORTION_RECORDS_MAX).take_while(|record| {
-        bytes += record.size_bytes();
+    let fitting = sizes.take(PORTION_RECORDS_MAX).take_while(|size| {
+        bytes += size;
         bytes <= PORTION_BYTES_MAX
     });
     fitting.count().max(1)

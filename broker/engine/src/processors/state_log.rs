@@ -37,7 +37,7 @@ pub(crate) struct Note {
     /// A list, since a join will have several.
     positions: [SourcePosition; 1],
     counts: Counts,
-    /// The oldest first. Of regrouped records it has only the aggregators.
+    /// The oldest first.
     pub(crate) modules: Vec<UsedModule>,
 }
 
@@ -129,7 +129,6 @@ impl Store {
         let mut locked = self.state.lock().await;
         let mut state = locked.take().expect("the task has restored it");
         task.session.commit(processors).await?;
-        state.log_end = task.session.appended_end.expect("a commit has at least one block");
         let state = run_blocking(move || {
             written.apply(&mut state);
             WindowState { note, is_migrating: false, ..state }
@@ -167,11 +166,13 @@ impl Store {
         note: &Note,
     ) -> Result<WrittenChanges, Halt> {
         let text = serde_json::to_vec(note).expect("plain data has a JSON form");
-        let known_end = state.log_end;
         let changes = run_blocking(move || state.operator.changes(&text)).await?;
 
         let (log, now) = (self.log(), processors.context.directory.now());
-        let log_end = log.high_watermark().max(known_end);
+        if changes.begins_sweep {
+            log.refresh().await?;
+        }
+        let log_end = log.high_watermark();
         let blocks = changes
             .blocks
             .iter()
@@ -203,27 +204,21 @@ impl Store {
 
 /// The restore.
 impl Store {
-    /// Reads the windows from the change log, unless they are there and have its last commit. The caller has fenced the task.
+    /// Reads the windows from the change log, unless they are there and usable. The caller has fenced the task.
     pub(super) async fn restore(
         self: &Arc<Self>,
         processors: &Processors,
         aggregation: &Aggregation,
     ) -> Result<(), Halt> {
-        if self.is_usable().await && !self.is_outdated(&processors.context).await? {
+        if self.is_usable().await {
             return Ok(());
         }
         self.drop_windows().await;
         let _permit = processors.restores.acquire().await.expect("it is never closed");
         let mut operator = WindowOperator::new(aggregation.options, can_merge(&processors.context, aggregation).await?);
         operator.set_scratch(Box::new(ScratchFile::new(&processors.context)));
-        let empty = WindowState {
-            operator,
-            note: self.first_note(),
-            log_end: Offset(0),
-            sweep_start: None,
-            swept: None,
-            is_migrating: false,
-        };
+        let empty =
+            WindowState { operator, note: self.first_note(), sweep_start: None, swept: None, is_migrating: false };
         let mut state = self.read_log(&processors.context, empty).await.inspect_err(|_| self.release_memory())?;
         let input_version = self.shared.layout.input_version();
         if state.note.input_version < input_version {
@@ -238,24 +233,6 @@ impl Store {
         report.counts = state.note.counts.clone();
         self.report(locked.insert(state), &mut report);
         Ok(())
-    }
-
-    /// Whether another node has run the task since the last commit of these windows.
-    async fn is_outdated(&self, context: &Context) -> Result<bool, Halt> {
-        if context.metadata.image().was_always_alone() {
-            return Ok(false);
-        }
-        let (log, topic, offsets) = (self.log(), &self.shared.change_log, self.stable_offsets().await?);
-        let reader = PartitionReader { context, topic, partition: &log, isolation: Isolation::ReadCommitted };
-        let mut next = self.lock().await.expect("it is usable").log_end;
-        while offsets.contains(&next) {
-            let fetched = reader.read(next, 1, limits::READ_BYTES_DEFAULT).await?;
-            if fetched.records().next().is_some() {
-                return Ok(true);
-            }
-            next = advance(next, &fetched)?;
-        }
-        Ok(next != offsets.end)
     }
 
     /// The offsets of the log, from its leader.
@@ -277,17 +254,18 @@ impl Store {
         let mut commits = CommitReader::default();
         while next < end {
             let fetched = reader.read(next, limits::MODULE_CALL_RECORDS_MAX, limits::READ_BYTES_DEFAULT).await?;
-            next = advance(next, &fetched)?;
-            if next > end {
-                return Err(Halt::Restart(format!("another node has written to {}", topic.name())));
+            // Another node has taken the task, or an unclean election has cut the log.
+            if fetched.next_offset > end || fetched.next_offset == next {
+                return Err(Halt::Restart(format!("{} has changed during the restore", topic.name())));
             }
+            next = fetched.next_offset;
             let this = self.clone();
             let applied =
                 run_blocking(move || this.apply(&fetched, &mut commits, &mut state).map(|()| (commits, state)));
             (commits, state) = applied.await?;
         }
         state.operator.finish_restore(commits).map_err(|error| self.damaged(error))?;
-        Ok(WindowState { log_end: end, ..state })
+        Ok(state)
     }
 
     /// Applies the commits that the blocks of a read complete.
@@ -322,13 +300,6 @@ impl Store {
     fn damaged(&self, error: impl std::fmt::Display) -> Halt {
         Halt::failed(format!("the state of task {} cannot be restored: {error}", self.index))
     }
-}
-
-/// The offset after a read below the known end of a change log. If there is none, an unclean election has cut the log.
-fn advance(from: Offset, fetched: &Fetched) -> Result<Offset, Halt> {
-    Some(fetched.next_offset)
-        .filter(|next| *next > from)
-        .ok_or_else(|| Halt::Restart("its change log has become shorter".to_owned()))
 }
 
 /// Deletes records of an internal topic that no task needs. After an error they stay until the next time.

@@ -61,8 +61,6 @@ pub(super) struct WindowState {
     pub(super) operator: WindowOperator,
     /// Of the last commit.
     pub(super) note: Note,
-    /// The windows have all commits of the change log before this offset.
-    pub(super) log_end: Offset,
     /// The end of the change log when the running sweep began.
     pub(super) sweep_start: Option<Offset>,
     /// The same for a sweep that has ended, until the log before it is deleted.
@@ -168,7 +166,7 @@ impl Store {
         bytes
     }
 
-    /// Whether it has windows that need no restore, unless another node has committed since.
+    /// Whether it has windows that need no restore.
     pub(super) async fn is_usable(&self) -> bool {
         self.lock().await.is_some_and(|state| !state.is_migrating && state.operator.scratch_failure().is_none())
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use levada_extension::{GroupWindow, LogLevel, TopicPartition};
-use levada_model::{Header, Record, Timestamp, dead_letter};
+use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter};
 use levada_streams::{Calls, LateRecord, Outcome, Row, sink_records};
 
 use super::Processors;
@@ -30,15 +30,45 @@ const LATE_WINDOWS_MAX: usize = 100;
 const LATE_LINES_MAX: usize = 5;
 /// Most windows whose failure a task remembers.
 const FAILED_WINDOWS_MAX: usize = 10_000;
+/// Most rows that are records at the same time. Their buffers then stay in the CPU's cache, and below the size for which the
+/// allocator gets new pages from the system each time.
+const PORTION_ROWS_MAX: usize = 2_500;
 
 /// The outcome of one call of the operator, as records.
 pub(super) struct WindowOutput {
     pub(super) outcome: Outcome,
-    /// One for each row.
-    rows: Vec<ProduceRecord>,
+    sink: SinkRows,
     /// One for each late record, if the document names a topic for them.
     late: Vec<(RecordLocation, ProduceRecord)>,
     not_numbers: u64,
+}
+
+/// How the rows of an outcome become records.
+struct SinkRows {
+    /// One for each row.
+    partitions: Vec<PartitionIndex>,
+    latest: Timestamp,
+    has_plain_key: bool,
+}
+
+impl SinkRows {
+    fn new(rows: &[Row], sink: &TopicState, key: SinkKey, now: Timestamp) -> Self {
+        let mut partitions = Vec::with_capacity(rows.len());
+        for same in rows.chunk_by(|a, b| Arc::ptr_eq(&a.key, &b.key)) {
+            partitions.resize(partitions.len() + same.len(), partition_of(same[0].key.as_bytes(), sink.active_count));
+        }
+        Self { partitions, latest: latest_time(sink, now), has_plain_key: key == SinkKey::Group }
+    }
+
+    fn records(&self, rows: &[Row], indexes: &[usize]) -> Vec<ProduceRecord> {
+        let records = sink_records(indexes.iter().map(|index| &rows[*index]), self.has_plain_key);
+        let placed = records.into_iter().zip(indexes).map(|(record, index)| ProduceRecord {
+            record,
+            timestamp: Some(rows[*index].timestamp.min(self.latest)),
+            partition: Some(self.partitions[*index]),
+        });
+        placed.collect()
+    }
 }
 
 /// The windows that have a dead letter. Their later rows are tried once, and get no further one.
@@ -77,7 +107,7 @@ impl FailedWindows {
 }
 
 impl WindowOutput {
-    /// Creates the records. `outputs` is what the operator got.
+    /// Creates the late records. `outputs` is what the operator got.
     pub(super) fn new(
         plan: &Plan,
         aggregation: &Aggregation,
@@ -85,9 +115,7 @@ impl WindowOutput {
         outputs: &[Output],
         outcome: Outcome,
     ) -> Self {
-        let (sink, now) = (plan.sink.state_full(), calls.moment.time);
-        let rows = outcome.rows.iter().zip(sink_records(&outcome.rows, aggregation.spec.sink_key == SinkKey::Group));
-        let rows = rows.map(|(row, record)| placed(&sink, row.key.as_bytes(), row.timestamp, record, now)).collect();
+        let now = calls.moment.time;
         for late in outcome.late.iter().take(LATE_LINES_MAX) {
             plan.log(LogLevel::Warn, &describe_late(&outputs[late.index], late, calls));
         }
@@ -97,11 +125,13 @@ impl WindowOutput {
                 let output = &outputs[late.index];
                 let location = source_location(output, calls);
                 let record = late_record(output, late, &location);
-                (location, placed(&topic, &output.group, output.timestamp, record, now))
+                let timestamp = Some(output.timestamp.min(latest_time(&topic, now)));
+                let partition = Some(partition_of(&output.group, topic.active_count));
+                (location, ProduceRecord { record, timestamp, partition })
             })
         });
         Self {
-            rows,
+            sink: SinkRows::new(&outcome.rows, &plan.sink.state(), aggregation.spec.sink_key, now),
             late: late.collect(),
             not_numbers: aggregation.count_not_numbers(&outputs[..outcome.used]),
             outcome,
@@ -116,15 +146,21 @@ impl WindowOutput {
         change_log: TopicPartition,
         failed_windows: &mut FailedWindows,
     ) -> Result<(), Halt> {
-        let (plan, Self { outcome, rows, late, not_numbers }) = (task.plan.clone(), self);
+        let (plan, Self { outcome, sink, late, not_numbers }) = (task.plan.clone(), self);
+        let rows = &outcome.rows;
         let (locations, late): (Vec<_>, Vec<_>) = late.into_iter().unzip();
         if plan.spec.guarantee == Guarantee::ExactlyOnce && rows.len() + late.len() > 0 {
             let mut partitions = BTreeSet::from([change_log]);
-            add_partitions(&mut partitions, &plan.sink, &rows);
-            plan.late.iter().for_each(|topic| add_partitions(&mut partitions, topic, &late));
+            for same in sink.partitions.chunk_by(PartialEq::eq) {
+                partitions.insert(TopicPartition { topic: plan.sink.id(), partition: same[0] });
+            }
+            if let Some(topic) = plan.late.as_ref().map(|topic| topic.id()) {
+                partitions
+                    .extend(late.iter().filter_map(|it| Some(TopicPartition { topic, partition: it.partition? })));
+            }
             task.session.add_partitions(processors, &Vec::from_iter(partitions)).await?;
         }
-        let refused = store_all(task, processors, &plan.sink, &rows).await?;
+        let refused = store_all(task, processors, &plan.sink, rows, row_bytes, |part| sink.records(rows, part)).await?;
         let counts = &mut task.sources[0].counts;
         counts.records_out += (rows.len() - refused.len()) as u64;
         counts.dropped_late += outcome.late.iter().map(|late| late.windows.len() as u64).sum::<u64>();
@@ -139,7 +175,15 @@ impl WindowOutput {
             failed_windows.reject(task, processors, row, rejection).await?;
         }
         let Some(topic) = &plan.late else { return Ok(()) };
-        for (index, rejection) in store_all(task, processors, topic, &late).await? {
+        let stored = store_all(
+            task,
+            processors,
+            topic,
+            &late,
+            |it| it.record.size_bytes(),
+            |part| part.iter().map(|index| late[*index].clone()).collect(),
+        );
+        for (index, rejection) in stored.await? {
             let ((topic, partition, offset), late) = (locations[index].clone(), &late[index]);
             let failed =
                 FailedRecord { topic, partition, offset, record: late.timestamp.zip(Some(late.record.clone())) };
@@ -158,22 +202,24 @@ pub(crate) fn describe_window(row: &Row) -> String {
     }
 }
 
-/// Stores records in order. Returns those that the topic refuses, or on which its validator fails, by index.
-async fn store_all(
+/// Stores records in order. Returns those that the topic refuses, or on which its validator fails, by index. `build` creates the
+/// records of the items with some indexes.
+async fn store_all<T>(
     task: &mut Task,
     processors: &Processors,
     topic: &Arc<Topic>,
-    records: &[ProduceRecord],
+    items: &[T],
+    size_bytes: fn(&T) -> usize,
+    build: impl Fn(&[usize]) -> Vec<ProduceRecord>,
 ) -> Result<Vec<(usize, Rejection)>, Halt> {
     let (mut rejected, mut next) = (Vec::new(), 0);
-    while next < records.len() {
-        let end = next + portion_len(records[next..].iter().map(|record| &record.record));
+    while next < items.len() {
+        let end = next + portion_len(items[next..].iter().take(PORTION_ROWS_MAX).map(size_bytes));
         // The next part is the last one.
         let mut parts = vec![Vec::from_iter(next..end)];
         next = end;
         while let Some(mut part) = parts.pop() {
-            let portion = part.iter().map(|index| records[*index].clone()).collect();
-            match task.produce(processors, topic, portion).await? {
+            match task.produce(processors, topic, build(&part)).await? {
                 Stored::All => (),
                 Stored::Refused(refused) => {
                     let indexes: BTreeSet<_> = refused.iter().map(|(at, _)| part[*at]).collect();
@@ -190,19 +236,14 @@ async fn store_all(
     Ok(rejected)
 }
 
-/// A record for the partition of its group. A time that is too far ahead becomes the latest one that the topic accepts.
-fn placed(topic: &TopicState, group: &[u8], time: Timestamp, record: Record, now: Timestamp) -> ProduceRecord {
-    let latest = Timestamp(now.0.saturating_add(topic.config.timestamp_after_max_ms));
-    ProduceRecord {
-        record,
-        timestamp: Some(time.min(latest)),
-        partition: Some(partition_of(group, topic.active_count)),
-    }
+/// The latest timestamp that a topic accepts. A record that is further ahead gets this one.
+fn latest_time(topic: &TopicState, now: Timestamp) -> Timestamp {
+    Timestamp(now.0.saturating_add(topic.config.timestamp_after_max_ms))
 }
 
-fn add_partitions(partitions: &mut BTreeSet<TopicPartition>, topic: &Topic, records: &[ProduceRecord]) {
-    let indexes = records.chunk_by(|a, b| a.partition == b.partition).filter_map(|same| same[0].partition);
-    partitions.extend(indexes.map(|partition| TopicPartition { topic: topic.id(), partition }));
+/// The size of a row's record, without the names and bounds in it.
+fn row_bytes(row: &Row) -> usize {
+    2 * row.key.len() + row.value.as_ref().map_or(0, |value| value.len())
 }
 
 /// The place of a record in its source.
