@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use levada_model::limits::JSON_INTEGER_MAX;
+use levada_model::limits::{JSON_INTEGER_MAX, NODES_MAX};
 use levada_model::{ConfigKey, KafkaSetting};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -338,7 +338,11 @@ fn bounds(rule: &str) -> (i64, i64) {
     let range = rule.split(", ").next().unwrap_or(rule);
     let (least, most) = range.split_once("from ").and_then(|(_, range)| range.split_once(" to ")).expect("a range");
     let least = if rule.starts_with("-1 ") { -1 } else { least.parse().expect("a number") };
-    let most = if most == "2^53 - 1" { JSON_INTEGER_MAX.cast_signed() } else { most.parse().expect("a number") };
+    let most = match most {
+        "2^53 - 1" => JSON_INTEGER_MAX.cast_signed(),
+        "the number of nodes" => NODES_MAX as i64,
+        number => number.parse().expect("a number"),
+    };
     (least, most)
 }
 

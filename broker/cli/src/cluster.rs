@@ -17,6 +17,8 @@ use crate::output::{Printer, node_list, note, table};
 
 /// The time between two requests of `describe --wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Most partitions in a table, so that the nodes above it stay on the screen.
+const ROWS_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
@@ -166,7 +168,7 @@ fn partition_table(partitions: &[PartitionReplicas], if_empty: &str) -> String {
     if partitions.is_empty() {
         return if_empty.to_owned();
     }
-    let rows = partitions.iter().map(|p| {
+    let rows = partitions.iter().take(ROWS_MAX).map(|p| {
         [
             p.topic.clone(),
             p.partition.to_string(),
@@ -178,5 +180,6 @@ fn partition_table(partitions: &[PartitionReplicas], if_empty: &str) -> String {
             node_list(&p.removing),
         ]
     });
-    table(["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC", "ELIGIBLE", "CATCHING UP", "REMOVING"], rows)
+    let more = if partitions.len() > ROWS_MAX { "\n… and more: see --output json" } else { "" };
+    table(["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC", "ELIGIBLE", "CATCHING UP", "REMOVING"], rows) + more
 }

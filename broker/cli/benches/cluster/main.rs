@@ -21,14 +21,6 @@ use std::time::Instant;
 
 use measuring::{is_wanted, median, number};
 use nodes::Nodes;
-use serde_json::Value;
-
-/// The medians of several runs of `levada bench produce`.
-#[derive(Clone, Copy)]
-struct Speed {
-    records_per_second: f64,
-    p50_ms: f64,
-}
 
 fn main() {
     let turns = number("LEVADA_BENCH_TURNS", 3);
@@ -44,7 +36,7 @@ fn main() {
     }
 }
 
-/// All requests go to one node, so two thirds of them are for a leader on another node.
+/// `levada bench produce` sends idempotent requests to one node, so two thirds of them are for a leader on another node.
 fn produce(turns: u64) {
     let both = [3, 1].map(|count| Nodes::start(count).with_topic(6));
     let [single, _, batched] = [
@@ -53,29 +45,30 @@ fn produce(turns: u64) {
         ("1 connection, linger 20 ms", "--linger-ms 20"),
     ]
     .map(|(what, flags)| {
-        let speeds = measure(&both, flags, turns);
+        let line = format!("bench produce --acks all --seconds 2 {flags}");
+        let speeds = compare(&both, turns, |nodes| nodes.levada(&line)["records_per_second"].as_f64().expect("a rate"));
         compare_rates(&format!("three nodes against one, `acks=all`, 1 KiB, {what}"), speeds, "");
         speeds
     });
     compare_rates("three nodes, linger 20 ms against linger 0", [batched[0], single[0]], "≥ 2");
-    let [three, one] = single.map(|speed| speed.p50_ms);
-    let what = "three nodes against one, p50 of 1 connection, linger 0";
-    table::row(what, &format!("{three:.2} ms"), &format!("{one:.2} ms"), three / one, "≤ 3");
+    for (what, is_at_leader, has_key, target) in [
+        ("at the leader", true, false, "≤ 3"),
+        ("at a follower", false, false, ""),
+        ("at the leader, with an idempotency key", true, true, ""),
+    ] {
+        let [three, one] = compare(&both, turns, |nodes| nodes.request_p50_ms(is_at_leader, has_key));
+        let what = format!("three nodes against one, `acks=all`, 1 KiB, p50 of a request {what}");
+        table::row(&what, &format!("{three:.2} ms"), &format!("{one:.2} ms"), three / one, target);
+    }
 }
 
 /// The two take turns, so that a change of the machine's load affects both.
-fn measure(both: &[Nodes; 2], flags: &str, turns: u64) -> [Speed; 2] {
-    let line = format!("bench produce --acks all --seconds 2 {flags}");
-    let runs: Vec<[Value; 2]> = (0..turns).map(|_| both.each_ref().map(|nodes| nodes.levada(&line))).collect();
-    [0, 1].map(|side| {
-        let [records_per_second, p50_ms] = ["records_per_second", "latency_ms_p50"]
-            .map(|name| median(runs.iter().map(|run| run[side][name].as_f64().expect("a number")).collect()));
-        Speed { records_per_second, p50_ms }
-    })
+fn compare(both: &[Nodes; 2], turns: u64, measure: impl Fn(&Nodes) -> f64) -> [f64; 2] {
+    let (first, second) = (0..turns).map(|_| (measure(&both[0]), measure(&both[1]))).unzip();
+    [first, second].map(median)
 }
 
-fn compare_rates(what: &str, speeds: [Speed; 2], target: &str) {
-    let [ours, theirs] = speeds.map(|speed| speed.records_per_second);
+fn compare_rates(what: &str, [ours, theirs]: [f64; 2], target: &str) {
     table::row(what, &format!("{ours:.0} records/s"), &format!("{theirs:.0} records/s"), ours / theirs, target);
 }
 

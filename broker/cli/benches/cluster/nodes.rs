@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::broker::{Broker, program};
-use crate::measuring::temporary_dir;
+use crate::measuring::{median, temporary_dir};
 
 /// Nodes by their ids. All have the default options.
 pub(crate) struct Nodes {
@@ -61,6 +61,21 @@ impl Nodes {
         let output = output.expect("the program starts");
         assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
         serde_json::from_slice(&output.stdout).expect("JSON")
+    }
+
+    /// The median time of requests with one record, sent one after the other. A single node is always the leader.
+    pub(crate) fn request_p50_ms(&self, is_at_leader: bool, has_key: bool) -> f64 {
+        let client = Client::new(&self.url()).expect("a valid address");
+        let partitions = self.runtime.block_on(client.topic("bench")).expect("it exists").partitions;
+        let chosen = partitions.iter().find(|it| (it.leader == Some(1)) == is_at_leader).unwrap_or(&partitions[0]);
+        let records = [NewRecord { partition: Some(chosen.partition), ..NewRecord::text("x".repeat(1024)) }];
+        let times = (chosen.high_watermark..).take(300).map(|offset| {
+            let (key, begun) = (has_key.then(|| format!("{}-{offset}", chosen.partition)), Instant::now());
+            let request = client.produce_with_key("bench", &records, AcksWord::All, key.as_deref());
+            assert!(!self.runtime.block_on(request).expect("it is stored").duplicate);
+            begun.elapsed().as_secs_f64() * 1000.0
+        });
+        median(times.collect())
     }
 
     /// Kills a leader. Returns its id, and the seconds until its last partition has acknowledged a new record.

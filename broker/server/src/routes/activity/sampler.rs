@@ -44,7 +44,7 @@ pub(crate) async fn take_samples(state: AppState) {
 impl Snapshot {
     /// The positions of processors wait for the disk. If it is slow, the `earlier` totals stay, and a later sample has the counts.
     async fn take(engine: &Engine, earlier: &ProcessorTotals) -> Self {
-        let (at, activity) = (Instant::now(), engine.activity());
+        let (activity, at) = (engine.activity().await, Instant::now());
         let processors = match timeout(INTERVAL / 2, engine.processors(&Principal::broker(), None, usize::MAX)).await {
             Ok(Ok((all, _))) => {
                 Arc::new(all.iter().map(|info| (info.name.clone(), processor_totals(info, earlier))).collect())
