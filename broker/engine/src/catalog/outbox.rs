@@ -212,7 +212,7 @@ impl PartitionHandle {
             };
             let mut retried = Vec::new();
             for (mut queued, outcome) in group.into_iter().zip(outcomes) {
-                match self.final_results(&mut queued, outcome) {
+                match Self::final_results(&mut queued, outcome) {
                     Some(results) => {
                         if self.finish(queued, results) {
                             return;
@@ -308,7 +308,6 @@ impl PartitionHandle {
 
     /// The results for the producer; none if the append gets another try.
     fn final_results(
-        &self,
         queued: &mut QueuedAppend,
         outcome: Result<AppendResults, PartitionError>,
     ) -> Option<AppendResults> {
@@ -317,7 +316,10 @@ impl PartitionHandle {
             Err(error) => Some(error),
         };
         let is_partly_stored = outcome.as_ref().is_ok_and(|results| results.iter().any(Result::is_ok));
-        let cause = error.and_then(|error| self.failover_cause(error)).map(|cause| cause.or_possible(is_partly_stored));
+        let cause = match error {
+            Some(PartitionError::Cluster(cause)) => Some(cause.clone().or_possible(is_partly_stored)),
+            _ => None,
+        };
         if let Some(cause) = cause.filter(|it| may_retry(it, queued.is_idempotent) && Instant::now() < queued.deadline)
         {
             queued.doubt = Some(cause).filter(|cause| cause.possible).or(queued.doubt.take());
@@ -334,18 +336,6 @@ impl PartitionHandle {
             }
         }
         Some(results)
-    }
-
-    /// The error as one of the cluster, if another leader can store the append.
-    fn failover_cause(&self, error: &PartitionError) -> Option<ClusterError> {
-        match error {
-            PartitionError::Cluster(error) => Some(error.clone()),
-            // The controller replaces a leader whose disk is full or has failed.
-            PartitionError::Fenced { possible, .. } if self.view.read().row.isr.len() > 1 => {
-                Some(ClusterError::leader_moved(self.index()).or_possible(*possible))
-            }
-            _ => None,
-        }
     }
 
     /// Sends the results. Returns whether the outbox is empty: then the next append starts another task.

@@ -298,6 +298,8 @@ impl Partition {
                 Ok(AppendResult { base_offset, appended_at: timestamp, append_time, duplicate: true })
             }
             Err(AppendError::Poisoned(error)) => Err(self.fenced_error(self.directory.fence(&error), false)),
+            // Another leader may have stored what this log lacks, so the rejection would not be final.
+            Err(_) if self.settled_in().is_none() => Err(ClusterError::leader_settling(self.index).into()),
             Err(error) => Err(error.into()),
         }
     }

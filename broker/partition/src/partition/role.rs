@@ -78,6 +78,10 @@ impl Partition {
     pub fn assign(&self, assignment: &Assignment<'_>) -> Result<(), Arc<StorageError>> {
         let mut log = self.log.lock();
         let led_in = self.leads_in();
+        // A proposal to drop the partition counts only in its epoch.
+        if assignment.view.row.leader_epoch != self.leader_epoch() {
+            self.cancel_dropping();
+        }
         let changed = self.change_role(assignment, log.as_mut());
         self.announce_role();
         changed?;

@@ -66,6 +66,7 @@ async fn a_follower_has_acknowledged_records_on_its_disk_and_knows_their_produce
     assert_eq!(stored(elected.append(record(1, 0))).await, (2, true));
     elected.clock.time.advance(2_000);
     assert_eq!(elected.partition.settled_in(), None, "its follower is silent");
+    assert_eq!(failure(elected.append(record(1, 5))).await, (ClusterCause::LeaderSettling, false), "no final error");
 }
 
 #[tokio::test(start_paused = true)]

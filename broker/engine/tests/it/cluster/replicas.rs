@@ -1,14 +1,17 @@
 //! Replication between whole engines: failover, the in-sync set, catching up, and copies that are damaged or no longer needed.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{Acks, AlterTopic, ProduceRequest};
+use levada_log::Storage;
 use levada_model::Offset;
 use levada_partition::Partition;
 use tokio::time::Instant;
 
 use super::{Calls, Cluster, Effect, eventually, pass, simulate};
+use crate::groups::Member;
 use crate::support::{all, create, me, name, offsets, p, produce, request, to};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
@@ -230,5 +233,42 @@ fn a_partition_that_was_dropped_and_added_again_begins_at_its_old_end_on_a_node_
         let replicas = cluster.node(3).local_replicas();
         let ranges: Vec<_> = replicas.iter().map(|(_, replica)| (replica.log_start().0, replica.log_end().0)).collect();
         assert_eq!(ranges, [(0, 0), (2, 3)]);
+    });
+}
+
+#[test]
+fn internal_topics_catch_up_before_all_others() {
+    simulate(1, async {
+        let cluster =
+            Cluster::start_with(2, |_, options| options.cluster.catch_up_bytes_per_second = Some(10_000)).await;
+        cluster.stop(2).await;
+        for topic in ["a", "b", "c", "d", "e", "f", "g", "t"] {
+            create(&cluster.node(1), topic, 1, &[]).await;
+            offsets(&produce(&cluster.node(1), topic, vec![to(0, &"x".repeat(50_000))]).await);
+        }
+        Member::join(&cluster.node(1), "readers", &["t"]).await;
+        cluster.restart(2).await;
+        pass(Duration::from_secs(2)).await;
+        let copied = cluster.node(2).local_replicas().into_iter().filter(|(_, replica)| replica.log_end() > Offset(0));
+        let (internal, others): (Vec<_>, Vec<_>) = copied.partition(|(topic, _)| topic.is_internal());
+        assert_eq!((internal.len(), others.len()), (1, 1));
+    });
+}
+
+#[test]
+fn replicas_whose_directories_were_swapped_are_copied_again() {
+    simulate(1, async {
+        let (cluster, [leader, follower, _]) = started().await;
+        create(&cluster.node(leader), "u", 1, &[]).await;
+        offsets(&produce(&cluster.node(leader), "u", vec![to(0, "other")]).await);
+        let replicas = cluster.node(follower).local_replicas();
+        cluster.stop(follower).await;
+        let (one, other, spare) = (replicas[0].1.path(), replicas[1].1.path(), Path::new("spare"));
+        for (from, to) in [(one, spare), (other, one), (spare, other)] {
+            cluster.disk(follower).rename(from, to).expect("it is moved");
+        }
+        cluster.restart(follower).await;
+        assert_copies(&cluster, &["first"]).await;
+        assert_eq!(cluster.node(follower).replication_stats().resignations, 2);
     });
 }
