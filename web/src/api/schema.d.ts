@@ -62,10 +62,107 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Describe the cluster */
+        /**
+         * Describe the cluster
+         * @description It also works without a quorum, and then has a `warning`.
+         */
         get: operations["describe_cluster"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/cluster/elect": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Elect leaders
+         * @description The first replica of each partition becomes its leader, if it is in sync. The controller also does this by itself.
+         */
+        post: operations["elect_leaders"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/cluster/nodes/{node}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /** Remove a drained or dead node for ever */
+        delete: operations["remove_node"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/cluster/nodes/{node}/drain": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Drain a node
+         * @description Its leaders and replicas begin to move to other nodes. A replica stays if no other node can take it.
+         */
+        post: operations["drain_node"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/cluster/nodes/{node}/resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Stop draining a node */
+        post: operations["resume_node"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/cluster/reassign": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Move a partition to other nodes
+         * @description Old replicas are deleted when all new ones are in sync. To cancel a reassignment, name the old replicas again.
+         */
+        post: operations["reassign_partition"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1248,7 +1345,12 @@ export interface components {
              */
             write_p99_ms: number | null;
         };
-        /** @description The cluster. */
+        /** @description Partitions after a change. */
+        ChangedPartitions: {
+            /** @description The partitions. */
+            partitions: components["schemas"]["PartitionReplicas"][];
+        };
+        /** @description The cluster, as the responding node knows it. */
         Cluster: {
             /**
              * Format: uuid
@@ -1257,13 +1359,24 @@ export interface components {
             cluster_id: string;
             /**
              * Format: int32
-             * @description The node that manages the metadata.
+             * @description The node that manages the metadata; null during its election, and without a quorum.
              */
-            controller: number;
-            /** @description All nodes. */
+            controller: number | null;
+            /**
+             * Format: int32
+             * @description The node that responds.
+             */
+            node: number;
+            /** @description All nodes, by id. */
             nodes: components["schemas"]["Node"][];
+            /** @description Partitions with a replica that is not in sync: at most 1,000, those without a leader first. */
+            out_of_sync: components["schemas"]["PartitionReplicas"][];
+            /** @description Numbers of partitions, also those of internal topics. */
+            partitions: components["schemas"]["PartitionCounts"];
             /** @description The version of the node that responds. */
             version: string;
+            /** @description Why the rest may be out of date, and what to do; absent if the controller has confirmed it. */
+            warning?: string;
         };
         /**
          * @description A commit of a member: exactly one of `cursor` and `offsets`.
@@ -1634,6 +1747,23 @@ export interface components {
          */
         Effect: "none" | "possible" | "partial";
         /**
+         * @description Partitions that should get their preferred leaders.
+         * @example {
+         *       "topic": "orders"
+         *     }
+         */
+        ElectLeaders: {
+            /**
+             * Format: int32
+             * @description Only this partition of the topic.
+             */
+            partition?: number;
+            /** @description Only partitions of this topic; all topics if it is absent. */
+            topic?: string;
+            /** @description Instead, give each partition without a leader any live replica. Acknowledged records that it lacks are lost. */
+            unclean?: boolean;
+        };
+        /**
          * @description When a processor writes rows.
          * @enum {string}
          */
@@ -1642,7 +1772,7 @@ export interface components {
          * @description The reason of an error. It determines the status, the title, `retryable` and the usual `effect`.
          * @enum {string}
          */
-        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-cursor" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "window-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-offset" | "no-dead-letters" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "upgrade-required" | "headers-too-large" | "internal" | "starting" | "shutting-down" | "log-fenced" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "compaction-failed";
+        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-cursor" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "node-not-found" | "window-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "node-in-use" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-replicas" | "invalid-offset" | "no-dead-letters" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "upgrade-required" | "headers-too-large" | "internal" | "starting" | "shutting-down" | "log-fenced" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "no-leader" | "leader-moved" | "leader-settling" | "no-quorum" | "node-unreachable" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "compaction-failed";
         /**
          * @description Records to store and offsets to commit atomically; at least one of the two
          * @example {
@@ -2610,11 +2740,29 @@ export interface components {
         Node: {
             /** @description Its address, as host:port. */
             address: string;
+            /** @description Whether it runs, as far as the controller knows. */
+            alive: boolean;
+            /** @description Whether its replicas move to other nodes. */
+            draining: boolean;
             /**
              * Format: int32
              * @description The node's id.
              */
             id: number;
+            /**
+             * Format: int64
+             * @description Number of partitions that it leads.
+             */
+            leaders: number;
+            /** @description Its rack; absent if it has none. */
+            rack?: string;
+            /**
+             * Format: int64
+             * @description Number of partitions of which it has a replica.
+             */
+            replicas: number;
+            /** @description Whether it votes on changes of the metadata. */
+            voter: boolean;
         };
         /** @description A partition in which a member could not continue at its position. */
         OffsetReset: {
@@ -2733,9 +2881,9 @@ export interface components {
             last_stable_offset: number;
             /**
              * Format: int32
-             * @description The node that is its leader.
+             * @description The node that is its leader; null if it has none.
              */
-            leader: number;
+            leader: number | null;
             /**
              * Format: int32
              * @description The leader's epoch.
@@ -2762,6 +2910,34 @@ export interface components {
             state: components["schemas"]["PartitionState"];
             /** @description Why it can be neither read nor written; absent if it can. */
             unavailable?: string;
+        };
+        /** @description How many partitions are in which condition. A partition can count several times. */
+        PartitionCounts: {
+            /**
+             * Format: int64
+             * @description Those with fewer replicas in sync than `min.insync.replicas`. They reject `acks=all`.
+             */
+            below_minimum: number;
+            /**
+             * Format: int64
+             * @description Those with a replica that is copying from the leader, to get in sync.
+             */
+            catching_up: number;
+            /**
+             * Format: int64
+             * @description Those without a leader. They reject all writes.
+             */
+            leaderless: number;
+            /**
+             * Format: int64
+             * @description All partitions.
+             */
+            total: number;
+            /**
+             * Format: int64
+             * @description Those with a replica that is not in sync. A replica that is being added does not count.
+             */
+            under_replicated: number;
         };
         /** @description The offset that belongs to a time in one partition. */
         PartitionOffset: {
@@ -2807,6 +2983,33 @@ export interface components {
             next_offset: number;
             /** @description The records, in order. */
             records: components["schemas"]["ReadRecord"][];
+        };
+        /** @description The replicas of a partition. */
+        PartitionReplicas: {
+            /** @description Nodes that a reassignment adds. */
+            adding: number[];
+            /** @description Nodes that are copying from the leader, to get in sync. */
+            catching_up: number[];
+            /** @description Nodes that are not in sync, but have all committed records, and so can become the leader. */
+            eligible: number[];
+            /** @description Nodes whose copy is in sync. */
+            isr: number[];
+            /**
+             * Format: int32
+             * @description The node that is its leader; null if it has none.
+             */
+            leader: number | null;
+            /**
+             * Format: int32
+             * @description The partition.
+             */
+            partition: number;
+            /** @description Nodes that a reassignment removes, when the added ones are in sync. */
+            removing: number[];
+            /** @description Nodes with a copy. The first is the preferred leader. */
+            replicas: number[];
+            /** @description The topic. */
+            topic: string;
         };
         /**
          * @description Whether a partition accepts new records.
@@ -3455,6 +3658,29 @@ export interface components {
             /** @description At most 10,000 readers, by topic, kind and name. A reader of several topics is listed for each. */
             readers: components["schemas"]["Reader"][];
         };
+        /**
+         * @description New replicas for a partition.
+         * @example {
+         *       "partition": 0,
+         *       "replicas": [
+         *         2,
+         *         3,
+         *         4
+         *       ],
+         *       "topic": "orders"
+         *     }
+         */
+        ReassignPartition: {
+            /**
+             * Format: int32
+             * @description The partition.
+             */
+            partition: number;
+            /** @description The nodes that should have a copy. The first is the preferred leader. */
+            replicas: number[];
+            /** @description The topic. */
+            topic: string;
+        };
         /** @description A name, and its value: text, null, or {"base64":…} */
         RecordHeader: [
             string,
@@ -3838,7 +4064,7 @@ export interface components {
                 "min.compaction.lag.ms": number;
                 /**
                  * Format: int64
-                 * @description with fewer in-sync replicas, acks=all is rejected; allowed: an integer from 1 to 100; default: 1
+                 * @description with fewer in-sync replicas, acks=all is rejected; if not set, all but one, and at least 1; allowed: an integer from 1 to 100; default: 1
                  */
                 "min.insync.replicas": number;
                 /** @description chooses the partition of records without one; allowed: "murmur2", "module:NAME" or "module:NAME@VERSION"; default: "murmur2" */
@@ -3847,6 +4073,11 @@ export interface components {
                 "partitioner.config": {
                     [key: string]: unknown;
                 };
+                /**
+                 * Format: int64
+                 * @description how many nodes have a copy of each partition; if not set, 3, or all nodes of a smaller cluster; allowed: an integer from 1 to the number of nodes; default: 1
+                 */
+                "replication.factor": number;
                 /**
                  * Format: int64
                  * @description the oldest segments are deleted while a partition is larger than this; allowed: -1 (unbounded) or an integer from 0 to 2^53 - 1; default: -1
@@ -4038,7 +4269,7 @@ export interface components {
             "min.compaction.lag.ms"?: number;
             /**
              * Format: int64
-             * @description with fewer in-sync replicas, acks=all is rejected; allowed: an integer from 1 to 100; default: 1
+             * @description with fewer in-sync replicas, acks=all is rejected; if not set, all but one, and at least 1; allowed: an integer from 1 to 100; default: 1
              */
             "min.insync.replicas"?: number;
             /** @description chooses the partition of records without one; allowed: "murmur2", "module:NAME" or "module:NAME@VERSION"; default: "murmur2" */
@@ -4055,6 +4286,11 @@ export interface components {
             "remote.log.delete.on.disable"?: string;
             /** @description only stored for Kafka's tools; it has no effect */
             "remote.storage.enable"?: string;
+            /**
+             * Format: int64
+             * @description how many nodes have a copy of each partition; if not set, 3, or all nodes of a smaller cluster; allowed: an integer from 1 to the number of nodes; default: 1
+             */
+            "replication.factor"?: number;
             /**
              * Format: int64
              * @description the oldest segments are deleted while a partition is larger than this; allowed: -1 (unbounded) or an integer from 0 to 2^53 - 1; default: -1
@@ -4497,6 +4733,495 @@ export interface operations {
             };
             /** @description `misdirected-request` */
             421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    elect_leaders: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ElectLeaders"];
+            };
+        };
+        responses: {
+            /** @description The partitions that have a new leader */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ChangedPartitions"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `topic-not-found`, `partition-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `request-timeout` */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `body-too-large`, or the code of another limit */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported-media-type`, `unsupported-encoding` */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid-field` */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    remove_node: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The node's id */
+                node: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The node is removed; if it runs, it stops */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `node-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `node-in-use`: it is not drained, or no other node has all its committed records */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    drain_node: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The node's id */
+                node: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The node is draining */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `node-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `node-in-use`: no other node can take its work */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    resume_node: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The node's id */
+                node: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The node can get leaders and replicas again */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `node-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    reassign_partition: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ReassignPartition"];
+            };
+        };
+        responses: {
+            /** @description The partition, whose reassignment has begun */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ChangedPartitions"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `topic-not-found`, `partition-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `request-timeout` */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `body-too-large`, or the code of another limit */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported-media-type`, `unsupported-encoding` */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid-field`, `invalid-replicas` */
+            422: {
                 headers: {
                     [name: string]: unknown;
                 };

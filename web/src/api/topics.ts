@@ -32,3 +32,11 @@ export function countOffsets(partitions: Schemas['Partition'][]): number {
 export function countBytes(partitions: Schemas['Partition'][]): number {
   return partitions.reduce((sum, partition) => sum + partition.size_bytes, 0);
 }
+
+/** Why a partition accepts no records; `undefined` if it does. */
+export function whyUnavailable({ unavailable, leader }: Schemas['Partition']): string | undefined {
+  return (
+    unavailable ??
+    (leader === null ? 'It has no leader: no node with all its records is running.' : undefined)
+  );
+}

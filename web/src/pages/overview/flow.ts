@@ -2,6 +2,7 @@
 
 import type { Schemas } from '../../api/client';
 import type { Processor } from '../../api/lists';
+import { whyUnavailable } from '../../api/topics';
 import { formatCount, plural } from '../../format';
 import { href } from '../../links';
 import { groupMetric, processorMetric, samples, topicMetric } from '../../state/samples.svelte';
@@ -11,7 +12,7 @@ import type { Flow, FlowEdge, FlowNode } from './layout';
 export function buildFlow({ topics, processors, readers, stuck }: Inventory): Flow {
   const flow: Flow = { nodes: [], edges: [] };
   for (const { name, partitions } of topics) {
-    const unavailable = partitions.some((partition) => partition.unavailable);
+    const unavailable = partitions.some(whyUnavailable);
     flow.nodes.push({
       ...identify('topic', name),
       rate: topicRate(name),

@@ -1,5 +1,6 @@
 // The sentence that answers "is everything all right?". It names the worst problem.
 
+import { whyUnavailable } from '../../api/topics';
 import { plural } from '../../format';
 import { href } from '../../links';
 import type { Inventory } from './inventory';
@@ -30,11 +31,11 @@ export function summarize(inventory: Inventory): Summary {
 /** The worst problem is first. */
 function* findProblems({ topics, processors, stuck }: Inventory): Generator<Summary> {
   for (const { name, partitions } of topics) {
-    const { partition, unavailable } = partitions.find((entry) => entry.unavailable) ?? {};
+    const unavailable = partitions.find(whyUnavailable);
     if (unavailable)
       yield {
-        title: `Partition ${partition} of ${name} is unavailable`,
-        reason: unavailable,
+        title: `Partition ${unavailable.partition} of ${name} is unavailable`,
+        reason: whyUnavailable(unavailable) ?? '',
         href: href('topics', name, { tab: 'partitions' }),
       };
   }
@@ -42,6 +43,15 @@ function* findProblems({ topics, processors, stuck }: Inventory): Generator<Summ
     if (state === 'failed')
       yield { title: `${name} has failed`, reason: failure?.reason ?? '', href: href('processors', name) };
   }
+  const behind = topics
+    .flatMap(({ partitions }) => partitions)
+    .filter(({ isr, replicas }) => isr.length < replicas.length);
+  if (behind.length > 0)
+    yield {
+      title: `${plural(behind.length, 'partition has', 'partitions have')} a replica that is not in sync`,
+      reason: 'A node is down, or it is copying records.',
+      href: href('server'),
+    };
   for (const { group, partition, reason } of stuck) {
     yield { title: `${group} is stuck at partition ${partition}`, reason, href: href('groups', group) };
   }

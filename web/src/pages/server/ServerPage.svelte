@@ -9,8 +9,9 @@
   import { Resource } from '../../state/resource.svelte';
   import { samples } from '../../state/samples.svelte';
   import { isFault, parseMetrics, type Metric } from './metrics';
+  import Nodes from './Nodes.svelte';
 
-  const cluster = new Resource(() => unwrap(api.GET('/v1/cluster')), 10_000);
+  const cluster = new Resource(() => unwrap(api.GET('/v1/cluster')), 3000);
   const metrics = new Resource(
     async () => parseMetrics(await unwrap(api.GET('/metrics', { parseAs: 'text' }))),
     5000,
@@ -25,13 +26,10 @@
 >
   {#if cluster.value}
     <div class="facts">
-      {#each cluster.value.nodes as node (node.id)}
-        <span>
-          node {node.id} at <b>{node.address}</b>{node.id === cluster.value.controller ? ', controller' : ''}
-        </span>
-      {/each}
+      <span>this is node <b>{cluster.value.node}</b></span>
       <span>cluster <code>{cluster.value.cluster_id}</code></span>
     </div>
+    {#if cluster.value.warning}<p class="fail">{cluster.value.warning}</p>{/if}
   {/if}
   {#each metrics.value?.filter(isFault) ?? [] as fault (fault.name)}<p class="fail">
       {fault.help}: {formatCount(fault.value)}
@@ -42,6 +40,8 @@
     <a class="btn" href="/metrics">Prometheus</a>
   {/snippet}
 </PageTitle>
+
+{#if cluster.value && cluster.value.nodes.length > 1}<Nodes cluster={cluster.value} />{/if}
 
 <section class="plots">
   <Plot

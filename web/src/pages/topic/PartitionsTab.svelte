@@ -1,10 +1,11 @@
 <!-- @component The offsets and state of each partition. It changes their number and truncates them. -->
 <script lang="ts">
   import { api, unwrap, type Schemas } from '../../api/client';
-  import { countOffsets, type Topic } from '../../api/topics';
+  import { countOffsets, whyUnavailable, type Topic } from '../../api/topics';
   import Dialog from '../../components/Dialog.svelte';
   import Field from '../../components/Field.svelte';
   import Problem from '../../components/Problem.svelte';
+  import Replicas from '../../components/Replicas.svelte';
   import { formatBytes, formatCount, plural } from '../../format';
   import { href } from '../../links';
   import { Action } from '../../state/resource.svelte';
@@ -17,6 +18,7 @@
   let count = $state(1);
   /** The partitions as they were when the dialog opened: records that arrive later are not deleted. */
   let truncating = $state.raw<Schemas['Partition'][]>();
+  const isOnSeveralNodes = $derived(new Set(topic.partitions.flatMap(({ replicas }) => replicas)).size > 1);
   const largest = $derived(Math.max(1, ...topic.partitions.map((partition) => countOffsets([partition]))));
 
   function startResize() {
@@ -46,13 +48,15 @@
         <tr>
           <th>Partition</th><th class="opt">Stored offsets</th><th class="num">Start</th><th class="num opt">
             Last stable
-          </th><th class="num">End</th><th class="num">Size</th><th>State</th>
+          </th><th class="num">End</th><th class="num">Size</th>{#if isOnSeveralNodes}<th>
+              Replicas on nodes
+            </th>{/if}<th>State</th>
         </tr>
       </thead>
       <tbody>
         {#each topic.partitions as entry (entry.partition)}
           {const blocked = $derived(entry.high_watermark - entry.last_stable_offset)}
-          {const failure = $derived(entry.unavailable ?? entry.compaction?.error?.reason)}
+          {const failure = $derived(whyUnavailable(entry) ?? entry.compaction?.error?.reason)}
           <tr>
             <td>
               <a
@@ -70,6 +74,7 @@
             <td class="num opt">{formatCount(entry.last_stable_offset)}</td>
             <td class="num">{formatCount(entry.high_watermark)}</td>
             <td class="num">{formatBytes(entry.size_bytes)}</td>
+            {#if isOnSeveralNodes}<td><Replicas partition={entry} /></td>{/if}
             <td>
               <i class={['dot', { f: failure, w: blocked, off: entry.state === 'retiring' }]}></i>
               {#if failure}<span class="fail">{failure}</span>{:else if blocked}<a
