@@ -30,7 +30,7 @@ fn called(text: &str) -> ProcessorName {
 }
 
 /// From topic `in` to topic `out`.
-fn spec(steps: Vec<ProcessorStep>) -> ProcessorSpec {
+pub(crate) fn spec(steps: Vec<ProcessorStep>) -> ProcessorSpec {
     ProcessorSpec {
         sources: vec![from("in", StartPosition::Earliest)],
         timestamp: None,
@@ -53,7 +53,7 @@ fn documented(document: Value, spec: ProcessorSpec) -> ProcessorSpec {
     ProcessorSpec { document: document.to_string(), ..spec }
 }
 
-fn from(topic: &str, start: StartPosition) -> SourceSpec {
+pub(crate) fn from(topic: &str, start: StartPosition) -> SourceSpec {
     SourceSpec { topic: name(topic), start }
 }
 
@@ -65,7 +65,7 @@ fn filter(pointer: &str, test: JsonTest) -> ProcessorStep {
     ProcessorStep::Filter { pointer: pointer.to_owned(), tests: vec![test] }
 }
 
-async fn put(engine: &Engine, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
+pub(crate) async fn put(engine: &Engine, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
     put_as(engine, P, spec).await
 }
 

@@ -151,6 +151,7 @@ impl<B: Broker> Workload<B> {
         let number = self.begun(Some(life));
         let handle = match until_answered(|| self.broker.begin(&producer)).await {
             Ok(handle) => handle,
+            Err(Refusal::Ended) => return None,
             Err(error) => {
                 self.unexpected(format!("{number} is the only transaction of {life}: {error:?}"));
                 return None;

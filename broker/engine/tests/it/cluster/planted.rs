@@ -34,7 +34,10 @@ async fn start(replicas: u32, config: &[(&str, Value)]) -> Cluster {
 /// Both replicas lose power after an acknowledgement, and one comes back. Returns what the invariants say.
 async fn return_after_power_cut(survivor: u32) -> Result<(), String> {
     let (cluster, invariants) = (start(2, &[("min.insync.replicas", json!(2))]).await, Invariants::default());
-    produce(&cluster.node(1), "t", vec![to(0, "a")]).await;
+    // The first record is synced in any case, when its segment is prepared.
+    for value in ["a", "b", "c"] {
+        produce(&cluster.node(1), "t", vec![to(0, value)]).await;
+    }
     invariants.check(&cluster).expect("both replicas have it");
     cluster.power_cut(1);
     cluster.power_cut(2);

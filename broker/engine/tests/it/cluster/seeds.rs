@@ -13,7 +13,7 @@ use std::panic::catch_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{ClusterTiming, EngineOptions};
+use levada_engine::{ClusterTiming, Engine, EngineOptions, ProcessorSpec, StartPosition};
 use levada_history::{Setting, View, Workload};
 use levada_model::{GroupName, Offset};
 use serde_json::json;
@@ -23,12 +23,13 @@ use tokio::time::timeout;
 use self::clients::RandomNodes;
 use self::faults::Faults;
 pub(super) use self::invariants::Invariants;
-use self::writers::{TOPICS, Writer};
+use self::writers::{FSYNC, TOPICS, Writer};
 use super::harness::random_seed;
-use super::{Cluster, pass, simulate};
+use super::{Cluster, eventually, pass, simulate};
 use crate::history::client::Client;
 use crate::history::run::partition_of;
-use crate::support::{create, produce, to};
+use crate::processors;
+use crate::support::{all, create, name, produce, to};
 
 const SEEDS: u64 = 2;
 /// Of so many seeds one runs twice.
@@ -70,7 +71,7 @@ fn passes(seed: u64) -> bool {
 async fn run(seed: u64) -> Vec<String> {
     let nodes = [3, 4, 3, 5, 3][(seed % 5) as usize];
     let cluster = Arc::new(Cluster::start_with(nodes, configure).await);
-    let load = Arc::new(Workload::new(Client { engines: RandomNodes::new(&cluster) }, prepare(&cluster).await));
+    let load = Client::load(RandomNodes::new(&cluster), prepare(&cluster).await);
     let invariants = Invariants::default();
     tokio::select! {
         biased;
@@ -117,6 +118,7 @@ async fn work(cluster: &Arc<Cluster>, load: &Arc<Load>, invariants: &Invariants,
     for topic in TOPICS {
         writers.spawn(Writer::create(cluster, topic).await.run(load.clone()));
     }
+    start_copying(&cluster.node(1)).await;
     let clients = start_clients(load);
     pass(Duration::from_secs(1)).await;
     Faults::new(cluster, invariants).strike_and_heal(leaves_one_dead).await;
@@ -126,11 +128,30 @@ async fn work(cluster: &Arc<Cluster>, load: &Arc<Load>, invariants: &Invariants,
         for writer in writers.join_all().await {
             writer.check_at_all_nodes().await;
         }
+        let engine = cluster.node(cluster.other_than(&[]));
+        let written = read_values(&engine, FSYNC).await;
+        eventually("the processor has copied all", async || {
+            read_values(&engine, "copies").await.len() >= written.len()
+        })
+        .await;
+        assert_eq!(read_values(&engine, "copies").await, written, "each record is copied once");
         load.settle(PRODUCERS).await;
     };
     let is_over = timeout(ANSWER_TIME_MAX, ended).await.is_ok();
     assert!(is_over, "the healed cluster does not answer: {:?}", load.history().events().last());
     cluster.wait(&|| invariants.check_quiet(cluster)).await;
+}
+
+/// Starts a processor that copies the records of one writer exactly once.
+async fn start_copying(engine: &Engine) {
+    create(engine, "copies", 1, &[]).await;
+    let sources = vec![processors::from(FSYNC, StartPosition::Earliest)];
+    let spec = ProcessorSpec { sources, sink: name("copies"), commit_interval_ms: 500, ..processors::spec(Vec::new()) };
+    processors::put(engine, spec).await;
+}
+
+async fn read_values(engine: &Engine, topic: &str) -> Vec<String> {
+    all(engine, topic, 0, 0).await.into_iter().map(|(_, value)| value.trim().to_owned()).collect()
 }
 
 fn start_clients(load: &Arc<Load>) -> JoinSet<()> {

@@ -1,5 +1,7 @@
 //! The requests of a load as calls of an engine, and what their errors mean. Not here: which engine is called.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -8,9 +10,11 @@ use levada_engine::{
     PartitionError, ProduceError, ProduceRequest, Produced, Producer, StartPosition, StoreError, TransactionError,
     TransactionHandle, TransactionOffset, TransactionOffsets,
 };
-use levada_history::{Broker, Found, Marks, Partition, Refusal, TransactionOutcome, Value, View};
+use levada_history::{Broker, Found, Marks, Partition, Refusal, Setting, TransactionOutcome, Value, View, Workload};
 use levada_log::AppendError;
-use levada_model::{ClusterError, GroupName, Offset, Sequence, TransactionalId};
+use levada_model::{ClusterError, GroupName, Offset, ProducerEpoch, ProducerId, Sequence, TransactionalId};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::support::{me, to};
 
@@ -21,8 +25,8 @@ const READ_RECORDS_MAX: usize = 50;
 pub(crate) trait Engines: Send + Sync {
     /// How long a reader waits for new records.
     const READ_WAIT: Duration;
-    /// Whether a read may come from a follower, whose marks lag.
-    const HAS_FOLLOWERS: bool;
+    /// Then a read may come from a follower, whose marks lag, and a response can be lost without a restart.
+    const IS_CLUSTER: bool;
 
     /// Calls an engine. If that ends meanwhile, the result is [`Refusal::Unknown`].
     fn ask<'a, T, F>(&'a self, work: impl FnOnce(Engine) -> F + Send + 'a) -> BoxFuture<'a, Result<T, Refusal>>
@@ -33,6 +37,17 @@ pub(crate) trait Engines: Send + Sync {
 
 pub(crate) struct Client<E> {
     pub(crate) engines: E,
+    transaction_timeout: Duration,
+    /// When each transaction was first requested.
+    begins: Mutex<BTreeMap<(ProducerId, ProducerEpoch), Instant>>,
+}
+
+impl<E: Engines> Client<E> {
+    /// A load on these engines that has not begun.
+    pub(crate) fn load(engines: E, setting: Setting) -> Arc<Workload<Self>> {
+        let transaction_timeout = Duration::from_millis(setting.timeout_ms);
+        Arc::new(Workload::new(Self { engines, transaction_timeout, begins: Mutex::default() }, setting))
+    }
 }
 
 fn wrong(error: impl std::fmt::Debug) -> Refusal {
@@ -140,11 +155,16 @@ impl<E: Engines> Broker for Client<E> {
 
     async fn begin(&self, producer: &Producer) -> Result<TransactionHandle, Refusal> {
         let Producer { id, epoch } = *producer;
-        self.engines
-            .ask(|engine: Engine| async move {
-                engine.begin_transaction(&me(), id, epoch).await.map_err(|error| of_transaction(&error))
-            })
-            .await
+        let requested = *self.begins.lock().entry((id, epoch)).or_insert_with(Instant::now);
+        let begun = self.engines.ask(|engine: Engine| async move {
+            engine.begin_transaction(&me(), id, epoch).await.map_err(|error| of_transaction(&error))
+        });
+        match begun.await {
+            Err(Refusal::Fenced) if E::IS_CLUSTER && requested.elapsed() >= self.transaction_timeout => {
+                Err(Refusal::Ended)
+            }
+            other => other,
+        }
     }
 
     async fn send(
@@ -271,7 +291,7 @@ impl<E: Engines> Broker for Client<E> {
         Ok(Found {
             records: fetched.records().map(record).collect::<Result<_, Refusal>>()?,
             next: fetched.next_offset,
-            marks: (!E::HAS_FOLLOWERS)
+            marks: (!E::IS_CLUSTER)
                 .then_some(Marks { high_watermark: fetched.high_watermark, last_stable: fetched.last_stable_offset }),
         })
     }

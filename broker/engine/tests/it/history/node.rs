@@ -107,7 +107,7 @@ impl Node {
 
 impl Engines for Node {
     const READ_WAIT: Duration = Duration::from_millis(5);
-    const HAS_FOLLOWERS: bool = false;
+    const IS_CLUSTER: bool = false;
 
     /// Calls the running engine. A result that arrives after the engine has stopped is discarded.
     fn ask<'a, T, F>(&'a self, work: impl FnOnce(Engine) -> F + Send + 'a) -> BoxFuture<'a, Result<T, Refusal>>

@@ -63,7 +63,7 @@ impl Run {
     pub(crate) async fn load(self) -> Arc<Workload<Client<Node>>> {
         let node = Node::start(self.faults);
         let setting = self.prepare(&node.engine().await).await;
-        Workload::new(Client { engines: node }, setting).into()
+        Client::load(node, setting)
     }
 
     /// Runs the load to its end, while time passes.

@@ -34,7 +34,7 @@ impl RandomNodes {
 
 impl Engines for RandomNodes {
     const READ_WAIT: Duration = Duration::from_millis(300);
-    const HAS_FOLLOWERS: bool = true;
+    const IS_CLUSTER: bool = true;
 
     fn ask<'a, T, F>(&'a self, work: impl FnOnce(Engine) -> F + Send + 'a) -> BoxFuture<'a, Result<T, Refusal>>
     where

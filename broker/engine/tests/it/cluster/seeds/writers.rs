@@ -8,6 +8,7 @@ use levada_engine::{Engine, FetchError, Idempotence, ProduceRecord, ProduceReque
 use levada_history::Refusal;
 use levada_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use serde_json::json;
+use tokio::time::timeout;
 
 use super::Load;
 use super::clients::RandomNodes;
@@ -15,13 +16,16 @@ use crate::cluster::{Cluster, pass};
 use crate::history::client::{Engines, offsets};
 use crate::support::{create, me, name, p, read_from, record, request, try_all, values};
 
-pub(super) const PAGE_CACHE: &str = "page-cache";
+pub(super) const FSYNC: &str = "fsync";
+const PAGE_CACHE: &str = "page-cache";
 pub(super) const COMPACTED: &str = "compacted";
 /// Its retention removes records that a follower has not copied.
 pub(super) const SHORT: &str = "short";
-pub(super) const TOPICS: [&str; 4] = ["fsync", PAGE_CACHE, COMPACTED, SHORT];
+pub(super) const TOPICS: [&str; 4] = [FSYNC, PAGE_CACHE, COMPACTED, SHORT];
 /// In the compacted topic, each third record deletes the key of the record that is this far before it.
 const TOMBSTONE_DISTANCE: u64 = 2;
+/// Then the writer tries another node, while its first try may still be on its way.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 pub(super) struct Writer {
     nodes: RandomNodes,
@@ -88,7 +92,10 @@ impl Writer {
 
     async fn write_and_read(&mut self) -> Result<(), String> {
         loop {
-            match self.nodes.ask(|engine| self.write(engine)).await {
+            match timeout(REQUEST_TIMEOUT, self.nodes.ask(|engine| self.write(engine)))
+                .await
+                .unwrap_or(Err(Refusal::Unknown))
+            {
                 Ok(offsets) if offsets == [Offset(self.acknowledged)] => break,
                 Err(Refusal::Unknown | Refusal::Later) => {}
                 other => return Err(format!("its result is {other:?}")),
@@ -96,7 +103,8 @@ impl Writer {
         }
         let cluster = &self.nodes.cluster;
         let epoch = cluster.running().into_iter().filter_map(|node| self.epoch_at(&cluster.node(node))).max();
-        if let Err(Refusal::Wrong(broken)) = self.nodes.ask(|engine| self.read_back(engine, epoch)).await {
+        let read = timeout(REQUEST_TIMEOUT, self.nodes.ask(|engine| self.read_back(engine, epoch))).await;
+        if let Ok(Err(Refusal::Wrong(broken))) = read {
             return Err(broken);
         }
         self.acknowledged += 1;
