@@ -39,6 +39,8 @@ pub struct Host {
     pub loaded: AtomicUsize,
     /// Whether the host rejects all jobs.
     pub busy: AtomicBool,
+    /// Whether `run` returns only after its job, so that no simulated time passes meanwhile.
+    pub joins_jobs: AtomicBool,
     /// The number of records in each call.
     pub calls: Mutex<Vec<usize>>,
     /// The purpose of each job, in the order of arrival.
@@ -189,7 +191,11 @@ impl ModuleVersion for Version {
         }
         self.host.0.jobs.lock().push(work);
         let builder = thread::Builder::new().name(THREAD.to_owned());
-        builder.spawn(job).map(drop).map_err(|error| ModuleBusy { reason: error.to_string() })
+        let job = builder.spawn(job).map_err(|error| ModuleBusy { reason: error.to_string() })?;
+        if self.host.0.joins_jobs.load(Ordering::SeqCst) {
+            job.join().expect("the job does not panic");
+        }
+        Ok(())
     }
 
     fn thread_cpu(&self) -> Duration {

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use levada_extension::{
     ModuleConfigError, ModuleDescription, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWorld,
 };
-use levada_model::{ModuleName, ModuleRef, Principal, ProcessorName, Timestamp, TopicConfig, limits};
+use levada_model::{ModuleName, ModuleRef, Principal, ProcessorName, Timestamp, TopicConfig};
 use levada_partition::run_blocking;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -154,6 +154,10 @@ impl ModuleChanges {
     pub(crate) async fn activate(self: &Arc<Self>, name: ModuleName, number: u32) -> Result<ModuleInfo, ModuleError> {
         let module = ModuleRef { name: name.clone(), version: Some(number) };
         let version = self.context.modules.version(&module).await?;
+        self.context.catch_up().await?;
+        if self.context.metadata.image().modules.get(&name).is_some_and(|module| module.active == number) {
+            return self.get(&name).await;
+        }
         let (active, version) = (Some(version), self.context.modules.resolve(&module)?.1);
         let change = Change { name: name.clone(), version, number, active, wasm: None, upload: None };
         let module = self.change(change).await?;
@@ -400,26 +404,6 @@ impl ModuleChanges {
                 Err(ModuleError::InUse { by, name })
             }
             change => Ok(change?.map(|change| change.image)),
-        }
-    }
-}
-
-impl From<ProposeError> for ModuleError {
-    fn from(error: ProposeError) -> Self {
-        let refusal = match error {
-            ProposeError::Refused(refusal) => refusal,
-            ProposeError::Cluster(error) => return Self::Cluster(error),
-            ProposeError::Fenced { reason, possible } => return Self::Fenced { reason, possible },
-        };
-        match refusal {
-            Refusal::NoModule(name) => Self::NotFound(name),
-            Refusal::NoModuleVersion { name, version } => Self::NoVersion { name, version },
-            Refusal::TooManyModules => Self::TooMany { what: "modules", limit: limits::MODULES_MAX as u64 },
-            Refusal::TooManyModuleVersions => {
-                Self::TooMany { what: "versions of a module", limit: limits::MODULE_VERSIONS_MAX as u64 }
-            }
-            // Refusals of changes of topics and processors.
-            refusal => Self::Fenced { reason: refusal.to_string(), possible: false },
         }
     }
 }

@@ -16,10 +16,10 @@ use tokio::time::{Instant, timeout_at};
 use crate::catalog::{PartitionHandle, Topic, leader_deadline};
 use crate::context::Context;
 use crate::error::{FetchError, ModuleError};
-use crate::metadata::{Command, Image, ModuleImage, ModuleVersionImage};
+use crate::metadata::{Command, Image, ModuleImage, ModuleVersionImage, Refusal};
 use crate::modules::ModuleSource;
 use crate::read::{Fetched, PartitionReader};
-use crate::topics::{CreateTopic, TopicChanges};
+use crate::topics::{CreateTopic, ProposeError, TopicChanges};
 
 /// The size of a chunk, except the last one of a module.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -215,6 +215,26 @@ impl ChunkLog<'_> {
             FetchError::Cluster(error) => error.into(),
             error => ModuleError::Busy(format!("the topic {} cannot be read: {error}", topic.name())),
         })
+    }
+}
+
+impl From<ProposeError> for ModuleError {
+    fn from(error: ProposeError) -> Self {
+        let refusal = match error {
+            ProposeError::Refused(refusal) => refusal,
+            ProposeError::Cluster(error) => return Self::Cluster(error),
+            ProposeError::Fenced { reason, possible } => return Self::Fenced { reason, possible },
+        };
+        match refusal {
+            Refusal::NoModule(name) => Self::NotFound(name),
+            Refusal::NoModuleVersion { name, version } => Self::NoVersion { name, version },
+            Refusal::TooManyModules => Self::TooMany { what: "modules", limit: limits::MODULES_MAX as u64 },
+            Refusal::TooManyModuleVersions => {
+                Self::TooMany { what: "versions of a module", limit: limits::MODULE_VERSIONS_MAX as u64 }
+            }
+            // Refusals of changes of topics and processors.
+            refusal => Self::Fenced { reason: refusal.to_string(), possible: false },
+        }
     }
 }
 

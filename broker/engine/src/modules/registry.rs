@@ -199,10 +199,9 @@ impl Modules {
 
     /// As [`resolve`](Self::resolve), also for a version that another node has just stored.
     pub(crate) async fn find(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
-        if let Ok(found) = self.resolve(module) {
-            return Ok(found);
+        if self.resolve(module).is_err() && !self.metadata.image().was_always_alone() {
+            self.metadata.catch_up().await?;
         }
-        self.metadata.catch_up().await?;
         self.resolve(module)
     }
 

@@ -117,7 +117,7 @@ impl Processors {
 
     pub(crate) async fn serve_windows(&self, call: ReadWindows) -> Result<FoundWindows, ProcessorError> {
         // A node that has lost a task must not return its old values.
-        self.context.metadata.catch_up().await?;
+        self.context.catch_up().await?;
         let (definition, node) = (self.definition(&call.name)?, Some(self.context.node()));
         let is_here = definition.change_log() == call.change_log
             && call.tasks.iter().all(|task| definition.node_of(TaskId::Window(*task)) == node);

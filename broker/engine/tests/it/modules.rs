@@ -1,6 +1,7 @@
 //! Modules, with a host that runs native ones.
 
 mod assigning;
+mod cluster;
 mod dry_runs;
 mod filtering;
 mod producing;
@@ -9,6 +10,7 @@ mod time_slices;
 mod uploads;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use levada_engine::{Engine, EngineOptions, PutModule};
@@ -16,6 +18,7 @@ use levada_model::{ModuleName, ModuleRef};
 
 pub(crate) use levada_doubles::{HostHandle, module};
 
+use crate::cluster::Cluster;
 use crate::support::{Bench, me};
 
 /// An engine with a host.
@@ -29,6 +32,16 @@ pub(crate) fn engine() -> (Engine, HostHandle) {
     let (bench, _) = Bench::sim();
     let host = HostHandle::default();
     (open(&bench, &host), host)
+}
+
+/// A simulated cluster in which each process has its own host.
+pub(crate) async fn start_cluster(nodes: u32) -> Cluster {
+    Cluster::start_with(nodes, |_, options| {
+        let host = HostHandle::default();
+        host.0.joins_jobs.store(true, Ordering::SeqCst);
+        options.modules = Some(Arc::new(host));
+    })
+    .await
 }
 
 pub(crate) fn named(name: &str) -> ModuleName {

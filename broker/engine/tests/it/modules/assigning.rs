@@ -26,7 +26,7 @@ fn open() -> (Engine, HostHandle) {
     (Engine::open(options).expect("the engine opens"), host)
 }
 
-fn joining(assignor: &str) -> JoinGroup {
+pub(super) fn joining(assignor: &str) -> JoinGroup {
     JoinGroup {
         topics: vec![name("t")],
         assignor: AssignorName::Module { module: of(assignor), config: None },
@@ -39,7 +39,7 @@ fn joining(assignor: &str) -> JoinGroup {
     }
 }
 
-fn group() -> GroupName {
+pub(super) fn group() -> GroupName {
     GroupName::new("g").expect("a group")
 }
 
@@ -126,7 +126,7 @@ async fn an_assignor_is_in_use_while_members_ask_for_it() {
     create(&engine, "t", 3, &[]).await;
     let member = engine.join_group(&me(), &group(), configured("a", "{}")).await.expect("it joins").member_id;
     let uses = vec![ModuleUse::Assignor(group())];
-    assert_eq!(engine.module(&me(), &named("share")).expect("there").used_by, uses);
+    assert_eq!(engine.module(&me(), &named("share")).await.expect("there").used_by, uses);
     let refused = engine.delete_module(&me(), &named("share")).await;
     assert!(matches!(&refused, Err(ModuleError::InUse { by, .. }) if *by == uses), "{refused:?}");
     let refused = engine.activate_module(&me(), &named("share"), 2).await;
@@ -135,7 +135,7 @@ async fn an_assignor_is_in_use_while_members_ask_for_it() {
     let refused = engine.put_module(&me(), &named("share"), refuses, true).await;
     assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
     engine.leave_group(&me(), &group(), &member).await.expect("it leaves");
-    assert_eq!(engine.module(&me(), &named("share")).expect("there").used_by, []);
+    assert_eq!(engine.module(&me(), &named("share")).await.expect("there").used_by, []);
     engine.activate_module(&me(), &named("share"), 2).await.expect("it is unused");
     engine.delete_module(&me(), &named("share")).await.expect("it is unused");
 }

@@ -11,11 +11,11 @@ use serde_json::json;
 use super::{HostHandle, engine, module, named, of, put};
 use crate::support::{LONG, START, all, create, me, name, p, produce, record, to};
 
-fn given(records: &[(&str, &str)]) -> DryRunInput {
+pub(super) fn given(records: &[(&str, &str)]) -> DryRunInput {
     DryRunInput::Records(records.iter().map(|(key, value)| (START, record(key, value).record)).collect())
 }
 
-fn dry_run(world: ModuleWorld, input: DryRunInput) -> DryRun {
+pub(super) fn dry_run(world: ModuleWorld, input: DryRunInput) -> DryRun {
     let config = "{}".to_owned();
     DryRun { world, version: None, config, input, compare_with: None, partition_count: None }
 }

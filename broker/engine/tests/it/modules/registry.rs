@@ -39,8 +39,8 @@ async fn the_first_version_is_active_at_once_and_later_ones_when_they_are_activa
     assert_eq!((third.version, third.module.active_version), (3, 3));
     let back = engine.activate_module(&me(), &named("m"), 2).await.expect("activated");
     assert_eq!((back.active_version, back.versions.len()), (2, 3));
-    assert_eq!(engine.module(&me(), &named("m")).expect("there"), back);
-    assert_eq!(engine.modules(&me()).expect("listed"), [back]);
+    assert_eq!(engine.module(&me(), &named("m")).await.expect("there"), back);
+    assert_eq!(engine.modules(&me()).await.expect("listed"), [back]);
     assert_eq!(engine.module_wasm(&me(), &named("m"), 2).await.expect("there"), two);
     let missing = engine.activate_module(&me(), &named("m"), 4).await;
     assert!(matches!(missing, Err(ModuleError::NoVersion { version: 4, .. })), "{missing:?}");
@@ -72,13 +72,13 @@ async fn an_invalid_module_leaves_no_files_and_the_active_version_remains() {
     let engine = open(&bench, &host);
     let refused = engine.put_module(&me(), &named("m"), Bytes::from_static(b"\0asm"), true).await;
     assert!(matches!(refused, Err(ModuleError::Invalid(ModuleLoadError::Invalid { .. }))), "{refused:?}");
-    assert!(matches!(engine.module(&me(), &named("m")), Err(ModuleError::NotFound(_))));
+    assert!(matches!(engine.module(&me(), &named("m")).await, Err(ModuleError::NotFound(_))));
     let good = put(&engine, "m", module(&TRANSFORM, json!({}))).await.module;
     let refused = engine.put_module(&me(), &named("m"), module(&[], json!({})), true).await;
     assert!(matches!(refused, Err(ModuleError::Invalid(ModuleLoadError::MissingExport { .. }))), "{refused:?}");
     let large = engine.put_module(&me(), &named("m"), vec![0; limits::MODULE_BYTES_MAX + 1].into(), true).await;
     assert!(matches!(large, Err(ModuleError::TooLarge { limit: limits::MODULE_BYTES_MAX })), "{large:?}");
-    assert_eq!(engine.module(&me(), &named("m")).expect("there"), good);
+    assert_eq!(engine.module(&me(), &named("m")).await.expect("there"), good);
     assert_eq!(blobs(&disk), [good.versions[0].digest.hex()]);
     assert_eq!(host.0.artifacts.lock().len(), 1);
 }
@@ -100,7 +100,7 @@ async fn a_module_in_use_is_not_deleted_and_the_error_lists_the_uses() {
     create(&engine, "a", 1, &[("validator", json!("module:m@1"))]).await;
     create(&engine, "b", 1, &[("partitioner", json!("module:m"))]).await;
     let uses = vec![ModuleUse::Partitioner(name("b")), ModuleUse::Validator(name("a"))];
-    assert_eq!(engine.module(&me(), &named("m")).expect("there").used_by, uses);
+    assert_eq!(engine.module(&me(), &named("m")).await.expect("there").used_by, uses);
     let in_use = engine.delete_module(&me(), &named("m")).await;
     assert!(matches!(&in_use, Err(ModuleError::InUse { by, .. }) if *by == uses), "{in_use:?}");
     alter(&engine, "a", "validator", Value::Null).await.expect("altered");
@@ -169,7 +169,7 @@ async fn a_version_that_does_not_suit_its_uses_is_not_activated() {
     let other = module(&["partitioner"], json!({}));
     let refused = engine.put_module(&me(), &named("m"), other.clone(), true).await;
     assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
-    assert_eq!(engine.module(&me(), &named("m")).expect("there").versions.len(), 1, "nothing of it is kept");
+    assert_eq!(engine.module(&me(), &named("m")).await.expect("there").versions.len(), 1, "nothing of it is kept");
     engine.put_module(&me(), &named("m"), other, false).await.expect("taken");
     let refused = engine.activate_module(&me(), &named("m"), 2).await;
     assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
@@ -188,11 +188,11 @@ async fn modules_survive_a_restart_and_those_in_use_are_loaded_after_it() {
     put(&engine, "m", module(&TRANSFORM, json!({"rev": 2}))).await;
     put(&engine, "m", module(&TRANSFORM, json!({"rev": 3}))).await;
     create(&engine, "t", 1, &[("validator", json!("module:m@1"))]).await;
-    let before = engine.modules(&me()).expect("listed");
+    let before = engine.modules(&me()).await.expect("listed");
     engine.close().await.expect("closed");
     let host = HostHandle::default();
     let engine = open(&bench.with(disk.restart()), &host);
-    assert_eq!(engine.modules(&me()).expect("listed"), before);
+    assert_eq!(engine.modules(&me()).await.expect("listed"), before);
     until("what is in use is loaded", async || host.0.loaded.load(Ordering::SeqCst) == 2).await;
     let stats = engine.module_stats(&me(), &of("m@2")).await.expect("it is loaded when it is asked for");
     assert_eq!((stats.calls, host.0.loaded.load(Ordering::SeqCst)), (0, 3));
@@ -211,7 +211,7 @@ async fn a_lost_or_damaged_module_stops_nothing_and_an_upload_repairs_it() {
     disk.corrupt(format!("data/modules/{}.wasm", damaged.hex()), 3, 1);
     let bench = bench.with(disk);
     let engine = open(&bench, &HostHandle::default());
-    assert_eq!(engine.modules(&me()).expect("listed").len(), 2);
+    assert_eq!(engine.modules(&me()).await.expect("listed").len(), 2);
     for module in ["lost", "damaged"] {
         let stats = engine.module_stats(&me(), &of(module)).await;
         assert!(matches!(stats, Err(ModuleError::Busy(_))), "{stats:?}");
@@ -296,13 +296,13 @@ async fn every_call_asks_the_authorizer() {
     let engine = Engine::open(options).expect("the engine opens");
     let (who, m) = (me(), named("m"));
     assert_denied(engine.put_module(&who, &m, module(&TRANSFORM, json!({})), true).await.expect_err("denied"));
-    assert_denied(engine.module(&who, &m).expect_err("denied"));
+    assert_denied(engine.module(&who, &m).await.expect_err("denied"));
     assert_denied(engine.activate_module(&who, &m, 1).await.expect_err("denied"));
     assert_denied(engine.delete_module(&who, &m).await.expect_err("denied"));
     assert_denied(engine.module_wasm(&who, &m, 1).await.expect_err("denied"));
     assert_denied(engine.module_logs(&who, &of("m"), 0, 1).await.expect_err("denied"));
     assert_denied(engine.module_stats(&who, &of("m")).await.expect_err("denied"));
-    assert_eq!(engine.modules(&who).expect("those that it may see"), []);
+    assert_eq!(engine.modules(&who).await.expect("those that it may see"), []);
 }
 
 fn assert_denied(error: ModuleError) {
@@ -378,5 +378,5 @@ async fn a_version_is_checked_again_if_a_use_was_added_during_its_check() {
     host.hold(false);
     let refused = activates.await.expect("no panic");
     assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
-    assert_eq!(engine.module(&me(), &named("m")).expect("there").active_version, 1);
+    assert_eq!(engine.module(&me(), &named("m")).await.expect("there").active_version, 1);
 }

@@ -50,7 +50,7 @@ fn second() -> bytes::Bytes {
 /// Checks that after a restart every known version can be loaded, and that no other files exist.
 async fn found(bench: &Bench, disk: SimStorage) -> ModuleInfo {
     let engine = open(&bench.with(disk.clone()), &HostHandle::default());
-    let modules = engine.modules(&me()).expect("listed");
+    let modules = engine.modules(&me()).await.expect("listed");
     let mut blobs = Vec::new();
     for info in &modules {
         for version in &info.versions {

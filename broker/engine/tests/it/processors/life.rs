@@ -62,7 +62,7 @@ async fn modules_and_filters_follow_one_another_in_one_call_for_many_small_batch
     let doubled = ["twice/1/1", "twice/1/2", "twice/2/1", "twice/2/2"];
     assert_eq!(out(&engine, "out", 0).await, [&["A"], &doubled[..], &["B"]].concat());
     assert_eq!(*host.0.calls.lock(), [4, 4], "one call a module");
-    let uses = engine.module(&me(), &modules::named("f")).expect("there").used_by;
+    let uses = engine.module(&me(), &modules::named("f")).await.expect("there").used_by;
     assert_eq!(uses, [ModuleUse::Processor(called(P))]);
     let refused = engine.delete_module(&me(), &modules::named("f")).await;
     assert!(matches!(refused, Err(ModuleError::InUse { .. })), "{refused:?}");
@@ -166,12 +166,12 @@ async fn positions_do_not_expire_with_time() {
     pause(&engine, true).await;
     for _ in 0..2 {
         bench.clock.advance(i64::try_from(limits::OFFSETS_RETENTION_MS).expect("small") + 1);
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     engine.close().await.expect("closed");
     drop(engine);
     let engine = modules::open(&bench, &modules::HostHandle::default());
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     pause(&engine, false).await;
     produce(&engine, "in", vec![record("k", "b")]).await;
     caught_up(&engine).await;

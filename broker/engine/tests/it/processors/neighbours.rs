@@ -197,7 +197,7 @@ async fn the_output_of_a_dropped_partition_is_committed() {
     engine.alter_topic(&me(), &name("in"), fewer).await.expect("shrunk");
     let expired = vec![(levada_model::PartitionIndex(1), Offset(1))];
     engine.truncate_topic(&me(), &name("in"), expired).await.expect("truncated");
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     until("it is committed", async || out(&engine, "out", 0).await == ["a"]).await;
     assert_eq!(info(&engine).await.tasks.len(), 1);
 }

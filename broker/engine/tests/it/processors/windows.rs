@@ -2,8 +2,10 @@
 //!
 //! `k@t` is a record with key `k` and time `t`. `k[0,10)=2` is a row.
 
+mod cluster;
 mod crashes;
 mod errors;
+mod failover;
 mod large_state;
 mod load;
 mod operation;
@@ -23,7 +25,7 @@ use serde_json::json;
 
 use super::*;
 use crate::modules::{self, HostHandle, module};
-use crate::support::{Bench, START, create, fetch, p, produce, record};
+use crate::support::{Bench, START, create, fetch, offsets, p, produce, record};
 
 const STATE: &str = "__processor.p.state";
 const GROUPS: &str = "__processor.p.groups";
@@ -89,12 +91,7 @@ impl Broker {
     }
 
     async fn catch_up(&self) {
-        eventually("the processor has caught up", async || {
-            let info = info(self).await;
-            assert_eq!(info.state, ProcessorState::Running);
-            !info.tasks.is_empty() && info.tasks.iter().all(|task| task.lag == 0)
-        })
-        .await;
+        eventually("the processor has caught up", async || has_caught_up(self).await).await;
     }
 
     /// The committed records of a topic's first partition.
@@ -111,17 +108,7 @@ impl Broker {
     }
 
     async fn rows(&self) -> Vec<String> {
-        let rows = out(self, "out", 0).await.into_iter().map(|value| {
-            let row: Value = serde_json::from_str(&value).expect("JSON");
-            format!(
-                "{}[{},{})={}",
-                row["key"].as_str().expect("a key"),
-                row["window_start"],
-                row["window_end"],
-                row["value"]
-            )
-        });
-        rows.collect()
+        rows(self).await
     }
 
     /// The entries of a query, written like rows.
@@ -171,6 +158,26 @@ impl Broker {
     fn has_topic(&self, topic: &str) -> bool {
         self.describe_topic(&me(), &name(topic)).is_ok()
     }
+}
+
+async fn rows(engine: &Engine) -> Vec<String> {
+    let rows = out(engine, "out", 0).await.into_iter().map(|value| {
+        let row: Value = serde_json::from_str(&value).expect("JSON");
+        format!(
+            "{}[{},{})={}",
+            row["key"].as_str().expect("a key"),
+            row["window_start"],
+            row["window_end"],
+            row["value"]
+        )
+    });
+    rows.collect()
+}
+
+async fn has_caught_up(engine: &Engine) -> bool {
+    let info = info(engine).await;
+    assert_eq!(info.state, ProcessorState::Running);
+    !info.tasks.is_empty() && info.tasks.iter().all(|task| task.lag == 0)
 }
 
 /// Like `until`, for work that needs the cores and may take long on a busy machine.

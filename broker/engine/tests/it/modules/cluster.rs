@@ -1,0 +1,143 @@
+//! Modules in a simulated cluster.
+
+use std::time::Duration;
+
+use levada_engine::{ModuleError, ModuleUse, ProduceError};
+use levada_extension::ModuleWorld;
+use levada_log::Storage;
+use serde_json::json;
+
+use super::assigning::{group, joining};
+use super::dry_runs::{dry_run, given};
+use super::*;
+use crate::cluster::{Cluster, eventually, pass, simulate};
+use crate::support::{create, name, produce, record, request};
+
+const TOPIC: &str = "__modules";
+
+/// A module of all worlds with two chunks.
+fn large(mark: u32) -> Bytes {
+    let mut wasm = module(&["partitioner", "transform", "assignor"], json!({ "mark": mark })).to_vec();
+    wasm.resize((1 << 20) + 10, b' ');
+    wasm.into()
+}
+
+async fn download(cluster: &Cluster, node: u32, version: u32) -> Bytes {
+    cluster.node(node).module_wasm(&me(), &named("m"), version).await.expect("its bytes")
+}
+
+fn file_count(cluster: &Cluster, node: u32) -> usize {
+    cluster.disk(node).list("data/modules".as_ref()).unwrap_or_default().len()
+}
+
+#[test]
+fn a_module_works_at_every_node_right_after_its_upload() {
+    simulate(1, async {
+        let cluster = start_cluster(4).await;
+        put(&cluster.node(2), "m", module(&["partitioner", "transform", "assignor"], json!({}))).await;
+        let settings = [("partitioner", json!("module:m")), ("validator", json!("module:m"))];
+        create(&cluster.node(3), "t", 4, &settings).await;
+        for node in cluster.running() {
+            let engine = cluster.node(node);
+            let placed = produce(&engine, "t", vec![record("ccc", "v")]).await.records.remove(0).expect("stored");
+            assert_eq!(placed.partition.0, 3, "by the length of the key");
+            let refused = engine.produce(&me(), &name("t"), request(vec![record("k", "reject")])).await;
+            assert!(matches!(refused, Err(ProduceError::Records(_))), "{refused:?}");
+            engine.record_filter(&me(), &of("m"), "{}").await.expect("a filter");
+        }
+        for node in cluster.running() {
+            let stats = cluster.node(node).module_stats(&me(), &of("m")).await.expect("statistics");
+            assert_eq!(stats.calls, 16, "two requests with two calls at each node");
+        }
+    });
+}
+
+#[test]
+fn every_node_can_try_a_new_module_and_knows_the_group_that_uses_it() {
+    simulate(5, async {
+        let cluster = start_cluster(3).await;
+        create(&cluster.node(1), "t", 1, &[]).await;
+        put(&cluster.node(2), "m", module(&["transform", "assignor"], json!({}))).await;
+        cluster.node(3).join_group(&me(), &group(), joining("m")).await.expect("joined");
+        for engine in cluster.running().into_iter().map(|node| cluster.node(node)) {
+            let request = dry_run(ModuleWorld::Transform, given(&[("k", "v")]));
+            engine.dry_run_module(&me(), &named("m"), request).await.expect("a report").tried.output.expect("verdicts");
+            assert_eq!(engine.module(&me(), &named("m")).await.expect("there").used_by, [ModuleUse::Assignor(group())]);
+            assert!(matches!(engine.delete_module(&me(), &named("m")).await, Err(ModuleError::InUse { .. })));
+        }
+    });
+}
+
+#[test]
+fn a_module_outlives_the_disk_of_the_node_that_got_it() {
+    simulate(2, async {
+        let cluster = start_cluster(3).await;
+        put(&cluster.node(1), "m", module(&["transform"], json!({}))).await;
+        let leader = cluster.leader(TOPIC, 0).await;
+        // No node loads a version that is not active.
+        cluster.node(leader).put_module(&me(), &named("m"), large(2), false).await.expect("stored");
+        cluster.lose_disk(leader);
+        let other = cluster.other_than(&[]);
+        assert_eq!(file_count(&cluster, other), 1);
+        assert!(download(&cluster, other, 2).await == large(2));
+        cluster.restart(leader).await;
+        assert!(download(&cluster, leader, 2).await == large(2));
+    });
+}
+
+#[test]
+fn the_modules_of_a_single_node_reach_the_cluster_that_grows_from_it() {
+    simulate(3, async {
+        let cluster = start_cluster(1).await;
+        let versions = [1, 2].map(|mark| module(&["transform"], json!({ "mark": mark })));
+        for wasm in &versions {
+            put(&cluster.node(1), "m", wasm.clone()).await;
+        }
+        assert!(cluster.node(1).describe_topic(&me(), &name(TOPIC)).is_err(), "a single node has only its files");
+        cluster.add_node().await;
+        assert_eq!(download(&cluster, 2, 2).await, versions[1]);
+        cluster.add_node().await;
+        eventually("it has three copies", async || cluster.replicas(1, TOPIC, 0).row.isr.len() == 3).await;
+        cluster.in_sync().await;
+        cluster.lose_disk(1);
+        cluster.stop(3).await;
+        cluster.restart(3).await;
+        assert_eq!(download(&cluster, 3, 1).await, versions[0]);
+    });
+}
+
+#[test]
+fn a_deletion_frees_files_and_chunks_but_not_those_of_an_upload_at_the_same_time() {
+    simulate(4, async {
+        let cluster = start_cluster(3).await;
+        let (first, second, who) = (cluster.node(1), cluster.node(2), me());
+        put(&first, "old", large(0)).await;
+        put(&first, "m", module(&["transform"], json!({}))).await;
+        let versions = Vec::from_iter((2..14).map(|mark| module(&["transform"], json!({ "mark": mark }))));
+        for (wasm, delay_ms) in versions.iter().zip((0..).step_by(3)) {
+            put(&first, "old", wasm.clone()).await;
+            tokio::join!(async { first.delete_module(&who, &named("old")).await.expect("deleted") }, async {
+                pass(Duration::from_millis(delay_ms)).await;
+                second.put_module(&who, &named("m"), wasm.clone(), false).await.expect("stored");
+            });
+        }
+        assert!(matches!(cluster.node(3).module(&who, &named("old")).await, Err(ModuleError::NotFound(_))));
+        for node in cluster.running() {
+            cluster.jump_clock(node, 120_000);
+            eventually("the chunks are gone", async || {
+                let engine = cluster.node(node);
+                engine.run_maintenance().await;
+                engine.run_compaction();
+                engine.describe_topic(&who, &name(TOPIC)).expect("there").partitions[0].size_bytes < 100_000
+            })
+            .await;
+            assert!(file_count(&cluster, node) <= 1 + versions.len());
+        }
+        let new = cluster.add_node().await;
+        for (wasm, number) in versions.iter().zip(2..) {
+            assert_eq!(download(&cluster, new, number).await, wasm);
+        }
+        first.delete_module(&who, &named("m")).await.expect("deleted");
+        eventually("the files are gone", async || (1..=new).all(|node| file_count(&cluster, node) == 0)).await;
+    });
+}
