@@ -28,6 +28,7 @@ use crate::error::GroupError;
 use crate::shards::{CoordinatorHandle, Route, ShardSet};
 use crate::topics::TopicChanges;
 
+pub(crate) use activity::ReadGroupActivity;
 pub use activity::{GroupActivity, GroupTopic};
 pub(crate) use assignors::AssignorVote;
 pub(crate) use coordinator::LastFetches;

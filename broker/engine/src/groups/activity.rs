@@ -1,16 +1,31 @@
-//! What groups do now, for metrics and for operators. Nothing here waits: it reads the latest state of the loaded coordinators,
+//! What groups do now, for metrics and for operators. It reads the latest state of the loaded coordinators,
 //! durable or not.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use levada_coordinator::{Coordinator, GroupState, GroupView};
 use levada_model::{GroupName, Offset, PartitionIndex, TopicName};
 use levada_partition::Isolation;
+use serde::{Deserialize, Serialize};
 
 use super::Groups;
+use crate::peers::PeerCall;
+
+/// How long a sample waits for another node.
+const ANSWER_WAIT: Duration = Duration::from_millis(400);
+
+/// Asks a node for the groups that it coordinates.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadGroupActivity;
+
+impl PeerCall for ReadGroupActivity {
+    const NAME: &'static str = "group-activity";
+    type Response = BTreeMap<GroupName, GroupActivity>;
+}
 
 /// A group at one moment.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GroupActivity {
     /// Its state.
     pub state: GroupState,
@@ -21,7 +36,7 @@ pub struct GroupActivity {
 }
 
 /// A group in one topic.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct GroupTopic {
     /// The number of members that read the topic.
     pub members: u64,
@@ -32,8 +47,16 @@ pub struct GroupTopic {
 }
 
 impl Groups {
+    /// The groups of all nodes that answer soon.
+    pub(crate) async fn activity(&self) -> BTreeMap<GroupName, GroupActivity> {
+        let mut all = self.activity_here();
+        let answers = self.context.ask_others(&ReadGroupActivity, ANSWER_WAIT).await;
+        all.extend(answers.into_iter().flat_map(|(_, groups)| groups.unwrap_or_default()));
+        all
+    }
+
     /// The groups whose coordinator is on this node, without the broker's own.
-    pub(crate) fn activity(&self) -> BTreeMap<GroupName, GroupActivity> {
+    pub(crate) fn activity_here(&self) -> BTreeMap<GroupName, GroupActivity> {
         let names = self.shards.read_loaded(Coordinator::groups).flatten().map(|summary| summary.group);
         // Each group locks its coordinator again, so that requests run in between.
         let groups = names.filter(|name| !name.is_internal()).filter_map(|name| {

@@ -54,8 +54,9 @@ impl MemberReader {
     /// Adds the new partitions of the member, and removes those that it lost or must give up.
     pub(super) async fn follow(&mut self, view: &MemberView) -> Result<(), GroupError> {
         self.context.learn_partitions(&view.owned_partitions, |holding| holding.partition).await?;
-        let has_ends =
-            refresh_soon(view.owned_partitions.iter().filter_map(|holding| self.behind(holding)).collect()).await;
+        let unsure =
+            view.owned_partitions.iter().filter_map(|holding| self.behind(holding).or_else(|| self.unread(holding)));
+        let has_ends = refresh_soon(unsure.filter(|partition| !partition.is_fresh()).collect()).await;
         let mut held = BTreeMap::new();
         let mut read = Vec::new();
         for holding in &view.owned_partitions {
@@ -130,9 +131,20 @@ impl MemberReader {
     fn behind(&self, holding: &OwnedPartition) -> Option<Arc<PartitionHandle>> {
         let at = holding.partition;
         let delivered = self.cursor.get(&(at.topic, at.partition)).map(|(_, next)| *next);
-        let fixed = if let PartitionStart::Offset(offset) = holding.start { Some(offset) } else { None };
+        let fixed = match holding.start {
+            PartitionStart::Offset(end) | PartitionStart::Time { end, .. } => Some(end),
+            PartitionStart::Earliest => None,
+        };
         let furthest = delivered.max(holding.committed).max(fixed)?;
         self.context.partition_at(at).filter(|partition| furthest > partition.high_watermark())
+    }
+
+    /// The partition, if the member has no position in it, so that its log start counts.
+    fn unread(&self, holding: &OwnedPartition) -> Option<Arc<PartitionHandle>> {
+        let key = (holding.partition.topic, holding.partition.partition);
+        let has_position =
+            holding.committed.is_some() || self.cursor.contains_key(&key) || self.set.position(key).is_some();
+        if has_position { None } else { self.context.partition_at(holding.partition) }
     }
 
     /// Begins to read a partition, if it exists and its start is decided. Returns whether it did.
@@ -183,7 +195,7 @@ impl MemberReader {
             PartitionStart::Time { time, end } => (StartPosition::Time(time), Some(end)),
         };
         let reader = PartitionReader { context: &self.context, topic, partition, isolation: Isolation::ReadCommitted };
-        let offset = reader.resolve(from).await.map_err(read_error)?;
+        let offset = reader.resolve_refreshed(from).await.map_err(read_error)?;
         Ok(end.map_or(offset, |end| offset.min(end)))
     }
 

@@ -152,7 +152,7 @@ impl Groups {
         let Some(partition) = partition else { return Ok(Err(format!("topic {name} has no partition {index}"))) };
         let isolation = Isolation::ReadCommitted;
         let reader = PartitionReader { context: &self.context, topic: &topic, partition: &partition, isolation };
-        Ok(match (reader.resolve(offset).await, partition.high_watermark()) {
+        Ok(match (reader.resolve_refreshed(offset).await, partition.high_watermark()) {
             (Err(FetchError::Cluster(error)), _) => return Err(error),
             (Err(error), _) => Err(error.to_string()),
             (Ok(offset), end) if offset > end => Err(format!("offset {offset} is beyond the end {end}")),

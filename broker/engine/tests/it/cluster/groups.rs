@@ -80,6 +80,7 @@ fn a_group_works_at_every_node_also_without_a_replica_there() {
         fill(&cluster.node(1), "t", 3, 3..4).await;
         for engine in (1..=3).map(|node| cluster.node(node)) {
             assert_eq!(engine.list_groups(&me()).await.expect("a list").len(), 3);
+            assert_eq!(engine.group_activity().await.len(), 3);
             let described = engine.describe_group(&me(), &names[0]).await.expect("a group");
             assert!(described.members[0].last_fetch_ago_ms.is_some());
             assert_eq!(described.offsets.iter().map(|it| it.offset.lag).collect::<Vec<_>>(), [7; 3]);
@@ -177,10 +178,11 @@ fn a_coordinator_whose_metadata_lag_keeps_the_offsets_of_a_new_topic() {
     simulate(5, async {
         let cluster = Cluster::start(3).await;
         let of = group_at(&cluster, 3).await;
+        cluster.in_sync().await;
         let lag = cluster.block(Calls::all().to(3).named("quorum-raft"), Effect::Hold);
         let entry = cluster.node(1);
+        create(&entry, "new", 1, &[]).await;
         let commit = async {
-            create(&entry, "new", 1, &[]).await;
             let partition = entry.find_partition(&me(), Operation::Read, &name("new"), p(0));
             let partition = partition.expect("allowed").expect("created");
             assert!(cluster.node(3).describe_topic(&me(), &name("new")).is_err(), "the coordinator does not know it");
@@ -191,6 +193,7 @@ fn a_coordinator_whose_metadata_lag_keeps_the_offsets_of_a_new_topic() {
                 metadata: String::new(),
             };
             entry.commit_kafka_offsets(&me(), &group(&of), None, vec![commit]).await.expect("committed");
+            cluster.node(3).describe_topic(&me(), &name("new")).expect("the coordinator has waited for it");
         };
         tokio::join!(commit, async {
             pass(SECOND / 2).await;
