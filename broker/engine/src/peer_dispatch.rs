@@ -7,7 +7,7 @@ use crate::broadcast::CatchUp;
 use crate::node_reports::{ReadLog, ReadModuleStats};
 use crate::processors::{NotifyRunner, ReadTasks, ReadWindows};
 use crate::engine::Engine;
-use crate::groups::GroupKind;
+use crate::groups::{GroupKind, ReadGroupActivity};
 use crate::shards::{LeaderEpochs, ShardCall};
 use crate::transactions::TransactionKind;
 use crate::replicas::FetchCall;
@@ -44,6 +44,9 @@ impl Engine {
             FetchCall::NAME => peers.serve_with_parts(message, |request| parts.replicas.serve_fetch(request.call)).await,
             ShardCall::<GroupKind>::NAME => peers.serve(message, |call| parts.groups.shards().serve(call)).await,
             ShardCall::<TransactionKind>::NAME => peers.serve(message, |call| parts.transactions.shards().serve(call)).await,
+            ReadGroupActivity::NAME => {
+                peers.serve(message, |ReadGroupActivity| async { parts.groups.activity_here() }).await
+            }
             LeaderEpochs::NAME => peers.serve(message, |call: LeaderEpochs| async move { call.answer(&parts.context) }).await,
             _ => Err(PeerRejection::UnknownCall(name.to_owned())),
         }

@@ -19,7 +19,7 @@ pub struct Activity {
     pub append_latencies: Latencies,
     /// The topics, without the broker's own.
     pub topics: BTreeMap<TopicId, TopicActivity>,
-    /// The groups, without the broker's own.
+    /// The groups of all nodes, without the broker's own.
     pub groups: BTreeMap<GroupName, GroupActivity>,
     /// The CPU time of each loaded version of a module since it was loaded.
     pub module_cpu: BTreeMap<ModuleDigest, Duration>,
@@ -55,8 +55,8 @@ impl Engine {
     }
 
     /// The counters now. The cost grows with the number of partitions and of committed offsets.
-    #[must_use]
-    pub fn activity(&self) -> Activity {
+    pub async fn activity(&self) -> Activity {
+        let groups = self.group_activity().await;
         let context = &self.parts.context;
         let catalog = context.catalog.topics();
         let topics = catalog.iter().filter(|topic| !topic.name().is_internal());
@@ -64,15 +64,14 @@ impl Engine {
             stats: self.stats(),
             append_latencies: context.directory.counters().append_latencies.snapshot(),
             topics: topics.map(|topic| (topic.id(), topic_activity(topic))).collect(),
-            groups: self.group_activity(),
+            groups,
             module_cpu: context.modules.cpu_times().into_iter().collect(),
         }
     }
 
     /// Only the groups of [`activity`](Self::activity).
-    #[must_use]
-    pub fn group_activity(&self) -> BTreeMap<GroupName, GroupActivity> {
-        self.parts.groups.activity()
+    pub async fn group_activity(&self) -> BTreeMap<GroupName, GroupActivity> {
+        self.parts.groups.activity().await
     }
 }
 

@@ -107,7 +107,7 @@ async fn without_file_descriptors_groups_are_rejected_and_loaded_again() {
     let mut member = Member::join(&engine, "g", &["t"]).await;
     member.fetch_waiting().await;
     for _ in 0..2 {
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     disk.set_open_files_max(0);
     let mut commits = JoinSet::new();
@@ -142,7 +142,7 @@ async fn nothing_is_stored_after_a_failed_append() {
     };
     commit(0).await.expect("committed");
     for _ in 0..2 {
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     // The owner rejects the first append. The coordinator submits the second before it gets that error.
     disk.set_open_files_max(0);
@@ -152,7 +152,11 @@ async fn nothing_is_stored_after_a_failed_append() {
     while engine.stats().waiting_appends > 0 {
         std::thread::yield_now();
     }
-    engine.run_maintenance();
+    // The maintenance waits for the owner. An await would let the coordinator's task run.
+    let mut maintenance = pin!(tokio::task::unconstrained(engine.run_maintenance()));
+    while maintenance.as_mut().poll(&mut context).is_pending() {
+        std::thread::yield_now();
+    }
     disk.heal();
     assert!(second.as_mut().poll(&mut context).is_pending());
     let (first, second) = (first.await, second.await);
