@@ -149,9 +149,9 @@ async fn clients_learn_all_nodes_and_leaders_and_what_a_stopped_node_changes() {
 
     cluster.stop(3).await;
     cluster.wait_for(&["2 e1 [3, 2] [2] [3]", "1 e0 [1, 2] [1, 2] []"]).await;
+    let mut client = cluster.client(2).await;
     let page = client.call(&describe_topic_partitions::Request::default()).await;
     assert_eq!(page.topics[0].partitions[0].eligible_leader_replicas, Some(vec![3]));
-    let mut client = cluster.client(2).await;
     for (include_fenced_brokers, fenced) in [(false, &[false; 2][..]), (true, &[false, false, true])] {
         let found = client.call(&describe_cluster::Request { include_fenced_brokers, ..Default::default() }).await;
         assert_eq!(Vec::from_iter(found.brokers.iter().map(|it| it.is_fenced)), fenced);
