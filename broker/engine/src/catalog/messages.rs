@@ -140,7 +140,7 @@ impl Query {
     /// A follower can answer if its bound for this isolation has reached this offset. None: only the leader can.
     pub(super) fn needs(&self) -> Option<(Isolation, Offset)> {
         match *self {
-            Self::Read { from, isolation, .. } => Some((isolation, Offset(from.0.saturating_add(1)))),
+            Self::Read { bound, isolation, .. } => Some((isolation, bound)),
             Self::Log(LogQuery::OffsetForTime(_, end, isolation) | LogQuery::OffsetOfLast { end, isolation, .. }) => {
                 Some((isolation, end))
             }

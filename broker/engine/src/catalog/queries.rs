@@ -21,8 +21,8 @@ use crate::error::{ClusterError, QueryError};
 
 /// How long a read waits for the follower on this node before it asks another node.
 const FOLLOWER_WAIT: Duration = Duration::from_millis(25);
-/// How long a read waits for a follower in its rack before it asks the leader.
-const RACK_WAIT: Duration = Duration::from_millis(500);
+/// How long a read waits for another node if it has a second source.
+const FIRST_CHOICE_WAIT: Duration = Duration::from_millis(500);
 /// How long a read or lookup waits for a leader: longer than it takes to replace a silent one.
 const QUERY_WAIT: Duration = Duration::from_millis(limits::LEADER_WAIT_MS / 2);
 /// Enough for a leader whose image is a moment behind.
@@ -84,30 +84,48 @@ impl PartitionHandle {
         if from < log_start {
             return Err(ReadError::BelowStart { requested: from, log_start: self.log_start() }.into());
         }
-        if let Some(replica) = replica
-            && (replica.bound(isolation) > from || Box::pin(passes_soon(&replica, from, isolation)).await)
-        {
-            let read = replica.read(from, max_bytes, bound.min(replica.bound(isolation)), isolation).await;
-            // What a follower cannot read, the leader may still have.
-            if read.as_ref().is_ok_and(|chunk| chunk.gaps.is_empty()) || (self.is_led_here() && !replica.must_resign()) {
-                return Ok(read?);
+        let mut beginning = None;
+        if let Some(replica) = replica {
+            for has_waited in [false, true] {
+                let end = bound.min(replica.bound(isolation));
+                if from < end {
+                    let read = replica.read(from, max_bytes, end, isolation).await;
+                    // What a follower cannot read, the leader may still have.
+                    let is_sound = read.as_ref().is_ok_and(|chunk| chunk.gaps.is_empty());
+                    if !is_sound && (!self.is_led_here() || replica.must_resign()) {
+                        break;
+                    }
+                    let chunk = read?;
+                    if end == bound || chunk.next_offset < end {
+                        return Ok(chunk);
+                    }
+                    beginning = Some(chunk);
+                }
+                if has_waited || !Box::pin(reaches_soon(&replica, bound, isolation)).await {
+                    break;
+                }
             }
         }
         let max_bytes = max_bytes.min(limits::FORWARD_CALL_BYTES_MAX);
-        Box::pin(self.read_elsewhere(Query::Read { from, max_bytes, bound, isolation })).await
+        Box::pin(self.read_elsewhere(Query::Read { from, max_bytes, bound, isolation }, beginning)).await
     }
 
-    async fn read_elsewhere(&self, query: Query) -> Result<ReadChunk, QueryError> {
-        if let Some(node) = self.follower_in_rack() {
+    /// `beginning` is what the replica on this node has of the read. It is returned if the leader does not answer at once.
+    async fn read_elsewhere(&self, query: Query, beginning: Option<ReadChunk>) -> Result<ReadChunk, QueryError> {
+        let leader = self.leader().filter(|_| !self.is_led_here());
+        if let Some(node) = if beginning.is_some() { leader } else { self.follower_in_rack() } {
             let asked = self.ask_node(node, self.leader_epoch(), query.clone(), Vec::new());
-            if let Ok(Ok(answered)) = timeout(RACK_WAIT, asked).await
+            if let Ok(Ok(answered)) = timeout(FIRST_CHOICE_WAIT, asked).await
                 && let Ok(chunk) = self.chunk_of(answered)
                 && chunk.gaps.is_empty()
             {
                 return Ok(chunk);
             }
         }
-        self.chunk_of(self.ask_leader(&query, QUERY_WAIT).await?)
+        match beginning {
+            Some(chunk) => Ok(chunk),
+            None => self.chunk_of(self.ask_leader(&query, QUERY_WAIT).await?),
+        }
     }
 
     /// An in-sync follower in this node's rack, unless the leader is there.
@@ -280,14 +298,14 @@ impl PartitionHandle {
     }
 }
 
-/// Waits a moment until a follower may be read at `from`. It has the records, and learns next that they are committed.
-async fn passes_soon(replica: &Partition, from: Offset, isolation: Isolation) -> bool {
+/// Waits a moment until a follower may be read up to `end`. It has the records, and learns next that they are committed.
+pub(super) async fn reaches_soon(replica: &Partition, end: Offset, isolation: Isolation) -> bool {
     let (woken, deadline) = (Arc::new(Notify::new()), Instant::now() + FOLLOWER_WAIT);
     loop {
-        let _waiter = replica.waiters().register(isolation, from, &woken);
-        let has_passed = replica.bound(isolation) > from;
-        if has_passed || Instant::now() >= deadline || timeout_at(deadline, woken.notified()).await.is_err() {
-            return has_passed;
+        let _waiter = replica.waiters().register(isolation, Offset(end.0.saturating_sub(1)), &woken);
+        let has_reached = replica.bound(isolation) >= end;
+        if has_reached || Instant::now() >= deadline || timeout_at(deadline, woken.notified()).await.is_err() {
+            return has_reached;
         }
     }
 }

@@ -16,6 +16,7 @@ use super::Catalog;
 use super::handle::{Marks, PartitionHandle};
 use super::messages::{Answer, AppendTerms, LaneKind, LogQuery, PartitionCalls, Query, Reply, Request, Target};
 use super::outbox::push_to;
+use super::queries::reaches_soon;
 use crate::error::{ClusterError, QueryError};
 use crate::peers::{PeerCall, PeerRequest};
 
@@ -77,13 +78,19 @@ impl PartitionHandle {
         self.view.read().current().filter(|replica| replica.bound(isolation) >= end).cloned()
     }
 
-    /// The replica on this node. A leader that cannot answer yet waits a moment until it is settled.
+    /// The replica on this node. One that cannot answer yet waits a moment, for the high watermark or until it is settled.
     pub(super) async fn wait_until_able(
         &self,
         epoch: LeaderEpoch,
         query: &Query,
     ) -> Result<Arc<Partition>, ClusterError> {
         if let Some(replica) = self.replica_for(query) {
+            return Ok(replica);
+        }
+        let current = self.view.read().current().cloned();
+        if let (Some(replica), Some((isolation, end))) = (current, query.needs())
+            && reaches_soon(&replica, end, isolation).await
+        {
             return Ok(replica);
         }
         let replica = self.leading().ok_or_else(|| ClusterError::leader_moved(self.index()))?;

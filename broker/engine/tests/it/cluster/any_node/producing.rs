@@ -40,8 +40,7 @@ fn pipelined_appends_keep_their_order_share_calls_and_count_once() {
         }
         let calls = cluster.calls(PARTITIONS) - calls_before;
         assert!((3..=9).contains(&calls), "{calls} calls for three other leaders");
-        let counted = (1..=4).flat_map(|node| cluster.node(node).activity().topics.into_values());
-        assert_eq!(counted.map(|topic| topic.records_in).sum::<u64>(), 600);
+        assert_eq!((1..=4).map(|node| cluster.node(node).stats().appended_records).sum::<u64>(), 600);
     });
 }
 
