@@ -14,7 +14,7 @@ use crate::peers::PeerCall;
 /// How long a caller waits for an answer that a node has in memory.
 pub(crate) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Returns when the node's image has all changes that were made before the call.
+/// Returns when the node's image and catalog have all changes that were made before the call.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CatchUp;
 
@@ -60,9 +60,6 @@ impl Context {
 
     /// Returns when the image meets a condition, or the metadata are closed.
     pub(crate) async fn wait_for_image(&self, condition: impl Fn(&levada_metadata::Image) -> bool) {
-        let changes = self.metadata.changes();
-        while let Some(seen) = changes.read(|count| *count).filter(|_| !condition(&self.metadata.image())) {
-            changes.wait_for(|count| (*count != Some(seen)).then_some(())).await;
-        }
+        self.metadata.wait_until(|| condition(&self.metadata.image())).await;
     }
 }

@@ -87,6 +87,20 @@ pub(crate) trait Metadata: Send + Sync {
     fn close(&self);
 }
 
+impl dyn Metadata {
+    /// Waits until a condition on the image, the controller or the voters is true. Returns false if the metadata close first.
+    pub(crate) async fn wait_until(&self, is_true: impl Fn() -> bool) -> bool {
+        let changes = self.changes();
+        while let Some(seen) = changes.read(|count| *count) {
+            if is_true() {
+                return true;
+            }
+            changes.wait_for(|count| (*count != Some(seen)).then_some(())).await;
+        }
+        false
+    }
+}
+
 /// A command on its way.
 pub(crate) type Proposal = BoxFuture<'static, Result<Change, MetadataError>>;
 

@@ -89,7 +89,7 @@ impl Heartbeats {
 
     async fn send_heartbeats(self: Arc<Self>) {
         let (context, mut was_unreachable) = (&self.context, false);
-        while self.wait_until(needs_heartbeats).await {
+        while context.metadata.wait_until(|| needs_heartbeats(context)).await {
             let next = Instant::now() + self.interval();
             let (node, incarnation) = (context.node(), context.incarnation());
             let heartbeat = Heartbeat { node, incarnation, is_fenced: context.directory.fenced().is_some() };
@@ -118,7 +118,7 @@ impl Heartbeats {
 
     async fn watch_sessions(self: Arc<Self>) {
         let (context, started) = (&self.context, Instant::now());
-        while self.wait_until(controls_others).await {
+        while context.metadata.wait_until(|| controls_others(context)).await {
             let sessions = Sessions::new(&context.metadata.image().nodes, context.cluster.timing, tick_since(started));
             *self.sessions.lock() = Some(sessions);
             loop {
@@ -170,18 +170,6 @@ impl Heartbeats {
             return Ok(());
         }
         self.context.peers.call(node, &Ping, Instant::now() + timeout).await
-    }
-
-    /// Waits for a condition on the metadata. Returns false when they have closed.
-    async fn wait_until(&self, condition: fn(&Context) -> bool) -> bool {
-        let changes = self.context.metadata.changes();
-        while let Some(seen) = changes.read(|count| *count) {
-            if condition(&self.context) {
-                return true;
-            }
-            changes.wait_for(|count| (*count != Some(seen)).then_some(())).await;
-        }
-        false
     }
 
     fn with_sessions<T>(&self, call: impl FnOnce(&mut Sessions) -> T) -> T {

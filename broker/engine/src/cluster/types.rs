@@ -91,7 +91,7 @@ impl ClusterDescription {
 
     /// All partitions with a log, also those of internal topics, by topic and number.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionReplicas> {
-        self.image.topics.iter().flat_map(|(name, topic)| {
+        self.image.topics.iter().flat_map(move |(name, topic)| {
             topic.rows().map(move |(partition, _)| PartitionReplicas::new(&self.image, name, topic, partition))
         })
     }

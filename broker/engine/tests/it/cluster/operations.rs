@@ -12,6 +12,12 @@ use crate::support::{all, create, me, name, p, produce, to};
 
 const PARTITIONS: u32 = 3;
 
+/// Runs a test with one seed, or with as many as `LEVADA_SOAK` says.
+fn simulate_seeds(test: impl AsyncFn()) {
+    let seeds = std::env::var("LEVADA_SOAK").map_or(1, |seeds| seeds.parse().expect("LEVADA_SOAK is a number"));
+    (1..=seeds).for_each(|seed| simulate(seed, test()));
+}
+
 /// Creates topic `t` with one record in each partition. On a new cluster, node N + 1 leads partition N.
 async fn fill(cluster: &Cluster, config: &[(&str, Value)]) {
     create(&cluster.node(1), "t", PARTITIONS, config).await;
@@ -54,7 +60,7 @@ fn is_live(cluster: &Cluster, node: u32) -> bool {
 
 #[test]
 fn the_topics_of_a_single_node_get_replicas_and_spread_leaders_when_nodes_join() {
-    simulate(1, async {
+    simulate_seeds(async || {
         let cluster = Cluster::start_with(1, |_, options| options.cluster.timing.preferred_leader_ms = 1_000).await;
         fill(&cluster, &[]).await;
         for count in [2, 3] {
@@ -72,7 +78,7 @@ fn the_topics_of_a_single_node_get_replicas_and_spread_leaders_when_nodes_join()
 
 #[test]
 fn replicas_follow_the_factor_of_their_topic_and_stay_in_different_racks() {
-    simulate(1, async {
+    simulate_seeds(async || {
         let cluster =
             Cluster::start_with(4, |node, options| options.cluster.rack = Some(node.div_ceil(2).to_string())).await;
         fill(&cluster, &[("replication.factor", json!(2))]).await;
@@ -92,7 +98,7 @@ fn replicas_follow_the_factor_of_their_topic_and_stay_in_different_racks() {
 
 #[test]
 fn a_drained_controller_gives_away_even_single_copies_and_is_removed() {
-    simulate(1, async {
+    simulate_seeds(async || {
         let cluster = Cluster::start(4).await;
         fill(&cluster, &[("replication.factor", json!(1))]).await;
         let (engine, first) = (cluster.node(2), NodeId(1));
@@ -110,7 +116,7 @@ fn a_drained_controller_gives_away_even_single_copies_and_is_removed() {
 
 #[test]
 fn a_drain_without_a_spare_node_moves_only_leaders_and_can_be_undone() {
-    simulate(1, async {
+    simulate_seeds(async || {
         let cluster = Cluster::start_with(3, |_, options| options.cluster.timing.preferred_leader_ms = 1_000).await;
         fill(&cluster, &[]).await;
         cluster.node(1).drain_node(&me(), NodeId(2), true).await.expect("other nodes are live");
@@ -124,7 +130,7 @@ fn a_drain_without_a_spare_node_moves_only_leaders_and_can_be_undone() {
 
 #[test]
 fn a_cluster_shrinks_to_one_node_that_is_not_its_founder() {
-    simulate(1, async {
+    simulate_seeds(async || {
         let cluster = Cluster::start(3).await;
         fill(&cluster, &[]).await;
         for node in [1, 2] {
@@ -143,7 +149,7 @@ fn a_cluster_shrinks_to_one_node_that_is_not_its_founder() {
 
 #[test]
 fn a_reassignment_keeps_the_old_replica_until_the_new_one_is_in_sync_and_can_be_cancelled() {
-    simulate(1, async {
+    simulate_seeds(async || {
         let cluster = Cluster::start(3).await;
         fill(&cluster, &[("replication.factor", json!(1))]).await;
         assert_eq!(reassign(&cluster, None).await, Err(AdminError::NotReassigning(name("t"), p(0))));
@@ -171,7 +177,7 @@ fn a_reassignment_keeps_the_old_replica_until_the_new_one_is_in_sync_and_can_be_
 
 #[test]
 fn the_copies_of_a_dead_node_are_made_again_after_a_wait_or_its_removal() {
-    simulate(1, async {
+    simulate_seeds(async || {
         let cluster = Cluster::start_with(4, |_, options| options.cluster.timing.replace_dead_ms = 5_000).await;
         fill(&cluster, &[]).await;
         cluster.kill(2);
@@ -191,7 +197,7 @@ fn the_copies_of_a_dead_node_are_made_again_after_a_wait_or_its_removal() {
 
 #[test]
 fn an_operator_elects_the_preferred_leader_only_when_it_is_in_sync() {
-    simulate(1, async {
+    simulate_seeds(async || {
         let cluster = Cluster::start(3).await;
         fill(&cluster, &[]).await;
         assert_eq!(elect(&cluster, Election::Preferred, 1).await, ElectionOutcome::NotNeeded);
@@ -207,7 +213,7 @@ fn an_operator_elects_the_preferred_leader_only_when_it_is_in_sync() {
 
 #[test]
 fn only_an_unclean_election_makes_a_replica_the_leader_that_lacks_records() {
-    simulate(1, async {
+    simulate_seeds(async || {
         let cluster = Cluster::start(4).await;
         fill(&cluster, &[("replication.factor", json!(2))]).await;
         reassign(&cluster, Some(&[3, 4])).await.expect("the nodes exist");
@@ -231,7 +237,7 @@ fn only_an_unclean_election_makes_a_replica_the_leader_that_lacks_records() {
 #[test]
 fn a_node_with_a_one_way_link_to_the_controller_stays_dead_until_the_link_works() {
     for (from, to) in [(1, 4), (4, 1)] {
-        simulate(1, async {
+        simulate_seeds(async || {
             let cluster = Cluster::start(4).await;
             fill(&cluster, &[]).await;
             cluster.cut_one_way(from, to);
@@ -249,7 +255,7 @@ fn a_node_with_a_one_way_link_to_the_controller_stays_dead_until_the_link_works(
 
 #[test]
 fn a_controller_that_was_cut_off_ends_no_other_node() {
-    simulate(1, async {
+    simulate_seeds(async || {
         let cluster = Cluster::start(3).await;
         fill(&cluster, &[]).await;
         cluster.pause(1);
@@ -258,5 +264,18 @@ fn a_controller_that_was_cut_off_ends_no_other_node() {
         pass(Duration::from_secs(3)).await;
         cluster.in_sync().await;
         assert_eq!([1, 2].map(|partition| cluster.replicas(1, "t", partition).row.leader_epoch.0), [0, 0]);
+    });
+}
+
+#[test]
+fn a_controller_that_no_node_can_call_loses_its_partitions() {
+    simulate_seeds(async || {
+        let cluster = Cluster::start(3).await;
+        fill(&cluster, &[]).await;
+        cluster.block(Calls::all().to(1), Effect::Lose);
+        eventually("another node leads", async || cluster.replicas(2, "t", 0).leader > Some(NodeId(1))).await;
+        check_records(&cluster, 2).await;
+        cluster.heal();
+        cluster.in_sync().await;
     });
 }
