@@ -9,13 +9,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::BoxFuture;
 use levada_model::{
-    Authorizer, ClusterError, Denied, Incarnation, NodeId, Operation, PartitionIndex, Principal, Resource, TopicName,
+    Authorizer, ClusterError, Denied, Incarnation, NodeId, Offset, Operation, PartitionIndex, Principal, Resource,
+    TopicName,
 };
 use levada_partition::{LogDirectory, WatchedValue};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::catalog::{Catalog, Topic};
+use crate::catalog::{Catalog, PartitionHandle, Topic};
 use crate::counters::Counters;
 use crate::error::{FetchError, TopicError};
 use crate::metadata::Metadata;
@@ -124,6 +125,17 @@ impl Context {
     /// After this the topic has the partition, also if another node has just added it.
     pub(crate) async fn learn_partition(&self, topic: &Topic, index: PartitionIndex) -> Result<(), ClusterError> {
         if topic.state().partition(index).is_some() { Ok(()) } else { self.catch_up().await }
+    }
+
+    /// After this an offset above the partition's high watermark is really beyond its end. The leader's word is not enough:
+    /// for a moment, a replaced leader may not know of its successor.
+    pub(crate) async fn learn_offset(&self, partition: &PartitionHandle, offset: Offset) -> Result<(), ClusterError> {
+        partition.refresh_if_beyond(offset).await?;
+        if offset > partition.high_watermark() {
+            Box::pin(self.catch_up()).await?;
+            partition.refresh().await?;
+        }
+        Ok(())
     }
 
     /// The topic, if `who` may read it.

@@ -3,6 +3,7 @@
 //! They are together, and below all parts of the engine, because they contain each other: a produce can fail because of
 //! its transaction, and a transaction because of its records.
 
+mod admin;
 mod groups;
 mod modules;
 mod processors;
@@ -11,13 +12,17 @@ mod topics;
 mod transactions;
 
 use levada_log::StorageError;
+use levada_model::{ClusterId, NodeId};
 use levada_partition::WriteFailure;
 use thiserror::Error;
 
+pub use admin::AdminError;
 pub use groups::{GroupCommitted, GroupError};
+pub use levada_model::{ClusterCause, ClusterError};
 pub use modules::ModuleError;
 pub use processors::ProcessorError;
 pub use records::{FetchError, FilteredAt, KafkaProduceError, KafkaReadError, ProduceError, RecordFault, StoreError};
+pub(crate) use records::QueryError;
 pub use topics::TopicError;
 pub use transactions::TransactionError;
 
@@ -38,6 +43,9 @@ pub enum OpenError {
         /// What is wrong and what to do.
         detail: String,
     },
+    /// The node cannot take part in its cluster.
+    #[error(transparent)]
+    Node(#[from] NodeFailure),
     /// The host for modules could not be started.
     #[error("modules cannot be run: {detail}")]
     Modules {
@@ -56,7 +64,7 @@ impl OpenError {
     fn storage(&self) -> Option<&StorageError> {
         match self {
             Self::Log(levada_log::OpenError::Storage(error)) | Self::Storage(error) => Some(error),
-            Self::Log(_) | Self::Metadata { .. } | Self::Modules { .. } => None,
+            Self::Log(_) | Self::Node(_) | Self::Metadata { .. } | Self::Modules { .. } => None,
         }
     }
 }
@@ -65,6 +73,36 @@ impl WriteFailure for OpenError {
     fn is_out_of_space(&self) -> bool {
         self.storage().is_some_and(StorageError::is_out_of_space)
     }
+}
+
+/// Why a node cannot start or continue. The process should exit with this message.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum NodeFailure {
+    /// The cluster knows a registration that this directory has not made.
+    #[error(
+        "this data directory is an old copy of that of node {0}, so it may lack records and votes; start with the current \
+         directory, or join with an empty one and run `levada cluster remove {0}`"
+    )]
+    OldCopy(NodeId),
+    /// An address to join belongs to another cluster.
+    #[error(
+        "{address} is a node of another cluster, {other}; this data directory belongs to cluster {own}; correct --join, or \
+         join with an empty data directory"
+    )]
+    OtherCluster {
+        /// The directory's cluster.
+        own: ClusterId,
+        /// The address.
+        address: String,
+        /// The cluster at that address.
+        other: ClusterId,
+    },
+    /// The node was removed, its version is too old, or the cluster has too many nodes.
+    #[error("the cluster rejects this node: {0}")]
+    Rejected(String),
+    /// The node cannot read or write the metadata, or cannot open its logs.
+    #[error("{0}")]
+    Broken(String),
 }
 
 /// Why closing was not clean. The next start recovers.

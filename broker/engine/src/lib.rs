@@ -7,19 +7,24 @@
 //! begins there.
 
 // What all parts share.
+mod broadcast;
 mod catalog;
 mod context;
 mod counters;
 mod error;
+mod membership;
 mod metadata;
 mod modules;
+mod options;
 mod pattern;
+mod peers;
 mod producer_ids;
 mod start;
 
 // Topics and their logs.
 mod compaction;
 mod read;
+mod replicas;
 mod shards;
 mod topics;
 
@@ -32,19 +37,24 @@ mod transactions;
 mod dead_letters;
 mod execute;
 mod module_changes;
+mod module_topic;
 
 // Processors, and what runs without a call.
+mod cluster;
 mod dry_runs;
 mod maintenance;
+mod node_reports;
 mod processors;
 
 // The engine as a whole, and its calls.
 mod calls;
 mod engine;
+mod peer_dispatch;
 
 #[cfg(test)]
 mod tests;
 
+pub use cluster::{ClusterDescription, Election, ElectionOutcome, NodeDescription, PartitionReplicas};
 pub use compaction::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
 pub use counters::Durations;
 pub use dry_runs::{
@@ -53,8 +63,8 @@ pub use dry_runs::{
 };
 pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicActivity};
 pub use error::{
-    CloseError, FetchError, FilteredAt, GroupCommitted, GroupError, KafkaProduceError, KafkaReadError, ModuleError,
-    OpenError, ProcessorError, ProduceError, RecordFault, StoreError, TopicError, TransactionError,
+    AdminError, CloseError, ClusterCause, ClusterError, FetchError, FilteredAt, GroupCommitted, GroupError, KafkaProduceError, KafkaReadError, ModuleError,
+    NodeFailure, OpenError, ProcessorError, ProduceError, RecordFault, StoreError, TopicError, TransactionError,
 };
 pub use execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
 pub use groups::{
@@ -63,6 +73,7 @@ pub use groups::{
     KafkaGroupError, Membership, OffsetCommit, OffsetReset, RejectRecords, ResetCause, TransactionOffset,
     TransactionOffsets, new_member_id,
 };
+pub use levada_cluster::ClusterTiming;
 pub use levada_coordinator::{
     AssignmentEpoch, AssignorFallback, ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol, Committed,
     ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, GroupState, GroupSummary, KafkaCaller,
@@ -70,6 +81,7 @@ pub use levada_coordinator::{
     MemberState, Producer, Start as GroupStart, TransactionHandle, TransactionOutcome, TransactionState,
     TransactionView, TransactionalIdView,
 };
+pub use levada_metadata::NodeRefusal;
 pub use levada_extension::TopicPartition;
 pub use levada_partition::{CpuWork as Work, Isolation, PartitionError, PartitionUnavailable, run_cpu_work as compute};
 pub use levada_streams::{StateEntry, StateQuery};
@@ -78,7 +90,9 @@ pub use metadata::{
     ProcessorStep, SinkKey, SourceSpec, StartPosition, Then, WindowShape, WindowSpec,
 };
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
+pub use options::ClusterOptions;
 pub use pattern::{PatternError, select_by_pattern};
+pub use peers::{PeerError, PeerFuture, PeerMessage, PeerRejection, Peers};
 pub use processors::{
     FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting, ResetOutcome,
 };
@@ -91,6 +105,7 @@ pub use read::{
     OffsetQuery, PartitionAddress, Positions, RecordFilter, TimeOffset, TopicPart, TopicReader, TopicStart,
     TopicsReader, TopicsStart, UnpackedStart, Volume, VolumeRequest,
 };
+pub use replicas::ReplicationStats;
 pub use topics::{
     AlterTopic, CreateTopic, PartitionDescription, PartitionState, TopicDescription, TopicPage, Truncated,
 };

@@ -3,6 +3,7 @@
 //! Not here: heartbeats and what the controller does about replicas (`cluster`).
 
 mod calls;
+mod lost;
 mod voters;
 
 use std::collections::BTreeMap;
@@ -11,14 +12,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::join_all;
 use levada_model::{ClusterId, NodeId};
-use levada_partition::WatchedValue;
+use levada_partition::{WatchedValue, run_blocking};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::broadcast::CatchUp;
 use crate::context::Context;
 use crate::error::NodeFailure;
 use crate::metadata::{Metadata, MetadataError, QuorumResponse, ReplicatedMetadata};
 use crate::peers::{PeerError, PeerRejection};
 use calls::{Join, JoinError, ReportOldCopy};
+pub(crate) use lost::resignation_of_lost;
 
 /// A stopping node waits for this number of election timeouts: enough for an election and a proposal.
 const STOP_TIMEOUTS: u32 = 5;
@@ -67,10 +70,23 @@ impl Membership {
         self.set_waiting(metadata.no_quorum().to_string());
         while !self.succeeds(metadata.register(kept).await).await {}
         tracing::info!(%cluster, %node, incarnation = %metadata.incarnation(), kept, "the node has registered");
+        self.resign_lost(node).await;
         self.set_waiting("the node opens its logs".to_owned());
         if member.is_none() {
             // Users expect that the cluster survives the loss of a node as soon as the third one is ready.
-            let _ = timeout_at(self.after(2), self.until(|| voters::are_complete(metadata))).await;
+            let _ =
+                timeout_at(self.after(2), self.context.metadata.wait_until(|| voters::are_complete(metadata))).await;
+        }
+    }
+
+    /// Returns when the image shows the resignations. One is skipped if its row has changed meanwhile.
+    async fn resign_lost(&self, node: NodeId) {
+        loop {
+            let (directory, image) = (self.context.directory.clone(), self.metadata.image());
+            let Some(command) = run_blocking(move || resignation_of_lost(&directory, &image, node)).await else {
+                return;
+            };
+            self.succeeds(self.metadata.propose(command).await.map(drop)).await;
         }
     }
 
@@ -174,6 +190,10 @@ impl Membership {
         let left = timeout_at(self.after(STOP_TIMEOUTS), async {
             self.metadata.leave().await?;
             self.context.reconciled().await;
+            // Otherwise the new leaders would learn of it only from the next controller.
+            if self.metadata.controller() == Some(node) {
+                self.context.ask_others(&CatchUp, self.context.cluster.election_timeout).await;
+            }
             Ok::<_, MetadataError>(())
         });
         match left.await.unwrap_or_else(|_| Err(self.metadata.no_quorum().into())) {
@@ -217,7 +237,9 @@ impl Membership {
                 if self.metadata.image().nodes.0.len() > 1 {
                     tracing::info!(%node, %controller, "the node has a controller");
                 }
-                self.until(|| self.metadata.controller() != Some(controller)).await;
+                if !self.context.metadata.wait_until(|| self.metadata.controller() != Some(controller)).await {
+                    return;
+                }
                 if self.metadata.controller().is_none() {
                     tracing::warn!(%node, reason = %self.metadata.no_quorum(), "the node has lost its controller");
                 }
@@ -263,18 +285,6 @@ impl Membership {
         let QuorumResponse::Greeted { node, address, controller_address } = response else { return Ok(None) };
         host.peers.set_address(node, &address);
         Ok(controller_address)
-    }
-
-    /// Waits until a condition about the metadata is true.
-    async fn until(&self, is_true: impl Fn() -> bool) {
-        let changes = self.metadata.changes();
-        loop {
-            let seen = changes.read(|count| *count);
-            if is_true() {
-                return;
-            }
-            changes.wait_for(|count| (*count != seen).then_some(())).await;
-        }
     }
 
     /// The time after this number of election timeouts.

@@ -1,17 +1,17 @@
 //! Which part of the engine answers which call of another node. Not here: what the calls do.
 
-use crate::compaction::{CompactReplicas, CompactionStates};
+use crate::broadcast::CatchUp;
 use crate::catalog::{PartitionCalls, WatchMarks};
 use crate::cluster::{Heartbeat, Ping};
-use crate::broadcast::CatchUp;
-use crate::node_reports::{ReadLog, ReadModuleStats};
-use crate::processors::{NotifyRunner, ReadTasks, ReadWindows};
+use crate::compaction::{CompactReplicas, CompactionStates};
 use crate::engine::Engine;
 use crate::groups::{GroupKind, ReadGroupActivity};
+use crate::node_reports::{ReadLog, ReadModuleStats};
+use crate::peers::{PeerCall, PeerMessage, PeerRejection};
+use crate::processors::{NotifyRunner, ReadTasks, ReadWindows};
+use crate::replicas::FetchCall;
 use crate::shards::{LeaderEpochs, ShardCall};
 use crate::transactions::TransactionKind;
-use crate::replicas::FetchCall;
-use crate::peers::{PeerCall, PeerMessage, PeerRejection};
 
 impl Engine {
     /// Answers a call of another node. The transport has checked that the caller may make such calls.
@@ -37,17 +37,31 @@ impl Engine {
             WatchMarks::NAME => peers.serve(message, |call| parts.context.catalog.serve_watch(call)).await,
             CatchUp::NAME => peers.serve(message, |CatchUp| parts.context.catch_up()).await,
             NotifyRunner::NAME => peers.serve(message, |call| parts.processors.serve_notice(call)).await,
-            ReadTasks::NAME => peers.serve(message, |call: ReadTasks| async move { parts.processors.serve_tasks(&call) }).await,
+            ReadTasks::NAME => {
+                peers.serve(message, |call: ReadTasks| async move { parts.processors.serve_tasks(&call) }).await
+            }
             ReadWindows::NAME => peers.serve(message, |call| parts.processors.serve_windows(call)).await,
             ReadLog::NAME => peers.serve(message, |call| parts.reports.serve_log(call)).await,
-            ReadModuleStats::NAME => peers.serve(message, |call: ReadModuleStats| async move { parts.reports.serve_stats(&call) }).await,
-            FetchCall::NAME => peers.serve_with_parts(message, |request| parts.replicas.serve_fetch(request.call)).await,
+            ReadModuleStats::NAME => {
+                peers.serve(message, |call: ReadModuleStats| async move { parts.reports.serve_stats(&call) }).await
+            }
+            FetchCall::NAME => {
+                peers
+                    .serve_with_parts(message, |request| {
+                        parts.replicas.serve_fetch(request.call, parts.context.catch_up())
+                    })
+                    .await
+            }
             ShardCall::<GroupKind>::NAME => peers.serve(message, |call| parts.groups.shards().serve(call)).await,
-            ShardCall::<TransactionKind>::NAME => peers.serve(message, |call| parts.transactions.shards().serve(call)).await,
+            ShardCall::<TransactionKind>::NAME => {
+                peers.serve(message, |call| parts.transactions.shards().serve(call)).await
+            }
             ReadGroupActivity::NAME => {
                 peers.serve(message, |ReadGroupActivity| async { parts.groups.activity_here() }).await
             }
-            LeaderEpochs::NAME => peers.serve(message, |call: LeaderEpochs| async move { call.answer(&parts.context) }).await,
+            LeaderEpochs::NAME => {
+                peers.serve(message, |call: LeaderEpochs| async move { call.answer(&parts.context) }).await
+            }
             _ => Err(PeerRejection::UnknownCall(name.to_owned())),
         }
     }

@@ -45,6 +45,7 @@ fn options(storage: Arc<dyn Storage>, clock: Arc<ManualClock>) -> EngineOptions 
         compaction_memory_bytes: 1 << 20,
         streams_memory_bytes: 1 << 30,
         log_files_max: usize::MAX,
+        cluster: Default::default(),
         file_bytes_max: None,
         linger: Duration::ZERO,
         groups: GroupOptions::default(),

@@ -4,16 +4,22 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use levada_model::{ConfigError, ConfigKey, Offset, PartitionIndex, TopicConfig, TopicId, TopicName, limits};
-use levada_partition::{Partition, WriteFailure, random_id, run_blocking};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use levada_model::{NodeId, ConfigError, ConfigKey, TopicConfig, TopicId, TopicName, limits};
+use levada_partition::{WriteFailure, random_id, run_blocking, run_to_completion};
 use serde_json::Value;
+use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
+mod cleanup;
+mod describe;
+mod directories;
 mod full_disk;
 mod reconcile;
 mod switch;
+mod truncate;
 mod types;
 
+pub(crate) use describe::{describe, inspect, try_catch_up};
+pub(crate) use directories::remove_old_aside;
 pub(crate) use full_disk::Reserve;
 pub(crate) use reconcile::Reconciler;
 pub use types::{
@@ -21,10 +27,13 @@ pub use types::{
 };
 
 use crate::catalog::{Topic, TopicState};
-use crate::context::{Context, NODE};
-use crate::error::{ModuleError, TopicError};
-use crate::metadata::{Change, Command, Image, MetadataError, ModuleSetting, Refusal, wait};
+use crate::context::Context;
+use crate::error::{ClusterError, ModuleError, OpenError, TopicError};
+use crate::metadata::{Change, Command, Image, MetadataError, ModuleSetting, Refusal};
 use crate::modules::CheckedSettings;
+
+/// Most partitions for which one change waits at the same time.
+const PARTITIONS_AT_ONCE: usize = 128;
 
 /// Changes topics, and orders all changes of the metadata.
 pub(crate) struct TopicChanges {
@@ -32,9 +41,9 @@ pub(crate) struct TopicChanges {
     reconciler: Reconciler,
     /// Locked for reading by each change of topics, modules and processors until it is complete, and for writing by work
     /// that must not run at the same time as a change.
-    changes: RwLock<()>,
-    /// Locked from the check of what a command depends on until the metadata have the command.
-    proposals: Mutex<()>,
+    changes: Arc<RwLock<()>>,
+    /// Locked while empty partitions are dropped.
+    dropping: tokio::sync::Mutex<()>,
     reserve: Reserve,
     /// Called when a full disk has space again.
     after_full_disk: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -44,6 +53,8 @@ pub(crate) struct TopicChanges {
 pub(crate) enum ProposeError {
     /// The metadata do not allow it; nothing was changed.
     Refused(Refusal),
+    /// There is no quorum.
+    Cluster(ClusterError),
     /// The disk failed or is full.
     Fenced {
         /// What happened.
@@ -55,8 +66,7 @@ pub(crate) enum ProposeError {
 
 impl TopicChanges {
     pub(crate) fn new(context: Arc<Context>, reconciler: Reconciler, reserve: Reserve) -> Self {
-        let (changes, proposals, after_full_disk) = (RwLock::new(()), Mutex::new(()), OnceLock::new());
-        Self { context, reconciler, changes, proposals, reserve, after_full_disk }
+        Self { context, reconciler, changes: Arc::default(), dropping: ().into(), reserve, after_full_disk: OnceLock::new() }
     }
 
     /// What all parts of the engine share.
@@ -64,55 +74,70 @@ impl TopicChanges {
         &self.context
     }
 
-    /// Makes a topic match the metadata. Blocks.
-    ///
-    /// # Errors
-    /// As [`Reconciler::follow`].
-    pub(crate) fn reconcile(&self, name: &TopicName) -> Result<(), crate::error::OpenError> {
-        self.reconciler.follow(name)
+    /// Opens all topics; see [`Reconciler::start`]. Blocks.
+    pub(crate) fn open_all(&self, is_clean: bool) -> Result<(), OpenError> {
+        self.reconciler.start(is_clean)
     }
 
     /// Makes all topics match the metadata, also after commands that no call of this node proposed. Returns false if that
-    /// may succeed later. Blocks.
-    pub(crate) fn follow_image(&self) -> bool {
-        let mut matches = true;
-        for name in self.reconciler.differences() {
-            let Ok(_changes) = self.begin_change() else { return !self.context.directory.is_full() };
-            if let Err(error) = self.reconcile(&name) {
-                tracing::warn!(topic = %name, %error, "the topic does not match its metadata");
-                if !error.is_out_of_files() {
-                    self.context.directory.fence(&error);
-                }
-                matches = false;
-            }
+    /// may succeed later.
+    pub(crate) async fn follow_image(self: &Arc<Self>) -> bool {
+        let count = self.context.metadata.changes().read(|count| count.unwrap_or(0));
+        let names = self.reconciler.differences();
+        // First all that needs no proposal, so that a failover waits for none.
+        let mut matches = names.is_empty() || self.follow_topics(names.iter().cloned().collect()).await;
+        self.context.followed.modify(|followed| *followed = count.max(*followed));
+        for name in names {
+            let Ok(_change) = self.begin_change().await else { return !self.context.directory.is_full() };
+            matches &= self.reconcile(&name).await.is_ok();
         }
         matches
     }
 
-    /// Waits until no change runs. None begins while the guard exists.
-    pub(crate) fn lock(&self) -> RwLockWriteGuard<'_, ()> {
-        self.changes.write()
+    async fn follow_topics(self: &Arc<Self>, names: Vec<TopicName>) -> bool {
+        let change = self.changes.clone().read_owned().await;
+        let followed = self.blocking(move |this| {
+            let (_change, context, mut matches) = (change, &this.context, true);
+            for name in names {
+                // In a cluster, a node whose disk has failed must still give up its leaderships and find the new leaders.
+                if context.is_closing() || (context.directory.fenced().is_some() && context.is_alone()) {
+                    matches = false;
+                } else if let Err(error) = this.reconciler.follow(&name) {
+                    tracing::warn!(topic = %name, %error, "the topic does not match its metadata");
+                    if !error.is_out_of_files() {
+                        context.directory.fence(&error);
+                    }
+                    matches = false;
+                }
+            }
+            let is_final = context.is_closing() || (context.directory.fenced().is_some() && !context.directory.is_full());
+            matches || is_final
+        });
+        followed.await
     }
 
-    /// Applies a command if `condition` is true for the metadata; no other command is applied in between. The caller has begun
-    /// a change. Blocks.
-    pub(crate) fn propose_if(
+    async fn blocking<T: Send + 'static>(self: &Arc<Self>, work: impl FnOnce(&Self) -> T + Send + 'static) -> T {
+        let this = self.clone();
+        run_blocking(move || work(&this)).await
+    }
+
+    /// Waits until no change runs. None begins while the guard exists.
+    pub(crate) async fn lock(&self) -> OwnedRwLockWriteGuard<()> {
+        self.changes.clone().write_owned().await
+    }
+
+    /// Applies a command if `condition` is true for the metadata; no node changes topics, modules or processors in between.
+    /// The caller has begun a change.
+    pub(crate) async fn propose_if(
         &self,
         command: Command,
-        condition: impl FnOnce(&Image) -> bool,
+        condition: impl Fn(&Image) -> bool + Send + Sync,
     ) -> Result<Option<Change>, ProposeError> {
-        let _proposals = self.proposals.lock();
-        if !condition(&self.context.metadata.image()) {
-            return Ok(None);
-        }
-        match wait(self.context.metadata.propose(command)) {
-            Ok(change) => Ok(Some(change)),
-            Err(MetadataError::Refused(refusal)) => Err(ProposeError::Refused(refusal)),
-            Err(MetadataError::Unavailable { reason, possible, is_full }) => {
-                let reason = self.context.directory.fence_as(&reason, is_full).to_string();
-                Err(ProposeError::Fenced { reason, possible })
-            }
-        }
+        self.context.metadata.propose_if(command, &condition).await.map_err(|error| match error {
+            MetadataError::Refused(refusal) => ProposeError::Refused(refusal),
+            MetadataError::Cluster(error) => ProposeError::Cluster(error),
+            MetadataError::Unavailable { reason, possible, .. } => ProposeError::Fenced { reason, possible },
+        })
     }
 
     /// The topic of this name, created if there is none.
@@ -121,48 +146,68 @@ impl TopicChanges {
             if let Some(topic) = self.context.catalog.get(&new.name) {
                 return Ok(topic);
             }
-            let (changes, new) = (self.clone(), new.clone());
-            let created = run_blocking(move || match changes.create_topic(new) {
+            match self.create_topic(new.clone()).await {
+                // Another request was first. On a single node it deletes a topic that cannot be opened.
                 Err(TopicError::Exists(name)) => {
-                    // Another request was first. It handles the error, if there is one.
-                    drop(changes.reconciler.follow(&name));
-                    None
+                    if !self.follow_topics(vec![name]).await && self.context.directory.fenced().is_none() {
+                        return Err(TopicError::OutOfFiles);
+                    }
                 }
-                created => Some(created),
-            });
-            if let Some(created) = created.await {
-                return created;
+                created => return created,
             }
         }
     }
 
-    /// Creates a topic, also one of the broker's own.
-    pub(crate) fn create_topic(&self, new: CreateTopic) -> Result<Arc<Topic>, TopicError> {
+    /// Creates a topic, also one of the broker's own. It is created even if the caller stops waiting.
+    pub(crate) async fn create_topic(self: &Arc<Self>, new: CreateTopic) -> Result<Arc<Topic>, TopicError> {
+        self.create_topic_on(new, Vec::new()).await
+    }
+
+    /// As [`create_topic`](Self::create_topic), with the replicas of each partition.
+    pub(crate) async fn create_topic_on(self: &Arc<Self>, new: CreateTopic, assignments: Vec<Vec<NodeId>>) -> Result<Arc<Topic>, TopicError> {
+        run_to_completion(self.clone().create(new, assignments)).await
+    }
+
+    async fn create(self: Arc<Self>, new: CreateTopic, assignments: Vec<Vec<NodeId>>) -> Result<Arc<Topic>, TopicError> {
         let CreateTopic { name, partitions, config: set } = new;
         let config = TopicConfig::new(&set)?;
         let id = TopicId(random_id());
-        let create = Command::CreateTopic { name: name.clone(), id, partitions, config: set };
-        let (_changes, topic) = loop {
-            let checked = self.context.modules.check_topic_settings(&config)?;
-            let changes = self.begin_change()?;
-            // If the topic cannot be opened, it is deleted again before anything else can open it.
-            let topic = self.reconciler.lock(&name);
-            if self.propose(create.clone(), |_| self.context.modules.are_active(checked.digests()))? {
-                break (changes, topic);
+        let create = Command::CreateTopic { name: name.clone(), id, partitions, config: set, assignments };
+        let opened = loop {
+            let checked = self.context.modules.check_topic_settings(&config).await?;
+            let _change = self.begin_change().await?;
+            if self.propose(create.clone(), |_| self.context.modules.are_active(checked.digests())).await? {
+                break self.reconcile(&name).await;
             }
         };
-        if let Err(error) = topic.follow() {
-            // If the deletion fails too, the next start creates the topic.
-            let is_taken_back =
-                wait(self.context.metadata.propose(Command::DeleteTopic { name: name.clone() })).is_ok();
-            let is_out_of_files = is_taken_back && error.is_out_of_files();
-            let error = if is_out_of_files { TopicError::OutOfFiles } else { self.fenced(&error, !is_taken_back) };
-            drop(topic.follow());
-            return Err(error);
+        if let Err(error) = opened {
+            self.take_back(&name, id, &error).await?;
         }
-        drop(topic);
         // Another request may have deleted it again.
         self.context.catalog.get(&name).filter(|topic| topic.id() == id).ok_or(TopicError::NotFound(name))
+    }
+
+    /// Deletes a new topic that could not be opened, unless it may have records. Succeeds if it has been opened meanwhile.
+    async fn take_back(self: &Arc<Self>, name: &TopicName, id: TopicId, error: &OpenError) -> Result<(), TopicError> {
+        // Nothing opens the topic while this is locked.
+        let _changes = self.lock().await;
+        if self.context.catalog.get(name).is_some() {
+            return Ok(());
+        }
+        // Other nodes may serve it already. And if the deletion fails too, the next start creates the topic.
+        let delete = self.propose(Command::DeleteTopic { name: name.clone() }, |image| {
+            self.context.is_alone() && image.topics.get(name).is_some_and(|topic| topic.id == id)
+        });
+        let is_taken_back = matches!(delete.await, Ok(true));
+        let error = match error.is_out_of_files() {
+            true if is_taken_back => TopicError::OutOfFiles,
+            true => TopicError::Fenced { reason: error.to_string(), possible: true },
+            false => self.fenced(error, !is_taken_back),
+        };
+        if is_taken_back {
+            drop(self.reconcile(name).await);
+        }
+        Err(error)
     }
 
     /// Changes a topic. The change is made even if the caller stops waiting.
@@ -171,64 +216,68 @@ impl TopicChanges {
         name: &TopicName,
         change: AlterTopic,
     ) -> Result<Arc<Topic>, TopicError> {
+        self.context.catch_up().await?;
         let turn = self.switch_turn(name, &change).await;
         let (changes, name) = (self.clone(), name.clone());
-        let altered = run_blocking(move || {
+        let altered = run_to_completion(async move {
             let _turn = turn;
-            changes.alter(&name, &change)
+            changes.alter(&name, &change).await
         });
         altered.await
     }
 
-    fn alter(&self, name: &TopicName, change: &AlterTopic) -> Result<Arc<Topic>, TopicError> {
-        let checked_ends = self.check_keys(name, change)?;
-        let AlterTopic { partitions, if_version, .. } = *change;
+    async fn alter(self: &Arc<Self>, name: &TopicName, change: &AlterTopic) -> Result<Arc<Topic>, TopicError> {
+        let checked_ends = self.check_keys(name, change).await?;
         loop {
-            let checked = self.check_altered_modules(name, change)?;
-            let _changes = self.begin_change()?;
+            let checked = self.check_altered_modules(name, change).await?;
+            let _changes = self.begin_change().await?;
             let topic = self.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
             let state = topic.state_full();
             let config = changed(&state, change)?;
-            let switch = self.require_keys(&topic, &config, &checked_ends)?;
-            let alter =
-                Command::AlterTopic { name: name.clone(), if_version, partitions, config: change.config.clone() };
-            let is_proposed = self.propose(alter, |image| {
-                image.topics.get(name).is_some_and(|it| Arc::ptr_eq(it, &state.image))
-                    && checked.is_none_or(|checked| {
+            let switch = self.require_keys(&topic, &config, &checked_ends).await?;
+            let is_proposed = self.propose(alter_command(name, change), |image| {
+                image.topics.get(name).is_some_and(|it| (it.id, it.version) == (topic.id(), state.image.version) && switch.holds(it, &state.image))
+                    && checked.as_ref().is_none_or(|checked| {
                         checked.is_of(&config) && self.context.modules.are_active(checked.digests())
                     })
-            })?;
-            if is_proposed {
-                switch.keep();
+            });
+            let is_proposed = is_proposed.await;
+            if !matches!(is_proposed, Ok(true) | Err(TopicError::Cluster(ClusterError { possible: true, .. }))) {
+                switch.give_up().await;
             }
+            let is_proposed = is_proposed?;
             // If the topic did not match its metadata, another change is under way.
-            self.reconciler.follow(name).map_err(|error| self.fenced(&error, is_proposed))?;
+            self.reconcile(name).await.map_err(|error| self.fenced(&error, is_proposed))?;
             if is_proposed {
                 return Ok(topic);
             }
         }
     }
 
-    /// Checks whether a topic could be created now. Blocks.
-    pub(crate) fn check_new_topic(&self, new: CreateTopic) -> Result<(), TopicError> {
-        self.context.modules.check_topic_settings(&TopicConfig::new(&new.config)?)?;
-        if self.context.catalog.get(&new.name).is_some() {
-            return Err(TopicError::Exists(new.name));
-        }
-        check_partition_count(new.partitions)
+    /// Checks whether a topic could be created now.
+    pub(crate) async fn check_new_topic(&self, new: CreateTopic) -> Result<(), TopicError> {
+        self.context.catch_up().await?;
+        self.context.modules.check_topic_settings(&TopicConfig::new(&new.config)?).await?;
+        let CreateTopic { name, partitions, config } = new;
+        self.check_command(&Command::CreateTopic { name, id: TopicId(random_id()), partitions, config, assignments: Vec::new() })
     }
 
-    /// Checks whether a topic could be changed now. Blocks.
-    pub(crate) fn check_change(&self, name: &TopicName, change: &AlterTopic) -> Result<(), TopicError> {
+    /// Checks whether a topic could be changed now.
+    pub(crate) async fn check_change(self: &Arc<Self>, name: &TopicName, change: &AlterTopic) -> Result<(), TopicError> {
+        self.context.catch_up().await?;
         let topic = self.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
         changed(&topic.state(), change)?;
-        self.check_altered_modules(name, change)?;
-        self.check_keys(name, change)?;
-        change.partitions.map_or(Ok(()), check_partition_count)
+        self.check_altered_modules(name, change).await?;
+        self.check_keys(name, change).await?;
+        self.check_command(&alter_command(name, change))
+    }
+
+    fn check_command(&self, command: &Command) -> Result<(), TopicError> {
+        Image::clone(&self.context.metadata.image()).apply(command).map(drop).map_err(refused)
     }
 
     /// Checks the modules of a change that names one or its config.
-    fn check_altered_modules(
+    async fn check_altered_modules(
         &self,
         name: &TopicName,
         change: &AlterTopic,
@@ -237,72 +286,33 @@ impl TopicChanges {
         let names_module = change.config.keys().any(|setting| names.iter().any(|module| setting.starts_with(module)));
         match self.context.catalog.get(name) {
             Some(topic) if names_module => {
-                self.context.modules.check_topic_settings(&changed(&topic.state(), change)?).map(Some)
+                let config = changed(&topic.state(), change)?;
+                self.context.modules.check_topic_settings(&config).await.map(Some)
             }
             _ => Ok(None),
         }
     }
 
-    /// Deletes a topic with all its records.
-    pub(crate) fn delete_topic(&self, name: &TopicName) -> Result<(), TopicError> {
-        self.remove(|| self.delete_topic_files(name))
+    /// Deletes a topic with all its records, even if the caller stops waiting.
+    pub(crate) async fn delete_topic(self: &Arc<Self>, name: &TopicName) -> Result<(), TopicError> {
+        let (this, name) = (self.clone(), name.clone());
+        run_to_completion(async move { this.remove(|| this.delete_topic_files(&name)).await }).await
     }
 
-    fn delete_topic_files(&self, name: &TopicName) -> Result<(), TopicError> {
-        let _changes = self.begin_removal()?;
-        let topic = self.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
-        topic.state().partitions().try_for_each(|partition| partition.check_removable(topic.id()))?;
-        self.propose(Command::DeleteTopic { name: name.clone() }, |_| true)?;
+    async fn delete_topic_files(self: &Arc<Self>, name: &TopicName) -> Result<(), TopicError> {
+        let _change = self.begin_removal().await?;
+        if let Some(topic) = self.context.catalog.get(name) {
+            run_blocking(move || topic.state().replicas().try_for_each(|replica| replica.check_removable(topic.id()))).await?;
+        }
+        self.propose(Command::DeleteTopic { name: name.clone() }, |_| true).await?;
         // An error would be that of a new topic of this name, and its creator handles it.
-        drop(self.reconciler.follow(name));
+        drop(self.reconcile(name).await);
         Ok(())
     }
 
-    /// Removes the records of these partitions before these offsets.
-    pub(crate) fn truncate_topic(
-        &self,
-        name: &TopicName,
-        offsets: &[(PartitionIndex, Offset)],
-    ) -> Result<Vec<Truncated>, TopicError> {
-        self.remove(|| self.truncate_logs(name, offsets))
-    }
-
-    fn truncate_logs(
-        &self,
-        name: &TopicName,
-        offsets: &[(PartitionIndex, Offset)],
-    ) -> Result<Vec<Truncated>, TopicError> {
-        let _changes = self.begin_removal()?;
-        let topic = self.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
-        let state = topic.state();
-        let mut wanted = Vec::with_capacity(offsets.len());
-        for (position, (index, before)) in offsets.iter().enumerate() {
-            let partition = state
-                .partition(*index)
-                .ok_or_else(|| TopicError::NoPartition { topic: name.clone(), partition: *index })?;
-            if offsets[..position].iter().any(|(other, _)| other == index) {
-                return Err(TopicError::Repeated(*index));
-            }
-            partition.check_available()?;
-            let high_watermark = partition.high_watermark();
-            if *before > high_watermark {
-                return Err(TopicError::BeyondEnd { partition: *index, before: *before, high_watermark });
-            }
-            wanted.push((partition, *before));
-        }
-        let truncated = wanted.into_iter().map(|(partition, before)| {
-            let log_start_offset = partition.truncate_front(before).map_err(|error| match error {
-                error if error.is_out_of_files() => TopicError::OutOfFiles,
-                error => self.fenced(&error, true),
-            })?;
-            Ok(Truncated { partition: partition.index(), log_start_offset })
-        });
-        truncated.collect()
-    }
-
     /// Begins a change. The engine does not close before the returned lock is released.
-    pub(crate) fn begin_change(&self) -> Result<RwLockReadGuard<'_, ()>, TopicError> {
-        let changes = self.changes.read();
+    pub(crate) async fn begin_change(&self) -> Result<OwnedRwLockReadGuard<()>, TopicError> {
+        let changes = self.changes.clone().read_owned().await;
         if self.context.is_closing() {
             return Err(TopicError::Closing);
         }
@@ -313,38 +323,21 @@ impl TopicChanges {
     }
 
     /// Begins a removal, which a full disk does not prevent.
-    fn begin_removal(&self) -> Result<RwLockReadGuard<'_, ()>, TopicError> {
-        if self.context.directory.is_full() {
-            let changes = self.changes.write();
-            if self.context.is_closing() {
-                return Err(TopicError::Closing);
-            }
-            if self.context.directory.is_full() {
-                self.make_room_for_removal();
-                return Ok(RwLockWriteGuard::downgrade(changes));
-            }
+    async fn begin_removal(self: &Arc<Self>) -> Result<OwnedRwLockReadGuard<()>, TopicError> {
+        match self.while_full(Self::make_room_for_removal).await {
+            Some(((), changes)) => Ok(changes.downgrade()),
+            None => self.begin_change().await,
         }
-        self.begin_change()
     }
 
     /// As [`propose_if`](Self::propose_if); returns whether the command was applied.
-    fn propose(&self, command: Command, condition: impl FnOnce(&Image) -> bool) -> Result<bool, TopicError> {
-        let refusal = match self.propose_if(command, condition) {
-            Ok(change) => return Ok(change.is_some()),
-            Err(ProposeError::Fenced { reason, possible }) => return Err(TopicError::Fenced { reason, possible }),
-            Err(ProposeError::Refused(refusal)) => refusal,
-        };
-        Err(match refusal {
-            Refusal::Exists(name) => TopicError::Exists(name),
-            Refusal::NotFound(name) => TopicError::NotFound(name),
-            Refusal::VersionMismatch { name, version } => TopicError::VersionMismatch { name, version },
-            Refusal::PartitionCount { got } => TopicError::PartitionCount { got, max: limits::PARTITIONS_MAX },
-            // It was there when the change was checked.
-            Refusal::MissingModule { setting, module } => {
-                TopicError::Module { setting: setting.name(), error: Box::new(ModuleError::NotFound(module.name)) }
-            }
-            refusal => TopicError::Fenced { reason: refusal.to_string(), possible: false },
-        })
+    async fn propose(&self, command: Command, condition: impl Fn(&Image) -> bool + Send + Sync) -> Result<bool, TopicError> {
+        match self.propose_if(command, condition).await {
+            Ok(change) => Ok(change.is_some()),
+            Err(ProposeError::Fenced { reason, possible }) => Err(TopicError::Fenced { reason, possible }),
+            Err(ProposeError::Cluster(error)) => Err(error.into()),
+            Err(ProposeError::Refused(refusal)) => Err(refused(refusal)),
+        }
     }
 
     /// A disk that fails for one thing is not trusted with the next.
@@ -353,9 +346,28 @@ impl TopicChanges {
     }
 }
 
-fn check_partition_count(got: u32) -> Result<(), TopicError> {
-    let max = limits::PARTITIONS_MAX;
-    if (1..=max).contains(&got) { Ok(()) } else { Err(TopicError::PartitionCount { got, max }) }
+fn alter_command(name: &TopicName, change: &AlterTopic) -> Command {
+    let AlterTopic { partitions, if_version, .. } = *change;
+    Command::AlterTopic { name: name.clone(), if_version, partitions, config: change.config.clone(), assignments: change.assignments.clone() }
+}
+
+fn refused(refusal: Refusal) -> TopicError {
+    match refusal {
+            Refusal::Exists(name) => TopicError::Exists(name),
+        Refusal::Assignment(reason) => TopicError::Assignment(reason),
+            Refusal::NotFound(name) => TopicError::NotFound(name),
+            Refusal::VersionMismatch { name, version } => TopicError::VersionMismatch { name, version },
+            Refusal::PartitionCount { got } => TopicError::PartitionCount { got, max: limits::PARTITIONS_MAX },
+            Refusal::ReplicationFactor { factor, nodes } => {
+let rule = format!("at most {nodes}, the number of nodes");
+ConfigError::Invalid { name: "replication.factor", rule, value: factor.to_string() }.into()
+}
+// It was there when the change was checked.
+            Refusal::MissingModule { setting, module } => {
+                TopicError::Module { setting: setting.name(), error: Box::new(ModuleError::NotFound(module.name)) }
+            }
+            refusal => TopicError::Fenced { reason: refusal.to_string(), possible: false },
+        }
 }
 
 /// The settings that hold after a change.
@@ -377,40 +389,5 @@ fn check_names<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), Co
     match names.find(|name| !ConfigKey::is_known(name)) {
         Some(unknown) => TopicConfig::new(&BTreeMap::from([(unknown.clone(), Value::Null)])).map(drop),
         None => Ok(()),
-    }
-}
-
-/// A topic with its partitions.
-pub(crate) fn describe(topic: &Topic) -> TopicDescription {
-    let state = topic.state();
-    let (partitioner_fallbacks, partitioner_fault) = topic.fallbacks().seen();
-    TopicDescription {
-        name: topic.name().clone(),
-        id: topic.id(),
-        internal: topic.name().is_internal(),
-        version: state.image.version,
-        partition_count: state.active_count,
-        partitions: state.partitions().map(|partition| describe_partition(partition, state.active_count)).collect(),
-        config: state.image.config.clone(),
-        effective_config: TopicConfig::effective(&state.image.config),
-        partitioner_fallbacks,
-        partitioner_fault,
-    }
-}
-
-fn describe_partition(partition: &Partition, active_count: u32) -> PartitionDescription {
-    PartitionDescription {
-        // First, so that it is not beyond the high watermark.
-        last_stable_offset: partition.last_stable_offset(),
-        partition: partition.index(),
-        leader: NODE,
-        leader_epoch: partition.leader_epoch(),
-        replicas: vec![NODE],
-        isr: vec![NODE],
-        log_start_offset: partition.log_start(),
-        high_watermark: partition.high_watermark(),
-        size_bytes: partition.size_bytes(),
-        state: if partition.index().0 < active_count { PartitionState::Active } else { PartitionState::Retiring },
-        unavailable: partition.check_available().err().map(|error| error.reason),
     }
 }

@@ -23,7 +23,7 @@ use crate::error::{NodeFailure, OpenError};
 use crate::execute::Executor;
 use crate::groups::{GroupKind, Groups};
 use crate::maintenance;
-use crate::membership::Membership;
+use crate::membership::{Membership, resignation_of_lost};
 use crate::metadata::{ReplicatedMetadata, follow_image, follow_image_async};
 use crate::module_changes::ModuleChanges;
 use crate::module_topic::ModuleTopic;
@@ -94,7 +94,8 @@ impl Engine {
             options.cluster.clone(),
             Box::new(move |error| drop(to_fence.upgrade().map(|directory| directory.fence_as(error, error.is_full)))),
         )?;
-        let is_registered = metadata.start_alone(data_dir, start.clean)?;
+        let is_registered =
+            metadata.start_alone(data_dir, start.clean, &|image, node| resignation_of_lost(&directory, image, node))?;
         let parts = Arc::new(Parts::new(options, directory, Arc::new(metadata), reserve));
         parts.are_logs_sound.store(start.clean, Ordering::Release);
         if is_registered {

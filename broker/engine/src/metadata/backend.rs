@@ -7,6 +7,9 @@ use std::sync::Arc;
 use levada_log::{File, is_out_of_space};
 use redb::StorageBackend;
 
+/// redb makes its file a multiple of this size.
+const PAGE_BYTES: u64 = 4096;
+
 /// A file as redb wants it.
 pub(crate) struct FileBackend(pub(crate) Arc<dyn File>);
 
@@ -18,7 +21,9 @@ impl fmt::Debug for FileBackend {
 
 impl StorageBackend for FileBackend {
     fn len(&self) -> io::Result<u64> {
-        self.0.len()
+        // A power cut during a resize can leave a part of a page, which no commit uses. redb would reject the whole file.
+        let len = self.0.len()?;
+        Ok(if len > PAGE_BYTES { len - len % PAGE_BYTES } else { len })
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {

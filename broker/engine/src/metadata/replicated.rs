@@ -69,7 +69,14 @@ impl ReplicatedMetadata {
 
     /// Registers and starts a node that needs no other one, with one durable write: the only voter, a directory from before
     /// there were clusters, or an empty one that founds a cluster. Returns false for any other node. Blocks.
-    pub(crate) fn start_alone(&self, data_dir: &Path, kept: bool) -> Result<bool, OpenError> {
+    ///
+    /// `next_command` gets the image with the registration. Its command is part of the same write.
+    pub(crate) fn start_alone(
+        &self,
+        data_dir: &Path,
+        kept: bool,
+        next_command: &dyn Fn(&Image, NodeId) -> Option<Command>,
+    ) -> Result<bool, OpenError> {
         let Identity { directory, member, is_old_copy, .. } = self.host.identity.lock().clone();
         let stored_id = self.image().cluster_id;
         let (cluster, node) = match member {
@@ -88,6 +95,9 @@ impl ReplicatedMetadata {
             // A node that was removed must still pass its vote on.
             if image.nodes.is_member(node) {
                 is_registered = image.apply(&self.registration(node, kept))? == Applied::Done;
+            }
+            if let Some(command) = next_command(image, node) {
+                image.apply(&command)?;
             }
             Ok(())
         });

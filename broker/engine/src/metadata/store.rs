@@ -67,8 +67,8 @@ impl Store {
         let names = storage.list(data_dir).map_err(StorageError::at("list", data_dir))?;
         if !names.iter().any(|name| name == FILE) {
             if !may_be_new {
-                let detail = "the file is missing, but there are topics' logs; restore it from a backup, or move the \
-                              logs elsewhere to start with an empty broker";
+                let detail = "the file is missing, and topics' logs cannot be used without it; on a single node restore it from \
+                              a backup, or else start with an empty data directory";
                 return Err(open_error(data_dir, detail));
             }
             create(storage, data_dir)?;

@@ -32,7 +32,7 @@ fn load(disk: &SimStorage) -> Result<ReplicatedMetadata, OpenError> {
 
 fn try_open(disk: &SimStorage) -> Result<ReplicatedMetadata, OpenError> {
     let metadata = load(disk)?;
-    assert!(metadata.start_alone("data".as_ref(), true)?, "a single node needs no other");
+    assert!(metadata.start_alone("data".as_ref(), true, &|_, _| None)?, "a single node needs no other");
     Ok(metadata)
 }
 
@@ -280,6 +280,7 @@ fn create(number: u32) -> Command {
         name: TopicName::new(&format!("topic-{number}")).expect("within the rule"),
         id: TopicId(Uuid::from_u128(number.into())),
         partitions: 1_000,
+        assignments: Vec::new(),
         config: BTreeMap::from([("large".to_owned(), json!("x".repeat(30_000)))]),
     }
 }

@@ -17,12 +17,12 @@ use uuid::Uuid;
 use super::processors::{between, end_of, processor};
 use super::{create_topic, open, options, topic};
 use crate::engine::{Engine, EngineOptions};
-use crate::metadata::{Command, ModuleVersionImage, wait};
+use crate::metadata::{Command, ModuleVersionImage};
 use crate::processors::ProcessorState;
 use crate::produce::{ProduceRecord, ProduceRequest};
 
-fn propose(engine: &Engine, command: Command) {
-    wait(engine.parts.context.metadata.propose(command)).expect("the command is applied");
+async fn propose(engine: &Engine, command: Command) {
+    engine.parts.context.metadata.propose(command).await.expect("the command is applied");
 }
 
 async fn until(what: &str, is_true: impl Fn() -> bool) {
@@ -38,12 +38,22 @@ async fn until(what: &str, is_true: impl Fn() -> bool) {
 async fn topics_are_created_changed_and_deleted() {
     let engine = open();
     let id = TopicId(Uuid::from_u128(1));
-    propose(&engine, Command::CreateTopic { name: topic(), id, partitions: 1, config: BTreeMap::new() });
+    propose(
+        &engine,
+        Command::CreateTopic { name: topic(), id, partitions: 1, config: BTreeMap::new(), assignments: Vec::new() },
+    )
+    .await;
     until("the topic exists", || partition_count(&engine) == 1).await;
-    let resize = Command::AlterTopic { name: topic(), if_version: None, partitions: Some(3), config: BTreeMap::new() };
-    propose(&engine, resize);
+    let resize = Command::AlterTopic {
+        name: topic(),
+        if_version: None,
+        partitions: Some(3),
+        config: BTreeMap::new(),
+        assignments: Vec::new(),
+    };
+    propose(&engine, resize).await;
     until("it has more partitions", || partition_count(&engine) == 3).await;
-    propose(&engine, Command::DeleteTopic { name: topic() });
+    propose(&engine, Command::DeleteTopic { name: topic() }).await;
     until("it is deleted", || partition_count(&engine) == 0).await;
     until("its files are deleted", || engine.parts.context.metadata.image().deletions.is_empty()).await;
 }
@@ -61,16 +71,22 @@ async fn modules_are_loaded_and_removed_but_not_during_an_upload() {
     let modules = &engine.parts.context.modules;
     let (name, wasm) = (ModuleName::new("m").expect("a name"), module(&["transform"], json!({})));
     let digest = ModuleDigest::of(&wasm);
-    {
-        let _changing = modules.changing_files.lock();
-        modules.files().store(digest, &wasm).expect("the disk works");
-        let (size_bytes, worlds) = (wasm.len() as u64, vec![ModuleWorld::Transform]);
-        let version = ModuleVersionImage { digest, size_bytes, worlds, config_schema: None, created_at: Timestamp(1) };
-        let (name, owner) = (name.clone(), Principal::anonymous());
-        propose(&engine, Command::PutModule { name, owner, version, activate: true });
-    }
+    modules.begin_upload(digest);
+    modules.store_file(digest, wasm.clone().into()).await.expect("the disk works");
+    let (size_bytes, worlds) = (wasm.len() as u64, vec![ModuleWorld::Transform]);
+    let version = ModuleVersionImage {
+        digest,
+        size_bytes,
+        worlds,
+        config_schema: None,
+        created_at: Timestamp(1),
+        chunks: Vec::new(),
+    };
+    let owner = Principal::anonymous();
+    propose(&engine, Command::PutModule { name: name.clone(), owner, version, activate: true }).await;
+    modules.end_upload(digest);
     until("it is loaded", || host.0.loaded.load(Ordering::SeqCst) == 1).await;
-    propose(&engine, Command::DeleteModule { name });
+    propose(&engine, Command::DeleteModule { name }).await;
     until("its files are removed", || {
         disk.list("data/modules".as_ref()).expect("a directory").is_empty() && host.0.artifacts.lock().is_empty()
     })
@@ -78,7 +94,7 @@ async fn modules_are_loaded_and_removed_but_not_during_an_upload() {
 
     modules.begin_upload(digest);
     host.compile(&wasm).expect("a module");
-    modules.follow_image();
+    modules.clone().follow_image().await;
     assert!(host.0.artifacts.lock().contains(&digest), "it is being uploaded");
     modules.end_upload(digest);
     assert!(host.0.artifacts.lock().is_empty(), "no version has it");
@@ -93,9 +109,9 @@ async fn produce_to_source(engine: &Engine) {
 }
 
 /// Creates or changes the processor `p`, which reads the topic `a`.
-fn put_processor(engine: &Engine, sink: &str) {
+async fn put_processor(engine: &Engine, sink: &str) {
     let (owner, spec) = (Principal::anonymous(), between("a", sink).spec.clone());
-    propose(engine, Command::PutProcessor { name: processor("p"), owner, spec, layout: None });
+    propose(engine, Command::PutProcessor { name: processor("p"), owner, spec, layout: None }).await;
 }
 
 /// The state of the processor `p`.
@@ -110,20 +126,20 @@ async fn processors_are_started_changed_paused_and_removed() {
         create_topic(&engine, &TopicName::new(topic).expect("a name"), 1).await;
     }
     produce_to_source(&engine).await;
-    put_processor(&engine, "b");
+    put_processor(&engine, "b").await;
     until("it runs", || end_of(&engine, "b") == 1).await;
-    propose(&engine, Command::PauseProcessor { name: processor("p"), paused: true });
+    propose(&engine, Command::PauseProcessor { name: processor("p"), paused: true }).await;
     until("it is paused", || state(&engine) == Some(ProcessorState::Paused)).await;
     produce_to_source(&engine).await;
-    put_processor(&engine, "c");
-    propose(&engine, Command::PauseProcessor { name: processor("p"), paused: false });
+    put_processor(&engine, "c").await;
+    propose(&engine, Command::PauseProcessor { name: processor("p"), paused: false }).await;
     until("it continues with its new document", || end_of(&engine, "c") == 1).await;
     assert_eq!(end_of(&engine, "b"), 1);
     // So that the old document does not process the next record.
-    propose(&engine, Command::PauseProcessor { name: processor("p"), paused: true });
+    propose(&engine, Command::PauseProcessor { name: processor("p"), paused: true }).await;
     until("it is paused again", || state(&engine) == Some(ProcessorState::Paused)).await;
-    propose(&engine, Command::DeleteProcessor { name: processor("p"), keep_state: false });
-    put_processor(&engine, "b");
+    propose(&engine, Command::DeleteProcessor { name: processor("p"), keep_state: false }).await;
+    put_processor(&engine, "b").await;
     // Until the runner has followed, it copies records as before.
     let created_again = async {
         while end_of(&engine, "b") == 1 {
@@ -131,7 +147,7 @@ async fn processors_are_started_changed_paused_and_removed() {
         }
     };
     timeout(Duration::from_secs(30), created_again).await.expect("it runs after it was created again");
-    propose(&engine, Command::DeleteProcessor { name: processor("p"), keep_state: false });
+    propose(&engine, Command::DeleteProcessor { name: processor("p"), keep_state: false }).await;
     until("it is removed", || state(&engine).is_none()).await;
 }
 

@@ -76,7 +76,7 @@ async fn compact(disk: &Disk, engine: &Engine, passes: usize) -> u64 {
         if pass > 0 {
             disk.clock.advance(25 * 60 * 60 * 1_000);
         }
-        let partition = written.clone();
+        let partition = written.replica().expect("it is here");
         let pass = run_blocking(move || partition.compact(true)).await.expect("it can be compacted");
         removed += pass.map_or(0, |pass| pass.before_records - pass.after_records);
     }

@@ -9,9 +9,7 @@ use tokio::time::timeout;
 
 use super::{create_topic, open_on};
 use crate::engine::Engine;
-use crate::metadata::{
-    Guarantee, OnError, ProcessorImage, ProcessorSpec, RedbMetadata, SourceSpec, StartPosition, Then,
-};
+use crate::metadata::{Guarantee, OnError, ProcessorImage, ProcessorSpec, SourceSpec, StartPosition, Then};
 use crate::processors::ProcessorState;
 use crate::produce::{ProduceRecord, ProduceRequest};
 
@@ -63,12 +61,10 @@ async fn a_stored_cycle_does_not_run_and_other_processors_do() {
     }
     engine.close().await.expect("closed");
     drop(engine);
-    let metadata = RedbMetadata::open(&*disk, "data".as_ref(), false).expect("the metadata open");
-    metadata.put_unchecked(|image| {
+    crate::metadata::tests::put_unchecked(&disk, |image| {
         let processors = [("there", between("a", "b")), ("back", between("b", "a")), ("out", between("a", "c"))];
         image.processors.extend(processors.map(|(name, image)| (processor(name), image)));
     });
-    drop(metadata);
 
     let engine = open_on(disk, clock);
     for name in ["there", "back"] {

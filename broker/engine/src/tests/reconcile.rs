@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::open_on;
 use crate::engine::Engine;
-use crate::metadata::{Command, wait};
+use crate::metadata::Command;
 use crate::produce::{ProduceRecord, ProduceRequest};
 use crate::topics::{PartitionState, TopicDescription};
 
@@ -18,19 +18,31 @@ fn name() -> TopicName {
 }
 
 fn create(id: u128, partitions: u32) -> Command {
-    Command::CreateTopic { name: name(), id: TopicId(Uuid::from_u128(id)), partitions, config: BTreeMap::new() }
+    Command::CreateTopic {
+        name: name(),
+        id: TopicId(Uuid::from_u128(id)),
+        partitions,
+        config: BTreeMap::new(),
+        assignments: Vec::new(),
+    }
 }
 
 fn resize(partitions: u32) -> Command {
-    Command::AlterTopic { name: name(), if_version: None, partitions: Some(partitions), config: BTreeMap::new() }
+    Command::AlterTopic {
+        name: name(),
+        if_version: None,
+        partitions: Some(partitions),
+        config: BTreeMap::new(),
+        assignments: Vec::new(),
+    }
 }
 
 /// Applies commands as those of another node: nothing here waits for them. Then makes the topic match them.
-fn follow(engine: &Engine, commands: impl IntoIterator<Item = Command>) {
+async fn follow(engine: &Engine, commands: impl IntoIterator<Item = Command>) {
     for command in commands {
-        wait(engine.parts.context.metadata.propose(command)).expect("the command is applied");
+        engine.parts.context.metadata.propose(command).await.expect("the command is applied");
     }
-    engine.parts.topics.reconcile(&name()).expect("the disk works");
+    engine.parts.topics.reconcile(&name()).await.expect("the disk works");
 }
 
 fn describe(engine: &Engine) -> TopicDescription {
@@ -61,21 +73,21 @@ async fn a_topic_matches_commands_that_nothing_on_this_node_has_proposed() {
     let clock = Arc::new(ManualClock::at(Timestamp(1)));
     let disk = SimStorage::new(clock.clone());
     let engine = open_on(Arc::new(disk.clone()), clock);
-    follow(&engine, [create(1, 1), resize(3)]);
+    follow(&engine, [create(1, 1), resize(3)]).await;
     assert_eq!((describe(&engine).version, logs(&disk)), (2, ["1/0", "1/1", "1/2"].map(str::to_owned).to_vec()));
     produce(&engine, 1).await;
 
-    follow(&engine, [resize(1)]);
+    follow(&engine, [resize(1)]).await;
     let states: Vec<_> = describe(&engine).partitions.iter().map(|it| (it.partition.0, it.state)).collect();
     assert_eq!(states, [(0, PartitionState::Active), (1, PartitionState::Retiring)], "the empty one is dropped");
     assert_eq!(logs(&disk), ["1/0", "1/1"]);
 
-    follow(&engine, [resize(3), Command::DeleteTopic { name: name() }, create(2, 2)]);
+    follow(&engine, [resize(3), Command::DeleteTopic { name: name() }, create(2, 2)]).await;
     assert_eq!((describe(&engine).version, logs(&disk)), (1, ["2/0", "2/1"].map(str::to_owned).to_vec()));
     produce(&engine, 1).await;
     assert_eq!(describe(&engine).partitions[1].high_watermark, Offset(1), "it is another topic");
 
-    follow(&engine, [Command::DeleteTopic { name: name() }]);
+    follow(&engine, [Command::DeleteTopic { name: name() }]).await;
     assert!(engine.parts.context.catalog.get(&name()).is_none());
     assert!(engine.parts.context.metadata.image().deletions.is_empty(), "its directory is removed");
     assert_eq!(logs(&disk), Vec::<String>::new());

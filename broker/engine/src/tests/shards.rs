@@ -14,7 +14,7 @@ use super::{create_topic, open, topic};
 use crate::catalog::Catalog;
 use crate::engine::Engine;
 use crate::groups::{AssignorName, GroupKind, JoinGroup};
-use crate::metadata::{Command, Metadata, RedbMetadata, wait};
+use crate::metadata::{Command, Metadata};
 use crate::shards::{Kind, topic_config, update_topic_config};
 use crate::topics::AlterTopic;
 
@@ -124,18 +124,16 @@ async fn coordinators_outlive_the_runtime_in_which_they_were_loaded() {
     engine.leave_group(&who, &group, &member).await.expect("it leaves");
 }
 
-#[test]
-fn a_topic_of_an_earlier_version_gets_the_settings_of_this_one() {
-    let storage = SimStorage::new(Arc::new(ManualClock::at(Timestamp(1))));
-    storage.create_dir("data".as_ref()).expect("a directory");
-    let metadata = RedbMetadata::open(&storage, "data".as_ref(), true).expect("it opens");
-    update_topic_config::<GroupKind>(&metadata).expect("nothing to do");
+#[tokio::test]
+async fn a_topic_of_an_earlier_version_gets_the_settings_of_this_one() {
+    let metadata = crate::metadata::tests::open(&crate::metadata::tests::disk());
+    update_topic_config::<GroupKind>(&metadata).await.expect("nothing to do");
     let config = BTreeMap::from([("retention.ms".to_owned(), json!(-1))]);
     let id = TopicId(Uuid::from_u128(1));
-    let create = Command::CreateTopic { name: GroupKind::topic(), id, partitions: 50, config };
-    wait(metadata.propose(create)).expect("created");
+    let create = Command::CreateTopic { name: GroupKind::topic(), id, partitions: 50, config, assignments: Vec::new() };
+    metadata.propose(create).await.expect("created");
     for _ in 0..2 {
-        update_topic_config::<GroupKind>(&metadata).expect("changed");
+        update_topic_config::<GroupKind>(&metadata).await.expect("changed");
         let topic = metadata.image().topics[&GroupKind::topic()].clone();
         assert_eq!((&topic.config, topic.version), (&topic_config(), 2), "once");
         assert_eq!((topic.id, topic.partitions.len()), (id, 50));

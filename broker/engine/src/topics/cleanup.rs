@@ -19,7 +19,9 @@ impl TopicChanges {
         for id in self.follow_topic(name).await? {
             // Any node could report it. One that is away finds an unknown directory at its next start.
             if metadata.controller() == Some(metadata.node())
-                && let Err(error) = metadata.propose(Command::ForgetDeletion { id }).await
+                && let Err(error) = metadata
+                    .propose_if(Command::ForgetDeletion { id }, &|image| image.deletions.contains_key(&id))
+                    .await
             {
                 tracing::warn!(topic = %name, %error, "the deletion is finished later");
             }
@@ -38,6 +40,8 @@ impl TopicChanges {
         if !is_retiring || self.context.directory.fenced().is_some() {
             return;
         }
+        // A caller and the reconciler's task both come here. The second finds nothing left to propose.
+        let _dropping = self.dropping.lock().await;
         let (changes, topic) = (self.clone(), name.clone());
         let Some((command, empty)) = run_blocking(move || changes.stop_empty(topic)).await else { return };
         let proposed = self.context.metadata.propose(command).await;

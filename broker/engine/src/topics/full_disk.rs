@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use levada_log::{OpenError, Storage, StorageError};
 use levada_partition::Partition;
+use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::TopicChanges;
 
@@ -86,66 +87,70 @@ impl TopicChanges {
     }
 
     /// Housekeeping while the disk is full: retention continues, which needs no space, and writes are accepted again once
-    /// there is space. Blocks.
-    pub(crate) fn maintain_full_disk(&self) {
-        if !self.context.directory.is_full() {
-            return;
-        }
-        {
-            let _changes = self.changes.write();
-            if !self.context.directory.is_full() || self.context.is_closing() {
-                return;
-            }
-            for partition in self.reopen_logs() {
-                if let Err(error) = partition.retain(self.context.directory.time_range())
-                    && !error.is_out_of_space()
-                    && !error.is_out_of_files()
-                {
-                    self.context.directory.fence(&error);
-                    return;
-                }
-            }
-        }
-        self.leave_full_disk();
+    /// there is space.
+    pub(crate) async fn maintain_full_disk(self: &Arc<Self>) {
+        self.while_full(Self::retain_all).await;
+        self.leave_full_disk().await;
     }
 
-    /// Accepts writes again if the disk was full and has space. Blocks.
-    pub(crate) fn leave_full_disk(&self) {
-        if !self.context.directory.is_full() {
-            return;
-        }
-        {
-            let _changes = self.changes.write();
-            if !self.context.directory.is_full() || self.context.is_closing() {
+    fn retain_all(&self) {
+        for partition in self.reopen_logs() {
+            if let Err(error) = partition.retain(self.context.directory.time_range())
+                && !error.is_out_of_space()
+                && !error.is_out_of_files()
+            {
+                self.context.directory.fence(&error);
                 return;
             }
-            match self.reserve.renew() {
-                Ok(()) => (),
-                Err(error) if error.is_out_of_space() || error.is_out_of_files() => return,
-                Err(error) => {
-                    self.context.directory.fence(&error);
-                    return;
-                }
-            }
-            let recovered = self.reopen_logs().len();
-            if !self.context.directory.is_full() || recovered < self.partitions().len() {
-                return;
-            }
-            self.context.directory.end_full_disk();
         }
-        if let Some(call) = self.after_full_disk.get() {
+    }
+
+    /// Accepts writes again if the disk was full and has space.
+    async fn leave_full_disk(self: &Arc<Self>) {
+        let has_space = self.while_full(Self::end_full_disk).await.is_some_and(|(has_space, _)| has_space);
+        if has_space && let Some(call) = self.after_full_disk.get() {
             call();
         }
     }
 
-    /// Runs a removal. If it finds the disk full, it runs again with the reserved space.
-    pub(crate) fn remove<T, E>(&self, work: impl Fn() -> Result<T, E>) -> Result<T, E> {
-        let was_full = self.context.directory.is_full();
-        let mut removed = work();
-        if removed.is_err() && !was_full && self.context.directory.is_full() {
-            removed = work();
+    fn end_full_disk(&self) -> bool {
+        if let Err(error) = self.reserve.renew() {
+            if !error.is_out_of_space() && !error.is_out_of_files() {
+                self.context.directory.fence(&error);
+            }
+            return false;
         }
-        self.leave_full_disk();
+        let recovered = self.reopen_logs().len();
+        let is_ready = self.context.directory.is_full() && recovered >= self.partitions().len();
+        if is_ready {
+            self.context.directory.end_full_disk();
+        }
+        is_ready
+    }
+
+    /// If the disk is full, runs blocking work while no change runs. Also returns the lock.
+    pub(super) async fn while_full<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: fn(&Self) -> T,
+    ) -> Option<(T, OwnedRwLockWriteGuard<()>)> {
+        if !self.context.directory.is_full() {
+            return None;
+        }
+        let changes = self.lock().await;
+        if !self.context.directory.is_full() || self.context.is_closing() {
+            return None;
+        }
+        Some(self.blocking(move |this| (work(this), changes)).await)
+    }
+
+    /// Runs a removal. If it finds the disk full, it runs again with the reserved space.
+    pub(crate) async fn remove<T, E, F: Future<Output = Result<T, E>>>(self: &Arc<Self>, work: impl Fn() -> F) -> Result<T, E> {
+        let was_full = self.context.directory.is_full();
+        let mut removed = work().await;
+        if removed.is_err() && !was_full && self.context.directory.is_full() {
+            removed = work().await;
+        }
+        self.leave_full_disk().await;
         removed
     }
 
@@ -173,6 +178,6 @@ impl TopicChanges {
 
     fn partitions(&self) -> Vec<Arc<Partition>> {
         let topics = self.context.catalog.topics();
-        topics.iter().flat_map(|topic| topic.state_full().partitions().cloned().collect::<Vec<_>>()).collect()
+        topics.iter().flat_map(|topic| topic.state_full().replicas().collect::<Vec<_>>()).collect()
     }
 }

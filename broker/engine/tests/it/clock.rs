@@ -36,7 +36,7 @@ async fn fill(engine: &Engine) {
 /// Runs maintenance until nothing changes: the first round rolls segments, the second removes them.
 async fn clean(engine: &Engine) {
     for _ in 0..3 {
-        engine.run_maintenance();
+        engine.run_maintenance().await;
         engine.compact_topic(&me(), &name("c"), crate::support::LONG, false).await.expect("compacted");
     }
 }
@@ -59,7 +59,7 @@ async fn a_start_with_a_wrong_clock_deletes_nothing_until_half_a_day_has_passed(
         let (bench, _) = Bench::sim();
         let engine = bench.open();
         fill(&engine).await;
-        engine.run_maintenance();
+        engine.run_maintenance().await;
         if !crashes {
             engine.close().await.expect("closed");
         }

@@ -145,7 +145,7 @@ async fn check_retries(engine: &Engine) {
 }
 
 async fn check_module_and_processor(engine: &Engine) {
-    let keep = engine.module(&me(), &ModuleName::new("keep").expect("a name")).expect("it is there");
+    let keep = engine.module(&me(), &ModuleName::new("keep").expect("a name")).await.expect("it is there");
     let copy = ProcessorName::new(PROCESSOR).expect("a name");
     assert_eq!((keep.active_version, keep.versions.len()), (1, 1));
     assert_eq!(keep.used_by, [ModuleUse::Processor(copy.clone())]);

@@ -46,7 +46,7 @@ async fn only_reads_go_on(engine: &Engine) {
     let group = GroupName::new("g").expect("a group");
     let refused = engine.commit_group_offsets(&me(), &group, vec![commit], false).await.expect_err("no commits");
     assert!(matches!(refused, GroupError::Fenced { possible: false, .. }));
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     assert!(engine.close().await.is_err(), "it is not clean");
 }
 
@@ -80,14 +80,14 @@ async fn writes_succeed_without_a_restart_when_a_full_disk_has_space_again() {
         let produced = engine.produce(&me(), &name(topic), request(vec![record("", &big)])).await.expect("taken");
         let fault = produced.records[0].as_ref().expect_err("the disk is full").clone();
         assert!(matches!(&*fault, StoreError::Partition(PartitionError::Fenced { possible: true, .. })), "{fault}");
-        engine.run_maintenance();
+        engine.run_maintenance().await;
         assert!(matches!(engine.health(), Health::Fenced { .. }), "it is full still");
         let refused = engine.produce(&me(), &name(topic), keyed()).await.expect("taken");
         assert!(refused.records[0].is_err());
         assert_eq!(all(&engine, topic, 0, 0).await.len(), 2, "reads continue");
 
         disk.set_free_bytes(8 << 20);
-        engine.run_maintenance();
+        engine.run_maintenance().await;
         assert_eq!(engine.health(), Health::Serving);
         for duplicate in [false, true] {
             let produced = engine.produce(&me(), &name(topic), keyed()).await.expect("taken");
@@ -135,13 +135,13 @@ async fn retention_continues_while_the_disk_is_full() {
     for _ in 0..4 {
         produce(&engine, "t", vec![record("", &big)]).await;
         bench.clock.advance(2_000);
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     disk.set_free_bytes(0);
     let produced = engine.produce(&me(), &name("t"), request(vec![record("", &big)])).await.expect("taken");
     assert!(produced.records[0].is_err());
     bench.clock.advance(60_000);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     assert_eq!(engine.health(), Health::Serving);
     assert_eq!(offsets(&produce(&engine, "t", vec![record("", &big)]).await), [4]);
 }
@@ -151,7 +151,7 @@ async fn a_disk_that_fails_in_maintenance_fences_the_directory() {
     let (bench, disk) = Bench::sim();
     let engine = two_topics(&bench, &disk).await;
     disk.fail_sync(true);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     assert!(matches!(engine.health(), Health::Fenced { .. }), "the page-cache topic was to be flushed");
     assert!(!fenced(&engine, "u").await);
 }
@@ -196,7 +196,7 @@ async fn without_file_descriptors_a_produce_is_rejected_and_nothing_is_fenced() 
     create(&engine, "new", 1, &[("durability", json!("page-cache"))]).await;
     produce(&engine, "old", vec![record("", "kept")]).await;
     for _ in 0..2 {
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     disk.set_open_files_max(0);
     for topic in ["old", "new"] {
@@ -207,7 +207,7 @@ async fn without_file_descriptors_a_produce_is_rejected_and_nothing_is_fenced() 
     let truncated = engine.truncate_topic(&me(), &name("old"), vec![(p(0), Offset(1))]).await;
     assert!(matches!(truncated, Err(TopicError::OutOfFiles)));
     bench.clock.advance(60_000);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     assert_eq!(engine.health(), Health::Serving);
     disk.heal();
     assert_eq!(offsets(&produce(&engine, "old", vec![record("", "later")]).await), [1]);

@@ -75,7 +75,7 @@ async fn swapped_partitions_are_not_served_and_all_others_are() {
     assert_eq!(parts.iter().map(|part| part.partition.0).collect::<Vec<_>>(), [2]);
     // Nothing is removed for its age or because a partition looks empty.
     bench.clock.advance(START.0);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     engine.close().await.expect("closed");
     let of_both = |files: Vec<(String, Vec<u8>)>| {
         files.into_iter().filter(|(path, _)| path.contains(&one) || path.contains(&other)).collect::<Vec<_>>()

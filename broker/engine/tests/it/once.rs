@@ -50,7 +50,7 @@ async fn a_key_stores_once_also_after_a_restart_and_after_its_records_are_gone()
     assert!(send(&engine, keyed("k", 1, &["a", "b"])).await.duplicate);
     for _ in 0..2 {
         bench.clock.advance(10_000);
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     let described = engine.describe_topic(&me(), &name("t")).expect("it is there");
     assert!(described.partitions.iter().all(|p| p.log_start_offset == p.high_watermark), "retention took everything");

@@ -90,7 +90,7 @@ async fn crashed_disks(seed: u64, plant: impl Fn(&SimStorage)) -> (Bench, Vec<(A
         let goal = (cut as usize + 1) * 25;
         until("enough is answered", async || acknowledged.lock().records.len() >= goal).await;
         if cut % 4 == 3 {
-            engine.run_maintenance();
+            engine.run_maintenance().await;
         }
         let before = acknowledged.lock().clone();
         let plan = match cut {
@@ -195,6 +195,19 @@ async fn page_cache_topics_outlive_the_process() {
     assert_eq!(broken(&bench, &acknowledged, disk.restart()).await, None);
     let lost = broken(&bench, &acknowledged, disk.crash(&CrashPlan::all_lost())).await;
     assert!(lost.is_some(), "they promise nothing more");
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     assert_eq!(broken(&bench, &acknowledged, disk.crash(&CrashPlan::all_lost())).await, None, "until they are flushed");
+}
+
+#[tokio::test]
+async fn metadata_whose_file_was_growing_at_a_power_cut_open() {
+    for torn_bytes in [512, 4_096 + 1_536] {
+        let (bench, disk) = Bench::sim();
+        let engine = bench.open();
+        create(&engine, "t", 1, &[]).await;
+        let disk = disk.crash(&CrashPlan::all_lost());
+        let file = levada_log::Storage::open(&disk, "data/metadata.redb".as_ref()).expect("it is there");
+        file.set_len(file.len().expect("a length") + torn_bytes).expect("resized");
+        bench.with(disk).open().describe_topic(&me(), &name("t")).expect("the topic is there");
+    }
 }

@@ -232,7 +232,7 @@ async fn during_retention_every_offset_is_read_or_reported_as_a_gap() {
             produce(&engine, "t", vec![record("", &i.to_string())]).await;
             if i.is_multiple_of(20) {
                 let engine = engine.clone();
-                tokio::task::spawn_blocking(move || engine.run_maintenance()).await.expect("done");
+                engine.run_maintenance().await;
             }
         }
         for reader in readers {

@@ -372,7 +372,7 @@ async fn an_epoch_that_was_never_assigned_fences_no_producer() {
         // The partition forgets its producers, and then the broker restarts.
         if round == 1 {
             bench.clock.advance(i64::try_from(day.as_millis()).expect("small") + 1);
-            engine.run_maintenance();
+            engine.run_maintenance().await;
         }
         engine.close().await.expect("closed");
         engine = bench.open();

@@ -59,6 +59,7 @@ impl Bench {
             compaction_memory_bytes: 1 << 20,
             streams_memory_bytes: 1 << 30,
             log_files_max: usize::MAX,
+            cluster: Default::default(),
             file_bytes_max: None,
             linger: Duration::ZERO,
             groups: GroupOptions::default(),

@@ -88,6 +88,7 @@ async fn a_change_increments_the_version_and_is_rejected_at_another_one() {
     let engine = bench.open();
     create(&engine, "t", 1, &[("retention.ms", json!(5))]).await;
     let change = AlterTopic {
+        assignments: Vec::new(),
         config: BTreeMap::from([("retention.ms".to_owned(), None), ("segment.ms".to_owned(), Some(json!(7)))]),
         if_version: Some(1),
         ..AlterTopic::default()
@@ -141,9 +142,9 @@ async fn surplus_partitions_retire_are_dropped_when_empty_and_come_back_at_their
 
     alter(&engine, 1).await;
     bench.clock.advance(2_000);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     bench.clock.advance(2_000);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     let emptied = engine.describe_topic(&me(), &name("t")).expect("there");
     assert_eq!(states(&emptied), [(0, Active)], "retention has emptied them");
     assert!(matches!(fetch(&engine, "t", 1, StartPosition::Earliest).await, Err(FetchError::NoPartition { .. })));

@@ -316,3 +316,27 @@ fn a_stopping_node_hands_its_partitions_over_and_does_not_take_them_back() {
         assert_works(&cluster, leader).await;
     });
 }
+
+#[test]
+fn the_other_node_continues_when_the_only_voter_stops() {
+    simulate(17, async {
+        let cluster = with_record(2).await;
+        cluster.stop(1).await;
+        assert_eq!(offsets(&produce(&cluster.node(2), "t", vec![to(0, "b")]).await), [1]);
+    });
+}
+
+#[test]
+fn nodes_find_each_other_after_all_addresses_have_changed() {
+    simulate(18, async {
+        let cluster = with_record(3).await;
+        for old in 1..=3 {
+            cluster.kill(old);
+            cluster.set_disk(cluster.add_machine(), cluster.disk(old));
+        }
+        (4..=6).for_each(|node| drop(cluster.launch(node)));
+        cluster.in_sync().await;
+        assert_eq!(cluster.node(4).describe_cluster().nodes[2].details.address, address(6));
+        assert_works(&cluster, 5).await;
+    });
+}

@@ -96,7 +96,7 @@ async fn a_change_that_is_rejected_for_another_reason_leaves_the_partitions_as_t
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
     let config = BTreeMap::from([("cleanup.policy".to_owned(), Some(json!("compact")))]);
-    let change = AlterTopic { config, partitions: Some(0), if_version: None };
+    let change = AlterTopic { config, partitions: Some(0), ..AlterTopic::default() };
     let refused = engine.alter_topic(&me(), &name("t"), change.clone()).await;
     assert!(matches!(refused, Err(TopicError::PartitionCount { .. })));
     let stale = AlterTopic { partitions: None, if_version: Some(7), ..change };

@@ -50,7 +50,7 @@ async fn each_cleanup_policy_does_what_it_names() {
         let left = count(&engine, "t").await;
         assert_eq!(left < 12, compacts, "{policy}: {left} of 12 records are left");
         bench.clock.advance(2_000);
-        engine.run_maintenance();
+        engine.run_maintenance().await;
         assert_eq!(engine.stats().segments_removed > 0, deletes, "{policy}");
         engine.run_compaction();
         assert!(count(&engine, "t").await > 0, "{policy}: the active segment stays");

@@ -284,7 +284,7 @@ async fn a_partly_stored_rejection_is_reported_and_can_be_retried() {
     member.settled().await;
     create(&engine, "b.dead-letter", 1, &[]).await;
     for _ in 0..2 {
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     // This one's log is open now, the other one's cannot be opened.
     let first = reject(&member, rejecting(&[("a", 0, 0)], "bad", None)).await.expect("rejected");

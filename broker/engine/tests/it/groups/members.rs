@@ -138,7 +138,7 @@ async fn a_fetch_without_records_returns_in_time_and_keeps_the_member_alive() {
     // Longer than a session, on the clock of the group and on the runtime's.
     while !waiting.is_finished() {
         tokio::time::advance(Duration::from_secs(5)).await;
-        pass(&bench, &engine, 5_000);
+        pass(&bench, &engine, 5_000).await;
     }
     let (fetched, member) = waiting.await.expect("it ends");
     assert!(fetched.parts.is_empty());
@@ -153,9 +153,9 @@ async fn a_silent_member_is_removed_and_its_partitions_go_to_others() {
     filled(&engine, "t", 2, 1).await;
     let mut members = vec![Member::join(&engine, "g", &["t"]).await, Member::join(&engine, "g", &["t"]).await];
     super::settle(&mut members).await;
-    pass(&bench, &engine, SESSION_MS - 1);
+    pass(&bench, &engine, SESSION_MS - 1).await;
     members[0].heartbeat().await.expect("in time");
-    pass(&bench, &engine, 1);
+    pass(&bench, &engine, 1).await;
     assert!(matches!(members[1].heartbeat().await, Err(GroupError::UnknownMember(_))));
     until("the other has both", async || members[0].holds().await.len() == 2).await;
     assert!(matches!(members[1].commit().await, Err(GroupError::UnknownMember(_))), "whatever it holds in its hands");
@@ -168,10 +168,10 @@ async fn heartbeats_alone_do_not_keep_a_member_for_ever() {
     create(&engine, "t", 1, &[]).await;
     let member = Member::join(&engine, "g", &["t"]).await;
     for _ in 0..11 {
-        pass(&bench, &engine, 27_000);
+        pass(&bench, &engine, 27_000).await;
         member.heartbeat().await.expect("it has fetched not long ago");
     }
-    pass(&bench, &engine, 27_000);
+    pass(&bench, &engine, 27_000).await;
     assert!(matches!(member.heartbeat().await, Err(GroupError::UnknownMember(_))), "max_poll_interval_ms is over");
 }
 
@@ -328,7 +328,7 @@ async fn thousands_of_joins_at_once_make_one_group() {
     }
     let ids: std::collections::BTreeSet<_> = joins.join_all().await.into_iter().collect();
     assert_eq!(ids.len(), MEMBERS);
-    pass(&bench, &engine, 500);
+    pass(&bench, &engine, 500).await;
     let groups = engine.list_groups(&me()).await.expect("a list");
     assert_eq!(groups.iter().map(|group| group.members).collect::<Vec<_>>(), [MEMBERS / 5; 5]);
     for number in 0..5 {

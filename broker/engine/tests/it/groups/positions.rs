@@ -92,19 +92,19 @@ async fn offsets_of_a_long_empty_group_expire_and_the_next_member_is_notified() 
     member.commit().await.expect("committed");
     // Offsets expire only in a group without members, however long the topic gets no records.
     for _ in 0..2 * WEEK_MS / (HOUR_MS / 3) {
-        pass(&bench, &engine, HOUR_MS / 3);
+        pass(&bench, &engine, HOUR_MS / 3).await;
         assert!(member.fetch().await.resets.is_empty());
     }
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 3)]);
     engine.leave_group(&me(), &group("g"), &member.id).await.expect("it leaves");
-    pass(&bench, &engine, WEEK_MS / 2);
+    pass(&bench, &engine, WEEK_MS / 2).await;
     // The retention time continues after a restart.
     drop(super::kill(member.engine.clone(), vec![member]));
     engine.close().await.expect("closed");
     engine = open(&bench);
-    pass(&bench, &engine, WEEK_MS / 2 - 1_000);
+    pass(&bench, &engine, WEEK_MS / 2 - 1_000).await;
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 3)]);
-    pass(&bench, &engine, 1_000);
+    pass(&bench, &engine, 1_000).await;
     assert!(engine.group_offsets(&me(), &group("g")).await.map_or(true, |offsets| offsets.is_empty()));
     let mut member = Member::join(&engine, "g", &["t"]).await;
     member.settled().await;
@@ -127,7 +127,7 @@ async fn a_clock_that_jumps_ends_no_session_and_expires_nothing() {
     let start = crate::support::START.0;
     for wall in [start + 100 * WEEK_MS, start - 100 * WEEK_MS, start] {
         bench.clock.set(levada_model::Timestamp(wall));
-        engine.run_maintenance();
+        engine.run_maintenance().await;
         member.heartbeat().await.expect("it lives");
         assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 1)]);
     }

@@ -88,12 +88,12 @@ async fn a_member_that_misses_the_deadline_loses_only_the_revoked_partition() {
     let lost = reported.revoked[0].1.0;
     // Heartbeats keep a slow member alive, and do not give up its partitions.
     for _ in 0..3 {
-        pass(&bench, &engine, REBALANCE_MS / 3 - 1);
+        pass(&bench, &engine, REBALANCE_MS / 3 - 1).await;
         let beat = old.heartbeat().await.expect("it lives");
         assert_eq!(beat.revoked.len(), 1);
         assert!(new.fetch().await.membership.assignment.is_empty());
     }
-    pass(&bench, &engine, 3);
+    pass(&bench, &engine, 3).await;
     let beat = old.heartbeat().await.expect("it is a member still");
     assert_eq!((beat.assignment.len(), beat.revoked.len()), (1, 0));
     new.fetch_waiting().await;
@@ -154,12 +154,12 @@ async fn a_waiting_member_learns_at_once_that_it_is_idle() {
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
     let first = Member::join(&engine, "g", &["t"]).await;
-    pass(&bench, &engine, 500);
+    pass(&bench, &engine, 500).await;
     first.settled().await;
     let mut second = Member::join_as(&engine, "g", quiet(&["t"])).await;
     let waiting = tokio::spawn(async move { second.fetch_waiting().await.membership });
     spin_until("it waits", async || !waiting.is_finished() && engine.stats().waiting_appends == 0).await;
-    pass(&bench, &engine, 500);
+    pass(&bench, &engine, 500).await;
     let reported = waiting.await.expect("it ends");
     assert_eq!(reported.state, MemberState::Idle);
     assert!(reported.assignment.is_empty());
@@ -189,10 +189,10 @@ async fn the_first_assignment_waits_a_moment_for_more_members() {
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
     let first = Member::join(&engine, "g", &["t"]).await;
-    pass(&bench, &engine, 499);
+    pass(&bench, &engine, 499).await;
     let second = Member::join(&engine, "g", &["t"]).await;
     assert_eq!(first.heartbeat().await.expect("a member").state, MemberState::Assigning);
-    pass(&bench, &engine, 1);
+    pass(&bench, &engine, 1).await;
     for member in [first, second] {
         member.settled().await;
         let beat = member.heartbeat().await.expect("a member");

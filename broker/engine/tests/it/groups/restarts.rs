@@ -44,9 +44,9 @@ async fn a_settled_group_continues_after_stops_and_kills() {
         assert_eq!(member.values().len(), 12, "each record once");
     }
     // The sessions have started again. A member that does not return is removed as usual.
-    pass(&bench, &engine, SESSION_MS - 1);
+    pass(&bench, &engine, SESSION_MS - 1).await;
     members[0].fetch().await;
-    pass(&bench, &engine, 1);
+    pass(&bench, &engine, 1).await;
     assert!(matches!(members[1].heartbeat().await, Err(GroupError::UnknownMember(_))));
     until("the other has all", async || members[0].holds().await.len() == 4).await;
 }
@@ -61,7 +61,7 @@ async fn sessions_expire_in_groups_without_requests() {
     let engine = open(&bench);
     // The group is loaded without a request, and the removal of the member is stored.
     until("its session is over", async || {
-        pass(&bench, &engine, SESSION_MS);
+        pass(&bench, &engine, SESSION_MS).await;
         engine.stats().appended_records > 0
     })
     .await;
@@ -78,7 +78,7 @@ async fn a_join_that_was_not_assigned_yet_is_assigned_after_a_kill() {
     let engine = bench.open();
     let mut member = kept.at(&engine);
     assert_eq!(member.heartbeat().await.expect("a member").state, MemberState::Assigning);
-    pass(&bench, &engine, 500);
+    pass(&bench, &engine, 500).await;
     member.fetch_waiting().await;
     assert_eq!(member.values(), ["t/0/0"]);
 }
@@ -122,7 +122,7 @@ async fn a_lost_partition_stays_lost_after_a_kill() {
     filled(&engine, "t", 1, 3).await;
     let mut old = Member::join(&engine, "g", &["t"]).await;
     old.fetch_waiting().await;
-    pass(&bench, &engine, SESSION_MS);
+    pass(&bench, &engine, SESSION_MS).await;
     let mut new = Member::join(&engine, "g", &["t"]).await;
     new.fetch_waiting().await;
     new.commit().await.expect("committed");
@@ -291,7 +291,7 @@ async fn many_members_are_restored_in_one_load() {
     for _ in 0..100 {
         ids.push(engine.join_group(&me(), &group("g"), joining(&["t"])).await.expect("it joins").member_id);
     }
-    pass(&bench, &engine, 500);
+    pass(&bench, &engine, 500).await;
     let last = ids.last().expect("many").clone();
     let holds = async |engine: &Engine| engine.heartbeat(&me(), &group("g"), &last).await.expect("a member").assignment;
     until("all are assigned", async || holds(&engine).await.len() == 1).await;

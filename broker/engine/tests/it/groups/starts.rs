@@ -140,9 +140,9 @@ async fn a_group_whose_offsets_have_expired_starts_again_and_reports_it() {
     let member = Member::join_as(&engine, "g", latest()).await;
     engine.leave_group(&me(), &group("g"), &member.id).await.expect("it leaves");
     fill(&engine, "t", 1, 0..3).await;
-    pass(&bench, &engine, WEEK_MS - 1);
+    pass(&bench, &engine, WEEK_MS - 1).await;
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 0)]);
-    pass(&bench, &engine, 1);
+    pass(&bench, &engine, 1).await;
     let mut next = Member::join_as(&engine, "g", latest()).await;
     fill(&engine, "t", 1, 3..4).await;
     next.settled().await;

@@ -99,7 +99,7 @@ async fn a_retiring_partition_is_read_until_it_is_dropped() {
     member.fetch_waiting().await;
     assert_eq!(member.values(), ["t/0/0", "t/0/1", "t/1/0", "t/1/1"]);
     for _ in 0..3 {
-        pass(&bench, &engine, 20_000);
+        pass(&bench, &engine, 20_000).await;
         member.fetch().await;
     }
     let change =

@@ -182,7 +182,7 @@ async fn a_member_commits_its_own_partitions_and_a_zombie_is_fenced() {
     };
     assert_eq!((refused.committed.len(), refused.refused.len()), (0, 1));
     // The zombie's session expires, so it is removed.
-    pass(&bench, &engine, 10_000);
+    pass(&bench, &engine, 10_000).await;
     let heir = joined(&engine).await;
     until("its heir holds the partition", async || {
         let membership = engine.heartbeat(&me(), &group("g"), &heir).await.expect("a member");
@@ -214,7 +214,7 @@ async fn a_half_finished_transaction_does_not_block_a_group() {
     assert_eq!(engine.transactions(&me(), None, 10).await.expect("a list").transactions.len(), 1);
     bench.clock.advance(10_000);
     until("it is aborted by its own time", async || {
-        engine.run_maintenance();
+        engine.run_maintenance().await;
         engine.transactions(&me(), None, 10).await.expect("a list").transactions.is_empty()
     })
     .await;
@@ -317,7 +317,7 @@ async fn a_power_cut_in_the_middle_of_a_commit_leaves_all_groups_with_it_or_none
     for (round, is_answered, disk) in crashed_disks {
         let engine = open(&bench.with(disk));
         until("whatever was decided is written", async || {
-            engine.run_maintenance();
+            engine.run_maintenance().await;
             let open = engine.transactions(&me(), None, 10).await.expect("a list").transactions;
             open.iter().all(|open| open.markers_missing.is_none())
         })

@@ -77,7 +77,7 @@ async fn found(bench: &Bench, disk: SimStorage) -> BTreeMap<String, u32> {
     // Abandoned transactions time out.
     bench.clock.advance(61_000);
     until("everything is decided", async || {
-        engine.run_maintenance();
+        engine.run_maintenance().await;
         let described = engine.describe_topic(&me(), &name("t")).expect("there");
         described.partitions.iter().all(|partition| partition.last_stable_offset == partition.high_watermark)
     })

@@ -266,7 +266,7 @@ async fn a_retiring_partition_accepts_the_markers_of_its_transactions() {
     engine.alter_topic(&me(), &name("t"), change).await.expect("altered");
     for _ in 0..2 {
         bench.clock.advance(2_000);
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     one.end(COMMIT).await;
     let described = engine.describe_topic(&me(), &name("t")).expect("there");
@@ -279,7 +279,7 @@ async fn a_retiring_partition_accepts_the_markers_of_its_transactions() {
     );
     for _ in 0..2 {
         bench.clock.advance(2_000);
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     assert_eq!(engine.describe_topic(&me(), &name("t")).expect("there").partitions.len(), 1, "it is empty and gone");
     // A transaction whose partition is gone still ends.
@@ -318,11 +318,13 @@ async fn an_idempotent_producer_continues_after_it_was_idle_and_after_its_record
         // The producer is idle beyond its expiration. Then it is idle for a shorter time, with all its records deleted.
         if is_deleted {
             bench.clock.advance(30_000);
-            (0..2).for_each(|_| engine.run_maintenance());
+            for _ in 0..2 {
+                engine.run_maintenance().await;
+            }
             assert_eq!(marks(&engine, "t"), (7, 7, 7), "all its records are gone");
         } else {
             bench.clock.advance(61_000);
-            engine.run_maintenance();
+            engine.run_maintenance().await;
         }
         assert_eq!(send(7..15).await, ((7..15).collect(), false));
         assert_eq!(send(7..15).await, ((7..15).collect(), true), "the same again");

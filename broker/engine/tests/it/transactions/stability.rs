@@ -48,13 +48,13 @@ async fn retention_keeps_open_transactions_and_truncation_removes_them() {
     create(&engine, "t", 1, &[("retention.ms", json!(1_000)), ("segment.ms", json!(1))]).await;
     produce(&engine, "t", vec![to(0, "a")]).await;
     bench.clock.advance(2_000);
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     let mut one = Transactor::start(&engine, "one").await;
     one.send("t", vec![to(0, "b"), to(0, "c")]).await;
     produce(&engine, "t", vec![to(0, "d")]).await;
     for _ in 0..3 {
         bench.clock.advance(2_000);
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     assert_eq!(marks(&engine, "t"), (1, 1, 4), "what is old and decided goes");
     engine.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(2))]).await.expect("truncated");
@@ -66,7 +66,7 @@ async fn retention_keeps_open_transactions_and_truncation_removes_them() {
     assert_eq!(seen(&engine, "t", ReadCommitted).await, (owned(&["e"]), 6));
     for _ in 0..3 {
         bench.clock.advance(2_000);
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     assert_eq!(marks(&engine, "t"), (6, 6, 6));
 }

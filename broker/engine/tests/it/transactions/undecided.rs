@@ -65,7 +65,7 @@ async fn scene(bench: &Bench, loss: Loss) -> Scene {
     one.try_add(offsets("g", Some(&a.id), &[(lost, 3)])).await.expect("A holds it");
     match loss {
         Loss::Left => engine.leave_group(&me(), &group("g"), &a.id).await.expect("it leaves"),
-        Loss::SessionEnded => pass(bench, &engine, SESSION_MS),
+        Loss::SessionEnded => pass(bench, &engine, SESSION_MS).await,
         Loss::Rebalance => drop(a.fetch().await),
     }
     until("B holds what A lost", async || b.holds().await == [("t".to_owned(), lost)]).await;
@@ -133,10 +133,10 @@ async fn after_a_timeout_the_next_owner_begins_at_the_stable_offset() {
         scene.shut_out().await;
         let waits = waiting(scene.b);
         idle().await;
-        pass(&bench, &scene.engine, TIMEOUT_MS - 1);
+        pass(&bench, &scene.engine, TIMEOUT_MS - 1).await;
         idle().await;
         assert!(!waits.is_finished(), "{loss:?}");
-        pass(&bench, &scene.engine, 1);
+        pass(&bench, &scene.engine, 1).await;
         scene.b = waits.await.expect("it is woken");
         scene.each_counts_once(0).await;
     }
@@ -289,7 +289,7 @@ async fn a_topic_deletion_and_a_commit_of_the_owner_end_the_wait() {
     assert!(!waits.is_finished());
     scene.engine.delete_topic(&me(), &name("t")).await.expect("deleted");
     until("the coordinator has seen it", async || {
-        scene.engine.run_maintenance();
+        scene.engine.run_maintenance().await;
         waits.is_finished()
     })
     .await;
@@ -316,10 +316,10 @@ async fn a_member_waits_for_a_transaction_that_was_left_half_finished_as_long_as
     assert!(member.fetch().await.parts.is_empty());
     assert_eq!(stand(&engine, "g").await, Some(vec![(0, 2)]), "who only asks is answered at once");
     let waits = waiting(member);
-    pass(&bench, &engine, 9_999);
+    pass(&bench, &engine, 9_999).await;
     idle().await;
     assert!(!waits.is_finished());
-    pass(&bench, &engine, 1);
+    pass(&bench, &engine, 1).await;
     let mut member = waits.await.expect("it is woken");
     assert_eq!(got(&member), ["t/0/2", "t/0/3", "t/0/4"]);
     member.fetch().await;

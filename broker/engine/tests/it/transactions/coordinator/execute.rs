@@ -155,9 +155,9 @@ async fn a_key_executes_once_and_has_the_same_response_also_after_a_restart() {
     assert_eq!(found, 12);
     // No client can begin a transaction with these ids.
     bench.clock.advance(limits::EXECUTE_ANSWER_MS.cast_signed());
-    engine.run_maintenance();
+    engine.run_maintenance().await;
     until("they are forgotten", async || {
-        engine.run_maintenance();
+        engine.run_maintenance().await;
         !execute(&engine, keyed("k", 2, six_records())).await.duplicate
     })
     .await;

@@ -368,7 +368,7 @@ async fn without_file_descriptors_transactions_are_rejected_and_continue_when_th
     let transaction = begin(&engine, start(&engine, "a").await).await;
     send(&engine, transaction, "t", &["x"]).await;
     for _ in 0..2 {
-        engine.run_maintenance();
+        engine.run_maintenance().await;
     }
     disk.set_open_files_max(0);
     for _ in 0..3 {
@@ -422,7 +422,7 @@ async fn a_marker_that_a_partition_rejected_is_written_later() {
     assert!(!ending.is_finished());
     // By the timer alone.
     until("it has ended", async || {
-        pass(&bench, &engine, limits::MARKER_RETRY_MS.cast_signed());
+        pass(&bench, &engine, limits::MARKER_RETRY_MS.cast_signed()).await;
         ending.is_finished()
     })
     .await;

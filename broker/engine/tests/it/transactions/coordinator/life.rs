@@ -99,9 +99,9 @@ async fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_may_conti
     let producer = start(&engine, "a").await;
     let transaction = begin(&engine, producer).await;
     send(&engine, transaction, "t", &["slow"]).await;
-    pass(&bench, &engine, TIMEOUT_MS - 1);
+    pass(&bench, &engine, TIMEOUT_MS - 1).await;
     assert_eq!(open_ids(&engine).await, ["a"]);
-    pass(&bench, &engine, 1);
+    pass(&bench, &engine, 1).await;
     until("it is aborted", async || open_ids(&engine).await.is_empty()).await;
     let refused = end(&engine, transaction, COMMIT).await;
     assert!(matches!(refused, Err(TransactionError::Ended { outcome: ABORT })), "{refused:?}");

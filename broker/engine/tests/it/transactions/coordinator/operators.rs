@@ -149,7 +149,7 @@ async fn a_group_gets_its_last_stable_offset_soon_after_a_producer_died_with_its
     let other = start(&engine, "other").await;
     assert_ne!(other.id, dies.producer_id);
     assert_eq!(committed(&engine, "g").await, Some(4), "it does not wait");
-    pass(&bench, &engine, TIMEOUT_MS);
+    pass(&bench, &engine, TIMEOUT_MS).await;
     until("it is over", async || open_ids(&engine).await.is_empty()).await;
     assert_eq!(committed(&engine, "g").await, Some(4));
     // The next producer commits for the group, and the offsets of the dead one never apply.

@@ -73,9 +73,9 @@ async fn a_transaction_without_requests_is_aborted_after_its_remaining_time() {
     assert!(read(&engine, "t").await.is_empty());
     // Loaded in the background, without a request.
     until("it is loaded", async || engine.stats().transactions_open == 1).await;
-    pass(&bench, &engine, TIMEOUT_MS / 2 - 1);
+    pass(&bench, &engine, TIMEOUT_MS / 2 - 1).await;
     assert!(read(&engine, "t").await.is_empty());
-    pass(&bench, &engine, 1);
+    pass(&bench, &engine, 1).await;
     until("it is over", async || read(&engine, "t").await == ["behind"]).await;
     assert_eq!(engine.stats().transactions_timed_out, 1);
 }
@@ -171,7 +171,7 @@ async fn an_end_interrupted_at_any_step_is_atomic() {
             finished_by_itself |= !is_open && answered.is_err();
             if is_open {
                 assert!(answered.is_err(), "what was answered is not taken back");
-                pass(&bench, &engine, TIMEOUT_MS);
+                pass(&bench, &engine, TIMEOUT_MS).await;
             }
             until("it has ended", async || open_ids(&engine).await.is_empty()).await;
             let counts = read(&engine, "t").await == ["x"];

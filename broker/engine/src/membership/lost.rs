@@ -1,0 +1,34 @@
+//! Replicas whose directories were lost while their node was down.
+//!
+//! Such a replica would open as a new, empty one. As a leader it would make the others give up their records. So it resigns after
+//! the registration and before any directory is created: after a crash in between, the next start finds the same.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
+use levada_cluster::RowChange;
+use levada_model::NodeId;
+use levada_partition::LogDirectory;
+
+use crate::metadata::{Command, Image};
+
+/// The resignation of the node's replicas that count as complete and have no directory. The last complete replica of a partition
+/// stays: its node may have stopped before it created the directory. Blocks.
+pub(crate) fn resignation_of_lost(directory: &LogDirectory, image: &Image, node: NodeId) -> Option<Command> {
+    let mut lost = Vec::new();
+    for (name, topic) in &image.topics {
+        // A directory that cannot be read is as good as lost.
+        let present = LazyCell::new(|| {
+            BTreeSet::from_iter(directory.storage().list(&directory.topic_dir(topic.id)).unwrap_or_default())
+        });
+        // The registration has changed each older row in which the node was in sync, so one with version 0 is new.
+        let complete = topic.rows().filter(|(_, row)| row.version > 0 && row.has_committed(node));
+        for (partition, row) in complete.filter(|(_, row)| row.can_resign(node)) {
+            if !present.contains(&partition.to_string()) {
+                tracing::warn!(topic = %name, %partition, "the directory of a replica is missing; it is copied again");
+                lost.push(RowChange { topic: topic.id, partition, version: row.version, change: node });
+            }
+        }
+    }
+    (!lost.is_empty()).then_some(Command::Resign(lost))
+}
