@@ -21,8 +21,8 @@ pub use groups::{GroupCommitted, GroupError};
 pub use levada_model::{ClusterCause, ClusterError};
 pub use modules::ModuleError;
 pub use processors::ProcessorError;
-pub use records::{FetchError, FilteredAt, KafkaProduceError, KafkaReadError, ProduceError, RecordFault, StoreError};
 pub(crate) use records::QueryError;
+pub use records::{FetchError, FilteredAt, KafkaProduceError, KafkaReadError, ProduceError, RecordFault, StoreError};
 pub use topics::TopicError;
 pub use transactions::TransactionError;
 

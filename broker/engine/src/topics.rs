@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use levada_model::{NodeId, ConfigError, ConfigKey, TopicConfig, TopicId, TopicName, limits};
+use levada_model::{ConfigError, ConfigKey, NodeId, TopicConfig, TopicId, TopicName, limits};
 use levada_partition::{WriteFailure, random_id, run_blocking, run_to_completion};
 use serde_json::Value;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
@@ -66,7 +66,14 @@ pub(crate) enum ProposeError {
 
 impl TopicChanges {
     pub(crate) fn new(context: Arc<Context>, reconciler: Reconciler, reserve: Reserve) -> Self {
-        Self { context, reconciler, changes: Arc::default(), dropping: ().into(), reserve, after_full_disk: OnceLock::new() }
+        Self {
+            context,
+            reconciler,
+            changes: Arc::default(),
+            dropping: ().into(),
+            reserve,
+            after_full_disk: OnceLock::new(),
+        }
     }
 
     /// What all parts of the engine share.
@@ -110,7 +117,8 @@ impl TopicChanges {
                     matches = false;
                 }
             }
-            let is_final = context.is_closing() || (context.directory.fenced().is_some() && !context.directory.is_full());
+            let is_final =
+                context.is_closing() || (context.directory.fenced().is_some() && !context.directory.is_full());
             matches || is_final
         });
         followed.await
@@ -164,11 +172,19 @@ impl TopicChanges {
     }
 
     /// As [`create_topic`](Self::create_topic), with the replicas of each partition.
-    pub(crate) async fn create_topic_on(self: &Arc<Self>, new: CreateTopic, assignments: Vec<Vec<NodeId>>) -> Result<Arc<Topic>, TopicError> {
+    pub(crate) async fn create_topic_on(
+        self: &Arc<Self>,
+        new: CreateTopic,
+        assignments: Vec<Vec<NodeId>>,
+    ) -> Result<Arc<Topic>, TopicError> {
         run_to_completion(self.clone().create(new, assignments)).await
     }
 
-    async fn create(self: Arc<Self>, new: CreateTopic, assignments: Vec<Vec<NodeId>>) -> Result<Arc<Topic>, TopicError> {
+    async fn create(
+        self: Arc<Self>,
+        new: CreateTopic,
+        assignments: Vec<Vec<NodeId>>,
+    ) -> Result<Arc<Topic>, TopicError> {
         let CreateTopic { name, partitions, config: set } = new;
         let config = TopicConfig::new(&set)?;
         let id = TopicId(random_id());
@@ -236,10 +252,11 @@ impl TopicChanges {
             let config = changed(&state, change)?;
             let switch = self.require_keys(&topic, &config, &checked_ends).await?;
             let is_proposed = self.propose(alter_command(name, change), |image| {
-                image.topics.get(name).is_some_and(|it| (it.id, it.version) == (topic.id(), state.image.version) && switch.holds(it, &state.image))
-                    && checked.as_ref().is_none_or(|checked| {
-                        checked.is_of(&config) && self.context.modules.are_active(checked.digests())
-                    })
+                image.topics.get(name).is_some_and(|it| {
+                    (it.id, it.version) == (topic.id(), state.image.version) && switch.holds(it, &state.image)
+                }) && checked
+                    .as_ref()
+                    .is_none_or(|checked| checked.is_of(&config) && self.context.modules.are_active(checked.digests()))
             });
             let is_proposed = is_proposed.await;
             if !matches!(is_proposed, Ok(true) | Err(TopicError::Cluster(ClusterError { possible: true, .. }))) {
@@ -259,11 +276,21 @@ impl TopicChanges {
         self.context.catch_up().await?;
         self.context.modules.check_topic_settings(&TopicConfig::new(&new.config)?).await?;
         let CreateTopic { name, partitions, config } = new;
-        self.check_command(&Command::CreateTopic { name, id: TopicId(random_id()), partitions, config, assignments: Vec::new() })
+        self.check_command(&Command::CreateTopic {
+            name,
+            id: TopicId(random_id()),
+            partitions,
+            config,
+            assignments: Vec::new(),
+        })
     }
 
     /// Checks whether a topic could be changed now.
-    pub(crate) async fn check_change(self: &Arc<Self>, name: &TopicName, change: &AlterTopic) -> Result<(), TopicError> {
+    pub(crate) async fn check_change(
+        self: &Arc<Self>,
+        name: &TopicName,
+        change: &AlterTopic,
+    ) -> Result<(), TopicError> {
         self.context.catch_up().await?;
         let topic = self.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
         changed(&topic.state(), change)?;
@@ -302,7 +329,8 @@ impl TopicChanges {
     async fn delete_topic_files(self: &Arc<Self>, name: &TopicName) -> Result<(), TopicError> {
         let _change = self.begin_removal().await?;
         if let Some(topic) = self.context.catalog.get(name) {
-            run_blocking(move || topic.state().replicas().try_for_each(|replica| replica.check_removable(topic.id()))).await?;
+            run_blocking(move || topic.state().replicas().try_for_each(|replica| replica.check_removable(topic.id())))
+                .await?;
         }
         self.propose(Command::DeleteTopic { name: name.clone() }, |_| true).await?;
         // An error would be that of a new topic of this name, and its creator handles it.
@@ -331,7 +359,11 @@ impl TopicChanges {
     }
 
     /// As [`propose_if`](Self::propose_if); returns whether the command was applied.
-    async fn propose(&self, command: Command, condition: impl Fn(&Image) -> bool + Send + Sync) -> Result<bool, TopicError> {
+    async fn propose(
+        &self,
+        command: Command,
+        condition: impl Fn(&Image) -> bool + Send + Sync,
+    ) -> Result<bool, TopicError> {
         match self.propose_if(command, condition).await {
             Ok(change) => Ok(change.is_some()),
             Err(ProposeError::Fenced { reason, possible }) => Err(TopicError::Fenced { reason, possible }),
@@ -348,26 +380,32 @@ impl TopicChanges {
 
 fn alter_command(name: &TopicName, change: &AlterTopic) -> Command {
     let AlterTopic { partitions, if_version, .. } = *change;
-    Command::AlterTopic { name: name.clone(), if_version, partitions, config: change.config.clone(), assignments: change.assignments.clone() }
+    Command::AlterTopic {
+        name: name.clone(),
+        if_version,
+        partitions,
+        config: change.config.clone(),
+        assignments: change.assignments.clone(),
+    }
 }
 
 fn refused(refusal: Refusal) -> TopicError {
     match refusal {
-            Refusal::Exists(name) => TopicError::Exists(name),
+        Refusal::Exists(name) => TopicError::Exists(name),
         Refusal::Assignment(reason) => TopicError::Assignment(reason),
-            Refusal::NotFound(name) => TopicError::NotFound(name),
-            Refusal::VersionMismatch { name, version } => TopicError::VersionMismatch { name, version },
-            Refusal::PartitionCount { got } => TopicError::PartitionCount { got, max: limits::PARTITIONS_MAX },
-            Refusal::ReplicationFactor { factor, nodes } => {
-let rule = format!("at most {nodes}, the number of nodes");
-ConfigError::Invalid { name: "replication.factor", rule, value: factor.to_string() }.into()
-}
-// It was there when the change was checked.
-            Refusal::MissingModule { setting, module } => {
-                TopicError::Module { setting: setting.name(), error: Box::new(ModuleError::NotFound(module.name)) }
-            }
-            refusal => TopicError::Fenced { reason: refusal.to_string(), possible: false },
+        Refusal::NotFound(name) => TopicError::NotFound(name),
+        Refusal::VersionMismatch { name, version } => TopicError::VersionMismatch { name, version },
+        Refusal::PartitionCount { got } => TopicError::PartitionCount { got, max: limits::PARTITIONS_MAX },
+        Refusal::ReplicationFactor { factor, nodes } => {
+            let rule = format!("at most {nodes}, the number of nodes");
+            ConfigError::Invalid { name: "replication.factor", rule, value: factor.to_string() }.into()
         }
+        // It was there when the change was checked.
+        Refusal::MissingModule { setting, module } => {
+            TopicError::Module { setting: setting.name(), error: Box::new(ModuleError::NotFound(module.name)) }
+        }
+        refusal => TopicError::Fenced { reason: refusal.to_string(), possible: false },
+    }
 }
 
 /// The settings that hold after a change.

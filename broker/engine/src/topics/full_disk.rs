@@ -144,7 +144,10 @@ impl TopicChanges {
     }
 
     /// Runs a removal. If it finds the disk full, it runs again with the reserved space.
-    pub(crate) async fn remove<T, E, F: Future<Output = Result<T, E>>>(self: &Arc<Self>, work: impl Fn() -> F) -> Result<T, E> {
+    pub(crate) async fn remove<T, E, F: Future<Output = Result<T, E>>>(
+        self: &Arc<Self>,
+        work: impl Fn() -> F,
+    ) -> Result<T, E> {
         let was_full = self.context.directory.is_full();
         let mut removed = work().await;
         if removed.is_err() && !was_full && self.context.directory.is_full() {
