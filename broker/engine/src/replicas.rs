@@ -17,6 +17,7 @@ use levada_partition::{LogDirectory, Partition, PartitionKey, WatchedValue};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::metadata::{Metadata, PartitionImage};
 use crate::peers::PeerClient;
@@ -35,6 +36,8 @@ pub(crate) struct Replicas {
     /// Counts the changes of `state`, and of the roles of its replicas.
     assignments: WatchedValue<u64>,
     sessions: Sessions,
+    /// When the last fetch of each follower's lane arrived.
+    fetched_at: Mutex<BTreeMap<(NodeId, LaneKind), Instant>>,
     next_serial: AtomicU64,
     throttle: Throttle,
     /// Notified when a follower has caught up.
@@ -92,6 +95,7 @@ impl Replicas {
             state: Mutex::default(),
             assignments: WatchedValue::default(),
             sessions: Sessions::default(),
+            fetched_at: Mutex::default(),
             next_serial: AtomicU64::new(1),
             throttle: Throttle::new(catch_up_bytes_per_second),
             caught_up: Notify::new(),

@@ -104,7 +104,7 @@ pub(crate) async fn resolve_position(
     start: StartPosition,
 ) -> Result<Offset, FetchError> {
     if let StartPosition::Offset(offset) = start {
-        partition.refresh_if_beyond(offset).await?;
+        context.learn_offset(partition, offset).await?;
     }
     let reader = PartitionReader { context, topic, partition, isolation: Isolation::ReadCommitted };
     let offset = reader.resolve(start).await?;

@@ -82,7 +82,7 @@ impl PartitionReader<'_> {
     /// As [`read`](Self::read), but the metrics do not count the records.
     pub(crate) async fn peek(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<Fetched, FetchError> {
         // The offset may come from a node that is further ahead.
-        self.partition.refresh_if_beyond(from).await.map_err(|error| self.error(error.into()))?;
+        self.context.learn_offset(self.partition, from).await.map_err(|error| self.error(error.into()))?;
         if let Some(gone) = self.gone() {
             return Err(gone);
         }

@@ -225,6 +225,9 @@ impl TopicsReader {
         self.set.add_topic(&topic);
         for (partition, requested) in next {
             let available = state.partition(partition).filter(|partition| partition.is_available());
+            if let Some(available) = available {
+                context.learn_offset(available, requested).await?;
+            }
             let high_watermark = available.map(|partition| partition.high_watermark());
             if let Some(high_watermark) = high_watermark.filter(|end| requested > *end) {
                 return Err(FetchError::BeyondEnd { partition, requested, high_watermark });

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_cluster::FetchVerdict;
-use levada_model::{NodeId, limits};
+use levada_model::{ClusterError, NodeId, limits};
 use levada_partition::{ChangedPartitions, FetchPosition, Fetcher, Partition, PartitionKey};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::fetch::{FetchCall, FetchReplies, LaneKind};
 use super::{Replica, Replicas};
@@ -45,8 +45,15 @@ struct WaitingPosition {
 }
 
 impl Replicas {
-    /// Answers a follower when there is something to send, or its wait has ended.
-    pub(crate) async fn serve_fetch(&self, call: FetchCall) -> (Option<FetchReplies>, Vec<Bytes>) {
+    /// Answers a follower when there is something to send, or its wait has ended. `catch_up` makes the roles current.
+    pub(crate) async fn serve_fetch(
+        &self,
+        call: FetchCall,
+        catch_up: impl Future<Output = Result<(), ClusterError>>,
+    ) -> (Option<FetchReplies>, Vec<Bytes>) {
+        if !self.counts_as_contact(&call, catch_up).await {
+            return (None, Vec::new());
+        }
         let Some(mut session) = self.sessions.take(&call) else { return (None, Vec::new()) };
         for (topic, positions) in &call.topics {
             for (index, position) in positions {
@@ -62,6 +69,21 @@ impl Replicas {
                 return (Some(replies), parts);
             }
         }
+    }
+
+    /// After a silence, a fetch may have been delayed since before another leader was elected, and must not settle this one.
+    /// So the roles are made current first. Without a controller, only the follower's next fetch counts.
+    async fn counts_as_contact(
+        &self,
+        call: &FetchCall,
+        catch_up: impl Future<Output = Result<(), ClusterError>>,
+    ) -> bool {
+        let (lane, contact) =
+            ((call.fetcher.node, call.lane), Duration::from_millis(self.directory.timing().contact_ms));
+        let was_silent = self.fetched_at.lock().get(&lane).is_some_and(|at| at.elapsed() >= contact);
+        let counts = !was_silent || matches!(timeout(contact / 4, catch_up).await, Ok(Ok(())));
+        self.fetched_at.lock().insert(lane, Instant::now());
+        counts
     }
 
     fn decide(&self, session: &mut Session, key: PartitionKey, fetcher: Fetcher, position: FetchPosition) {
