@@ -4,14 +4,15 @@
 use std::time::Duration;
 
 use levada_cluster::PlantedFault;
-use levada_engine::{CreateTopic, Engine, OffsetCommit, StartPosition};
+use levada_engine::{CreateTopic, Engine, Idempotence, OffsetCommit, ProduceRequest, StartPosition};
 use levada_model::{NodeId, Offset};
 use serde_json::{Value, json};
 
 use super::seeds::Invariants;
 use super::{Calls, Cluster, Effect, pass, simulate};
 use crate::groups::group;
-use crate::support::{LONG, all, me, name, p, produce, record, set, to};
+use crate::support::{LONG, all, create, me, name, offsets, p, produce, record, request, set, to};
+use crate::transactions::coordinator::{self, abort, begin};
 
 /// The results of a scenario without the fault and with it.
 fn without_and_with<T>(fault: PlantedFault, scenario: impl AsyncFn() -> T) -> [T; 2] {
@@ -74,6 +75,35 @@ fn a_follower_that_misses_a_dropped_tombstone_is_found() {
         all(&cluster.node(3), "t", 0, 0).await.into_iter().map(|(_, value)| value).collect::<Vec<_>>().join(" ")
     });
     assert_eq!(found, ["kept last", "kept deleted last"]);
+}
+
+#[test]
+fn a_follower_that_misses_a_dropped_marker_is_found() {
+    let has_open_transaction = without_and_with(PlantedFault::DroppedIgnored, async || {
+        // A marker stays while the log remembers its producer.
+        let cluster = Cluster::start_with(3, |_, options| options.producer_expiration = Duration::from_secs(2)).await;
+        let engine = cluster.node(1);
+        create(&engine, "t", 1, &[("cleanup.policy", json!("compact")), ("delete.retention.ms", json!(1))]).await;
+        let transaction = begin(&engine, coordinator::start(&engine, "p").await).await;
+        let once = Idempotence::Transaction { transaction, sequence: None };
+        let aborted = ProduceRequest { once, ..request(vec![record("a", "aborted")]) };
+        assert_eq!(offsets(&engine.produce(&me(), &name("t"), aborted).await.expect("it is stored")), [0]);
+        cluster.stop(3).await;
+        abort(&engine, transaction).await;
+        for _ in 0..4 {
+            produce(&engine, "t", vec![record("b", "last")]).await;
+            pass(Duration::from_secs(2)).await;
+            engine.run_maintenance().await;
+            engine.compact_topic(&me(), &name("t"), LONG, false).await.expect("it is compacted");
+        }
+        cluster.restart(3).await;
+        cluster.in_sync().await;
+        let replicas = cluster.node(3).local_replicas();
+        let (_, replica) = replicas.iter().find(|(topic, _)| *topic == name("t")).expect("it has a copy");
+        assert_eq!(replica.high_watermark(), Offset(6));
+        replica.last_stable_offset() < replica.high_watermark()
+    });
+    assert_eq!(has_open_transaction, [false, true]);
 }
 
 /// Kills a leader before its followers learn its last high watermark. The next leader hears from no follower for a while.

@@ -8,6 +8,7 @@ use levada_engine::{Acks, AlterTopic, ProduceRequest};
 use levada_log::Storage;
 use levada_model::Offset;
 use levada_partition::Partition;
+use serde_json::json;
 use tokio::time::Instant;
 
 use super::{Calls, Cluster, Effect, eventually, pass, simulate};
@@ -271,4 +272,22 @@ fn replicas_whose_directories_were_swapped_are_copied_again() {
         assert_copies(&cluster, &["first"]).await;
         assert_eq!(cluster.node(follower).replication_stats().resignations, 2);
     });
+}
+
+#[test]
+fn a_replica_whose_directory_was_lost_does_not_lead_after_a_restart_of_all_nodes() {
+    // Each node in turn, so that one of them is the first choice. Of two nodes, the first registers without a proposal.
+    for (nodes, victim) in [(2, 1), (2, 2), (3, 1), (3, 2), (3, 3)] {
+        simulate(1, async {
+            let cluster = Cluster::start(nodes).await;
+            create(&cluster.node(1), "t", 1, &[("min.insync.replicas", json!(2))]).await;
+            write(&cluster, 1, "first").await;
+            let path = replica(&cluster, victim).expect("it has a copy").path().to_owned();
+            (1..=nodes).for_each(|node| cluster.kill(node));
+            cluster.disk(victim).remove_dir_all(&path).expect("it is removed");
+            (1..=nodes).for_each(|node| drop(cluster.launch(node)));
+            cluster.in_sync().await;
+            assert_copies(&cluster, &["first"]).await;
+        });
+    }
 }
