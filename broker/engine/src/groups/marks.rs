@@ -46,7 +46,16 @@ impl Context {
         }
         let located = items.iter().filter_map(|item| locate(self, item));
         let behind: Vec<_> = located.filter_map(|(it, offset)| (offset > it.high_watermark()).then_some(it)).collect();
-        if behind.is_empty() { Ok(()) } else { refresh_marks(&behind).await }
+        if behind.is_empty() {
+            return Ok(());
+        }
+        refresh_marks(&behind).await?;
+        // For a moment, a replaced leader may not know of its successor.
+        if items.iter().filter_map(|item| locate(self, item)).any(|(it, offset)| offset > it.high_watermark()) {
+            self.catch_up().await?;
+            refresh_marks(&behind).await?;
+        }
+        Ok(())
     }
 
     /// As [`learn_offsets`](Self::learn_offsets), for a cursor that another node may have returned.

@@ -56,7 +56,12 @@ impl MemberReader {
         self.context.learn_partitions(&view.owned_partitions, |holding| holding.partition).await?;
         let unsure =
             view.owned_partitions.iter().filter_map(|holding| self.behind(holding).or_else(|| self.unread(holding)));
-        let has_ends = refresh_soon(unsure.filter(|partition| !partition.is_fresh()).collect()).await;
+        let mut has_ends = refresh_soon(unsure.filter(|partition| !partition.is_fresh()).collect()).await;
+        let behind: Vec<_> = view.owned_partitions.iter().filter_map(|holding| self.behind(holding)).collect();
+        if has_ends && !behind.is_empty() {
+            // No position is reset on the word of a leader that may have been replaced just now.
+            has_ends = self.context.catch_up().await.is_ok() && refresh_soon(behind).await;
+        }
         let mut held = BTreeMap::new();
         let mut read = Vec::new();
         for holding in &view.owned_partitions {

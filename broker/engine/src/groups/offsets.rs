@@ -13,9 +13,10 @@ use tokio::task::JoinSet;
 use super::Groups;
 use super::marks::refresh_soon;
 use super::types::{CommittedOffset, GroupOffset, OffsetCommit};
-use crate::catalog::{PartitionHandle, Topic};
+use crate::catalog::{PartitionHandle, Topic, refresh_marks};
 use crate::context::Context;
 use crate::error::{ClusterError, FetchError, GroupError};
+use crate::metadata::StartPosition;
 use crate::read::PartitionReader;
 
 /// Partitions whose lag in time is read at once.
@@ -49,11 +50,15 @@ impl Groups {
         offsets: Vec<OffsetCommit>,
         dry_run: bool,
     ) -> Result<Vec<CommittedOffset>, GroupError> {
-        // The results have the lags, so the ends of all partitions are needed.
         let learned = self.context.learn_offsets(&offsets, |context, commit| {
-            Some((context.partition_named(&commit.topic, commit.partition)?, Offset(u64::MAX)))
+            let offset = if let StartPosition::Offset(offset) = commit.offset { offset } else { Offset(0) };
+            Some((context.partition_named(&commit.topic, commit.partition)?, offset))
         });
         learned.await?;
+        // `latest` and the lags in the results need the ends of all partitions.
+        let named: Vec<_> =
+            offsets.iter().filter_map(|it| self.context.partition_named(&it.topic, it.partition)).collect();
+        refresh_marks(&named).await?;
         let now = self.context.directory.time_range().latest;
         let (mut commits, mut committed) = (Vec::with_capacity(offsets.len()), Vec::with_capacity(offsets.len()));
         let mut wrong = Vec::new();
