@@ -87,6 +87,7 @@ fn of_append(fault: &StoreError) -> Refusal {
     match fault {
         StoreError::Partition(PartitionError::Rejected(AppendError::ProducerFenced { .. })) => Refusal::Fenced,
         StoreError::Partition(PartitionError::Cluster(error)) => of_cluster(error),
+        StoreError::Partition(PartitionError::Uncommitted(_)) => Refusal::Unknown,
         StoreError::Transaction(error) => of_transaction(error),
         StoreError::Partition(PartitionError::Overloaded(_)) | StoreError::Partition(PartitionError::OutOfFiles(_)) => {
             Refusal::Later
@@ -283,13 +284,13 @@ impl<E: Engines> Broker for Client<E> {
                 engine.fetch(&me(), &partition.topic, partition.index, request).await.map_err(of_fetch)
             })
             .await?;
-        let record = |record: Result<levada_log::RecordRef, _>| {
-            let record = record.map_err(|error: levada_log::RecordsError| wrong(error))?;
+        let records = fetched.records().map(|record| {
+            let record = record.map_err(wrong)?;
             let text = String::from_utf8(record.record.value.unwrap_or_default().to_vec()).map_err(wrong)?;
             Ok((record.offset, text.parse().map_err(Refusal::Wrong)?))
-        };
+        });
         Ok(Found {
-            records: fetched.records().map(record).collect::<Result<_, Refusal>>()?,
+            records: records.collect::<Result<_, Refusal>>()?,
             next: fetched.next_offset,
             marks: (!E::IS_CLUSTER)
                 .then_some(Marks { high_watermark: fetched.high_watermark, last_stable: fetched.last_stable_offset }),
