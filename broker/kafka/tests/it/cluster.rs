@@ -40,7 +40,7 @@ impl Peers for Engines {
 }
 
 impl Cluster {
-    /// The first `with_kafka` nodes register a Kafka address. No node is taken for dead, however busy the machine is.
+    /// The first `with_kafka` nodes register a Kafka address. No node is taken for dead or slow, however busy the machine is.
     async fn start(with_kafka: usize) -> Self {
         let mut cluster = Self { engines: Arc::default(), brokers: Vec::new() };
         let never = 100 * LONG.as_millis() as u64;
@@ -52,7 +52,12 @@ impl Cluster {
                 rack: Some(format!("rack-{node}")),
                 join: Vec::from_iter((node > 1).then(|| "node-1:8080".to_owned())),
                 voters: 1,
-                timing: ClusterTiming { session_ms: never, preferred_leader_ms: never, ..ClusterTiming::default() },
+                timing: ClusterTiming {
+                    session_ms: never,
+                    replica_lag_ms: never,
+                    preferred_leader_ms: never,
+                    ..ClusterTiming::default()
+                },
                 ..ClusterOptions::default()
             });
             cluster.engines.0.lock().insert(format!("node-{node}:8080"), broker.engine.clone());

@@ -110,10 +110,11 @@ impl Nodes {
         assert!(self.take(node).terminate().0.success(), "node {node} shuts down cleanly");
     }
 
-    /// Waits until each running node has reported a condition.
+    /// Waits until each running node has reported a condition. A report with a warning may be old, and does not count.
     pub(super) async fn until(&self, what: &str, is_true: impl Fn(&Cluster) -> bool) {
         for broker in self.running.values() {
-            until(what, async || broker.client.cluster().await.is_ok_and(|cluster| is_true(&cluster))).await;
+            until(what, async || broker.client.cluster().await.is_ok_and(|it| it.warning.is_none() && is_true(&it)))
+                .await;
         }
     }
 
