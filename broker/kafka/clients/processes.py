@@ -162,6 +162,12 @@ def wait_for(read, expected):
         time.sleep(0.3)
 
 
+def run_steps(producer, *steps):
+    for step in steps:
+        result = producer.ask(step)
+        assert result == "ok", f"{step}: {result}"
+
+
 def orders(start, end):
     """Records as lines: a key, a space, and a value that would change if the broker parsed and printed it."""
     return [f'user-{number} {{"n":{number}.50,"city":"Zürich\\u0021"}}' for number in range(start, end)]

@@ -1,12 +1,13 @@
 """Producers, consumers, transactions and Streams. The HTTP interface checks what they have done."""
 
+import json
 import re
 import time
 
 import pytest
 
 from install import client_command, java_command
-from processes import orders, wait_for
+from processes import orders, run_steps, wait_for
 
 CLIENTS = ["confluent-kafka", "kafka-python", "aiokafka", "kafkajs", "franz-go", "java"]
 # The old librdkafka and franz-go have no KIP-848.
@@ -112,6 +113,28 @@ def test_streams_counts_windows_and_restores_them_from_the_changelog(sandbox, br
         assert broker.committed("counter") == 3 + run
 
 
+def test_a_windowed_processor_counts_keys_that_librdkafka_has_partitioned(sandbox, broker):
+    broker.create_orders(3)
+    broker.http("topics", {"name": "counts"})
+    # One window has all records, whenever the test runs.
+    window = {"tumbling": {"size_ms": 10**13}}
+    document = {"sources": [{"topic": "orders"}], "window": window, "aggregate": {"count": {}}, "sink": {"topic": "counts", "key": "group"}}
+    sandbox.run(broker.program, "processor", "put", "counts", "-", "--url", broker.url, lines=[json.dumps(document)])
+    sandbox.run(*client_command("confluent-kafka", "newest"), broker.address, "produce", lines=orders(0, 10) * 3)
+    wait_for_counts(broker, 3)
+
+    # The broker uses murmur2 and librdkafka CRC-32, so some keys are then in two partitions.
+    broker.produce(orders(0, 10))
+    assert len({(record["key"], record["partition"]) for record in broker.records()}) > 10
+    wait_for_counts(broker, 4)
+
+
+def wait_for_counts(broker, last):
+    """Each of ten keys has one row for each count up to `last`."""
+    expected = [(f"user-{number}", count + 1) for number in range(10) for count in range(last)]
+    wait_for(lambda: sorted((row["key"], json.loads(row["value_text"])["value"]) for row in broker.records("counts")), expected)
+
+
 def produce_until_all_read(broker, members):
     wait_for(lambda: produce_to_both_partitions(broker, "early") and all(member.lines.qsize() for member in members), True)
     for member in members:
@@ -128,11 +151,6 @@ def produce_to_both_partitions(broker, key):
     for partition in (0, 1):
         broker.produce([f"{key} {partition}"], partition=partition)
     return {f"{key} 0", f"{key} 1"}
-
-
-def run_steps(producer, *steps):
-    for step in steps:
-        assert producer.ask(step) == "ok", step
 
 
 def assert_is_fenced(producer):

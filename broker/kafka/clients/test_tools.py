@@ -1,4 +1,4 @@
-"""Kafka's command-line tools. Some of them end with 0 after an error, so the tests check what they print."""
+"""Kafka's command-line tools, and kcat. Some of them end with 0 after an error, so the tests check what they print."""
 
 import json
 import re
@@ -6,7 +6,7 @@ import re
 import pytest
 
 from install import client_command, java_command
-from processes import orders, wait_for
+from processes import TIMEOUT_S, orders, wait_for
 
 
 @pytest.fixture
@@ -75,3 +75,14 @@ def test_transactions_shows_an_open_transaction(sandbox, broker, tool):
     producer_id = re.search(r"shop \d+ (\d+) Ongoing", tool("kafka-transactions list"))[1]
     assert re.search(rf"shop {producer_id} \d+ Ongoing 900000 .* orders-0", tool("kafka-transactions describe --transactional-id shop"))
     assert re.search(rf"^{producer_id} .* 0$", tool("kafka-transactions describe-producers --topic orders --partition 0"), re.MULTILINE)
+
+
+def test_kcat_lists_produces_and_consumes(sandbox, broker):
+    broker.create_orders(3)
+    kcat = ["kcat", "-b", broker.address, "-m", TIMEOUT_S]
+    listed = json.loads("".join(sandbox.run(*kcat, "-L", "-J")))
+    assert listed["brokers"] == [{"id": 1, "name": broker.address}]
+    assert {topic["topic"]: [partition["leader"] for partition in topic["partitions"]] for topic in listed["topics"]} == {"orders": [1] * 3}
+    sandbox.run(*kcat, "-P", "-t", "orders", "-K", " ", lines=orders(0, 30))
+    assert sorted(broker.lines()) == sorted(orders(0, 30))
+    assert sorted(sandbox.run(*kcat, "-C", "-t", "orders", "-K", " ", "-e")) == sorted(orders(0, 30))
