@@ -104,12 +104,16 @@ impl RowView<'_> {
             .then_some(first)
     }
 
-    /// The replica that an unclean election makes the leader, if there is no leader. An unfinished copy is never one.
+    /// The replica that an unclean election makes the leader, if there is no leader. An unfinished copy is the last choice,
+    /// and only if a reassignment replaces all old replicas. So an operator can give up a partition whose disks are all lost.
     #[must_use]
     pub fn unclean_candidate(&self) -> Option<NodeId> {
         let Self { row, nodes, .. } = *self;
-        let live = row.replicas.iter().copied().filter(|node| nodes.is_live(*node) && !row.adding.contains(node));
-        live.min_by_key(|node| nodes.is_draining(*node)).filter(|_| row.live_leader(nodes).is_none())
+        let replaces_all = row.replicas.iter().all(|node| row.adding.contains(node) || row.removing.contains(node));
+        let live = row.replicas.iter().copied().filter(|node| nodes.is_live(*node));
+        live.filter(|node| replaces_all || !row.adding.contains(node))
+            .min_by_key(|node| (row.adding.contains(node), nodes.is_draining(*node)))
+            .filter(|_| row.live_leader(nodes).is_none())
     }
 
     fn needed_change(&self, leaving: &[NodeId], placement: &mut Placement<'_>) -> Option<ReplicaChange> {
@@ -146,7 +150,7 @@ impl RowView<'_> {
         let mut better: Vec<_> = target.iter().copied().filter(|node| !leaving.contains(node)).collect();
         while better.len() > factor {
             let worst = (better.iter().copied())
-                .max_by_key(|node| (!row.isr.contains(node), placement.rack_mates(*node, &better)));
+                .max_by_key(|node| (!row.isr.contains(node), placement.count_in_rack(*node, &better)));
             better.retain(|node| Some(*node) != worst);
         }
         let kept = better.len();

@@ -84,7 +84,7 @@ impl<'a> Placement<'a> {
     }
 
     /// How many of these replicas are in the rack of a node. A node without a rack shares none.
-    pub(crate) fn rack_mates(&self, node: NodeId, replicas: &[NodeId]) -> usize {
+    pub(crate) fn count_in_rack(&self, node: NodeId, replicas: &[NodeId]) -> usize {
         let rack = self.nodes.rack(node);
         replicas.iter().filter(|other| rack.is_some() && **other != node && self.nodes.rack(**other) == rack).count()
     }
@@ -92,7 +92,7 @@ impl<'a> Placement<'a> {
     fn best_beside(&self, replicas: &[NodeId]) -> Option<NodeId> {
         let free = self.loads.iter().filter(|(node, _)| !replicas.contains(node));
         free.min_by_key(|(node, load)| {
-            (unfitness(self.nodes, **node), self.rack_mates(**node, replicas), load.replicas)
+            (unfitness(self.nodes, **node), self.count_in_rack(**node, replicas), load.replicas)
         })
         .map(|(node, _)| *node)
     }

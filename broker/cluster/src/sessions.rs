@@ -1,4 +1,4 @@
-//! Which nodes the controller takes for dead. A wrong verdict costs a failover, never a record.
+//! Which nodes the controller counts as dead. A wrong decision costs a failover, never a record.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ const MISSED_HEARTBEATS: u64 = 2;
 /// A probed node is dead when it has refused this many connections.
 const REFUSED_CONNECTIONS: u32 = 2;
 
-/// What one controller has heard from the live nodes since its election.
+/// What one controller has received from the live nodes since its election.
 #[derive(Clone, Debug)]
 pub struct Sessions {
     timing: ClusterTiming,
@@ -51,7 +51,7 @@ impl Sessions {
 
     /// Follows the image and the time. Call it several times between two heartbeats.
     pub fn update(&mut self, nodes: &Nodes, now: Tick) {
-        // A controller that was paused itself could not hear the others.
+        // A controller that was paused itself could not receive heartbeats.
         let passed_ms = now.0.saturating_sub(self.now.0).min(MISSED_HEARTBEATS * self.timing.heartbeat_ms);
         self.now = now;
         self.sessions.values_mut().for_each(|session| session.silent_ms += passed_ms);

@@ -207,8 +207,8 @@ impl RowView<'_> {
             *list = next.replicas.iter().copied().filter(|node| list.contains(node)).collect();
         }
         next.eligible.retain(|node| Some(*node) != lost);
-        let is_deserted = next.isr.is_empty() && next.eligible.is_empty();
-        next.last = lost.filter(|node| old.has_committed(*node)).or(old.last).filter(|_| is_deserted);
+        let has_no_candidate = next.isr.is_empty() && next.eligible.is_empty();
+        next.last = lost.filter(|node| old.has_committed(*node)).or(old.last).filter(|_| has_no_candidate);
         // Else a replica that is added again soon could be in sync while its node still deletes the copy.
         let has_removed = old.replicas.iter().any(|node| !next.replicas.contains(node));
         if has_removed && !PlantedFault::RemovalKeepsEpoch.is_planted() {

@@ -1,6 +1,7 @@
 //! The calls of clients. Each checks the permissions of the principal, refuses the broker's own topics and groups, and
 //! calls the part of the engine that does the work.
 
+mod cluster;
 mod groups;
 mod kafka_groups;
 mod kafka_records;
@@ -8,5 +9,6 @@ mod kafka_transactions;
 mod modules;
 mod processors;
 mod records;
+mod replicas;
 mod topics;
 mod transactions;

@@ -127,7 +127,7 @@ impl Context {
         if topic.state().partition(index).is_some() { Ok(()) } else { self.catch_up().await }
     }
 
-    /// After this an offset above the partition's high watermark is really beyond its end. The leader's word is not enough:
+    /// After this an offset above the partition's high watermark is really beyond its end. The leader's answer is not enough:
     /// for a moment, a replaced leader may not know of its successor.
     pub(crate) async fn learn_offset(&self, partition: &PartitionHandle, offset: Offset) -> Result<(), ClusterError> {
         partition.refresh_if_beyond(offset).await?;

@@ -63,8 +63,9 @@ pub use dry_runs::{
 };
 pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicActivity};
 pub use error::{
-    AdminError, CloseError, ClusterCause, ClusterError, FetchError, FilteredAt, GroupCommitted, GroupError, KafkaProduceError, KafkaReadError, ModuleError,
-    NodeFailure, OpenError, ProcessorError, ProduceError, RecordFault, StoreError, TopicError, TransactionError,
+    AdminError, CloseError, ClusterCause, ClusterError, FetchError, FilteredAt, GroupCommitted, GroupError,
+    KafkaProduceError, KafkaReadError, ModuleError, NodeFailure, OpenError, ProcessorError, ProduceError, RecordFault,
+    StoreError, TopicError, TransactionError,
 };
 pub use execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
 pub use groups::{
@@ -81,8 +82,8 @@ pub use levada_coordinator::{
     MemberState, Producer, Start as GroupStart, TransactionHandle, TransactionOutcome, TransactionState,
     TransactionView, TransactionalIdView,
 };
-pub use levada_metadata::NodeRefusal;
 pub use levada_extension::TopicPartition;
+pub use levada_metadata::NodeRefusal;
 pub use levada_partition::{CpuWork as Work, Isolation, PartitionError, PartitionUnavailable, run_cpu_work as compute};
 pub use levada_streams::{StateEntry, StateQuery};
 pub use metadata::{

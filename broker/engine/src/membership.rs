@@ -234,7 +234,7 @@ impl Membership {
             let next_round = self.after(1);
             self.greet_all().await;
             while let Some(controller) = self.metadata.controller() {
-                if self.metadata.image().nodes.0.len() > 1 {
+                if !self.metadata.image().was_always_alone() {
                     tracing::info!(%node, %controller, "the node has a controller");
                 }
                 if !self.context.metadata.wait_until(|| self.metadata.controller() != Some(controller)).await {
@@ -256,7 +256,7 @@ impl Membership {
         addresses.extend(options.join.iter().map(|address| (address, true)));
         addresses.remove(&options.advertise);
         let responses = join_all(addresses.keys().map(|address| self.greet(address))).await;
-        // A node of a working cluster must not stop because a stranger has taken an address.
+        // A node of a working cluster must not stop because another cluster has taken an address.
         let may_be_lost =
             !responses.iter().any(Result::is_ok) && (!self.context.is_ready() || image.nodes.0.len() == 1);
         for ((address, is_join), response) in addresses.iter().zip(responses) {

@@ -166,10 +166,7 @@ impl Processors {
             let definition = Definition::find(&image, name).expect("the image has it");
             match registry.running.get_mut(name).filter(|running| !running.has_ended()) {
                 Some(running)
-                    if running.definition.is_same(&definition) && running.definition.places == definition.places =>
-                {
-                    ()
-                }
+                    if running.definition.is_same(&definition) && running.definition.places == definition.places => {}
                 Some(running) => {
                     running.definition = definition;
                     running.control.notify(false);

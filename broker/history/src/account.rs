@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use levada_coordinator::TransactionOutcome;
 use levada_model::{GroupName, Offset};
 
-use crate::event::{At, Event, Life, Look, Partition, Read, TransactionNumber, Value};
+use crate::event::{At, Event, Life, OffsetFetch, Partition, Read, TransactionNumber, Value};
 
 /// Everything that a history contains, by subject.
 pub(crate) struct Account<'a> {
@@ -16,7 +16,7 @@ pub(crate) struct Account<'a> {
     pub(crate) sends: BTreeMap<Value, Send>,
     pub(crate) adds: Vec<Add>,
     pub(crate) reads: Vec<(At, &'a Read)>,
-    pub(crate) looks: Vec<(At, &'a Look)>,
+    pub(crate) offset_fetches: Vec<(At, &'a OffsetFetch)>,
     pub(crate) unexpected: Vec<(At, &'a str)>,
     pub(crate) last_up: Option<At>,
     pub(crate) settled: Option<At>,
@@ -59,7 +59,7 @@ impl<'a> Account<'a> {
             sends: BTreeMap::new(),
             adds: Vec::new(),
             reads: Vec::new(),
-            looks: Vec::new(),
+            offset_fetches: Vec::new(),
             unexpected: Vec::new(),
             last_up: None,
             settled: None,
@@ -117,7 +117,7 @@ impl<'a> Account<'a> {
             }
             Event::Ended(number, outcome) => self.transaction(*number).ends.push((at, *outcome)),
             Event::Read(read) => self.reads.push((at, read)),
-            Event::Looked(look) => self.looks.push((at, look)),
+            Event::OffsetFetch(fetch) => self.offset_fetches.push((at, fetch)),
             Event::Up => self.last_up = Some(at),
             Event::Settled => self.settled = Some(at),
         }

@@ -81,7 +81,7 @@ pub struct Marks {
 
 /// The result of a request for the committed offset of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Look {
+pub struct OffsetFetch {
     /// When the request was sent.
     pub asked: At,
     /// The group.
@@ -122,7 +122,7 @@ pub enum Event {
     /// A reader got a response.
     Read(Read),
     /// A client got the committed offset of a group.
-    Looked(Look),
+    OffsetFetch(OffsetFetch),
     /// A response that no broker should send.
     Unexpected(String),
     /// The broker went down; the text says how.

@@ -35,7 +35,7 @@ pub struct Setting {
     pub timeout_ms: u64,
 }
 
-/// A load for one broker, with its history.
+/// A load for a broker or a cluster, with its history.
 #[derive(Debug)]
 pub struct Workload<B> {
     broker: B,
@@ -168,7 +168,7 @@ impl<B: Broker> Workload<B> {
             Err(Refusal::Unknown | Refusal::Later) => (),
             Err(other) => self.unexpected(format!("only this task uses {number}: {other:?}")),
         }
-        self.look(&group).await;
+        self.fetch_offset(&group).await;
     }
 
     fn begun(&self, life: Option<Life>) -> TransactionNumber {

@@ -8,6 +8,8 @@
 //!
 //! Transactions follow KIP-890: each has an epoch of its own, and its end carries a higher one, so that late batches
 //! are fenced. Not here: the bytes of a snapshot, and which transactions were aborted (`partition::aborted`).
+//!
+//! The file is long because sequences, keys, transactions and expiry all change the same entries.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 

@@ -20,7 +20,7 @@ pub struct Registration {
     pub node: NodeId,
     /// From 1 on. The node has stored it before.
     pub incarnation: Incarnation,
-    /// Drawn once for this incarnation.
+    /// Generated once for this incarnation.
     pub id: RegistrationId,
     /// Its addresses, rack and version.
     pub details: NodeDetails,
@@ -61,7 +61,7 @@ pub enum NodeRefusal {
     /// No other replica is known to have all committed records.
     #[error(
         "only node {node} may have all records of partition {partition} of topic {topic}; start and drain the node, \
-         or accept the loss with an unclean election or by deleting the topic"
+         or accept the loss with an unclean election (if no replica is live, first reassign the partition to live nodes)"
     )]
     LastCopy {
         /// The node.

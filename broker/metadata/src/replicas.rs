@@ -33,10 +33,7 @@ impl Image {
     }
 
     /// Checks that the cluster has as many nodes as `replication.factor` says, if it is set.
-    ///
-    /// # Errors
-    /// When it has fewer.
-    pub fn check_factor(&self, factor: Option<u32>) -> Result<(), Refusal> {
+    pub(crate) fn check_factor(&self, factor: Option<u32>) -> Result<(), Refusal> {
         let nodes = self.nodes.members().count().max(1);
         match factor {
             Some(factor) if factor as usize > nodes => Err(Refusal::ReplicationFactor { factor, nodes }),

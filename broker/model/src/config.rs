@@ -3,6 +3,8 @@
 //!
 //! The settings are stored as they were sent; the values in use are computed from them and the defaults. Every setting has an
 //! effect. Not here: the settings that only Kafka has (`kafka_settings`).
+//!
+//! The file is long because the table, its checks and the values in use change together.
 
 use std::collections::BTreeMap;
 

@@ -107,7 +107,7 @@ uuid! {
     DirectoryId
 }
 uuid! {
-    /// Drawn for each incarnation. Two copies of a data directory reach the same incarnation with different ids.
+    /// Generated for each incarnation. Two copies of a data directory reach the same incarnation with different ids.
     RegistrationId
 }
 

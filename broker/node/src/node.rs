@@ -264,7 +264,7 @@ impl Node {
         self.engine.wait().await.failed().await
     }
 
-    /// First gives its leaderships to other nodes, which takes at most 10 s.
+    /// First gives its leaderships to other nodes, which takes a few seconds at most.
     ///
     /// Then stops accepting connections, lets running requests finish, ends the waiting reads, and closes the logs. Accepted
     /// records are stored, and their requests get responses. It takes at most `shutdown_timeout`, and a little more if closing

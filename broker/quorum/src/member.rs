@@ -76,7 +76,7 @@ pub(crate) struct Status {
     pub(crate) last_fault: Option<(u64, WriteError)>,
 }
 
-/// When this node last heard from others.
+/// When this node last had contact with others.
 #[derive(Default)]
 pub(crate) struct Contacts {
     /// A request of the leader, or of a candidate that got this node's vote.

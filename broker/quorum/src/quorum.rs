@@ -14,7 +14,7 @@ use openraft::{ChangeMembers, EmptyNode, EntryPayload, LogIdOptionExt, StoredMem
 use crate::driver;
 use crate::error::{QuorumError, WriteError};
 use crate::host::{Host, State, Stored};
-use crate::member::{LogChange, Member, QuorumOptions, Status};
+use crate::member::{LogChange, Member, QuorumOptions};
 use crate::network::Response;
 use crate::proposals::Proposer;
 use crate::types::{LogHead, LogId, Membership, Vote, decode, encode, is_only_voter};
@@ -149,12 +149,6 @@ impl Quorum {
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         self.member.status.read(|status| status.leader.map(NodeId))
-    }
-
-    /// Whether this node commits without any other. Then its state is never behind.
-    #[must_use]
-    pub fn leads_alone(&self) -> bool {
-        self.member.status.read(Status::leads_alone)
     }
 
     /// The members, as of this node's state.

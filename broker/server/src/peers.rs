@@ -22,7 +22,7 @@ use levada_model::limits::PEER_BODY_BYTES_MAX;
 pub(crate) const PATH_PREFIX: &str = "/peer/v1/";
 /// The media type of a message. A web page cannot send it to another origin without a preflight, which is rejected.
 const MESSAGE: &str = "application/vnd.levada.peer";
-/// The media type of a rejection. It tells the node's own response from that of a proxy.
+/// The media type of a rejection. It distinguishes the node's own response from that of a proxy.
 const REJECTION: &str = "application/vnd.levada.peer-rejection+json";
 
 /// The chunks of a message as a body of known length. They reach the socket without a copy.

@@ -1,4 +1,4 @@
-//! Placement, the controller's times and limits, and the verdicts on dead nodes.
+//! Placement, the controller's times and limits, and which nodes are dead.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -70,15 +70,16 @@ fn a_dead_replica_is_replaced_after_ten_minutes_if_a_node_is_spare() {
 #[test]
 fn preferred_leaders_return_after_thirty_seconds_and_some_at_a_time() {
     let (nodes, mut controller) = (nodes(3), Controller::new(ClusterTiming::default()));
-    let rows =
-        vec![Arc::new(PartitionImage { leader: Some(NodeId(2)), ..PartitionImage::new(ids(&[1, 2, 3]), &nodes) }); 300];
+    let row = Arc::new(PartitionImage { leader: Some(NodeId(2)), ..PartitionImage::new(ids(&[1, 2, 3]), &nodes) });
+    let rows = vec![row; 300];
     let counts = [0, 29_999, 30_000, 30_001, 30_500].map(|now| react(&mut controller, &nodes, &rows, now).len());
     assert_eq!(counts, [0, 0, limits::PREFERRED_ELECTIONS_MAX, 0, limits::PREFERRED_ELECTIONS_MAX]);
 }
 
 #[test]
 fn ten_thousand_partitions_grow_in_bounded_commands() {
-    let rows = vec![Arc::new(PartitionImage::default()); 10_000];
+    let row = Arc::new(PartitionImage::default());
+    let rows = vec![row; 10_000];
     let changes = react(&mut Controller::new(ClusterTiming::default()), &nodes(3), &rows, 0);
     assert_eq!(changes.len(), limits::CONTROLLER_CHANGES_MAX);
     assert!(changes.iter().all(|change| matches!(change, ReplicaChange::Reassign(target) if target.len() == 3)));

@@ -30,7 +30,12 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TopicError`].
-    pub async fn create_topic_on(&self, who: &Principal, new: CreateTopic, assignments: Vec<Vec<NodeId>>) -> Result<TopicDescription, TopicError> {
+    pub async fn create_topic_on(
+        &self,
+        who: &Principal,
+        new: CreateTopic,
+        assignments: Vec<Vec<NodeId>>,
+    ) -> Result<TopicDescription, TopicError> {
         self.authorize_creation(who, &new.name)?;
         let topic = self.parts.topics.create_topic_on(new, assignments).await?;
         self.wait_for_other_nodes().await;

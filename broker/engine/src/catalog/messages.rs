@@ -49,7 +49,7 @@ pub(crate) struct Reply {
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Query {
     /// One part for each append, with its batches.
-    Append(Vec<AppendTerms>),
+    Append(Vec<AppendOptions>),
     Read {
         from: Offset,
         max_bytes: usize,
@@ -103,7 +103,7 @@ pub(super) enum Answer {
 
 /// A [`NewAppend`] without its batches.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct AppendTerms {
+pub(super) struct AppendOptions {
     check: SequenceCheck,
     expected_offset: Option<Offset>,
     keyless: bool,
@@ -113,7 +113,7 @@ pub(super) struct AppendTerms {
 
 /// Requests share a call only with those that take about as long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum LaneKind {
+pub(super) enum QueueKind {
     /// Appends that wait for the followers.
     Commits,
     Appends,
@@ -122,13 +122,13 @@ pub(super) enum LaneKind {
 }
 
 impl Query {
-    pub(super) fn lane(&self) -> LaneKind {
+    pub(super) fn queue(&self) -> QueueKind {
         match self {
-            Self::Append(appends) if appends.iter().any(|append| append.acks == Acks::All) => LaneKind::Commits,
-            Self::Committed => LaneKind::Commits,
-            Self::Append(_) => LaneKind::Appends,
-            Self::Marks | Self::StartsAt(_) | Self::Log(LogQuery::FindRepeats(_)) => LaneKind::Memory,
-            Self::Read { .. } | Self::Log(_) => LaneKind::Files,
+            Self::Append(appends) if appends.iter().any(|append| append.acks == Acks::All) => QueueKind::Commits,
+            Self::Committed => QueueKind::Commits,
+            Self::Append(_) => QueueKind::Appends,
+            Self::Marks | Self::StartsAt(_) | Self::Log(LogQuery::FindRepeats(_)) => QueueKind::Memory,
+            Self::Read { .. } | Self::Log(_) => QueueKind::Files,
         }
     }
 
@@ -164,7 +164,7 @@ impl Answer {
     }
 }
 
-impl LaneKind {
+impl QueueKind {
     /// After this time a call counts as lost.
     pub(super) fn call_wait(self) -> Duration {
         Duration::from_secs(match self {
@@ -176,7 +176,7 @@ impl LaneKind {
     }
 }
 
-impl AppendTerms {
+impl AppendOptions {
     pub(super) fn of(append: &NewAppend, also_if_retiring: bool) -> Self {
         let NewAppend { check, expected_offset, keyless, acks, .. } = *append;
         Self { check, expected_offset, keyless, acks, also_if_retiring }

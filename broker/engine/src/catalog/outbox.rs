@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::handle::{Leader, PartitionHandle, RETRY_BACKOFF, leader_deadline, may_retry};
-use super::messages::{Answer, AppendTerms, Query};
+use super::messages::{Answer, AppendOptions, Query};
 use super::routes::Routes;
 use crate::error::{ClusterCause, ClusterError};
 
@@ -54,7 +54,7 @@ pub(super) struct Outbox {
 }
 
 struct QueuedAppend {
-    terms: AppendTerms,
+    options: AppendOptions,
     bytes: Bytes,
     batches: usize,
     /// Whether the log recognizes a repeat.
@@ -163,7 +163,7 @@ impl PartitionHandle {
         if !self.has_room_for(&outbox, append.batches.iter().map(|batch| batch.header().size_bytes).sum()) {
             return Err(PartitionError::Overloaded(self.index()));
         }
-        let terms = AppendTerms::of(&append, also_if_retiring);
+        let options = AppendOptions::of(&append, also_if_retiring);
         let (bytes, pending) = match here {
             Some((replica, epoch)) => {
                 (append.leader_epoch, outbox.local_epoch) = (Some(epoch), epoch);
@@ -175,7 +175,7 @@ impl PartitionHandle {
         };
         let ((reply, results), is_unsent, deadline) = (oneshot::channel(), pending.is_none(), leader_deadline());
         let queued =
-            QueuedAppend { terms, bytes, batches, is_idempotent, deadline, pending, is_unsent, doubt: None, reply };
+            QueuedAppend { options, bytes, batches, is_idempotent, deadline, pending, is_unsent, doubt: None, reply };
         self.enqueue(&mut outbox, queued);
         Ok(AcceptedAppend(Wait::Outbox { results, routes: self.routes.clone(), partition: self.index(), batches }))
     }
@@ -257,7 +257,7 @@ impl PartitionHandle {
             outbox.local_epoch = epoch;
         }
         for queued in outbox.waiting.iter_mut().take_while(|queued| queued.is_unsent) {
-            let Ok(pending) = self.push_here(queued.terms, &queued.bytes, epoch) else { return };
+            let Ok(pending) = self.push_here(queued.options, &queued.bytes, epoch) else { return };
             (queued.pending, queued.is_unsent) = (Some(pending), false);
             outbox.unsent -= 1;
         }
@@ -265,12 +265,12 @@ impl PartitionHandle {
 
     fn push_here(
         &self,
-        terms: AppendTerms,
+        options: AppendOptions,
         bytes: &Bytes,
         epoch: LeaderEpoch,
     ) -> Result<PendingAppend, PartitionError> {
         let replica = self.leading().ok_or_else(|| ClusterError::leader_moved(self.index()))?;
-        push_to(&replica, terms.append(bytes, epoch).expect("these bytes were batches"), terms.also_if_retiring)
+        push_to(&replica, options.append(bytes, epoch).expect("these bytes were batches"), options.also_if_retiring)
     }
 
     /// The results of each append, or one error for all.
@@ -284,7 +284,7 @@ impl PartitionHandle {
             (Some(pending), _) => pending,
             (None, _) if self.has_ended() => return Err(self.end_error()),
             (None, None) => return Err(ClusterError::no_leader(self.index()).into()),
-            (None, Some(leader)) if leader.is_here => self.push_here(first.terms, &first.bytes, leader.epoch)?,
+            (None, Some(leader)) if leader.is_here => self.push_here(first.options, &first.bytes, leader.epoch)?,
             (None, Some(leader)) => return Ok(self.forward(leader, group).await?),
         };
         let results = timeout_at(first.deadline, pending.results()).await;
@@ -292,10 +292,10 @@ impl PartitionHandle {
     }
 
     async fn forward(&self, leader: Leader, group: &[QueuedAppend]) -> Result<Vec<AppendResults>, ClusterError> {
-        let (terms, parts) = group.iter().map(|queued| (queued.terms, queued.bytes.clone())).unzip();
+        let (options, parts) = group.iter().map(|queued| (queued.options, queued.bytes.clone())).unzip();
         let (answer, _) = tokio::select! {
             biased;
-            reply = self.ask_node(leader.node, leader.epoch, Query::Append(terms), parts) => reply?,
+            reply = self.ask_node(leader.node, leader.epoch, Query::Append(options), parts) => reply?,
             error = self.replaced(leader) => return Err(error),
         };
         match answer {

@@ -29,7 +29,7 @@ const QUERY_WAIT: Duration = Duration::from_millis(limits::LEADER_WAIT_MS / 2);
 const SHORT_WAIT: Duration = Duration::from_millis(300);
 
 /// What a replica answered, and the batches of a read.
-pub(super) type Answered = (Result<Answer, QueryError>, Vec<Bytes>);
+pub(super) type AnswerWithParts = (Result<Answer, QueryError>, Vec<Bytes>);
 
 /// As [`PartitionHandle::refresh`] for many partitions, with one call for each leader.
 ///
@@ -136,7 +136,7 @@ impl PartitionHandle {
         near.max_by_key(|node| Some(*node) == row.leader).filter(|node| Some(*node) != row.leader)
     }
 
-    fn chunk_of(&self, (answer, parts): Answered) -> Result<ReadChunk, QueryError> {
+    fn chunk_of(&self, (answer, parts): AnswerWithParts) -> Result<ReadChunk, QueryError> {
         let Answer::Chunk { gaps, next_offset, aborted } = answer? else { return Err(self.invalid_answer().into()) };
         let mut batches = Vec::new();
         for mut bytes in parts {
@@ -180,6 +180,21 @@ impl PartitionHandle {
     /// The newest epoch of the leader's log up to `epoch`, and the offset after its records.
     pub(crate) async fn end_of_epoch(&self, epoch: LeaderEpoch) -> Result<Option<(LeaderEpoch, Offset)>, QueryError> {
         Ok(self.ask(LogQuery::EndOfEpoch(epoch)).await?.epoch())
+    }
+
+    /// Whether an unclean election came after `epoch`. Kafka clients can commit without an epoch, which is -1.
+    pub(crate) fn is_unclean_since(&self, epoch: LeaderEpoch) -> bool {
+        epoch.0 >= 0 && self.view.read().row.unclean > Some(epoch)
+    }
+
+    /// Where a reader continues that was at `next` in `epoch`. That is earlier if an unclean election has lost records that it
+    /// has read, since new records get their offsets.
+    pub(crate) async fn surviving_position(&self, next: Offset, epoch: LeaderEpoch) -> Result<Offset, QueryError> {
+        if !self.is_unclean_since(epoch) {
+            return Ok(next);
+        }
+        let found = Box::pin(self.end_of_epoch(epoch)).await?;
+        Ok(next.min(found.map_or_else(|| self.log_start(), |(_, end)| end)))
     }
 
     /// The offset after the batch that begins at `base_offset`, if the leader has one.
@@ -253,14 +268,18 @@ impl PartitionHandle {
     }
 
     /// Boxed, so that the futures of requests on a single node stay small.
-    fn ask_leader<'a>(&'a self, query: &'a Query, wait: Duration) -> BoxFuture<'a, Result<Answered, ClusterError>> {
+    fn ask_leader<'a>(
+        &'a self,
+        query: &'a Query,
+        wait: Duration,
+    ) -> BoxFuture<'a, Result<AnswerWithParts, ClusterError>> {
         Box::pin(async move {
             let asked = self.at_leader(Instant::now() + wait, true, |leader| self.ask_once(leader, query.clone()));
             asked.await.map_err(|error| ClusterError { possible: false, ..error })
         })
     }
 
-    async fn ask_once(&self, at: Leader, query: Query) -> Result<Answered, ClusterError> {
+    async fn ask_once(&self, at: Leader, query: Query) -> Result<AnswerWithParts, ClusterError> {
         if !at.is_here {
             return self.ask_node(at.node, at.epoch, query, Vec::new()).await;
         }
@@ -277,7 +296,7 @@ impl PartitionHandle {
         epoch: LeaderEpoch,
         query: Query,
         parts: Vec<Bytes>,
-    ) -> Result<Answered, ClusterError> {
+    ) -> Result<AnswerWithParts, ClusterError> {
         let is_append = matches!(query, Query::Append(_));
         let target = Target { topic: self.topic_id(), partition: self.index(), epoch };
         let (reply, parts) = self.routes.send(node, Request { target, query }, parts).await.map_err(|error| {

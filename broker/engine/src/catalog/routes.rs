@@ -15,14 +15,14 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-use super::messages::{LaneKind, PartitionCalls, Reply, Request};
+use super::messages::{PartitionCalls, QueueKind, Reply, Request};
 use super::watch::Watch;
 use crate::error::ClusterError;
 use crate::metadata::Metadata;
 use crate::peers::PeerClient;
 
-/// Most calls of one lane that wait for their responses.
-const LANE_CALLS_MAX: usize = 8;
+/// Most calls of one queue that wait for their responses.
+const QUEUE_CALLS_MAX: usize = 8;
 /// Most requests in one call.
 const CALL_REQUESTS_MAX: usize = 1_024;
 /// How long a node that stops waits for the appends that it has accepted for other nodes.
@@ -36,7 +36,7 @@ pub(crate) struct Routes {
     /// The bytes in the outboxes of all partitions.
     pub(super) queued_bytes: WatchedValue<usize>,
     pub(super) watches: Mutex<BTreeMap<NodeId, Watch>>,
-    lanes: Mutex<BTreeMap<(NodeId, LaneKind), Lane>>,
+    queues: Mutex<BTreeMap<(NodeId, QueueKind), CallQueue>>,
     /// Appends also begin on threads outside of the runtime.
     runtime: Handle,
     is_closed: WatchedValue<bool>,
@@ -44,7 +44,7 @@ pub(crate) struct Routes {
 
 /// The requests of one kind that wait for a call to one node. Their callers limit their number.
 #[derive(Default)]
-struct Lane {
+struct CallQueue {
     waiting: VecDeque<WaitingRequest>,
     senders: usize,
     /// Whether a sender is about to take the waiting requests.
@@ -65,7 +65,7 @@ impl Routes {
             peers,
             queued_bytes: WatchedValue::default(),
             watches: Mutex::default(),
-            lanes: Mutex::default(),
+            queues: Mutex::default(),
             runtime: Handle::current(),
             is_closed: WatchedValue::default(),
         }
@@ -101,19 +101,19 @@ impl Routes {
         self.runtime.spawn(async move { routes.until_closed(task).await });
     }
 
-    /// Sends a request once. It is not sent if this future is dropped before a call has room for it.
+    /// Sends a request once. It is not sent if this future is dropped before a call takes it.
     pub(super) async fn send(
         self: &Arc<Self>,
         node: NodeId,
         request: Request,
         parts: Vec<Bytes>,
     ) -> Result<(Reply, Vec<Bytes>), ClusterError> {
-        let (kind, (reply, replied)) = (request.query.lane(), oneshot::channel());
+        let (kind, (reply, replied)) = (request.query.queue(), oneshot::channel());
         {
-            let mut lanes = self.lanes.lock();
-            let lane = lanes.entry((node, kind)).or_default();
-            lane.waiting.push_back(WaitingRequest { request, parts, reply });
-            self.schedule(lane, node, kind);
+            let mut queues = self.queues.lock();
+            let queue = queues.entry((node, kind)).or_default();
+            queue.waiting.push_back(WaitingRequest { request, parts, reply });
+            self.schedule(queue, node, kind);
         }
         match self.until_closed(replied).await {
             Some(Ok(reply)) => reply,
@@ -121,33 +121,33 @@ impl Routes {
         }
     }
 
-    fn schedule(self: &Arc<Self>, lane: &mut Lane, node: NodeId, kind: LaneKind) {
-        if !lane.is_scheduled && !lane.waiting.is_empty() && lane.senders < LANE_CALLS_MAX {
-            (lane.is_scheduled, lane.senders) = (true, lane.senders + 1);
+    fn schedule(self: &Arc<Self>, queue: &mut CallQueue, node: NodeId, kind: QueueKind) {
+        if !queue.is_scheduled && !queue.waiting.is_empty() && queue.senders < QUEUE_CALLS_MAX {
+            (queue.is_scheduled, queue.senders) = (true, queue.senders + 1);
             self.spawn(self.clone().send_waiting(node, kind));
         }
     }
 
-    /// Changes a lane, and starts another sender if it needs one then.
-    fn change_lane<T>(self: &Arc<Self>, node: NodeId, kind: LaneKind, change: impl FnOnce(&mut Lane) -> T) -> T {
-        let mut lanes = self.lanes.lock();
-        let lane = lanes.entry((node, kind)).or_default();
-        let result = change(lane);
-        self.schedule(lane, node, kind);
+    /// Changes a queue, and starts another sender if it needs one then.
+    fn change_queue<T>(self: &Arc<Self>, node: NodeId, kind: QueueKind, change: impl FnOnce(&mut CallQueue) -> T) -> T {
+        let mut queues = self.queues.lock();
+        let queue = queues.entry((node, kind)).or_default();
+        let result = change(queue);
+        self.schedule(queue, node, kind);
         result
     }
 
-    async fn send_waiting(self: Arc<Self>, node: NodeId, kind: LaneKind) {
+    async fn send_waiting(self: Arc<Self>, node: NodeId, kind: QueueKind) {
         // The other partitions of the same client request are ready to run, and add their requests meanwhile.
         tokio::task::yield_now().await;
-        let taken = self.change_lane(node, kind, Lane::take_call);
+        let taken = self.change_queue(node, kind, CallQueue::take_call);
         if !taken.is_empty() {
             self.call(node, kind, taken).await;
         }
-        self.change_lane(node, kind, |lane| lane.senders -= 1);
+        self.change_queue(node, kind, |queue| queue.senders -= 1);
     }
 
-    async fn call(&self, node: NodeId, kind: LaneKind, taken: Vec<WaitingRequest>) {
+    async fn call(&self, node: NodeId, kind: QueueKind, taken: Vec<WaitingRequest>) {
         let (mut call, mut parts, mut callers) = (PartitionCalls(Vec::new()), Vec::new(), Vec::new());
         for waiting in taken {
             call.0.push((waiting.request, waiting.parts.len()));
@@ -172,7 +172,7 @@ impl Routes {
     }
 }
 
-impl Lane {
+impl CallQueue {
     /// Removes the requests of the next call.
     fn take_call(&mut self) -> Vec<WaitingRequest> {
         self.is_scheduled = false;

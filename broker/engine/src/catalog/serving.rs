@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::Catalog;
 use super::handle::{Marks, PartitionHandle};
-use super::messages::{Answer, AppendTerms, LaneKind, LogQuery, PartitionCalls, Query, Reply, Request, Target};
+use super::messages::{Answer, AppendOptions, LogQuery, PartitionCalls, Query, QueueKind, Reply, Request, Target};
 use super::outbox::push_to;
 use super::queries::reaches_soon;
 use crate::error::{ClusterError, QueryError};
@@ -110,7 +110,7 @@ impl PartitionHandle {
     ) -> Result<(Reply, Vec<Bytes>), ClusterError> {
         let mut read_parts = Vec::new();
         let answer = match query {
-            Query::Append(terms) => Ok(Answer::Appended(self.store(&replica, epoch, terms, parts).await?)),
+            Query::Append(options) => Ok(Answer::Appended(self.store(&replica, epoch, options, parts).await?)),
             Query::Read { from, max_bytes, bound, isolation } => {
                 let (max_bytes, bound) =
                     (max_bytes.min(limits::FORWARD_CALL_BYTES_MAX), bound.min(replica.bound(isolation)));
@@ -136,7 +136,7 @@ impl PartitionHandle {
                 return Err(ClusterError::leader_settling(self.index()));
             }
             Query::Committed => {
-                let committed = timeout(LaneKind::Memory.call_wait(), replica.wait_until_committed()).await;
+                let committed = timeout(QueueKind::Memory.call_wait(), replica.wait_until_committed()).await;
                 committed.map_err(|_| ClusterError::leader_settling(self.index()))??;
                 Ok(Answer::Nothing)
             }
@@ -151,16 +151,16 @@ impl PartitionHandle {
         &self,
         replica: &Arc<Partition>,
         epoch: LeaderEpoch,
-        terms: Vec<AppendTerms>,
+        options: Vec<AppendOptions>,
         parts: Vec<Bytes>,
     ) -> Result<Vec<AppendResults>, ClusterError> {
         let appends: Result<Vec<_>, _> =
-            terms.iter().zip(&parts).map(|(terms, bytes)| terms.append(bytes, epoch)).collect();
+            options.iter().zip(&parts).map(|(options, bytes)| options.append(bytes, epoch)).collect();
         let appends = appends.map_err(|error| ClusterError::unreachable(self.routes.metadata.node(), &error))?;
         drop(parts);
         let mut accepted = Vec::with_capacity(appends.len());
-        for (append, terms) in appends.into_iter().zip(terms) {
-            accepted.push((append.batches.len(), push_to(replica, append, terms.also_if_retiring)));
+        for (append, options) in appends.into_iter().zip(options) {
+            accepted.push((append.batches.len(), push_to(replica, append, options.also_if_retiring)));
         }
         let mut all = Vec::with_capacity(accepted.len());
         for (batches, pending) in accepted {

@@ -14,6 +14,7 @@ use crate::metadata::{Command, Image};
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
 /// Runs until the metadata close. It costs nothing while the image stays and no time runs.
+#[expect(clippy::disallowed_methods, reason = "the pause lets many changes share one round")]
 pub(crate) async fn run_controller(context: Arc<Context>) {
     let (timing, changes, started) = (context.cluster.timing, context.metadata.changes(), Instant::now());
     let mut controller = Controller::new(timing);

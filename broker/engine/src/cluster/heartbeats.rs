@@ -116,6 +116,7 @@ impl Heartbeats {
         self.context.peers.call(controller, &heartbeat, Instant::now() + self.call_timeout()).await.ok()
     }
 
+    #[expect(clippy::disallowed_methods, reason = "a silent node causes no notification")]
     async fn watch_sessions(self: Arc<Self>) {
         let (context, started) = (&self.context, Instant::now());
         while context.metadata.wait_until(|| controls_others(context)).await {
@@ -152,7 +153,7 @@ impl Heartbeats {
         if self.with_sessions(|sessions| sessions.dead().is_empty()) {
             return true;
         }
-        // A controller that is cut off hears no node. Its verdicts must not reach the next controller.
+        // A controller that is cut off gets no heartbeats. Its proposals must not reach the next controller.
         if metadata.catch_up().await.is_err() || !controls_others(&self.context) {
             return false;
         }

@@ -1,4 +1,4 @@
-//! Who a data directory is. It is stored with the vote and the log, so no crash can separate them.
+//! The identity of a data directory. It is stored with the vote and the log, so no crash can separate them.
 
 use levada_model::{ClusterId, DirectoryId, Incarnation, NodeId, RegistrationId, limits};
 use levada_partition::random_id;

@@ -134,10 +134,8 @@ impl Definition {
 
 fn place_forward_tasks(metadata: &Image, processor: &ProcessorImage) -> BTreeMap<TaskId, Place> {
     let topics = processor.spec.sources.iter().filter_map(|source| metadata.topics.get(&source.topic));
-    let places = topics.flat_map(|topic| {
-        let rows = topic.rows().filter(|(_, row)| row.stage != Stage::Dropped);
-        rows.map(|(index, row)| (TaskId::Forward((topic.id, index)), Place::at_leader(row)))
-    });
+    let places = topics
+        .flat_map(|topic| topic.rows().map(|(index, row)| (TaskId::Forward((topic.id, index)), Place::at_leader(row))));
     places.collect()
 }
 

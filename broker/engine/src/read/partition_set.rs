@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use levada_log::Damage;
 use levada_model::{Offset, PartitionIndex, TopicId};
-use levada_partition::{Isolation, WaitingReader};
+use levada_partition::{Isolation, PartitionKey, WaitingReader};
 use tokio::sync::Notify;
 
 use super::Deadline;
@@ -18,9 +18,6 @@ use crate::catalog::{PartitionHandle, Topic, TopicState, refresh_marks};
 use crate::context::Context;
 use crate::error::{ClusterError, FetchError};
 use crate::metadata::StartPosition;
-
-/// A partition of a topic.
-pub(crate) type PartitionKey = (TopicId, PartitionIndex);
 
 /// Why a round failed, and in which partition.
 pub(crate) type RoundError = (PartitionKey, FetchError);
@@ -85,17 +82,7 @@ impl PartitionSet {
         self.dropped
     }
 
-    /// The offset of a start position in a partition of any topic.
-    pub(crate) async fn resolve(
-        &self,
-        topic: &Topic,
-        partition: &Arc<PartitionHandle>,
-        from: StartPosition,
-    ) -> Result<Offset, FetchError> {
-        PartitionReader { context: &self.context, topic, partition, isolation: self.isolation }.resolve(from).await
-    }
-
-    /// As [`resolve`](Self::resolve) for all available partitions, with one question to each leader.
+    /// The offsets of a start position in all available partitions, with one call to each leader.
     pub(super) async fn resolve_all(
         &self,
         topic: &Topic,
@@ -299,7 +286,7 @@ impl PartitionSet {
 
     /// Keeps the marks of partitions on other nodes moving.
     fn watch(&self) {
-        if self.context.metadata.image().nodes.0.len() > 1 {
+        if !self.context.metadata.image().was_always_alone() {
             self.partitions().for_each(|(partition, _)| partition.watch());
         }
     }

@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::error::FetchError;
 use crate::metadata::StartPosition;
 
-/// The wait of a patient reader before it returns without records, because the filter has no room.
+/// The wait of a patient reader before it returns without records, because the filter is busy.
 const PATIENT_WAIT: Duration = Duration::from_millis(500);
 
 /// A position in every partition of a topic, as in a cursor.
@@ -117,7 +117,7 @@ impl TopicReader {
         Self(self.0.filtered(filter))
     }
 
-    /// The same reader for a stream. If the filter has no room or a leader is missing, it returns without records after a
+    /// The same reader for a stream. If the filter is busy or a leader is missing, it returns without records after a
     /// while, instead of an error.
     #[must_use]
     pub fn patient(self) -> Self {

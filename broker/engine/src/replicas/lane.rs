@@ -1,6 +1,6 @@
 //! A follower's lane to one leader: one fetch at a time, and all replies are stored before the next.
 //!
-//! A round begins with a fetch that names all partitions, which tells the leader that the follower is alive. The other fetches of
+//! A round begins with a fetch that names all partitions, which shows the leader that the follower is alive. The other fetches of
 //! the round name only the partitions that have moved.
 
 use std::collections::BTreeMap;
@@ -85,7 +85,7 @@ impl Lane {
         }
     }
 
-    /// Fetches until the leader must hear of all partitions again, or one was added.
+    /// Fetches until the leader needs the positions of all partitions again, or one was added.
     async fn fetch_round(&self, replicas: &Replicas, transfer: Duration) -> Result<(), PeerError> {
         let end = Instant::now() + Duration::from_millis(replicas.directory.timing().contact_ms / ROUNDS_PER_CONTACT);
         // The first fetch has all that were added so far.

@@ -27,7 +27,7 @@ pub(crate) type CallResult<K> = Result<<<K as Kind>::Call as CoordinatorCall<K>>
 pub(crate) enum Delivery {
     /// At any time: it reads, or its effect is harmless.
     Repeatable,
-    /// As `Repeatable`. A success is also harmless if it comes from a deposed coordinator, so that is not ruled out.
+    /// As `Repeatable`. A success is also harmless if it comes from a deposed coordinator, so it needs no confirmation.
     Unconfirmed,
     /// As `Repeatable`, to all coordinators.
     Gathered,

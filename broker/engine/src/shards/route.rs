@@ -45,7 +45,7 @@ impl<K: Kind> ShardSet<K> {
 
     /// The coordinator in this partition, if the topic and the partition exist.
     pub(crate) async fn route_to(self: &Arc<Self>, index: PartitionIndex) -> Result<Option<Route<K>>, ShardError> {
-        Ok(self.find_topic().await?.and_then(|topic| self.route_in(&topic, index)))
+        Ok(self.context.find_topic(&self.topic).await?.and_then(|topic| self.route_in(&topic, index)))
     }
 
     /// The coordinator for this name, in a topic that may have been created just now.
@@ -72,7 +72,8 @@ impl<K: Kind> ShardSet<K> {
         if self.context.is_closing() {
             return Err(ShardError::Closing);
         }
-        let nodes = self.find_topic().await?.map(|topic| self.ask_nodes(&topic, &call)).unwrap_or_default();
+        let nodes =
+            self.context.find_topic(&self.topic).await?.map(|topic| self.ask_nodes(&topic, &call)).unwrap_or_default();
         Ok(Gathered { nodes, arrived: Vec::new(), extract })
     }
 
@@ -136,10 +137,6 @@ impl<K: Kind> ShardSet<K> {
             );
             ClusterError::new(ClusterCause::LeaderSettling, message).or_possible(true)
         })
-    }
-
-    async fn find_topic(&self) -> Result<Option<Arc<Topic>>, ClusterError> {
-        self.context.find_topic(&self.topic).await
     }
 
     fn route_in(self: &Arc<Self>, topic: &Topic, index: PartitionIndex) -> Option<Route<K>> {

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_coordinator::{Coordinator, Now, Start as GroupStart, Step, TopicsView};
-use levada_log::{SimStorage, Storage};
-use levada_model::{GroupName, ManualClock, MemberId, Principal, Timestamp, TopicId, limits};
+use levada_model::{GroupName, MemberId, Principal, TopicId, limits};
 use serde_json::json;
 use uuid::Uuid;
 

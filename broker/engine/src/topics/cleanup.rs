@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use levada_model::{TopicId, TopicName};
-use levada_partition::{Partition, StopReason, run_blocking};
+use levada_partition::{Partition, StopReason};
 
 use super::TopicChanges;
 use crate::error::OpenError;
@@ -31,8 +31,8 @@ impl TopicChanges {
     }
 
     async fn follow_topic(self: &Arc<Self>, name: &TopicName) -> Result<Vec<TopicId>, OpenError> {
-        let (changes, name) = (self.clone(), name.clone());
-        run_blocking(move || changes.reconciler.follow(&name)).await
+        let name = name.clone();
+        self.blocking(move |this| this.reconciler.follow(&name)).await
     }
 
     async fn drop_empty(self: &Arc<Self>, name: &TopicName) {
@@ -42,8 +42,8 @@ impl TopicChanges {
         }
         // A caller and the reconciler's task both come here. The second finds nothing left to propose.
         let _dropping = self.dropping.lock().await;
-        let (changes, topic) = (self.clone(), name.clone());
-        let Some((command, empty)) = run_blocking(move || changes.stop_empty(topic)).await else { return };
+        let topic = name.clone();
+        let Some((command, empty)) = self.blocking(move |this| this.stop_empty(topic)).await else { return };
         let proposed = self.context.metadata.propose(command).await;
         if let Err(error) = self.follow_topic(name).await {
             self.context.directory.fence(&error);

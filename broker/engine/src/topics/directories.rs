@@ -72,7 +72,7 @@ pub(super) fn move_aside(directory: &LogDirectory, path: &Path) -> Result<PathBu
 pub(super) fn clear_unknown(directory: &LogDirectory, image: &Image, node: NodeId) -> Result<(), StorageError> {
     let known: BTreeSet<_> = image.topics.values().map(|topic| topic.id.to_string()).collect();
     for unknown in names_in(directory, &directory.logs_dir())?.difference(&known) {
-        // A single node misses nothing, so only a person can tell what the directory is.
+        // A single node misses nothing, so only a person can decide what the directory is.
         if image.nodes.members().count() > 1 && Uuid::try_parse(unknown).is_ok() {
             keep_unknown_aside(directory, &directory.logs_dir().join(unknown));
         } else {

@@ -69,9 +69,9 @@ impl Outcomes {
                 evidence.aborted(found.first, || format!("{value} was skipped in {} at {offset}", sent.partition));
             }
         }
-        for (at, look) in &account.looks {
+        for (at, fetch) in &account.offset_fetches {
             let add = account.adds.iter().find(|add| {
-                (&add.group, &add.partition, Some(add.offset)) == (&look.group, &look.partition, look.offset)
+                (&add.group, &add.partition, Some(add.offset)) == (&fetch.group, &fetch.partition, fetch.offset)
             });
             if let Some(add) = add {
                 let evidence = outcomes.0.entry(add.transaction).or_default();

@@ -211,7 +211,7 @@ impl<B: Broker> Workload<B> {
     /// Adds an offset of a group to a transaction.
     async fn add(&self, open: &mut Open<B>, dice: &mut Dice) -> Course {
         let Some((group, partition, offset)) = self.next_offset(dice) else { return Course::Open };
-        self.look(&group).await;
+        self.fetch_offset(&group).await;
         self.history.note(Event::OffsetAsked(open.number, group.clone(), partition.clone(), offset));
         loop {
             return match self.broker.add_offset(&open.handle, &group, &partition, offset).await {

@@ -5,7 +5,7 @@ use levada_model::{GroupName, Offset};
 use super::{Workload, until_answered};
 use crate::broker::{Broker, Refusal};
 use crate::dice::Dice;
-use crate::event::{Event, Life, Look, Partition, Read, View};
+use crate::event::{Event, Life, OffsetFetch, Partition, Read, View};
 
 impl<B: Broker> Workload<B> {
     /// Reads a partition continuously; after each crash, and sometimes in between, starts again at offset 0. Ends when
@@ -44,10 +44,12 @@ impl<B: Broker> Workload<B> {
     }
 
     /// Requests the committed offset of a group.
-    pub(super) async fn look(&self, group: &GroupName) {
+    pub(super) async fn fetch_offset(&self, group: &GroupName) {
         let (asked, partition) = (self.history.now(), self.setting.source.clone());
         match self.broker.group_offset(group, &partition).await {
-            Ok(offset) => self.history.note(Event::Looked(Look { asked, group: group.clone(), partition, offset })),
+            Ok(offset) => {
+                self.history.note(Event::OffsetFetch(OffsetFetch { asked, group: group.clone(), partition, offset }))
+            }
             Err(Refusal::Unknown | Refusal::Later) => (),
             Err(other) => self.unexpected(format!("the offset of {group}: {other:?}")),
         }
@@ -81,7 +83,7 @@ impl<B: Broker> Workload<B> {
             }
         }
         for group in &self.setting.groups {
-            self.look(group).await;
+            self.fetch_offset(group).await;
         }
     }
 }

@@ -1,7 +1,8 @@
 //! A short notation for histories.
 
 use levada_history::{
-    At, Event, History, Life, Look, Marks, Partition, Read, Rule, TransactionNumber, TransactionOutcome, Value, View,
+    At, Event, History, Life, Marks, OffsetFetch, Partition, Read, Rule, TransactionNumber, TransactionOutcome, Value,
+    View,
 };
 use levada_model::{GroupName, Offset, PartitionIndex, TopicName};
 
@@ -79,13 +80,13 @@ impl HistoryBuilder {
         self.ask_offset(transaction, offset).offset_added(transaction, offset)
     }
 
-    pub(crate) fn look(&self, offset: Option<u64>) -> &Self {
-        self.look_since(self.now(), offset)
+    pub(crate) fn fetch_offset(&self, offset: Option<u64>) -> &Self {
+        self.fetch_offset_since(self.now(), offset)
     }
 
-    pub(crate) fn look_since(&self, asked: At, offset: Option<u64>) -> &Self {
-        let look = Look { asked, group: group(), partition: partition(9), offset: offset.map(Offset) };
-        self.event(Event::Looked(look))
+    pub(crate) fn fetch_offset_since(&self, asked: At, offset: Option<u64>) -> &Self {
+        let fetch = OffsetFetch { asked, group: group(), partition: partition(9), offset: offset.map(Offset) };
+        self.event(Event::OffsetFetch(fetch))
     }
 
     /// Reads a partition from 0 up to an offset. The high watermark and last stable offset are at the end.

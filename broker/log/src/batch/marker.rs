@@ -5,9 +5,9 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
 use bytes::{Buf, BufMut};
 use levada_model::{ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use super::records::Walk;
 use super::{Batch, BatchBuf, BatchBuilder, BatchHeader, HEADER_BYTES, NewBatch};

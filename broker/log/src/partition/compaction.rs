@@ -15,8 +15,8 @@ mod swap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use serde::{Deserialize, Serialize};
 use levada_model::{Offset, TimeRange, Timestamp};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use self::rewrite::Outcome;

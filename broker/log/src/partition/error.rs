@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use levada_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::identity::LogIdentity;

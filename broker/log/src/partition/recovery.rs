@@ -2,7 +2,7 @@
 //!
 //! Below the recovery point nothing is ever cut: damage is reported, and the log continues after it. At and beyond it
 //! the first byte that is not the next batch ends the log. Every step can be repeated after a crash in its middle.
-//! Reasons: `broker/docs/formats/log-directory.md`.
+//! Reasons: `broker/docs/formats/log-directory.md`. The steps are in one long file because each depends on those before it.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! The types of a partition's log: options, marks, appends and their results.
 
-use serde::{Deserialize, Serialize};
 use levada_model::{ByteBudget, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use super::compaction::CompactionOptions;
 use crate::{Batch, BatchBuf, BatchHeader};

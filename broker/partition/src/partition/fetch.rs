@@ -1,4 +1,4 @@
-//! What a follower and its leader tell each other about one partition. Not here: how it travels (the engine).
+//! What a follower and its leader send each other about one partition. Not here: how it travels (the engine).
 
 use std::collections::BTreeSet;
 

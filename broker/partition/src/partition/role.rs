@@ -144,11 +144,6 @@ impl Partition {
         }
     }
 
-    /// Returns when this replica does not lead in this epoch.
-    pub async fn leadership_ended(&self, epoch: LeaderEpoch) {
-        self.role_changes.wait_for(|()| (self.leads_in() != Some(epoch)).then_some(())).await;
-    }
-
     /// Whether the copy must be given up, because it is damaged and another replica has all that is committed. From then on it
     /// neither leads nor follows, and the caller proposes its resignation. Blocks if it has just found damage.
     pub fn resign_if_damaged(&self) -> bool {

@@ -61,7 +61,7 @@ impl PeerEndpoint {
     }
 }
 
-/// The response to a call that was not run. It closes the connection, so that a stranger keeps no permit of the nodes.
+/// The response to a call that was not run. It closes the connection, so that a client keeps no permit of the nodes.
 pub(crate) fn reject(rejection: &PeerRejection) -> Response {
     tracing::debug!(%rejection, "rejected a call of another node");
     let status = match rejection {

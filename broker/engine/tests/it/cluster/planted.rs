@@ -106,7 +106,7 @@ fn a_follower_that_misses_a_dropped_marker_is_found() {
     assert_eq!(has_open_transaction, [false, true]);
 }
 
-/// Kills a leader before its followers learn its last high watermark. The next leader hears from no follower for a while.
+/// Kills a leader before its followers learn its last high watermark. The next leader gets no fetch for a while.
 async fn ask_after_failover<T>(cluster: &Cluster, leader: u32, ask: impl AsyncFnOnce(Engine) -> T) -> T {
     cluster.block(Calls::all().named("fetch"), Effect::Hold);
     cluster.kill(leader);

@@ -1,4 +1,4 @@
-//! Seeded runs: clients work at random nodes while faults strike. Then all heals, or all but one node, and the cluster must
+//! Seeded runs: clients work at random nodes while faults occur. Then all heals, or all but one node, and the cluster must
 //! get in sync and answer within a bound. The history's checks judge the transactions, `writers` the plain records, and
 //! `invariants` the logs of all replicas.
 //!

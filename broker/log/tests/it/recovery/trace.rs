@@ -186,25 +186,25 @@ pub(super) fn build(
 pub(super) fn full() -> Vec<Operation> {
     use Operation::{Maintain, NextEpoch, PrepareAhead, Retain, Stage, Sync, Truncate, Write};
     let of = |source, records| Stage { source, records, value_bytes: 60 };
-    let (nobody, one, two, key) = (Source::NoProducer, Source::Producer(1), Source::Producer(2), Source::Key(9));
+    let (plain, one, two, key) = (Source::NoProducer, Source::Producer(1), Source::Producer(2), Source::Key(9));
     let mut trace = Vec::new();
     // One by one, as a lone client: zeros are written ahead of the third.
-    for source in [nobody, one, key, one] {
+    for source in [plain, one, key, one] {
         trace.extend([of(source, 1), Write, Sync, PrepareAhead]);
     }
     // A group, and what is written and not synced.
-    trace.extend([of(two, 2), of(one, 1), Write, Sync, of(nobody, 1), Write]);
+    trace.extend([of(two, 2), of(one, 1), Write, Sync, of(plain, 1), Write]);
     // This group rolls in its middle.
-    trace.extend([of(two, 4), of(one, 4), of(nobody, 2), Write, Sync, PrepareAhead]);
+    trace.extend([of(two, 4), of(one, 4), of(plain, 2), Write, Sync, PrepareAhead]);
     trace.extend([Maintain { wait_ms: 40_000 }, NextEpoch]);
-    for source in [one, two, nobody, one] {
+    for source in [one, two, plain, one] {
         trace.extend([of(source, 2), Write, Sync]);
     }
     trace.extend([Truncate { before: 3 }, of(two, 5), of(one, 5), Write, Sync]);
     trace.extend([Retain { bytes: Some(2000) }, Maintain { wait_ms: 10 }, Retain { bytes: None }]);
-    trace.extend([of(one, 1), Write, Sync, PrepareAhead, of(nobody, 1), Write]);
+    trace.extend([of(one, 1), Write, Sync, PrepareAhead, of(plain, 1), Write]);
     // All goes, and what comes then still knows its producers.
-    trace.extend([Truncate { before: 1_000 }, of(two, 1), of(one, 1), Write, Sync, of(nobody, 3), Write]);
+    trace.extend([Truncate { before: 1_000 }, of(two, 1), of(one, 1), Write, Sync, of(plain, 3), Write]);
     trace
 }
 

@@ -52,8 +52,8 @@ async fn a_members_offsets_in_a_transaction_are_checked_as_in_a_commit() {
     let transaction = transaction(&harness, "p").await;
     let mut offsets = group_offsets("g", "in", 1);
 
-    let nobody = add_offsets(&harness, &transaction, &offsets).await.expect(409);
-    assert_eq!(nobody.code(), "group-not-empty", "the group has members, and none is named");
+    let without_member = add_offsets(&harness, &transaction, &offsets).await.expect(409);
+    assert_eq!(without_member.code(), "group-not-empty", "the group has members, and none is named");
     for stranger in ["nobody", "no member", ""] {
         offsets["member_id"] = json!(stranger);
         let refused = add_offsets(&harness, &transaction, &offsets).await.expect(404);

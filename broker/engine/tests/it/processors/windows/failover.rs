@@ -32,6 +32,7 @@ fn the_change_to_regrouped_records_counts_each_record_once() {
     compare(400, &aggregating(windowed(TUMBLING, 1_000, EmitSpec::Changes)), true);
 }
 
+#[expect(clippy::print_stdout, reason = "the output of a failed test names its seed")]
 fn compare(first_seed: u64, spec: &ProcessorSpec, grows: bool) {
     let wanted = simulate(0, run(1, 0, spec, grows));
     assert_eq!(wanted.len() as i64, ROUNDS * 3 * 6);
