@@ -2,7 +2,7 @@
 //! topics match them. Not here: who may do it (`calls`).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use levada_model::{ConfigError, ConfigKey, NodeId, TopicConfig, TopicId, TopicName, limits};
 use levada_partition::{WriteFailure, random_id, run_blocking, run_to_completion};
@@ -44,6 +44,8 @@ pub(crate) struct TopicChanges {
     changes: Arc<RwLock<()>>,
     /// Locked while empty partitions are dropped.
     dropping: tokio::sync::Mutex<()>,
+    /// For each topic that requests need and do not find: locked for writing by the first of them, which creates it.
+    first_uses: parking_lot::Mutex<BTreeMap<TopicName, Weak<RwLock<()>>>>,
     reserve: Reserve,
     /// Called when a full disk has space again.
     after_full_disk: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -71,6 +73,7 @@ impl TopicChanges {
             reconciler,
             changes: Arc::default(),
             dropping: ().into(),
+            first_uses: parking_lot::Mutex::default(),
             reserve,
             after_full_disk: OnceLock::new(),
         }
@@ -150,6 +153,15 @@ impl TopicChanges {
 
     /// The topic of this name, created if there is none.
     pub(crate) async fn ensure_topic(self: &Arc<Self>, new: CreateTopic) -> Result<Arc<Topic>, TopicError> {
+        if let Some(topic) = self.context.catalog.get(&new.name) {
+            return Ok(topic);
+        }
+        // Proposals run one after the other, so a crowd of requests waits for the first one and makes none.
+        let first_use = self.first_use(&new.name);
+        let creating = first_use.try_write();
+        if creating.is_err() {
+            drop(first_use.read().await);
+        }
         loop {
             if let Some(topic) = self.context.catalog.get(&new.name) {
                 return Ok(topic);
@@ -164,6 +176,14 @@ impl TopicChanges {
                 created => return created,
             }
         }
+    }
+
+    fn first_use(&self, name: &TopicName) -> Arc<RwLock<()>> {
+        let mut all = self.first_uses.lock();
+        all.retain(|_, lock| lock.strong_count() > 0);
+        let lock = all.get(name).and_then(Weak::upgrade).unwrap_or_default();
+        all.insert(name.clone(), Arc::downgrade(&lock));
+        lock
     }
 
     /// Creates a topic, also one of the broker's own. It is created even if the caller stops waiting.

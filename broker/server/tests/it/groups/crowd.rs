@@ -13,7 +13,8 @@ const AT_ONCE: usize = 50;
 
 /// Joins, and reads until it has all its partitions. Returns them.
 async fn member(harness: &Harness) -> Vec<u64> {
-    let join = json!({ "topics": ["t"] });
+    // A member that is done sends nothing more, and must stay until the last one is done.
+    let join = json!({ "topics": ["t"], "session_timeout_ms": 1_800_000, "max_poll_interval_ms": 1_800_000 });
     let joined = harness.json(Method::POST, "/v1/groups/crowd/members", &join).await.expect(201).json();
     let path = format!("/v1/groups/crowd/members/{}/records", joined["member_id"].as_str().expect("an id"));
     let mut cursor = String::new();
