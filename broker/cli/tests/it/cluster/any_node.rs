@@ -77,3 +77,18 @@ async fn a_module_counts_each_record_once_after_the_node_of_its_upload_and_of_it
     nodes.at(other).store("in", &record).await;
     assert_eq!(nodes.at(other).rows("counts", 2).await, ["k [0,1000)=1", "k [0,1000)=2"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_redrive_continues_at_each_node_and_sends_each_dead_letter_back_once() {
+    let nodes = Nodes::new().with_three().await;
+    for topic in ["t", "t.dead-letter"] {
+        nodes.levada(1, &format!("topic create {topic} --partitions 1 --replication-factor 1")).ok();
+    }
+    nodes.at(2).server.pipe(&["produce", "t.dead-letter", "--header", "original_topic=t"], "1\n2\n3\n").ok();
+    for node in 1..=3 {
+        let sent = nodes.levada(node, "dlq redrive t.dead-letter --max 1 --output json").json();
+        assert_eq!((&sent[0]["offset"], &sent[0]["outcome"]), (&json!(node - 1), &json!("sent")), "{sent}");
+    }
+    assert_eq!(nodes.levada(1, "dlq redrive t.dead-letter --output json").json(), json!([]));
+    assert_eq!(nodes.levada(2, "consume t").ok(), "1\n2\n3\n");
+}

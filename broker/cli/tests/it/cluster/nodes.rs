@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
 use crate::module_proofs::broker::Broker;
-use crate::program::{PATIENCE, Printed, Running, Server, program};
+use crate::program::{PATIENCE, Printed, Running, Server, http_client, program};
 
 const NODES_MAX: usize = 4;
 /// The time between two checks of a condition, which leaves the CPU to the nodes.
@@ -115,6 +115,21 @@ impl Nodes {
         for broker in self.running.values() {
             until(what, async || broker.client.cluster().await.is_ok_and(|it| it.warning.is_none() && is_true(&it)))
                 .await;
+        }
+    }
+
+    /// Waits until the metrics of each running node name a partition with a condition, and count it.
+    pub(super) async fn until_metrics_show(&self, topic: &str, partition: u32, condition: &str) {
+        let labels = format!(r#"topic="{topic}",partition="{partition}",condition="{condition}""#);
+        for broker in self.running.values() {
+            until(&labels, async || {
+                let response = http_client().get(format!("{}/metrics", broker.server.url)).send().await;
+                let metrics = response.expect("a response").text().await.expect("a page");
+                let count = metrics.matches(&format!(r#"condition="{condition}""#)).count();
+                metrics.contains(&format!("levada_partition_condition{{{labels}}} 1\n"))
+                    && metrics.contains(&format!("levada_partitions_{condition} {count}\n"))
+            })
+            .await;
         }
     }
 

@@ -76,10 +76,50 @@ async fn missing_replicas_stop_writes_and_only_an_unclean_election_loses_records
     nodes.stop(3);
     nodes.start(2);
     nodes.until("the partition has no leader", |it| !it.nodes[2].alive && it.partitions.leaderless == 1).await;
+    nodes.until("it is named", |it| it.out_of_sync.first().is_some_and(|p| p.topic == "t" && p.leader.is_none())).await;
+    nodes.until_metrics_show("t", 0, "leaderless").await;
     assert!(nodes.levada(1, "cluster remove 3").failed(1).contains("only node 3 may have all records"));
     assert_eq!(nodes.levada(1, "cluster elect t").ok(), "no leader has changed\n");
     assert_eq!(nodes.levada(1, "cluster elect t --unclean --output json").json()["partitions"][0]["leader"], 2);
     assert_eq!(nodes.levada(2, "consume t").ok(), "1\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_is_shown_as_catching_up_until_it_has_all_records() {
+    let mut nodes = Nodes::new();
+    nodes.start(1);
+    nodes.levada(1, "topic create t --replication-factor 1").ok();
+    for _ in 0..3 {
+        nodes.at(1).produce("t", &"x".repeat(100_000)).await.expect("it is stored");
+    }
+    // At this rate the copy takes days.
+    nodes.flags.insert(2, "--catch-up-bytes-per-second=1".to_owned());
+    nodes.start(2);
+    nodes.levada(1, "cluster reassign t --partition 0 --replicas 2").ok();
+    nodes.until("it is counted", |it| it.partitions.catching_up > 0).await;
+    nodes.until("it is named", |it| it.out_of_sync.iter().any(|p| p.topic == "t" && p.catching_up == [2])).await;
+    nodes.until_metrics_show("t", 0, "catching_up").await;
+
+    nodes.kill(2);
+    nodes.flags.clear();
+    nodes.start(2);
+    nodes.until("it has caught up", |it| it.partitions.catching_up == 0 && it.out_of_sync.is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_needs_a_voter_without_replicas_unless_it_is_drained() {
+    let mut nodes = Nodes::new().with_three().await;
+    nodes.stop(3);
+    nodes.until("node 3 is dead", |it| !it.nodes[2].alive && it.warning.is_none()).await;
+    assert_eq!(nodes.levada(1, "cluster describe --wait 0").code, Some(1));
+    nodes.levada(1, "cluster drain 3").ok();
+    nodes.wait_until_in_sync();
+}
+
+#[test]
+fn a_local_cluster_rejects_a_repeated_address() {
+    let rejected = levada(&["cluster", "local", "--listen=127.0.0.1:1,127.0.0.1:1"]);
+    assert!(rejected.failed(2).contains("each node needs its own address"));
 }
 
 /// `levada cluster local`. A kill would leave its nodes running, so it gets SIGTERM also if the test fails.

@@ -66,6 +66,15 @@ impl Feed {
 #[tokio::test]
 async fn earthquakes_per_network_and_hour_drop_fewer_records_with_more_grace() {
     let feed = Feed::load("data/earthquakes.ndjson", "network").await;
+    let (records, mut latest, mut out_of_order) = (feed.broker.all("in").await, 0, 0);
+    for record in &records {
+        let earthquake: Value = serde_json::from_slice(record.value.as_ref().expect("a value")).expect("JSON");
+        let time = earthquake["time"].as_i64().expect("a time");
+        out_of_order += usize::from(time < latest);
+        latest = time.max(latest);
+    }
+    assert_eq!((out_of_order, records.len()), (1_295, 1_707));
+
     for (hours, late) in [(0, 1160), (6, 736), (24, 311)] {
         let late_topic = format!("late-{hours}");
         feed.broker.topic(&late_topic, 1, json!({})).await;
