@@ -72,7 +72,7 @@ async fn modules_are_loaded_and_removed_but_not_during_an_upload() {
     let (name, wasm) = (ModuleName::new("m").expect("a name"), module(&["transform"], json!({})));
     let digest = ModuleDigest::of(&wasm);
     modules.begin_upload(digest);
-    modules.store_file(digest, wasm.clone().into()).await.expect("the disk works");
+    modules.store_file(digest, wasm.clone()).await.expect("the disk works");
     let (size_bytes, worlds) = (wasm.len() as u64, vec![ModuleWorld::Transform]);
     let version = ModuleVersionImage {
         digest,
