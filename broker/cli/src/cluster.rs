@@ -26,7 +26,7 @@ pub(crate) enum ClusterCommand {
     Local(local::LocalCommand),
     /// Show the nodes, and the partitions that are not in sync.
     Describe {
-        /// First wait until all replicas are in sync, and draining nodes are empty. Fail after so many seconds.
+        /// First wait until voters are alive, replicas are in sync, and draining nodes are empty. Fail after so many seconds.
         #[arg(long, value_name = "SECONDS")]
         wait: Option<u32>,
     },
@@ -129,7 +129,8 @@ async fn describe(client: &Client, wait_s: Option<u32>, mut printer: Printer) ->
 
 fn is_in_sync(cluster: &Cluster) -> bool {
     let is_drained = cluster.nodes.iter().all(|node| !node.draining || node.replicas == 0);
-    cluster.warning.is_none() && cluster.out_of_sync.is_empty() && is_drained
+    let has_voters = cluster.nodes.iter().all(|node| node.alive || node.draining || !node.voter);
+    cluster.warning.is_none() && cluster.out_of_sync.is_empty() && is_drained && has_voters
 }
 
 fn cluster_text(cluster: &Cluster) -> String {

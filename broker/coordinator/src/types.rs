@@ -222,6 +222,8 @@ pub struct OwnedPartition {
     pub revoked: bool,
     /// The next offset to read, if any was committed.
     pub committed: Option<Offset>,
+    /// The partition's leader epoch at that commit.
+    pub committed_in: Option<LeaderEpoch>,
     /// Where to start if nothing is committed.
     pub start: PartitionStart,
     /// Whether a committed offset has expired, so that the group starts again.

@@ -204,8 +204,8 @@ impl ClockGuard {
             time = %readable(wall),
             expected = %readable(expected),
             hours_left,
-            "the clock differs by more than a day from the expected time: nothing is deleted because of its age until the \
-             clock is corrected or the hours left have passed (a broker that was off for long needs no action)"
+            "the clock differs by more than a day from the expected time: nothing is deleted on this node because of its age \
+             until the clock is corrected or the hours left have passed (a broker that was off for long needs no action)"
         );
     }
 

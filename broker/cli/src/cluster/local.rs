@@ -1,5 +1,6 @@
 //! `levada cluster local`: runs `levada serve` several times. Each node is a process, so that a user can kill one.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
@@ -46,6 +47,10 @@ struct NodeProcess {
 pub(super) async fn run(command: &LocalCommand, mut printer: Printer) -> anyhow::Result<()> {
     if let Some(address) = command.listen.iter().find(|address| address.port() == 0) {
         return Err(Usage(format!("invalid value {address} for --listen: each node needs a fixed port")).into());
+    }
+    let mut seen = BTreeSet::new();
+    if let Some(address) = command.listen.iter().find(|address| !seen.insert(**address)) {
+        return Err(Usage(format!("invalid value {address} for --listen: each node needs its own address")).into());
     }
     let (mut signals, mut hangup) = (Signals::new()?, signal(SignalKind::hangup())?);
     let mut nodes = Vec::new();

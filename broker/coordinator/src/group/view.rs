@@ -80,13 +80,14 @@ impl Group {
         for (partition, entry) in &member.partitions {
             let Some(epoch) = entry.ownership.epoch() else { continue };
             let (offset, start) = (self.offsets.get(partition), self.start_in(*partition));
-            let committed = offset.and_then(OffsetRecord::committed).map(|committed| committed.offset);
+            let committed = offset.and_then(OffsetRecord::committed);
             owned_partitions.push(OwnedPartition {
                 partition: *partition,
                 topic: entry.topic.clone(),
                 epoch,
                 revoked: matches!(entry.ownership, Ownership::Revoking(_)),
-                committed,
+                committed: committed.map(|committed| committed.offset),
+                committed_in: committed.map(|committed| committed.leader_epoch),
                 start: start.unwrap_or(PartitionStart::Earliest),
                 expired: matches!(offset, Some(OffsetRecord::Expired(_))),
                 undecided: self.pending.has(*partition) || (committed.is_none() && start.is_none()),

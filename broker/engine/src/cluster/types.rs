@@ -107,7 +107,10 @@ impl ClusterDescription {
 impl PartitionReplicas {
     pub(crate) fn new(image: &Image, name: &TopicName, topic: &TopicImage, partition: PartitionIndex) -> Self {
         let row = topic.partitions[partition.0 as usize].clone();
-        let (leader, minimum) = (row.live_leader(&image.nodes), row.minimum(topic.rules()));
+        let (leader, rules) = (row.live_leader(&image.nodes), topic.rules());
+        // The row's minimum is never above its replicas, but producers are held to the setting.
+        let unreachable = rules.min_insync_replicas.map(|set| set as usize).filter(|set| *set > row.replicas.len());
+        let minimum = unreachable.unwrap_or_else(|| row.minimum(rules));
         let behind = row.replicas.iter().copied().filter(|node| !row.isr.contains(node));
         let catching_up = behind.filter(|node| leader.is_some() && image.nodes.accepts_work(*node)).collect();
         Self { topic: name.clone(), topic_id: topic.id, partition, row, leader, minimum, catching_up }

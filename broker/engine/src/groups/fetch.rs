@@ -6,17 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_coordinator::{AssignmentEpoch, MemberState, MemberView, Now, OwnedPartition};
+use futures_util::future::join_all;
+use levada_coordinator::{AssignmentEpoch, MemberCommit, MemberState, MemberView, Now, OwnedPartition};
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, MemberId, Operation, Principal, Resource};
 use levada_partition::Isolation;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::marks::surviving_soon;
 use super::member_reader::MemberReader;
 use super::members::membership;
 use super::types::{GroupCursor, GroupFetch, GroupFetched};
 use super::{GroupRoute, Groups};
+use crate::catalog::PartitionHandle;
 use crate::context::Context;
 use crate::error::GroupError;
 use crate::read::IDLE_READS_MIN;
@@ -107,7 +110,7 @@ impl MemberFetch<'_> {
         let mut renew_at = Instant::now() + renewal_interval(&view);
         let known = KnownAssignment::new(&view, cursor.as_ref());
         let mut reader = MemberReader::new(self.context.clone(), cursor);
-        reader.follow(&view).await?;
+        let mut doubted = self.follow(&mut reader, &mut view).await?;
         let (mut rounds_left, mut is_refreshed) = (IDLE_READS_MIN, false);
         loop {
             let parts = reader.read(max_records.max(1), max_bytes.max(1)).await?;
@@ -135,16 +138,63 @@ impl MemberFetch<'_> {
                 let (cursor, resets) = reader.finish(self.group);
                 return Ok(GroupFetched { membership: membership(view, now), parts, cursor, resets });
             }
+            has_news |= self.count_doubted(&view) > doubted;
             if has_news || watch.as_ref().is_some_and(Watch::has_news) || Instant::now() >= renew_at {
                 watch = self.watch(&woken);
                 (view, now) = self.poll(true).await?;
                 renew_at = Instant::now() + renewal_interval(&view);
-                reader.follow(&view).await?;
+                doubted = self.follow(&mut reader, &mut view).await?;
             }
             if self.context.is_closing() {
                 return Err(GroupError::Closing);
             }
         }
+    }
+
+    /// Gives the reader the member's partitions. Returns how many of their commits are from before an unclean election.
+    async fn follow(&self, reader: &mut MemberReader, view: &mut MemberView) -> Result<usize, GroupError> {
+        let mut doubted = self.count_doubted(view);
+        if doubted > 0 {
+            let mut checks = Vec::new();
+            for holding in &view.owned_partitions {
+                checks.push(self.correction(holding));
+            }
+            let corrections = join_all(checks).await;
+            for (holding, correction) in view.owned_partitions.iter_mut().zip(corrections) {
+                match correction {
+                    None => holding.undecided |= self.doubted(holding).is_some(),
+                    Some(commit) if Some(commit.offset) < holding.committed => {
+                        (holding.committed, holding.committed_in) = (Some(commit.offset), Some(commit.leader_epoch));
+                        reader.rewind(holding, commit.offset);
+                        doubted = doubted.saturating_sub(1);
+                        // It is stored now, because the commit of a cursor never moves an offset back.
+                        Box::pin(self.coordinator.commit(self.group.clone(), self.member.clone(), vec![commit]))
+                            .await?;
+                    }
+                    Some(_) => {}
+                }
+            }
+        }
+        reader.follow(view).await?;
+        Ok(doubted)
+    }
+
+    /// The partition, if it had an unclean election after the group's commit.
+    fn doubted(&self, holding: &OwnedPartition) -> Option<Arc<PartitionHandle>> {
+        let epoch = holding.committed_in.filter(|_| !holding.revoked)?;
+        self.context.partition_at(holding.partition).filter(|partition| partition.is_unclean_since(epoch))
+    }
+
+    fn count_doubted(&self, view: &MemberView) -> usize {
+        view.owned_partitions.iter().filter_map(|holding| self.doubted(holding)).count()
+    }
+
+    /// What remains of a [doubted](Self::doubted) commit, if the leader answers.
+    async fn correction(&self, holding: &OwnedPartition) -> Option<MemberCommit> {
+        let partition = self.doubted(holding)?;
+        let leader_epoch = partition.leader_epoch();
+        let offset = surviving_soon(&partition, holding.committed?, holding.committed_in?).await?;
+        Some(MemberCommit { partition: holding.partition, offset, leader_epoch, epoch: None })
     }
 
     /// Registers for the member's news, if its coordinator is on this node. That it moves is news, too.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_extension::TopicPartition;
-use levada_model::{Offset, PartitionIndex, TopicName};
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, TopicName};
 use tokio::time::timeout;
 
 use super::types::GroupCursor;
@@ -14,6 +14,8 @@ use crate::error::ClusterError;
 
 /// How long a request that can do with older marks waits for leaders.
 const OPTIONAL_WAIT: Duration = Duration::from_secs(1);
+
+type PartitionOffset = (Arc<PartitionHandle>, Offset);
 
 impl Context {
     /// The partition, if this node knows it.
@@ -39,7 +41,7 @@ impl Context {
     pub(super) async fn learn_offsets<T>(
         &self,
         items: &[T],
-        locate: fn(&Self, &T) -> Option<(Arc<PartitionHandle>, Offset)>,
+        locate: fn(&Self, &T) -> Option<PartitionOffset>,
     ) -> Result<(), ClusterError> {
         if items.iter().any(|item| locate(self, item).is_none()) {
             self.catch_up().await?;
@@ -76,4 +78,9 @@ impl Context {
 pub(super) async fn refresh_soon(mut partitions: Vec<Arc<PartitionHandle>>) -> bool {
     partitions.retain(|partition| !partition.is_fresh());
     partitions.is_empty() || matches!(timeout(OPTIONAL_WAIT, refresh_marks(&partitions)).await, Ok(Ok(())))
+}
+
+/// As [`PartitionHandle::surviving_position`]; none unless the leader answers soon.
+pub(super) async fn surviving_soon(partition: &PartitionHandle, next: Offset, epoch: LeaderEpoch) -> Option<Offset> {
+    timeout(OPTIONAL_WAIT, partition.surviving_position(next, epoch)).await.ok()?.ok()
 }

@@ -82,6 +82,14 @@ impl MemberReader {
         Ok(())
     }
 
+    /// Forgets the position in a partition whose committed offset was moved back. [`follow`](Self::follow) begins there.
+    pub(super) fn rewind(&mut self, holding: &OwnedPartition, to: Offset) {
+        let key = (holding.partition.topic, holding.partition.partition);
+        self.cursor.remove(&key);
+        self.held.remove(&key);
+        self.note_reset(holding, to, ResetCause::BeyondEnd);
+    }
+
     /// Reads the next records. The order of the partitions depends only on the positions, so the same cursor gives the
     /// same records.
     pub(super) async fn read(&mut self, max_records: usize, max_bytes: usize) -> Result<Vec<GroupPart>, GroupError> {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use levada_coordinator::Committed;
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, Offset, Timestamp, TopicName};
@@ -11,7 +12,7 @@ use levada_partition::Isolation;
 use tokio::task::JoinSet;
 
 use super::Groups;
-use super::marks::refresh_soon;
+use super::marks::{refresh_soon, surviving_soon};
 use super::types::{CommittedOffset, GroupOffset, OffsetCommit};
 use crate::catalog::{PartitionHandle, Topic, refresh_marks};
 use crate::context::Context;
@@ -33,7 +34,7 @@ impl Groups {
     /// # Errors
     /// See [`GroupError`].
     pub(crate) async fn offsets(&self, group: &GroupName) -> Result<Vec<CommittedOffset>, GroupError> {
-        let coordinator = self.coordinator(group).await?.ok_or_else(|| GroupError::NotFound(group.clone()))?;
+        let coordinator = self.existing_coordinator(group).await?;
         let committed = coordinator.committed(group.clone()).await?;
         let committed = committed.ok_or_else(|| GroupError::NotFound(group.clone()))?;
         self.context.learn_partitions(&committed, |(at, _)| *at).await?;
@@ -134,8 +135,17 @@ impl Groups {
     }
 
     /// Where a leader is missing, the lag counts up to the last end that this node knows.
-    async fn existing_offsets(&self, committed: Vec<(TopicPartition, Committed)>) -> Vec<OffsetIn> {
+    async fn existing_offsets(&self, mut committed: Vec<(TopicPartition, Committed)>) -> Vec<OffsetIn> {
         refresh_soon(committed.iter().filter_map(|(at, _)| self.context.partition_at(*at)).collect()).await;
+        let mut lookups = Vec::new();
+        for (at, Committed { offset, leader_epoch, .. }) in &mut committed {
+            if let Some(partition) = self.context.partition_at(*at).filter(|it| it.is_unclean_since(*leader_epoch)) {
+                lookups.push(async move {
+                    *offset = surviving_soon(&partition, *offset, *leader_epoch).await.unwrap_or(*offset);
+                });
+            }
+        }
+        join_all(lookups).await;
         let topics = self.context.catalog.topics();
         let offsets = committed.into_iter().filter_map(|(at, committed)| {
             let topic = topics.by_id(at.topic)?;

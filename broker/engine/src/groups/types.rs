@@ -233,7 +233,7 @@ pub enum ResetCause {
     Expired,
     /// It was below the log start, which is the new position.
     BelowStart,
-    /// It was beyond the end, so the group's start applies.
+    /// It was beyond the end, so the group's start applies. After an unclean election, the first new record does.
     BeyondEnd,
 }
 

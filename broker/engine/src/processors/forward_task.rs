@@ -6,7 +6,7 @@ use super::Processors;
 use super::definition::TaskId;
 use super::halt::Halt;
 use super::outcome::{Output, Rejection};
-use super::positions::Position;
+use super::positions::{Position, rewind_lost};
 use super::session::{CommitSession, Stored, portion_len};
 use super::source::Batch;
 use super::task::{Task, Turn, Work};
@@ -22,7 +22,8 @@ impl Work for ForwardTask {
         let (plan, source) = (&task.plan, &mut task.sources[0]);
         let (topic, partition) = (source.topic.id(), source.partition.index());
         task.session = CommitSession::open(processors, &plan.definition, TaskId::Forward((topic, partition))).await?;
-        let committed = processors.groups.positions(&plan.group).await?;
+        let mut committed = processors.groups.positions(&plan.group).await?;
+        rewind_lost(&mut committed, &source.partition).await?;
         source.begin_at(Position::find(&committed, None, topic, partition).ok_or(Halt::Finished)?);
         Ok(())
     }

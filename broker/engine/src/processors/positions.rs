@@ -69,6 +69,19 @@ impl Position {
     }
 }
 
+/// Moves the committed position in a partition back, if an unclean election has lost records before it.
+pub(super) async fn rewind_lost(
+    committed: &mut BTreeMap<TopicPartition, Committed>,
+    partition: &PartitionHandle,
+) -> Result<(), FetchError> {
+    let at = TopicPartition { topic: partition.topic_id(), partition: partition.index() };
+    if let Some(Committed { offset, leader_epoch, .. }) = committed.get_mut(&at) {
+        let surviving = partition.surviving_position(*offset, *leader_epoch).await;
+        *offset = surviving.map_err(|error| error.in_partition(at.partition))?;
+    }
+    Ok(())
+}
+
 /// Commits the first position in each partition of a source that has none. In a new source, the partitions begin where
 /// the document says. Partitions that were added later begin at their start. Of several nodes, the first one decides.
 pub(super) async fn begin_positions(

@@ -20,7 +20,7 @@ use super::Processors;
 use super::definition::TaskId;
 use super::halt::Halt;
 use super::outcome::Output;
-use super::positions::Position;
+use super::positions::{Position, rewind_lost};
 use super::regrouped::{StepVersion, partition_of, wrap};
 use super::session::CommitSession;
 use super::source::{Batch, Source};
@@ -159,7 +159,10 @@ impl Work for RegroupTask {
         let plan = &task.plan;
         task.session = CommitSession::open(processors, &plan.definition, TaskId::Regroup).await?;
         task.refresh_sources().await?;
-        let committed = processors.groups.positions(&plan.group).await?;
+        let mut committed = processors.groups.positions(&plan.group).await?;
+        for source in &mut task.sources {
+            rewind_lost(&mut committed, &source.partition).await?;
+        }
         for source in &mut task.sources {
             let position = Position::find(&committed, Some(&self.layout), source.topic.id(), source.partition.index());
             source.begin_at(position.unwrap_or(Position::at(source.partition.log_start())));

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{
-    ClassicJoin, ClassicProtocol, ConsumerAction, ConsumerHeartbeat, Engine, GroupError, GroupStart, JoinGroup,
-    KafkaCaller, KafkaCommit, MemberState, OffsetCommit, StartPosition, new_member_id,
+    ClassicJoin, ClassicProtocol, ConsumerAction, ConsumerHeartbeat, Engine, GroupError, GroupFetch, GroupStart,
+    JoinGroup, KafkaCaller, KafkaCommit, MemberState, OffsetCommit, StartPosition, new_member_id,
 };
 use levada_model::{LeaderEpoch, Offset, Operation};
 use serde_json::json;
@@ -87,6 +87,36 @@ fn a_group_works_at_every_node_also_without_a_replica_there() {
             assert!(matches!(engine.delete_group(&me(), &names[0]).await, Err(GroupError::Active(1))));
         }
     });
+}
+
+#[test]
+fn a_group_reads_the_records_that_have_the_offsets_of_lost_ones() {
+    for keeps_cursor in [false, true] {
+        simulate(1, async {
+            let cluster = Cluster::start(2).await;
+            create(&cluster.node(1), "t", 1, &[("replication.factor", json!(1))]).await;
+            fill(&cluster.node(1), "t", 1, 0..5).await;
+            let mut members = [Member::join(&cluster.node(1), "g", &["t"]).await];
+            work(&cluster, &mut members).await;
+            cluster.in_sync().await;
+            let other = cluster.other_than(&[cluster.leader("t", 0).await]);
+            (1..=2).for_each(|node| cluster.kill(node));
+            Engine::recover(&cluster.disk(other), "data".as_ref()).expect("recovered");
+            cluster.restart(other).await;
+            let engine = cluster.node(other);
+            fill(&engine, "t", 1, 5..12).await;
+            assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 0)]);
+
+            let member = members[0].at(engine.clone());
+            member.cursor.take_if(|_| !keeps_cursor);
+            let two = GroupFetch { max_records: 2, ..member.fetching(SECOND) };
+            assert_eq!(member.try_fetch(two).await.expect("a fetch").resets[0].to, Offset(0));
+            member.commit().await.expect("committed");
+            assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 2)]);
+            work(&cluster, &mut members).await;
+            assert_each_once(&members, 12);
+        });
+    }
 }
 
 #[test]

@@ -279,3 +279,32 @@ fn a_controller_that_no_node_can_call_loses_its_partitions() {
         cluster.in_sync().await;
     });
 }
+
+#[test]
+fn a_partition_whose_only_replica_is_lost_starts_empty_on_another_node() {
+    simulate_seeds(async || {
+        let cluster = Cluster::start(3).await;
+        fill(&cluster, &[("replication.factor", json!(1))]).await;
+        cluster.lose_disk(3);
+        eventually("node 3 is dead", async || !is_live(&cluster, 3)).await;
+        assert_eq!(elect(&cluster, Election::Unclean, 2).await, ElectionOutcome::NoCandidate);
+        let engine = cluster.node(1);
+        engine.reassign_partition(&me(), &name("t"), p(2), Some(&[NodeId(2)])).await.expect("the node exists");
+        assert_eq!(elect(&cluster, Election::Unclean, 2).await, ElectionOutcome::Elected);
+        engine.remove_node(&me(), NodeId(3)).await.expect("the loss is accepted");
+        settle(&cluster, 1, |it| it.row.replicas.len() == 1).await;
+        produce(&engine, "t", vec![to(2, "old")]).await;
+        check_records(&cluster, 1).await;
+    });
+}
+
+#[test]
+fn a_partition_with_fewer_replicas_than_its_setting_is_below_its_minimum() {
+    simulate_seeds(async || {
+        let cluster = Cluster::start(1).await;
+        create(&cluster.node(1), "t", 1, &[("min.insync.replicas", json!(2))]).await;
+        assert!(cluster.replicas(1, "t", 0).is_below_minimum());
+        cluster.add_node().await;
+        settle(&cluster, 1, |it| !it.is_below_minimum()).await;
+    });
+}

@@ -59,6 +59,12 @@ async fn a_log_start_that_passes_a_waiting_member_ends_its_wait() {
 
 #[tokio::test]
 async fn a_committed_offset_beyond_the_end_is_reset_and_reported() {
+    for keeps_cursor in [true, false] {
+        lose_committed_records(keeps_cursor).await;
+    }
+}
+
+async fn lose_committed_records(keeps_cursor: bool) {
     let (bench, disk) = Bench::sim();
     let engine = open(&bench);
     create(&engine, "t", 1, &[("durability", json!("page-cache"))]).await;
@@ -70,11 +76,12 @@ async fn a_committed_offset_beyond_the_end_is_reset_and_reported() {
     let disk = disk.crash(&CrashPlan::all_lost());
     let engine = open(&bench.with(disk));
     let mut member = super::kill(member.engine.clone(), vec![member]).remove(0).at(&engine);
+    member.cursor.take_if(|_| !keeps_cursor);
     let fetched = member.fetch().await;
-    assert_eq!(fetched.resets, [reset(0, ResetCause::BeyondEnd)]);
+    assert_eq!(fetched.resets, [reset(0, ResetCause::BeyondEnd)], "a cursor or none, it is the same");
     assert_eq!(fetched.cursor.positions[0].next, Offset(0));
     member.cursor = None;
-    assert_eq!(member.fetch().await.resets, [reset(0, ResetCause::BeyondEnd)], "a cursor or none, it is the same");
+    assert_eq!(member.fetch().await.resets, [], "the corrected offset is stored");
     let member = &member;
     assert_eq!(member.commit_offset("t", 0, 0).await.expect("committed").committed, [(name("t"), p(0), Offset(0))]);
 }
