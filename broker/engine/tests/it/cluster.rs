@@ -10,14 +10,14 @@ mod membership;
 mod network;
 mod operations;
 mod planted;
+mod replicas;
 mod seeds;
 mod transactions;
-mod replicas;
 
 use std::cell::Cell;
 use std::sync::Once;
-use std::{fmt, panic};
 use std::time::Duration;
+use std::{fmt, panic};
 
 use levada_partition::Simulation;
 use tokio::runtime::Builder;
