@@ -196,3 +196,22 @@ async fn a_restarted_task_aborts_the_open_transaction_of_its_predecessor() {
     assert_eq!(out(&engine, "out", 0).await, ["a"], "once");
     assert_eq!(info(&engine).await.tasks[0].lag, 0);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_records_at_the_offsets_of_lost_ones_are_processed() {
+    let (bench, disk) = Bench::sim();
+    let engine = bench.open();
+    create(&engine, "in", 1, &[("durability", json!("page-cache"))]).await;
+    create(&engine, "out", 1, &[]).await;
+    produce(&engine, "in", vec![to(0, "lost")]).await;
+    put(&engine, spec(Vec::new())).await;
+    caught_up(&engine).await;
+    pause(&engine, true).await;
+
+    let engine = bench.with(disk.crash(&CrashPlan::all_lost())).open();
+    produce(&engine, "in", vec![to(0, "a"), to(0, "b")]).await;
+    assert_eq!(out(&engine, "in", 0).await, ["a", "b"]);
+    pause(&engine, false).await;
+    caught_up(&engine).await;
+    assert_eq!(out(&engine, "out", 0).await, ["lost", "a", "b"]);
+}
