@@ -83,6 +83,14 @@ fn find_segments(dir: &Path, found: &mut Vec<SegmentFile>) -> io::Result<()> {
     dirs.iter().try_for_each(|dir| find_segments(dir, found))
 }
 
+/// None if a running broker has removed the segment since it was listed.
+fn open_scan(segment: &SegmentFile) -> io::Result<Option<SegmentScan>> {
+    match SegmentScan::open(segment) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !segment.path.is_symlink() => Ok(None),
+        opened => opened.map(Some),
+    }
+}
+
 /// A batch as it is printed.
 #[derive(Serialize)]
 struct BatchLine<'a> {
@@ -142,7 +150,7 @@ fn dump(segments: &[SegmentFile], records: bool, mut printer: Printer) -> anyhow
         if printer.format() == Format::Text {
             printer.line(path.display())?;
         }
-        let mut scan = SegmentScan::open(segment).with_context(|| path.display().to_string())?;
+        let Some(mut scan) = open_scan(segment).with_context(|| path.display().to_string())? else { continue };
         while let Some(stretch) = scan.next().with_context(|| path.display().to_string())? {
             match stretch {
                 Stretch::Batch { position, batch } => dump_batch(path, position, &batch, records, &mut printer)?,
@@ -367,7 +375,7 @@ fn describe(damage: &DamageLine<'_>) -> String {
 
 fn verify_segment<'a>(segment: &'a SegmentFile, report: &mut Report<'a>) -> anyhow::Result<()> {
     let SegmentFile { path, end, .. } = segment;
-    let mut scan = SegmentScan::open(segment)?;
+    let Some(mut scan) = open_scan(segment)? else { return Ok(()) };
     report.segments += 1;
     while let Some(stretch) = scan.next()? {
         match stretch {

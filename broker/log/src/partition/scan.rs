@@ -88,6 +88,7 @@ pub fn segment_files(dir: &Path) -> io::Result<Vec<SegmentFile>> {
 
 /// A scan of one segment file, from its start to its end.
 pub struct SegmentScan {
+    dir: PathBuf,
     file: Arc<dyn File>,
     walk: Walk,
     /// Bytes that the file had when it was opened.
@@ -114,10 +115,11 @@ impl SegmentScan {
         let end = segment.end.unwrap_or(Offset(u64::MAX));
         let dir = segment.path.parent().unwrap_or(Path::new(""));
         let walk = Walk::new(file.clone(), start, length, end, WALK_WINDOW_BYTES).with_epochs(epochs(dir));
-        Ok(Self { file, walk, length, end: segment.end, is_lost: base.is_none(), is_over: false })
+        Ok(Self { dir: dir.to_owned(), file, walk, length, end: segment.end, is_lost: base.is_none(), is_over: false })
     }
 
-    /// The next stretch; none at the end. Every byte of the file is in one of them.
+    /// The next stretch; none at the end. Every byte of the file is in one of them, except that the scan may end
+    /// where a broker has appended during it.
     ///
     /// # Errors
     /// When the file cannot be read.
@@ -132,9 +134,21 @@ impl SegmentScan {
                 self.is_lost = false;
                 Ok(Some(Stretch::Batch { position, batch }))
             }
-            Some(Step::Gap(_)) => self.damage(from).map(Some),
+            Some(Step::Gap(_)) => {
+                let stretch = self.damage(from)?;
+                let was_appended = self.end.is_none() && self.has_batch_now(from)?;
+                self.is_over |= was_appended;
+                Ok((!was_appended).then_some(stretch))
+            }
             None => self.rest(from),
         }
+    }
+
+    /// Reads `at` again. Zeros or half a batch, followed by bytes that were written later, look like damage.
+    fn has_batch_now(&self, at: BatchBoundary) -> io::Result<bool> {
+        let known = epochs(&self.dir).at(at.offset);
+        let mut walk = Walk::new(self.file.clone(), at, self.file.len()?, Offset(u64::MAX), HEADER_BYTES);
+        Ok(walk.next_contiguous(|epoch| known.is_none_or(|known| known == epoch))?.is_some())
     }
 
     /// What the walk went over.

@@ -241,3 +241,18 @@ fn a_file_of_nothing_but_rubbish_is_one_damage() {
     let found = scan(std::slice::from_ref(&newest));
     assert_eq!((found.batches, found.damage), (vec![], vec![(0..length, newest.base_offset, None)]));
 }
+
+#[test]
+fn a_batch_that_is_appended_during_a_scan_is_no_damage() {
+    let dir = TempDir::new().expect("a directory");
+    let batches = stored(dir.path());
+    let newest = SegmentFile { end: None, ..segment_files(dir.path()).expect("lists").remove(0) };
+    let (second, length) = (batches[0].bytes().len(), fs::read(&newest.path).expect("a file").len());
+    for written in [second, second + HEADER_BYTES] {
+        let rest = overwrite(&newest.path, written as u64, &vec![0; length - written]);
+        let mut scan = SegmentScan::open(&newest).expect("opens");
+        assert_eq!(scan.next().expect("reads"), Some(Stretch::Batch { position: 0, batch: batches[0].clone() }));
+        overwrite(&newest.path, written as u64, &rest);
+        assert_eq!(scan.next().expect("reads"), None);
+    }
+}
