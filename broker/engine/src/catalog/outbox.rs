@@ -5,22 +5,30 @@
 //! then keeps a copy only of those that may be sent again.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use levada_log::{BatchBuf, SequenceCheck};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, limits};
 use levada_partition::{AppendResult, AppendResults, NewAppend, Partition, PartitionError, PendingAppend};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::handle::{Leader, PartitionHandle, RETRY_BACKOFF, leader_deadline, may_retry};
 use super::messages::{Answer, AppendOptions, Query};
 use super::routes::Routes;
 use crate::error::{ClusterCause, ClusterError};
 
+/// How long a rejection waits for the controller to confirm the leader.
+const CONFIRM_WAIT: Duration = Duration::from_secs(5);
+
 /// An append that this node has accepted. It is stored even if this is dropped.
-pub(crate) struct AcceptedAppend(Wait);
+pub(crate) struct AcceptedAppend {
+    wait: Wait,
+    /// A partition with several replicas, and its epoch before any leader got the append.
+    replicated: Option<(Weak<PartitionHandle>, LeaderEpoch)>,
+}
 
 enum Wait {
     /// For a replica without followers, which always answers.
@@ -69,10 +77,9 @@ struct QueuedAppend {
     reply: oneshot::Sender<AppendResults>,
 }
 
-impl AcceptedAppend {
-    /// Waits for one result for each batch.
-    pub(crate) async fn results(self) -> AppendResults {
-        match self.0 {
+impl Wait {
+    async fn results(self) -> AppendResults {
+        match self {
             Wait::Alone(pending) => pending.results().await,
             Wait::Leader { pending, deadline, partition, batches } => {
                 let results = timeout_at(deadline, pending.results()).await;
@@ -85,6 +92,22 @@ impl AcceptedAppend {
             }
         }
     }
+}
+
+impl AcceptedAppend {
+    /// Waits for one result for each batch.
+    pub(crate) async fn results(self) -> AppendResults {
+        let mut results = self.wait.results().await;
+        // A deposed leader lacks what the next one has stored, so its rejection of a sequence or an offset is not final.
+        if let Some((partition, epoch)) = self.replicated
+            && let Some(first) = results.iter().position(|result| matches!(result, Err(PartitionError::Rejected(_))))
+            && let Some(partition) = partition.upgrade()
+            && !Box::pin(partition.confirm_epoch(epoch)).await
+        {
+            results[first..].fill(Err(ClusterError::leader_settling(partition.index()).into()));
+        }
+        results
+    }
 
     /// Waits for the result of an append of one batch.
     pub(crate) async fn result(self) -> Result<AppendResult, PartitionError> {
@@ -95,7 +118,7 @@ impl AcceptedAppend {
 impl From<AppendResult> for AcceptedAppend {
     /// An append whose result is known.
     fn from(result: AppendResult) -> Self {
-        Self(Wait::Alone(result.into()))
+        Self { wait: Wait::Alone(result.into()), replicated: None }
     }
 }
 
@@ -117,7 +140,9 @@ impl PartitionHandle {
     /// Waits for all appends that this node or the leader has accepted. None if all have results.
     pub(crate) fn append_barrier(&self) -> Option<AcceptedAppend> {
         match self.leading().filter(|_| self.outbox.lock().count == 0) {
-            Some(replica) => replica.append_barrier().map(|pending| self.wait_here(pending, 0)),
+            Some(replica) => replica
+                .append_barrier()
+                .map(|pending| AcceptedAppend { wait: self.wait_here(pending, 0), replicated: None }),
             None => self.push(NewAppend::new(Vec::new(), SequenceCheck::Producer)).ok(),
         }
     }
@@ -142,10 +167,15 @@ impl PartitionHandle {
 
     fn accept(&self, mut append: NewAppend, also_if_retiring: bool) -> Result<AcceptedAppend, PartitionError> {
         let mut outbox = self.outbox.lock();
-        let (here, is_replicated) = {
+        let (here, replicated) = {
             let view = self.view.read();
-            (view.leading().map(|replica| (replica.clone(), view.row.leader_epoch)), view.is_replicated())
+            let epoch = view.row.leader_epoch;
+            (
+                view.leading().map(|replica| (replica.clone(), epoch)),
+                view.is_replicated().then(|| (self.this.clone(), epoch)),
+            )
         };
+        let is_replicated = replicated.is_some();
         // A replica learns that it no longer leads before the row here changes.
         let here = here.filter(|(replica, epoch)| {
             outbox.is_all_in(*epoch) && (!is_replicated || replica.leads_in() == Some(*epoch))
@@ -155,7 +185,8 @@ impl PartitionHandle {
             && !(is_replicated && is_idempotent)
         {
             drop(outbox);
-            return Ok(self.wait_here(push_to(replica, append, also_if_retiring)?, batches));
+            let wait = self.wait_here(push_to(replica, append, also_if_retiring)?, batches);
+            return Ok(AcceptedAppend { wait, replicated });
         }
         if self.routes.is_closed() {
             return Err(PartitionError::Closing);
@@ -177,15 +208,26 @@ impl PartitionHandle {
         let queued =
             QueuedAppend { options, bytes, batches, is_idempotent, deadline, pending, is_unsent, doubt: None, reply };
         self.enqueue(&mut outbox, queued);
-        Ok(AcceptedAppend(Wait::Outbox { results, routes: self.routes.clone(), partition: self.index(), batches }))
+        let wait = Wait::Outbox { results, routes: self.routes.clone(), partition: self.index(), batches };
+        Ok(AcceptedAppend { wait, replicated })
     }
 
-    fn wait_here(&self, pending: PendingAppend, batches: usize) -> AcceptedAppend {
-        AcceptedAppend(if self.view.read().is_replicated() {
+    fn wait_here(&self, pending: PendingAppend, batches: usize) -> Wait {
+        if self.view.read().is_replicated() {
             Wait::Leader { pending, deadline: leader_deadline(), partition: self.index(), batches }
         } else {
             Wait::Alone(pending)
-        })
+        }
+    }
+
+    /// Whether the controller confirms that the partition still has this epoch.
+    async fn confirm_epoch(&self, epoch: LeaderEpoch) -> bool {
+        let metadata = &self.routes.metadata;
+        let caught_up = self.routes.until_closed(timeout(CONFIRM_WAIT, metadata.catch_up())).await;
+        let image = metadata.image();
+        let topic = image.topics.values().find(|topic| topic.id == self.topic_id());
+        let row = topic.and_then(|topic| topic.partitions.get(self.index().0 as usize));
+        matches!(caught_up, Some(Ok(Ok(())))) && row.is_some_and(|row| row.leader_epoch == epoch)
     }
 
     fn enqueue(&self, outbox: &mut Outbox, queued: QueuedAppend) {

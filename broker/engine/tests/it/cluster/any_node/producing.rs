@@ -6,7 +6,7 @@ use std::time::Duration;
 use levada_engine::{
     Acks, AlterTopic, ClusterCause, Idempotence, PartitionError, ProduceRequest, Produced, StoreError,
 };
-use levada_model::{Sequence, limits};
+use levada_model::{Offset, Sequence, limits};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -208,5 +208,19 @@ fn a_leader_without_followers_and_controller_answers_at_the_deadline() {
         let engine = cluster.node(leader);
         let both = tokio::join!(produce(&engine, "t", vec![to(0, "a")]), send(&engine, keyed("k", vec![to(0, "b")])));
         assert_eq!([failure(&both.0), failure(&both.1)], [(ClusterCause::NotEnoughReplicas, true); 2]);
+    });
+}
+
+#[test]
+fn a_rejection_is_final_only_if_the_leader_is_confirmed() {
+    simulate(1, async {
+        let (cluster, Roles { leader, .. }) = start(1).await;
+        let engine = cluster.node(leader);
+        let ahead = ProduceRequest { expected_offset: Some(Offset(1)), ..request(vec![to(0, "b")]) };
+        let error = send(&engine, ahead.clone()).await.records.remove(0).expect_err("the log is empty");
+        assert!(matches!(*error, StoreError::Partition(PartitionError::Rejected(_))), "{error}");
+        // It has just heard from its followers, but another leader could have stored offset 0 since.
+        cluster.isolate(leader);
+        assert_eq!(failure(&send(&engine, ahead).await), (ClusterCause::LeaderSettling, false));
     });
 }
