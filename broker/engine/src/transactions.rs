@@ -9,6 +9,7 @@ mod kind;
 mod markers;
 mod participants;
 mod requests;
+mod starts;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use crate::groups::{Groups, PendingOffsets, PendingOffsetsError};
 use crate::shards::{CoordinatorHandle, Route, ShardSet};
 use crate::topics::TopicChanges;
 use requests::init_reply;
+use starts::repeat_start;
 
 pub(crate) use coordinator::KeptResult;
 pub(crate) use kind::TransactionKind;
@@ -87,7 +89,7 @@ impl Transactions {
         timeout_ms: u64,
     ) -> Result<Producer, TransactionError> {
         let coordinator = self.shards.ensure_route(id.as_str()).await?;
-        let producer = coordinator.start_producer(id.clone(), timeout_ms).await?;
+        let producer = repeat_start(|last| coordinator.start_producer(id.clone(), timeout_ms, last)).await?;
         self.remember(producer.id, &coordinator);
         Ok(producer)
     }
@@ -281,7 +283,7 @@ impl Transactions {
 /// # Errors
 /// See [`TransactionError`].
 pub(crate) fn check_producer(id: &TransactionalId, timeout_ms: u64) -> Result<(), TransactionError> {
-    init_reply(TransactionCoordinator::check_init(id, timeout_ms).map(Progress::Done)).map(drop)
+    init_reply(TransactionCoordinator::check_init(id, timeout_ms).map(Progress::Done), drop).map(drop)
 }
 
 fn producer_of(transaction: TransactionHandle) -> Producer {

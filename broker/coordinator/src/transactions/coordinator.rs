@@ -118,7 +118,6 @@ impl TransactionCoordinator {
     ///
     /// # Errors
     /// See [`InitError`].
-    /// See [`InitError`].
     pub fn init(
         &mut self,
         now: Now,
@@ -142,6 +141,12 @@ impl TransactionCoordinator {
         let Some(producer_id) = spare else { return TransactionStep::empty(Err(InitError::NeedsProducerId)) };
         self.create(id, producer_id, timeout_ms);
         self.at(now, id, |entry, ctx| Ok(Progress::Done(entry.start(ctx))))
+    }
+
+    /// What the last [`init`](Self::init) of this id returned. It is not stored: after a load there is none.
+    #[must_use]
+    pub fn last_start(&self, id: &TransactionalId) -> Option<Producer> {
+        self.entries.get(id)?.last_start
     }
 
     /// A transaction begins. Nothing is stored before it has a partition or a group. A repeated call returns the same.

@@ -43,6 +43,8 @@ pub(super) struct Entry {
     /// Whether its present epoch may belong to an empty transaction of one request that began before the coordinator was
     /// loaded.
     may_have_begun: bool,
+    /// The result of the last start since the coordinator was loaded.
+    pub(super) last_start: Option<Producer>,
 }
 
 /// The participants of an ending transaction.
@@ -103,6 +105,7 @@ impl Entry {
             missing_markers: None,
             due: None,
             may_have_begun: true,
+            last_start: None,
         }
     }
 
@@ -145,8 +148,7 @@ impl Entry {
             Phase::Idle => {
                 self.fence(spare).ok_or(InitError::NeedsProducerId)?;
                 self.record.timeout_ms = timeout_ms;
-                self.become_idle(ctx);
-                Ok(Progress::Done(self.record.producer))
+                Ok(Progress::Done(self.start(ctx)))
             }
             Phase::Open(_) => {
                 self.decide(ctx, TransactionOutcome::Abort, true);
@@ -156,10 +158,11 @@ impl Entry {
         }
     }
 
-    /// Starts the first producer of a new id.
+    /// Gives the present epoch to a producer that starts.
     pub(super) fn start(&mut self, ctx: &mut Context<'_>) -> Producer {
         self.changed = true;
         self.become_idle(ctx);
+        self.last_start = Some(self.record.producer);
         self.record.producer
     }
 

@@ -16,7 +16,8 @@ use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{GroupName, ProducerId, TransactionalId, limits};
 use tokio::time::timeout;
 
-use super::requests::{Durability, Reply, begin_reply, end_reply, execute_reply, init_reply, unless_waiting};
+use super::requests::{Durability, Reply, begin_reply, end_reply, execute_reply, unless_waiting};
+use super::starts::StartReply;
 use super::{TransactionKind, TransactionsCoordinator, producer_of};
 use crate::error::TransactionError;
 use crate::shards::coordinator_calls;
@@ -27,7 +28,7 @@ pub(crate) type KeptResult = (BodyDigest, Base64Bytes);
 coordinator_calls! {
     TransactionKind: TransactionCall -> TransactionReply;
 
-    OncePerEpoch StartProducer = start_producer(id: TransactionalId, timeout_ms: u64) -> Producer;
+    OncePerEpoch StartProducer = start_producer(id: TransactionalId, timeout_ms: u64, last: Option<Producer>) -> StartReply;
     Gathered KnowsProducer = knows_producer(id: ProducerId) -> bool;
     Repeatable Begin = begin(producer: Producer) -> TransactionHandle;
     // Partitions and groups reject what arrives after the marker of its transaction.
@@ -45,8 +46,9 @@ coordinator_calls! {
     Gathered ListIds = list_ids() -> Vec<TransactionalIdView>;
     Repeatable DescribeId = describe_id(id: TransactionalId) -> Option<TransactionalIdView>;
 
-    OncePerEpoch StartKafkaProducer = start_kafka_producer(id: TransactionalId, timeout_ms: u64, old: Option<Producer>)
-        -> Producer;
+    OncePerEpoch StartKafkaProducer = start_kafka_producer(
+        id: TransactionalId, timeout_ms: u64, old: Option<Producer>, last: Option<Producer>
+    ) -> StartReply;
     Repeatable Resolve = resolve(transaction: KafkaTransaction, pair: Producer, purpose: TransactionUse)
         -> TransactionHandle;
     // The pair of an older client also names its next transaction.
@@ -54,11 +56,13 @@ coordinator_calls! {
 }
 
 impl TransactionsCoordinator {
-    async fn start_producer(&self, id: TransactionalId, timeout_ms: u64) -> Result<Producer, TransactionError> {
-        self.request(Durability::Required, |machine, now, spare| {
-            machine.init(now, &id, timeout_ms, spare).map(init_reply)
-        })
-        .await
+    async fn start_producer(
+        &self,
+        id: TransactionalId,
+        timeout_ms: u64,
+        last: Option<Producer>,
+    ) -> Result<StartReply, TransactionError> {
+        self.start_after(&id, last, |machine, now, spare| machine.init(now, &id, timeout_ms, spare)).await
     }
 
     async fn knows_producer(&self, id: ProducerId) -> Result<bool, TransactionError> {
@@ -175,11 +179,9 @@ impl TransactionsCoordinator {
         id: TransactionalId,
         timeout_ms: u64,
         old: Option<Producer>,
-    ) -> Result<Producer, TransactionError> {
-        self.request(Durability::Required, |machine, now, spare| {
-            machine.init_kafka(now, &id, timeout_ms, old, spare).map(init_reply)
-        })
-        .await
+        last: Option<Producer>,
+    ) -> Result<StartReply, TransactionError> {
+        self.start_after(&id, last, |machine, now, spare| machine.init_kafka(now, &id, timeout_ms, old, spare)).await
     }
 
     async fn resolve(

@@ -143,9 +143,12 @@ pub(super) fn unless_waiting<T>(
 }
 
 /// The reply to the start of a producer.
-pub(super) fn init_reply<T>(result: Result<Progress<T>, InitError>) -> Result<Reply<T>, TransactionError> {
+pub(super) fn init_reply<P, T>(
+    result: Result<Progress<P>, InitError>,
+    done: fn(P) -> T,
+) -> Result<Reply<T>, TransactionError> {
     match result {
-        Ok(Progress::Done(producer)) => Ok(Reply::Done(producer)),
+        Ok(Progress::Done(producer)) => Ok(Reply::Done(done(producer))),
         Ok(Progress::Wait(id)) => Ok(Reply::Wait(id)),
         Err(InitError::NeedsProducerId) => Ok(Reply::NeedsProducerId),
         Err(InitError::InvalidTimeout { min, max }) => Err(TransactionError::InvalidTimeout { min, max }),

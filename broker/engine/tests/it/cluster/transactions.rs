@@ -171,6 +171,24 @@ fn an_append_that_arrives_after_its_marker_opens_no_transaction_and_joins_none()
 }
 
 #[test]
+fn a_start_that_arrives_after_the_clients_retry_fences_no_producer() {
+    simulate(9, async {
+        let cluster = cluster().await;
+        let ((of, coordinator), who) = (id_not_at(&cluster, 1).await, me());
+        let (slow, engine) = (cluster.node(1), cluster.node(coordinator));
+        let delay = cluster.block(Calls::all().from(1).named("transactions"), Effect::Hold);
+        timeout(MOMENT, start(&slow, &of)).await.expect_err("it waits");
+        timeout(MOMENT, slow.init_kafka_producer(&who, &id(&of), 60_000, None)).await.expect_err("it waits");
+        let transaction = begin(&engine, start(&engine, &of).await).await;
+        send(&engine, transaction, "out", &["kept"]).await;
+        cluster.lift(delay);
+        pass(MOMENT).await;
+        commit(&engine, transaction).await;
+        assert_eq!(read(&engine, "out").await, ["kept"]);
+    });
+}
+
+#[test]
 fn the_end_of_an_older_kafka_client_is_not_sent_twice_in_one_epoch() {
     simulate(5, async {
         let cluster = cluster().await;
