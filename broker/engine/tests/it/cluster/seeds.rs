@@ -1,10 +1,11 @@
 //! Seeded runs: clients work at random nodes while faults occur. Then all heals, or all but one node, and the cluster must
-//! get in sync and answer within a bound. The history's checks judge the transactions, `writers` the plain records, and
-//! `invariants` the logs of all replicas.
+//! get in sync and answer within a bound. The history's checks judge the transactions, `writers` the plain records,
+//! `consumers` idempotency keys and a group, and `invariants` the logs of all replicas.
 //!
 //! A soak: `LEVADA_SOAK=2000`, from `LEVADA_FIRST_SEED` on. It runs all its seeds, and then names those that failed.
 
 mod clients;
+mod consumers;
 mod faults;
 mod invariants;
 mod writers;
@@ -21,11 +22,12 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use self::clients::RandomNodes;
+use self::consumers::Consumers;
 use self::faults::Faults;
 pub(super) use self::invariants::Invariants;
 use self::writers::{FSYNC, TOPICS, Writer};
 use super::harness::random_seed;
-use super::{Cluster, eventually, pass, simulate};
+use super::{Cluster, eventually, simulate};
 use crate::history::client::Client;
 use crate::history::run::partition_of;
 use crate::processors;
@@ -119,11 +121,16 @@ async fn work(cluster: &Arc<Cluster>, load: &Arc<Load>, invariants: &Invariants,
         writers.spawn(Writer::create(cluster, topic).await.run(load.clone()));
     }
     start_copying(&cluster.node(1)).await;
+    let mut consumers = Box::pin(Consumers::create(cluster).await.run(load));
     let clients = start_clients(load);
-    pass(Duration::from_secs(1)).await;
-    Faults::new(cluster, invariants).strike_and_heal(leaves_one_dead).await;
+    tokio::select! {
+        biased;
+        () = &mut consumers => unreachable!("they run until the load is stopped"),
+        () = Faults::new(cluster, invariants).strike_and_heal(leaves_one_dead) => {}
+    }
     load.stop();
     let ended = async {
+        consumers.await;
         clients.join_all().await;
         for writer in writers.join_all().await {
             writer.check_at_all_nodes().await;

@@ -99,7 +99,7 @@ fn of_append(fault: &StoreError) -> Refusal {
     }
 }
 
-fn of_group(error: &GroupError) -> Refusal {
+pub(crate) fn of_group(error: &GroupError) -> Refusal {
     match error {
         GroupError::Loading | GroupError::Closing | GroupError::Fenced { .. } => Refusal::Unknown,
         GroupError::Cluster(error) => of_cluster(error),

@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use levada_engine::Engine;
 use levada_history::{Dice, Refusal};
 use parking_lot::Mutex;
+use tokio::time::timeout;
 
 use crate::cluster::harness::random_seed;
 use crate::cluster::{Cluster, pass};
@@ -14,6 +15,8 @@ use crate::history::client::Engines;
 
 /// The longest pause before a request. It decides how much work a run has.
 const PAUSE_MS_MAX: usize = 400;
+/// Then a client tries another node, while its first try may still be on its way.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 pub(super) struct RandomNodes {
     pub(super) cluster: Arc<Cluster>,
@@ -23,6 +26,19 @@ pub(super) struct RandomNodes {
 impl RandomNodes {
     pub(super) fn new(cluster: &Arc<Cluster>) -> Self {
         Self { cluster: cluster.clone(), dice: Mutex::new(Dice::new(random_seed())) }
+    }
+
+    /// Sends a request until it has a final result.
+    pub(super) async fn until_answered<T: Send, F>(&self, work: impl Fn(Engine) -> F + Sync) -> Result<T, Refusal>
+    where
+        F: Future<Output = Result<T, Refusal>> + Send,
+    {
+        loop {
+            match timeout(REQUEST_TIMEOUT, self.ask(&work)).await {
+                Err(_) | Ok(Err(Refusal::Unknown | Refusal::Later)) => {}
+                Ok(result) => return result,
+            }
+        }
     }
 
     /// Half of the requests follow the one before at once, and so reach nodes that do not know of it yet.

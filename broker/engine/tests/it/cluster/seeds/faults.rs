@@ -8,6 +8,7 @@ use levada_history::Dice;
 use serde_json::json;
 use tokio::task::JoinHandle;
 
+use super::consumers::KEYED;
 use super::invariants::Invariants;
 use super::writers::TOPICS;
 use crate::cluster::harness::random_seed;
@@ -26,15 +27,19 @@ pub(super) struct Faults<'a> {
     dice: Dice,
     /// The calls of operators, and nodes that stop.
     tasks: Vec<JoinHandle<()>>,
+    /// The node that drains until the next healing.
+    draining: Option<u32>,
 }
 
 impl<'a> Faults<'a> {
     pub(super) fn new(cluster: &'a Arc<Cluster>, invariants: &'a Invariants) -> Self {
-        Self { cluster, invariants, dice: Dice::new(random_seed()), tasks: Vec::new() }
+        Self { cluster, invariants, dice: Dice::new(random_seed()), tasks: Vec::new(), draining: None }
     }
 
     /// Returns when the cluster is in sync again.
     pub(super) async fn strike_and_heal(mut self, leaves_one_dead: bool) {
+        // The clients store something first.
+        pass(Duration::from_secs(1)).await;
         let noise = Noise { jitter_ms: *self.dice.pick(&[2, 10, 40]), faults_per_mille: *self.dice.pick(&[0, 2, 10]) };
         self.cluster.network.set_noise(noise);
         for _ in 0..FAULTS {
@@ -81,6 +86,7 @@ impl<'a> Faults<'a> {
             29..31 => self.fill_disk(node),
             31..33 => cluster.jump_clock(node, *self.dice.pick(&[-600_000, -3_000, 3_000, 600_000])),
             33 => self.replace_disk(node).await,
+            34 => self.drain(node).await,
             _ => self.operate(node),
         }
     }
@@ -128,9 +134,27 @@ impl<'a> Faults<'a> {
         cluster.in_sync().await;
     }
 
+    /// The next faults strike while leaders, replicas and the vote leave the node.
+    async fn drain(&mut self, node: u32) {
+        self.heal(None).await;
+        self.set_draining(node, true).await;
+        self.draining = Some(node);
+    }
+
+    async fn set_draining(&self, node: u32, draining: bool) {
+        tracing::info!(target: "sim", node, draining, "drain");
+        let cluster = self.cluster;
+        eventually("the controller accepts the command", async || {
+            let Some(&any) = cluster.running().first() else { return false };
+            cluster.node(any).drain_node(&me(), cluster.id(node), draining).await.is_ok()
+        })
+        .await;
+    }
+
     /// Moves a partition, changes its minimum, and elects the preferred leaders. Each call may fail.
     fn operate(&mut self, node: u32) {
-        let topic = name(if self.dice.falls(30) { "transactions" } else { self.dice.pick::<&str>(&TOPICS) });
+        let topics: &[&str] = if self.dice.falls(40) { &["transactions", KEYED] } else { &TOPICS };
+        let topic = name(self.dice.pick::<&str>(topics));
         let mut nodes: Vec<_> = self.cluster.machines().into_iter().map(|node| self.cluster.id(node)).collect();
         let replicas = [(); 3].map(|()| nodes.swap_remove(self.dice.below(nodes.len())));
         let config = [("min.insync.replicas".to_owned(), Some(json!(1 + self.dice.below(2))))].into();
@@ -166,6 +190,9 @@ impl<'a> Faults<'a> {
             task.await.expect("no panic");
         }
         self.repair(except);
+        if let Some(node) = self.draining.take() {
+            self.set_draining(node, false).await;
+        }
         self.cluster.in_sync().await;
     }
 }

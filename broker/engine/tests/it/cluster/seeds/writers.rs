@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::Load;
-use super::clients::RandomNodes;
+use super::clients::{REQUEST_TIMEOUT, RandomNodes};
 use crate::cluster::{Cluster, pass};
 use crate::history::client::{Engines, offsets};
 use crate::support::{create, me, name, p, read_from, record, request, try_all, values};
@@ -24,8 +24,6 @@ pub(super) const SHORT: &str = "short";
 pub(super) const TOPICS: [&str; 4] = [FSYNC, PAGE_CACHE, COMPACTED, SHORT];
 /// In the compacted topic, each third record deletes the key of the record that is this far before it.
 const TOMBSTONE_DISTANCE: u64 = 2;
-/// Then the writer tries another node, while its first try may still be on its way.
-const REQUEST_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 pub(super) struct Writer {
     nodes: RandomNodes,
@@ -91,15 +89,9 @@ impl Writer {
     }
 
     async fn write_and_read(&mut self) -> Result<(), String> {
-        loop {
-            match timeout(REQUEST_TIMEOUT, self.nodes.ask(|engine| self.write(engine)))
-                .await
-                .unwrap_or(Err(Refusal::Unknown))
-            {
-                Ok(offsets) if offsets == [Offset(self.acknowledged)] => break,
-                Err(Refusal::Unknown | Refusal::Later) => {}
-                other => return Err(format!("its result is {other:?}")),
-            }
+        let written = self.nodes.until_answered(|engine| self.write(engine)).await;
+        if written != Ok(vec![Offset(self.acknowledged)]) {
+            return Err(format!("its result is {written:?}"));
         }
         let cluster = &self.nodes.cluster;
         let epoch = cluster.running().into_iter().filter_map(|node| self.epoch_at(&cluster.node(node))).max();

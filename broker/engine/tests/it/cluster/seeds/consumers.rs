@@ -1,0 +1,159 @@
+//! A client that writes with idempotency keys, and a group that reads its records while members come and go.
+//!
+//! Each record is stored once. The group skips none, and gets none again after its commit was acknowledged.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_engine::{
+    CommitWhat, Engine, GroupCursor, GroupError, GroupFetch, GroupFetched, Idempotence, JoinGroup, ProduceRequest,
+};
+use levada_history::{Dice, Refusal};
+use levada_model::{MemberId, PartitionIndex};
+use parking_lot::Mutex;
+
+use super::Load;
+use super::clients::RandomNodes;
+use crate::cluster::harness::random_seed;
+use crate::cluster::{Cluster, eventually, pass};
+use crate::groups::{group, joining};
+use crate::history::client::{Engines, of_group, offsets};
+use crate::support::{all, create, me, name, p, record, request, values};
+
+/// The name of the topic and of the group.
+pub(super) const KEYED: &str = "keyed";
+const PARTITIONS: u32 = 3;
+/// Shorter than many faults, so that members lose their partitions without notice.
+const SESSION_MS: u64 = 3_000;
+
+pub(super) struct Consumers {
+    nodes: RandomNodes,
+    /// What any member has received, by offset.
+    received: Mutex<BTreeMap<PartitionIndex, Vec<(u64, String)>>>,
+    /// The highest acknowledged commits.
+    committed: Mutex<BTreeMap<PartitionIndex, u64>>,
+}
+
+impl Consumers {
+    pub(super) async fn create(cluster: &Arc<Cluster>) -> Self {
+        create(&cluster.node(1), KEYED, PARTITIONS, &[]).await;
+        Self { nodes: RandomNodes::new(cluster), received: Mutex::default(), committed: Mutex::default() }
+    }
+
+    /// Ends when the load is stopped and the group has committed all records.
+    pub(super) async fn run(self, load: &Load) {
+        tokio::select! {
+            biased;
+            () = async { self.check(self.write(load).await).await } => {}
+            _ = async { tokio::join!(self.consume(), self.consume()) } => {}
+        }
+    }
+
+    /// Returns the values of all requests. Each request has a record with a key and one without.
+    async fn write(&self, load: &Load) -> Vec<String> {
+        let mut written = Vec::new();
+        while !load.is_stopped() {
+            let [first, second] = [0, 1].map(|index| (written.len() + index).to_string());
+            let once = Idempotence::Key { key: first.clone(), body_digest: [7; 32] };
+            let both = &ProduceRequest { once, ..request(vec![record(&first, &first), record("", &second)]) };
+            let stored = self.nodes.until_answered(|engine| async move {
+                offsets(engine.produce(&me(), &name(KEYED), both.clone()).await)
+            });
+            stored.await.expect("the request is valid");
+            written.extend([first, second]);
+            pass(Duration::from_millis(400)).await;
+        }
+        written
+    }
+
+    async fn check(&self, mut written: Vec<String>) {
+        eventually("the group has committed all", async || {
+            self.committed.lock().values().sum::<u64>() >= written.len() as u64
+        })
+        .await;
+        let (engine, mut stored) = (self.nodes.cluster.node(self.nodes.cluster.other_than(&[])), Vec::new());
+        for partition in 0..PARTITIONS {
+            let records = all(&engine, KEYED, partition, 0).await;
+            assert_eq!(*self.received.lock().entry(p(partition)).or_default(), records);
+            stored.extend(records.into_iter().map(|(_, value)| value));
+        }
+        stored.sort();
+        written.sort();
+        assert_eq!(stored, written, "each record is stored once");
+    }
+
+    /// Runs one member after another, for ever.
+    async fn consume(&self) {
+        let mut dice = Dice::new(random_seed());
+        loop {
+            let ended = self.run_member(&mut dice).await;
+            assert!(matches!(ended, Ok(()) | Err(Refusal::Fenced)), "a member of the group: {ended:?}");
+        }
+    }
+
+    async fn run_member(&self, dice: &mut Dice) -> Result<(), Refusal> {
+        let join = &JoinGroup { session_timeout_ms: SESSION_MS, rebalance_timeout_ms: SESSION_MS, ..joining(&[KEYED]) };
+        let joined = self.nodes.until_answered(|engine| async move {
+            engine.join_group(&me(), &group(KEYED), join.clone()).await.map_err(of_member)
+        });
+        let (member, mut cursor) = (&joined.await?.member_id, None);
+        while !dice.falls(5) {
+            let fetched = self.nodes.until_answered(|engine| self.fetch(engine, member, cursor.clone())).await?;
+            if dice.falls(70) {
+                self.nodes.until_answered(|engine| self.commit(engine, member, fetched.clone())).await?;
+            }
+            cursor = Some(fetched);
+        }
+        let left = self.nodes.until_answered(|engine| async move {
+            engine.leave_group(&me(), &group(KEYED), member).await.map_err(of_member)
+        });
+        left.await
+    }
+
+    async fn fetch(
+        &self,
+        engine: Engine,
+        member: &MemberId,
+        cursor: Option<GroupCursor>,
+    ) -> Result<GroupCursor, Refusal> {
+        let committed = self.committed.lock().clone();
+        let fetch = GroupFetch { cursor, max_records: 10, max_bytes: 1 << 20, wait: RandomNodes::READ_WAIT };
+        let GroupFetched { parts, resets, cursor, .. } =
+            engine.fetch_group(&me(), &group(KEYED), member, fetch).await.map_err(of_member)?;
+        assert_eq!(resets, [], "no record is lost");
+        for part in parts {
+            let (partition, mut received) = (part.fetched.partition, self.received.lock());
+            let received = received.entry(partition).or_default();
+            for record @ (offset, _) in values(&part.fetched) {
+                assert!(committed.get(&partition) <= Some(&offset), "{partition}/{offset} came after {committed:?}");
+                if offset == received.len() as u64 {
+                    received.push(record);
+                } else {
+                    assert_eq!(received.get(offset as usize), Some(&record), "none is skipped, and none changes");
+                }
+            }
+        }
+        Ok(cursor)
+    }
+
+    async fn commit(&self, engine: Engine, member: &MemberId, cursor: GroupCursor) -> Result<(), Refusal> {
+        let result = match engine.commit_member(&me(), &group(KEYED), member, CommitWhat::Cursor(cursor)).await {
+            Ok(result) | Err(GroupError::IllegalGeneration(result)) => result,
+            Err(error) => return Err(of_member(error)),
+        };
+        let mut committed = self.committed.lock();
+        for (_, partition, offset) in result.committed {
+            let highest = committed.entry(partition).or_default();
+            *highest = offset.0.max(*highest);
+        }
+        Ok(())
+    }
+}
+
+fn of_member(error: GroupError) -> Refusal {
+    match error {
+        GroupError::UnknownMember(_) => Refusal::Fenced,
+        other => of_group(&other),
+    }
+}
