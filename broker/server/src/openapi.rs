@@ -1,22 +1,33 @@
 //! The OpenAPI document: the descriptions of the handlers, completed with what is common to all, and the page `/docs`.
 
+mod router;
+
+pub(crate) use router::{ApiRouter, Operation, operation};
+
+use std::sync::Arc;
+
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{self, Next};
 use axum::response::Response;
 use axum::routing::get;
+use bytes::Bytes;
 use http::{HeaderValue, header};
 use levada_api::media::{JSON, PROBLEM, TEXT};
 use levada_api::{ErrorCode, Problem};
+use levada_engine::{Work, compute};
 use levada_model::limits::JSON_INTEGER_MAX;
 use serde_json::{Map, Value, json};
+use tokio::sync::OnceCell;
 use utoipa::openapi::schema::{KnownFormat, SchemaFormat, Type};
 use utoipa::openapi::tag::TagBuilder;
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema};
 use utoipa::{OpenApi, PartialSchema, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
 use utoipa_swagger_ui::{Config, SwaggerUi};
 
 use crate::state::AppState;
+use router::Describe;
 
 /// The page may load only its own files, and use styles and images that its scripts create.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; \
@@ -39,7 +50,7 @@ const PROCESSOR_PATTERN: &str = "^[a-zA-Z0-9._-]{1,200}$";
 struct Skeleton;
 
 /// The document without paths.
-pub(crate) fn skeleton() -> utoipa::openapi::OpenApi {
+fn skeleton() -> utoipa::openapi::OpenApi {
     let mut document = Skeleton::openapi();
     document.info.description = Some(DESCRIPTION.to_owned());
     let tags = TAGS.map(|(name, about)| (name, about.to_owned())).into_iter().chain([("Errors", errors())]);
@@ -91,7 +102,7 @@ impl PartialSchema for Binary {
 }
 
 /// Completes the document with what is common to all handlers.
-pub(crate) fn complete(document: &utoipa::openapi::OpenApi) -> Value {
+fn complete(document: &utoipa::openapi::OpenApi) -> Value {
     let mut document = serde_json::to_value(document).expect("a document is plain data");
     let paths = document["paths"].as_object_mut().expect("a document has paths");
     for (path, item) in paths {
@@ -214,12 +225,22 @@ fn open_free_objects(value: &mut Value) {
     }
 }
 
-/// The document at `/openapi.json`, and its page at `/docs`; both work offline.
-pub(crate) fn routes(document: &Value) -> Router<AppState> {
-    let text = bytes::Bytes::from(serde_json::to_vec(document).expect("a document is plain data"));
-    let json = [(header::CONTENT_TYPE, JSON)];
+/// The routes of the API, with their document at `/openapi.json` and its page at `/docs`; both work offline. The first request
+/// for the document builds it.
+pub(crate) fn with_document(api: ApiRouter) -> Router<AppState> {
+    let (descriptions, text) = (api.descriptions, Arc::new(OnceCell::new()));
+    let document = get(move || async move {
+        let text = text.get_or_init(|| compute(Work::Parse, usize::MAX, move || build_document(&descriptions))).await;
+        ([(header::CONTENT_TYPE, JSON)], text.clone())
+    });
     let page: Router<AppState> = SwaggerUi::new("/docs").config(Config::from("/openapi.json")).into();
-    page.layer(middleware::from_fn(with_policy)).route("/openapi.json", get(move || async move { (json, text) }))
+    api.router.merge(page.layer(middleware::from_fn(with_policy))).route("/openapi.json", document)
+}
+
+fn build_document(descriptions: &[Describe]) -> Bytes {
+    let described = descriptions.iter().map(|describe| describe());
+    let document = described.fold(OpenApiRouter::with_openapi(skeleton()), OpenApiRouter::routes).into_openapi();
+    serde_json::to_vec(&complete(&document)).expect("a document is plain data").into()
 }
 
 async fn with_policy(request: Request, next: Next) -> Response {

@@ -19,7 +19,6 @@ mod ws;
 pub(crate) use activity::take_samples;
 
 use axum::{Router, middleware};
-use utoipa_axum::router::OpenApiRouter;
 
 use crate::connection::{no_route, note_route};
 use crate::openapi;
@@ -28,8 +27,7 @@ use crate::state::AppState;
 
 /// The router of all routes, with the OpenAPI document that describes them.
 pub(crate) fn router(state: AppState, dashboard: WebFiles) -> Router {
-    let (api, document) = OpenApiRouter::with_openapi(openapi::skeleton())
-        .merge(cluster::routes())
+    let api = cluster::routes()
         .merge(activity::routes())
         .merge(topics::routes())
         .merge(produce::routes())
@@ -38,9 +36,8 @@ pub(crate) fn router(state: AppState, dashboard: WebFiles) -> Router {
         .merge(transactions::routes())
         .merge(modules::routes())
         .merge(processors::routes())
-        .merge(ws::routes())
-        .split_for_parts();
-    api.merge(openapi::routes(&openapi::complete(&document)))
+        .merge(ws::routes());
+    openapi::with_document(api)
         .merge(pages::routes(dashboard))
         .fallback(no_route)
         .layer(middleware::from_fn(note_route))

@@ -12,27 +12,22 @@ use std::iter::{once, successors};
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::middleware;
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::HeaderMap;
 use levada_api::media::{EVENT_STREAM, JSON};
 use levada_api::{Problem, SampleList};
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use crate::openapi::{ApiRouter, operation};
 use crate::problems::denied;
-use crate::request::{Params, accepts, invalid_value, json_integer, last_event_id, require_json};
+use crate::request::{Params, accepts, invalid_value, json_integer, last_event_id};
 use crate::response::{ProblemResponse, RETRY_MS, streamed};
 use crate::state::{AppState, Caller, OpenEngine};
 
 /// The routes of this module.
-pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new()
-        .routes(routes!(readers::list))
-        .route_layer(middleware::from_fn(require_json))
-        .routes(routes!(read_samples))
+pub(super) fn routes() -> ApiRouter {
+    ApiRouter::default().route(operation!(readers::list)).require_json().route(operation!(read_samples))
 }
 
 /// Read the metric samples of the last 15 minutes

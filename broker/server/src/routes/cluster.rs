@@ -3,14 +3,12 @@
 mod replicas;
 
 use axum::extract::State;
-use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use http::header;
 use levada_api::{HealthReport, HealthStatus};
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use crate::request::{NoParams, require_json};
+use crate::openapi::{ApiRouter, operation};
+use crate::request::NoParams;
 use crate::response::{Json, ProblemResponse};
 use crate::state::AppState;
 
@@ -18,12 +16,8 @@ use crate::state::AppState;
 const METRICS_TEXT: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The routes of this file.
-pub(super) fn routes() -> OpenApiRouter<AppState> {
-    replicas::routes()
-        .routes(routes!(alive))
-        .routes(routes!(ready))
-        .route_layer(middleware::from_fn(require_json))
-        .routes(routes!(metrics))
+pub(super) fn routes() -> ApiRouter {
+    replicas::routes().route(operation!(alive)).route(operation!(ready)).require_json().route(operation!(metrics))
 }
 
 /// Check that the process is running

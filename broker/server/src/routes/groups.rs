@@ -14,24 +14,22 @@ pub(crate) use members::join_request;
 pub(crate) use partitions::{group_places, read_partitions};
 pub(crate) use records::read_cursor;
 
-use axum::middleware;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
-
-use crate::request::require_json;
-use crate::state::AppState;
+use crate::openapi::{ApiRouter, operation};
 
 /// The routes of this module.
-pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new()
-        .routes(routes!(admin::list))
-        .routes(routes!(admin::describe, admin::delete))
-        .routes(routes!(admin::offsets, admin::set_offsets))
-        .routes(routes!(members::join))
-        .routes(routes!(members::leave))
-        .routes(routes!(members::heartbeat))
-        .routes(routes!(records::read, records::read_from))
-        .routes(routes!(members::commit))
-        .routes(routes!(members::reject))
-        .route_layer(middleware::from_fn(require_json))
+pub(super) fn routes() -> ApiRouter {
+    ApiRouter::default()
+        .route(operation!(admin::list))
+        .route(operation!(admin::describe))
+        .route(operation!(admin::delete))
+        .route(operation!(admin::offsets))
+        .route(operation!(admin::set_offsets))
+        .route(operation!(members::join))
+        .route(operation!(members::leave))
+        .route(operation!(members::heartbeat))
+        .route(operation!(records::read))
+        .route(operation!(records::read_from))
+        .route(operation!(members::commit))
+        .route(operation!(members::reject))
+        .require_json()
 }

@@ -10,23 +10,21 @@ mod logs;
 mod templates;
 mod wit;
 
-use axum::middleware;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
-
-use crate::request::require_json;
-use crate::state::AppState;
+use crate::openapi::{ApiRouter, operation};
 
 /// The routes of this module.
-pub(super) fn routes() -> OpenApiRouter<AppState> {
-    let others = OpenApiRouter::new().routes(routes!(handlers::wasm)).routes(routes!(logs::logs)).merge(wit::routes());
-    OpenApiRouter::new()
-        .routes(routes!(handlers::list))
-        .routes(routes!(handlers::put, handlers::describe, handlers::delete))
-        .routes(routes!(handlers::activate))
-        .routes(routes!(logs::stats))
-        .routes(routes!(dry_run::dry_run))
-        .routes(routes!(templates::list))
-        .route_layer(middleware::from_fn(require_json))
+pub(super) fn routes() -> ApiRouter {
+    let others =
+        ApiRouter::default().route(operation!(handlers::wasm)).route(operation!(logs::logs)).merge(wit::routes());
+    ApiRouter::default()
+        .route(operation!(handlers::list))
+        .route(operation!(handlers::put))
+        .route(operation!(handlers::describe))
+        .route(operation!(handlers::delete))
+        .route(operation!(handlers::activate))
+        .route(operation!(logs::stats))
+        .route(operation!(dry_run::dry_run))
+        .route(operation!(templates::list))
+        .require_json()
         .merge(others)
 }

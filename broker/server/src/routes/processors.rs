@@ -11,24 +11,21 @@ mod handlers;
 mod logs;
 mod queries;
 
-use axum::middleware;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
-
-use crate::request::require_json;
-use crate::state::AppState;
+use crate::openapi::{ApiRouter, operation};
 
 /// The routes of this module.
-pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new()
-        .routes(routes!(handlers::list))
-        .routes(routes!(handlers::put, handlers::describe, handlers::delete))
-        .routes(routes!(handlers::pause))
-        .routes(routes!(handlers::resume))
-        .routes(routes!(handlers::reset))
-        .routes(routes!(dry_run::dry_run))
-        .routes(routes!(queries::state))
-        .routes(routes!(queries::explain))
-        .route_layer(middleware::from_fn(require_json))
-        .routes(routes!(logs::logs))
+pub(super) fn routes() -> ApiRouter {
+    ApiRouter::default()
+        .route(operation!(handlers::list))
+        .route(operation!(handlers::put))
+        .route(operation!(handlers::describe))
+        .route(operation!(handlers::delete))
+        .route(operation!(handlers::pause))
+        .route(operation!(handlers::resume))
+        .route(operation!(handlers::reset))
+        .route(operation!(dry_run::dry_run))
+        .route(operation!(queries::state))
+        .route(operation!(queries::explain))
+        .require_json()
+        .route(operation!(logs::logs))
 }

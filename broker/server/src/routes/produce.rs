@@ -14,22 +14,18 @@ mod response;
 pub(crate) use producers::producer;
 pub(crate) use response::{IDEMPOTENT_REPLAYED, placements};
 
-use axum::middleware;
 use levada_engine::Engine;
 use levada_model::{Principal, TopicName};
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use crate::request::require_json;
-use crate::state::AppState;
+use crate::openapi::{ApiRouter, operation};
 
 /// The routes of this module.
-pub(super) fn routes() -> OpenApiRouter<AppState> {
-    let producers = OpenApiRouter::new().routes(routes!(producers::create_producer));
-    OpenApiRouter::new()
-        .routes(routes!(records::produce_records))
-        .routes(routes!(raw::produce_raw))
-        .merge(producers.route_layer(middleware::from_fn(require_json)))
+pub(super) fn routes() -> ApiRouter {
+    let producers = ApiRouter::default().route(operation!(producers::create_producer));
+    ApiRouter::default()
+        .route(operation!(records::produce_records))
+        .route(operation!(raw::produce_raw))
+        .merge(producers.require_json())
 }
 
 /// The engine, the client and the topic of a produce.

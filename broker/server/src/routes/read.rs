@@ -15,17 +15,14 @@ pub(crate) use event_stream::set_position;
 pub(crate) use partition_read::{NextItem, PartitionRead};
 pub(crate) use response::{PIECE_BYTES, gaps, group_json, new_piece, write_record};
 
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
-
-use crate::state::AppState;
+use crate::openapi::{ApiRouter, operation};
 
 /// The routes of this module.
-pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new()
-        .routes(routes!(partition::read_partition))
-        .routes(routes!(topic::read_topic))
-        .routes(routes!(record::read_record))
-        .routes(routes!(topic::find_offsets))
-        .routes(routes!(volume::read_volume))
+pub(super) fn routes() -> ApiRouter {
+    ApiRouter::default()
+        .route(operation!(partition::read_partition))
+        .route(operation!(topic::read_topic))
+        .route(operation!(record::read_record))
+        .route(operation!(topic::find_offsets))
+        .route(operation!(volume::read_volume))
 }

@@ -5,7 +5,6 @@ mod redrive;
 
 use std::collections::BTreeMap;
 
-use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use levada_api::{
@@ -15,24 +14,26 @@ use levada_api::{
 use levada_engine::{Engine, TopicDescription, TopicError};
 use levada_model::{ConfigKey, NodeId, Offset, PartitionIndex, Principal, TopicName};
 use serde_json::Value;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use crate::openapi::{ApiRouter, operation};
 use crate::problems::topic_name;
-use crate::request::{JsonBody, NoParams, Page, PageParams, Params, TopicPath, next_cursor, require_json};
+use crate::request::{JsonBody, NoParams, Page, PageParams, Params, TopicPath, next_cursor};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{Caller, OpenEngine};
 
 /// The routes of this module.
-pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new()
-        .routes(routes!(create, list))
-        .routes(routes!(describe, alter, delete))
-        .routes(routes!(truncate))
-        .routes(routes!(compaction::compact))
-        .routes(routes!(redrive::redrive))
-        .routes(routes!(list_settings))
-        .route_layer(middleware::from_fn(require_json))
+pub(super) fn routes() -> ApiRouter {
+    ApiRouter::default()
+        .route(operation!(create))
+        .route(operation!(list))
+        .route(operation!(describe))
+        .route(operation!(alter))
+        .route(operation!(delete))
+        .route(operation!(truncate))
+        .route(operation!(compaction::compact))
+        .route(operation!(redrive::redrive))
+        .route(operation!(list_settings))
+        .require_json()
 }
 
 /// Create a topic

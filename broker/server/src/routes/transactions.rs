@@ -7,20 +7,16 @@ mod execute;
 mod handlers;
 mod offsets;
 
-use axum::middleware;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
-
-use crate::request::require_json;
-use crate::state::AppState;
+use crate::openapi::{ApiRouter, operation};
 
 /// The routes of this module.
-pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new()
-        .routes(routes!(handlers::list, handlers::begin))
-        .routes(routes!(execute::execute))
-        .routes(routes!(offsets::add_offsets))
-        .routes(routes!(handlers::commit))
-        .routes(routes!(handlers::abort))
-        .route_layer(middleware::from_fn(require_json))
+pub(super) fn routes() -> ApiRouter {
+    ApiRouter::default()
+        .route(operation!(handlers::list))
+        .route(operation!(handlers::begin))
+        .route(operation!(execute::execute))
+        .route(operation!(offsets::add_offsets))
+        .route(operation!(handlers::commit))
+        .route(operation!(handlers::abort))
+        .require_json()
 }

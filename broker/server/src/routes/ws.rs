@@ -23,9 +23,8 @@ use http::{HeaderValue, StatusCode, header};
 use levada_model::limits::{
     INCOMING_BYTES_MAX, WS_ANSWER_BYTES_MAX, WS_INFLIGHT_BYTES_MAX, WS_INFLIGHT_PRODUCES_MAX, WS_MESSAGE_TIMEOUT_MS,
 };
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use crate::openapi::{ApiRouter, operation};
 use crate::request::{Params, user_agent};
 use crate::response::ProblemResponse;
 use crate::state::{AppState, Caller, OpenEngine};
@@ -33,8 +32,8 @@ use session::Session;
 use socket::Socket;
 
 /// The routes of this module.
-pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new().routes(routes!(open_socket))
+pub(super) fn routes() -> ApiRouter {
+    ApiRouter::default().route(operation!(open_socket))
 }
 
 /// Open a WebSocket

@@ -8,28 +8,27 @@ use levada_api::{ChangedPartitions, Cluster, ElectLeaders, Node, PartitionReplic
 use levada_engine::{ClusterDescription, Election, ElectionOutcome};
 use levada_model::{NodeId, PartitionIndex, TopicName};
 use tokio::time::timeout;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::metrics::PartitionHealth;
+use crate::openapi::{ApiRouter, operation};
 use crate::problems::{invalid_field, topic_name};
 use crate::request::{JsonBody, NoParams, NodePath};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::topics::node_numbers;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{Caller, OpenEngine};
 
 /// Longest wait for the controller. An operator needs the description most when there is none.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The routes of this file.
-pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new()
-        .routes(routes!(describe))
-        .routes(routes!(drain))
-        .routes(routes!(resume))
-        .routes(routes!(remove))
-        .routes(routes!(reassign))
-        .routes(routes!(elect))
+pub(super) fn routes() -> ApiRouter {
+    ApiRouter::default()
+        .route(operation!(describe))
+        .route(operation!(drain))
+        .route(operation!(resume))
+        .route(operation!(remove))
+        .route(operation!(reassign))
+        .route(operation!(elect))
 }
 
 /// Describe the cluster

@@ -4,12 +4,11 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, header};
 use levada_api::media::{JSON, TEXT};
 use levada_api::{ErrorCode, Problem, WitFile, WitPackage, echo};
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use crate::openapi::{ApiRouter, operation};
 use crate::request::{FilePath, NoParams, accepts};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{AppState, OpenEngine};
+use crate::state::OpenEngine;
 
 const PACKAGE: &str = "levada:plugin@0.1.0";
 const PLAIN: &str = "text/plain; charset=utf-8";
@@ -42,8 +41,8 @@ const LAYOUTS: [(&str, &str); 6] = files![
 ];
 
 /// The routes of this file.
-pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new().routes(routes!(package)).routes(routes!(file))
+pub(super) fn routes() -> ApiRouter {
+    ApiRouter::default().route(operation!(package)).route(operation!(file))
 }
 
 /// Read the contract of modules
