@@ -1,13 +1,15 @@
 //! The machine's file system.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, ErrorKind, IoSlice};
+use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use levada_model::Timestamp;
+use rustix::fs::{CWD, Dir, Mode, OFlags};
 
 use super::{File, Storage};
 
@@ -32,22 +34,15 @@ impl Storage for DiskStorage {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        open(OpenOptions::new().create(true).truncate(false), path)
+        open_in(CWD, path, OFlags::CREATE)
     }
 
     fn open_existing(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        open(&mut OpenOptions::new(), path)
+        open_in(CWD, path, OFlags::empty())
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(dir)? {
-            // The broker creates no such names, so such a file is not its own.
-            if let Ok(name) = entry?.file_name().into_string() {
-                names.push(name);
-            }
-        }
-        Ok(names)
+        list_in(CWD, dir)
     }
 
     fn modified(&self, path: &Path) -> io::Result<Timestamp> {
@@ -121,6 +116,25 @@ impl File for DiskFile {
     }
 }
 
-fn open(options: &mut OpenOptions, path: &Path) -> io::Result<Arc<dyn File>> {
-    Ok(Arc::new(DiskFile(options.read(true).write(true).open(path)?)))
+/// Opens a file for reading and writing. A relative path begins at `base`.
+pub(super) fn open_in(base: BorrowedFd<'_>, path: &Path, flags: OFlags) -> io::Result<Arc<dyn File>> {
+    Ok(Arc::new(DiskFile(open_descriptor(base, path, flags | OFlags::RDWR)?.into())))
+}
+
+/// The names in a directory. A relative path begins at `base`.
+pub(super) fn list_in(base: BorrowedFd<'_>, dir: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in Dir::new(open_descriptor(base, dir, OFlags::RDONLY | OFlags::DIRECTORY)?)? {
+        match entry?.file_name().to_str() {
+            // The broker creates only names in UTF-8, so another file is not its own.
+            Ok("." | "..") | Err(_) => (),
+            Ok(name) => names.push(name.to_owned()),
+        }
+    }
+    Ok(names)
+}
+
+fn open_descriptor(base: BorrowedFd<'_>, path: &Path, flags: OFlags) -> rustix::io::Result<OwnedFd> {
+    // As in the standard library, the umask decides the permissions of a new file.
+    rustix::io::retry_on_intr(|| rustix::fs::openat(base, path, flags | OFlags::CLOEXEC, Mode::from_raw_mode(0o666)))
 }

@@ -2,13 +2,15 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use levada_model::Timestamp;
+use rustix::fs::{CWD, OFlags};
 
+use super::disk::{list_in, open_in};
 use super::{DiskStorage, File, Storage};
 
 /// [`DiskStorage`], but files below one directory stay in it if the directory is renamed or replaced while it is used. If
@@ -16,9 +18,9 @@ use super::{DiskStorage, File, Storage};
 #[derive(Debug)]
 pub struct HeldStorage {
     path: PathBuf,
-    /// A path that always leads to the open directory.
-    held: PathBuf,
-    _directory: fs::File,
+    /// A path that always leads to the open directory. None without `/proc`.
+    held: Option<PathBuf>,
+    directory: fs::File,
 }
 
 impl HeldStorage {
@@ -30,14 +32,22 @@ impl HeldStorage {
             (Ok(found), Ok(own)) => (found.dev(), found.ino()) == (own.dev(), own.ino()),
             _ => false,
         };
-        let held = if is_same { held } else { path.to_owned() };
-        Self { path: path.to_owned(), held, _directory: directory }
+        Self { path: path.to_owned(), held: is_same.then_some(held), directory }
     }
 
     fn at(&self, path: &Path) -> PathBuf {
-        match path.strip_prefix(&self.path) {
-            Ok(rest) => self.held.join(rest),
-            Err(_) => path.to_owned(),
+        match (&self.held, path.strip_prefix(&self.path)) {
+            (Some(held), Ok(rest)) => held.join(rest),
+            _ => path.to_owned(),
+        }
+    }
+
+    /// The same file as a directory and a path in it. The kernel finds that faster, and a start opens thousands of files.
+    fn split<'a>(&'a self, path: &'a Path) -> (BorrowedFd<'a>, &'a Path) {
+        match (&self.held, path.strip_prefix(&self.path)) {
+            (Some(held), Ok(rest)) if rest.as_os_str().is_empty() => (CWD, held),
+            (Some(_), Ok(rest)) => (self.directory.as_fd(), rest),
+            _ => (CWD, path),
         }
     }
 }
@@ -48,15 +58,18 @@ impl Storage for HeldStorage {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        DiskStorage.open(&self.at(path))
+        let (base, path) = self.split(path);
+        open_in(base, path, OFlags::CREATE)
     }
 
     fn open_existing(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        DiskStorage.open_existing(&self.at(path))
+        let (base, path) = self.split(path);
+        open_in(base, path, OFlags::empty())
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        DiskStorage.list(&self.at(dir))
+        let (base, dir) = self.split(dir);
+        list_in(base, dir)
     }
 
     fn modified(&self, path: &Path) -> io::Result<Timestamp> {
