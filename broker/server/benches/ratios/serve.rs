@@ -47,7 +47,9 @@ async fn levada(dir: PathBuf) {
     let options = NodeOptions { data_dir: dir, server, ..NodeOptions::default() };
     let mut node = levada_node::start(options).await.expect("it starts");
     node.opened().await.expect("it recovers");
+    // Before the bench learns of the start: it may stop this process at once, and the next start must be a clean one.
+    let mut stop = signal(SignalKind::terminate()).expect("a handler");
     say(node.address().port());
-    signal(SignalKind::terminate()).expect("a handler").recv().await;
+    stop.recv().await;
     node.shutdown().await.expect("it closes cleanly");
 }
