@@ -114,12 +114,11 @@ impl Partition {
             Ok(log) => (Some(log), None),
             Err(error) => (None, Some(MisplacedLog::of(spec.index, error, row.replicas.len() > 1)?)),
         };
-        let mut reader = LogReader::empty();
+        let reader = log.as_ref().map_or_else(LogReader::empty, PartitionLog::reader);
         if let Some(log) = &mut log {
             if !page_cache && log.marks().synced_end < log.marks().log_end {
                 log.sync()?;
             }
-            reader = log.reader();
             // Sealed segments are measured once: here, and not on the thread of the first caller that needs their sizes.
             let _ = reader.size_bytes();
         }
@@ -433,13 +432,24 @@ impl Partition {
     }
 
     /// The result of the first append with these numbers, if it is committed, even if a new append would be rejected now.
-    /// Blocks.
     ///
     /// # Errors
     /// [`AppendError::KeyReused`].
-    pub fn find_repeat(&self, numbers: &AppendNumbers) -> Result<Option<AppendResult>, AppendError> {
-        let log = self.log.lock();
-        let Some(log) = &*log else { return Ok(None) };
+    pub async fn find_repeat(self: &Arc<Self>, numbers: AppendNumbers) -> Result<Option<AppendResult>, AppendError> {
+        // The search is in memory. It needs another thread only while the owner writes or syncs.
+        if let Some(log) = self.log.try_lock() {
+            return self.find_repeat_in(log.as_ref(), &numbers);
+        }
+        let partition = self.clone();
+        run_blocking(move || partition.find_repeat_in(partition.log.lock().as_ref(), &numbers)).await
+    }
+
+    fn find_repeat_in(
+        &self,
+        log: Option<&PartitionLog>,
+        numbers: &AppendNumbers,
+    ) -> Result<Option<AppendResult>, AppendError> {
+        let Some(log) = log else { return Ok(None) };
         let repeat = log.find_repeat(numbers, self.directory.time_range().earliest)?;
         // The log also remembers appends that are not committed, or that the disk failed to store.
         let stored = repeat.filter(|(base_offset, _)| *base_offset < self.high_watermark());
@@ -503,7 +513,9 @@ fn open_log(
     let identity = LogIdentity { topic: spec.topic, partition: spec.index };
     let (mut log, recovery) = directory.open_log(path, identity, options, spec.clean)?;
     let start_at = spec.assignment.view.row.start_at;
-    log.begin_at(start_at);
+    if start_at > Offset(0) {
+        log.begin_at(start_at);
+    }
     // The partition was dropped and added again while this node was away.
     if log.marks().log_start < start_at {
         log.begin_from(&LogSnapshot::empty(start_at))?;

@@ -181,11 +181,19 @@ impl PartitionHandle {
 
     pub(super) async fn query_log(&self, replica: Arc<Partition>, query: LogQuery) -> Result<Answer, QueryError> {
         let this = self.this.upgrade().expect("the caller has a reference");
-        if matches!(query, LogQuery::OffsetForTime(..)) {
+        match query {
+            LogQuery::FindRepeats(all) => {
+                let mut found = Vec::with_capacity(all.len());
+                for numbers in all {
+                    found.push(replica.find_repeat(numbers).await);
+                }
+                Ok(Answer::Repeats(found))
+            }
             // It unpacks a batch, which may be much larger than its stored bytes.
-            run_cpu_work(CpuWork::Unpack, usize::MAX, move || this.query_blocking(&replica, query)).await
-        } else {
-            run_blocking(move || this.query_blocking(&replica, query)).await
+            LogQuery::OffsetForTime(..) => {
+                run_cpu_work(CpuWork::Unpack, usize::MAX, move || this.query_blocking(&replica, query)).await
+            }
+            _ => run_blocking(move || this.query_blocking(&replica, query)).await,
         }
     }
 
@@ -213,7 +221,7 @@ impl PartitionHandle {
                 header.map(|header| Answer::Offset(header.next_offset()))
             }
             LogQuery::FirstKeyless(from, to) => replica.reader().first_keyless(from, to)?.map(Answer::Offset),
-            LogQuery::FindRepeats(all) => Some(Answer::Repeats(all.iter().map(|it| replica.find_repeat(it)).collect())),
+            LogQuery::FindRepeats(_) => unreachable!("`query_log` answers it without blocking"),
             LogQuery::ProducerStates => Some(Answer::Producers(replica.producer_states())),
             LogQuery::RequireKeys(hold, required) => Some(Answer::Offset(self.hold_keys(replica, hold, required))),
             LogQuery::TruncateFront(before) => Some(Answer::Truncated(self.truncate_replica(replica, before))),

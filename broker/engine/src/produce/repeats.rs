@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use futures_util::future::join_all;
 use levada_log::{AppendError, AppendNumbers, Batch, SequenceCheck, is_derived};
 use levada_model::{PartitionIndex, Record, Timestamp};
-use levada_partition::{AppendResult, CpuWork, Isolation, PartitionError, run_blocking, run_cpu_work};
+use levada_partition::{AppendResult, CpuWork, Isolation, PartitionError, run_cpu_work};
 
 use super::append::Producer;
 use super::checks::one_partition;
@@ -226,7 +226,7 @@ impl StoredParts {
     }
 }
 
-/// The first results of an append in those partitions that have it. The leaders on this node share one thread.
+/// The first results of an append in those partitions that have it. The leaders on this node are asked one after another.
 async fn search(
     partitions: &[Arc<PartitionHandle>],
     numbers: AppendNumbers,
@@ -242,7 +242,13 @@ async fn search(
             }
         }
     }
-    let here = run_blocking(move || here.iter().map(|it| (it.index(), it.find_repeat(&numbers))).collect::<Vec<_>>());
+    let here = async move {
+        let mut found = Vec::with_capacity(here.len());
+        for replica in here {
+            found.push((replica.index(), replica.find_repeat(numbers).await));
+        }
+        found
+    };
     let (mut found, asked) = tokio::join!(here, join_all(asked));
     for (index, repeats) in asked {
         found.extend(repeats.map_err(SearchError::Cluster)?.pop().map(|repeat| (index, repeat)));
