@@ -1,5 +1,5 @@
-//! What the controller changes by itself: it gives each partition its number of replicas, moves work away from draining and
-//! dead nodes, ends reassignments, and returns leaderships to the preferred replicas.
+//! What the controller changes by itself: it gives each partition its number of replicas, moves work away from draining,
+//! dead and unreachable nodes, ends reassignments, and returns leaderships to the preferred replicas.
 //!
 //! Not here: which nodes are dead (`sessions`), and the election when a leader is gone (`transitions`).
 
@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use levada_model::{Incarnation, NodeId, PartitionIndex, Tick, TopicId, limits};
 
+use crate::links::BrokenLinks;
 use crate::nodes::Nodes;
 use crate::placement::Placement;
 use crate::row::{PartitionImage, RowView, Stage, TopicRules};
 use crate::timing::ClusterTiming;
 use crate::transitions::{ReplicaChange, RowChange};
 
-/// The memory of a controller: only times. A new controller begins to count again.
+/// The memory of a controller: only times and links. A new controller begins to count again.
 #[derive(Clone, Debug)]
 pub struct Controller {
     timing: ClusterTiming,
@@ -22,6 +23,7 @@ pub struct Controller {
     /// Since when the first replica of a partition is in sync without being its leader.
     preferred_since: BTreeMap<(TopicId, PartitionIndex), Tick>,
     next_preferred_at: Tick,
+    links: BrokenLinks,
 }
 
 /// A topic as the controller needs it.
@@ -39,7 +41,18 @@ impl Controller {
     /// Begins at the controller's election.
     #[must_use]
     pub fn new(timing: ClusterTiming) -> Self {
-        Self { timing, dead_since: BTreeMap::new(), preferred_since: BTreeMap::new(), next_preferred_at: Tick(0) }
+        Self {
+            timing,
+            dead_since: BTreeMap::new(),
+            preferred_since: BTreeMap::new(),
+            next_preferred_at: Tick(0),
+            links: BrokenLinks::default(),
+        }
+    }
+
+    /// Sets what the nodes have last reported.
+    pub fn set_links(&mut self, links: BrokenLinks) {
+        self.links = links;
     }
 
     /// The next changes, at most one for each partition. If there are too many, earlier topics come first.
@@ -54,8 +67,10 @@ impl Controller {
             for (partition, row) in rows.filter(|(_, row)| row.stage != Stage::Dropped) {
                 let view = RowView { row, rules: topic.rules, nodes };
                 let has_room = changes.len() < limits::CONTROLLER_CHANGES_MAX;
-                let mut change = if has_room { view.needed_change(&leaving, &mut placement) } else { None };
-                if let Some(preferred) = view.preferred_candidate() {
+                let mut change =
+                    if has_room { view.needed_change(&leaving, &self.links, &mut placement) } else { None };
+                if let Some(preferred) = view.preferred_candidate().filter(|it| !self.links.is_worse_leader(view, *it))
+                {
                     let since = known_since.get(&(topic.id, partition)).copied().unwrap_or(now);
                     self.preferred_since.insert((topic.id, partition), since);
                     let is_due = now.0 - since.0 >= self.timing.preferred_leader_ms;
@@ -116,8 +131,16 @@ impl RowView<'_> {
             .filter(|_| row.live_leader(nodes).is_none())
     }
 
-    fn needed_change(&self, leaving: &[NodeId], placement: &mut Placement<'_>) -> Option<ReplicaChange> {
+    fn needed_change(
+        &self,
+        leaving: &[NodeId],
+        links: &BrokenLinks,
+        placement: &mut Placement<'_>,
+    ) -> Option<ReplicaChange> {
         let Self { row, rules, nodes } = *self;
+        if let Some(successor) = links.successor(*self) {
+            return Some(ReplicaChange::Elect(successor));
+        }
         // Without a leader nothing can be copied.
         if leaving.contains(&row.live_leader(nodes)?)
             && let Some(successor) = row.isr.iter().find(|node| nodes.accepts_work(**node))

@@ -9,7 +9,7 @@ pub struct ClusterTiming {
     pub session_ms: u64,
     /// A follower that was last complete this long ago leaves the in-sync set.
     pub replica_lag_ms: u64,
-    /// A leader is not settled if no other in-sync replica has fetched for this long.
+    /// A follower that has not fetched for this long no longer shows its leader that it still leads.
     pub contact_ms: u64,
     /// The first replica becomes the leader again when it has been in sync for this long.
     pub preferred_leader_ms: u64,

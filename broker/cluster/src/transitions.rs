@@ -31,7 +31,8 @@ pub struct RowChange<T> {
 pub struct IsrProposal {
     /// The leader's epoch.
     pub epoch: LeaderEpoch,
-    /// The new set, each member with the incarnation whose progress the leader knows (KIP-903).
+    /// The new set, each member with the incarnation whose progress the leader knows (KIP-903). A leader that hands over
+    /// names only its successor.
     pub members: Vec<(NodeId, Incarnation)>,
 }
 
@@ -39,7 +40,7 @@ pub struct IsrProposal {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicaChange {
-    /// Makes an in-sync replica the leader.
+    /// Makes an in-sync or eligible replica the leader.
     Elect(NodeId),
     /// Makes a replica the leader that may lack committed records.
     ElectUnclean(NodeId),
@@ -58,6 +59,16 @@ pub enum Departure {
     UnsyncedLost,
     /// An old copy of its directory.
     OldCopy,
+}
+
+impl IsrProposal {
+    /// The change to propose in its place, if the leader of an unclean election hands over. The successor can know more as
+    /// committed, so that leader must not become eligible.
+    #[must_use]
+    pub fn unclean_election(&self, row: &PartitionImage) -> Option<ReplicaChange> {
+        let [(node, _)] = self.members[..] else { return None };
+        (row.unclean == Some(self.epoch) && row.leader != Some(node)).then_some(ReplicaChange::ElectUnclean(node))
+    }
 }
 
 impl RowView<'_> {

@@ -40,6 +40,8 @@ pub(crate) enum Request {
     Ping,
     /// Shows the leader that this follower can call it.
     CheckIn(u32),
+    /// The leader is about to stop, and asks this voter to begin an election now.
+    TakeOver,
     Propose(Proposal),
     /// Asks the leader which entry a node must have applied to know all that is committed.
     ReadIndex,
@@ -112,6 +114,7 @@ impl Member {
                 self.contacts.lock().callers.insert(follower, Instant::now());
                 Some(Response::Accepted)
             }
+            Request::TakeOver => raft.trigger().elect().await.ok().map(|()| Response::Accepted),
             Request::Ping => Some(Response::Accepted),
             // The proposer finds the answer in its own state.
             Request::Propose(proposal) if leads => {

@@ -10,12 +10,13 @@ use bytes::Bytes;
 use levada_model::NodeId;
 use levada_partition::run_to_completion;
 use openraft::{ChangeMembers, EmptyNode, EntryPayload, LogIdOptionExt, StoredMembership};
+use tokio::time::timeout;
 
 use crate::driver;
 use crate::error::{QuorumError, WriteError};
 use crate::host::{Host, State, Stored};
 use crate::member::{LogChange, Member, QuorumOptions};
-use crate::network::Response;
+use crate::network::{Request, Response};
 use crate::proposals::Proposer;
 use crate::types::{LogHead, LogId, Membership, Vote, decode, encode, is_only_voter};
 
@@ -177,6 +178,26 @@ impl Quorum {
             .flatten()
             .filter(|(node, last)| last.index() >= needed && contacts.has_link(**node, limit));
         followers.map(|(node, _)| *node).chain([metrics.id]).map(NodeId).collect()
+    }
+
+    /// At a leader that is about to stop: makes another voter the leader, if there are three and all respond. It gives up after
+    /// half of an election timeout.
+    ///
+    /// A follower rejects candidates while it has a leader. So the votes of the leader and its successor must be a majority.
+    pub fn hand_over(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        let (member, leader, voters) = (self.member.clone(), self.leader(), self.members().voters);
+        let is_possible = voters.len() == 3 && voters.is_subset(&self.caught_up());
+        let successor = voters.into_iter().find(|voter| is_possible && Some(*voter) != leader);
+        Box::pin(async move {
+            let Some(NodeId(successor)) = successor else { return };
+            let elected = async {
+                if let Ok(Response::Accepted) = member.call(successor, Request::TakeOver, None).await {
+                    member.status.wait_for(|status| (status.leader == Some(successor)).then_some(())).await;
+                }
+            };
+            // Otherwise the usual election follows.
+            let _ = timeout(member.options.election_timeout / 2, elected).await;
+        })
     }
 
     /// At the leader: sets the nodes that get the log. They must include the voters.

@@ -2,18 +2,20 @@
 //!
 //! Not here: appends (`outbox`), reads and lookups (`queries`), and how marks of other nodes arrive (`watch`).
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use levada_cluster::TopicRules;
 use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, limits};
 use levada_partition::{Isolation, Partition, PartitionUnavailable, WaitingReaders};
 use parking_lot::{Mutex, RwLock};
-use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;
 
-use super::outbox::Outbox;
+use super::messages::Marks;
+use super::queued::Outbox;
 use super::routes::Routes;
 use crate::error::{ClusterCause, ClusterError};
 use crate::metadata::PartitionImage;
@@ -32,6 +34,7 @@ pub(crate) struct PartitionHandle {
     index: PartitionIndex,
     pub(super) this: Weak<Self>,
     pub(super) routes: Arc<Routes>,
+    pub(super) watches: Arc<Watches>,
     pub(super) view: RwLock<View>,
     /// Notified when the row or the replica changes, the partition ends, or its leader fails to answer.
     changed: Notify,
@@ -57,14 +60,15 @@ pub(super) struct View {
     pub(super) key_holds: Option<Vec<Uuid>>,
 }
 
-/// The state of one replica.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Marks {
-    pub(super) log_start: Offset,
-    pub(super) last_stable: Offset,
-    pub(super) high_watermark: Offset,
-    size_bytes: u64,
-    unavailable: Option<PartitionUnavailable>,
+/// The watches of a node, by leader.
+#[derive(Default)]
+pub(super) struct Watches(pub(super) Mutex<BTreeMap<NodeId, Watch>>);
+
+/// The partitions that are watched at one leader. Its task runs while it exists.
+#[derive(Default)]
+pub(super) struct Watch {
+    pub(super) partitions: BTreeMap<(TopicId, PartitionIndex), Weak<PartitionHandle>>,
+    pub(super) added: Arc<Notify>,
 }
 
 /// The leader of a partition in this node's image.
@@ -82,8 +86,9 @@ pub(crate) fn leader_deadline() -> Instant {
 
 impl PartitionHandle {
     /// A partition without a replica on this node.
-    pub(crate) fn new(
+    pub(super) fn new(
         routes: &Arc<Routes>,
+        watches: &Arc<Watches>,
         topic: TopicId,
         index: PartitionIndex,
         row: Arc<PartitionImage>,
@@ -103,6 +108,7 @@ impl PartitionHandle {
             index,
             this: this.clone(),
             routes: routes.clone(),
+            watches: watches.clone(),
             view: RwLock::new(view),
             changed: Notify::new(),
             outbox: Mutex::default(),
@@ -211,6 +217,13 @@ impl PartitionHandle {
     pub(crate) fn is_fresh(&self) -> bool {
         let view = self.view.read();
         view.leading().is_some_and(|replica| !view.is_replicated() || replica.settled_in().is_some())
+    }
+
+    /// Whether it has a live leader and its minimum of in-sync replicas, as far as this node knows.
+    pub(crate) fn can_commit(&self, rules: TopicRules) -> bool {
+        let view = self.view.read();
+        view.row.isr.len() >= view.row.minimum(rules)
+            && (view.is_led_here() || view.row.live_leader(&self.routes.metadata.image().nodes).is_some())
     }
 
     pub(crate) fn high_watermark(&self) -> Offset {
@@ -417,32 +430,6 @@ impl View {
 
     fn is_stalled_at(&self, from: Offset, isolation: Isolation) -> bool {
         self.is_stalled && self.local_bound(isolation) <= from
-    }
-}
-
-impl Marks {
-    pub(super) fn of(replica: &Partition) -> Self {
-        // In this order, so that none is beyond the next.
-        Self {
-            log_start: replica.log_start(),
-            last_stable: replica.last_stable_offset(),
-            high_watermark: replica.high_watermark(),
-            size_bytes: replica.size_bytes(),
-            unavailable: replica.check_available().err(),
-        }
-    }
-
-    fn empty_at(start: Offset) -> Self {
-        Self { log_start: start, last_stable: start, high_watermark: start, ..Self::default() }
-    }
-
-    fn raise(&mut self, to: Self) {
-        *self = Self {
-            log_start: self.log_start.max(to.log_start),
-            last_stable: self.last_stable.max(to.last_stable),
-            high_watermark: self.high_watermark.max(to.high_watermark),
-            ..to
-        };
     }
 }
 

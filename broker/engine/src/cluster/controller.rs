@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_cluster::{Controller, TopicRows};
+use levada_cluster::{BrokenLinks, Controller, TopicRows};
 use levada_model::Tick;
-use tokio::time::{Instant, sleep, timeout};
+use levada_partition::WatchedValue;
+use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
 use crate::metadata::{Command, Image};
@@ -13,15 +14,16 @@ use crate::metadata::{Command, Image};
 /// The least time between two visits of all partitions, so that many changes of the image share one.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
-/// Runs until the metadata close. It costs nothing while the image stays and no time runs.
+/// Runs until the metadata close. It costs nothing while the image and the links stay and no time runs.
 #[expect(clippy::disallowed_methods, reason = "the pause lets many changes share one round")]
-pub(crate) async fn run_controller(context: Arc<Context>) {
+pub(crate) async fn run_controller(context: Arc<Context>, links: Arc<WatchedValue<BrokenLinks>>) {
     let (timing, changes, started) = (context.cluster.timing, context.metadata.changes(), Instant::now());
     let mut controller = Controller::new(timing);
     while let Some(seen) = changes.read(|count| *count) {
-        let mut has_failed = false;
+        let (seen_links, mut has_failed) = (links.read(Clone::clone), false);
         if controls_others(&context) {
             let image = context.metadata.image();
+            controller.set_links(seen_links.clone());
             let entries = controller.react(&image.nodes, &topics_by_urgency(&image), tick_since(started));
             if !entries.is_empty() {
                 tracing::info!(node = %context.node(), partitions = entries.len(), "changing replicas or leaders");
@@ -34,11 +36,11 @@ pub(crate) async fn run_controller(context: Arc<Context>) {
         } else {
             controller = Controller::new(timing);
         }
-        let changed = changes.wait_for(|count| (*count != Some(seen)).then_some(()));
-        if has_failed || controller.is_waiting() {
-            let _ = timeout(Duration::from_millis(timing.heartbeat_ms), changed).await;
-        } else {
-            changed.await;
+        tokio::select! {
+            biased;
+            () = changes.wait_for(|count| (*count != Some(seen)).then_some(())) => (),
+            () = links.wait_for(|links| (*links != seen_links).then_some(())) => (),
+            () = sleep(Duration::from_millis(timing.heartbeat_ms)), if has_failed || controller.is_waiting() => (),
         }
     }
 }

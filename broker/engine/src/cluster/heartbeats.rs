@@ -1,11 +1,15 @@
 //! Heartbeats: each node sends them to the controller, which ends the incarnations of dead nodes. A single node sends none.
+//!
+//! Each node also pings all others. Its heartbeats name those that do not answer, so that the controller can choose other leaders.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use levada_cluster::Sessions;
+use levada_cluster::{BrokenLinks, Sessions};
 use levada_model::{Incarnation, NodeId};
+use levada_partition::WatchedValue;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -17,21 +21,30 @@ use crate::peers::{PeerCall, PeerError};
 
 /// How often the controller checks the sessions between two heartbeats.
 const CHECKS_PER_HEARTBEAT: u32 = 5;
+/// A link is broken after so many failed pings in a row. They take a session, within which a dead node is found anyway.
+const FAILED_PINGS: u32 = 3;
 
 /// Both ends of the heartbeats.
 pub(crate) struct Heartbeats {
     context: Arc<Context>,
     /// While this node is the controller.
     sessions: Mutex<Option<Sessions>>,
+    /// What the nodes have reported to this controller.
+    links: Arc<WatchedValue<BrokenLinks>>,
+    /// The live nodes that this one cannot call.
+    unreachable: Mutex<Vec<NodeId>>,
 }
 
 /// A node reports that it runs.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
     node: NodeId,
     incarnation: Incarnation,
     /// Whether it cannot write to its disk.
     is_fenced: bool,
+    /// The live nodes that it cannot call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    unreachable: Vec<NodeId>,
 }
 
 /// The controller's response to a heartbeat.
@@ -45,7 +58,7 @@ pub(crate) enum HeartbeatResponse {
     Unreachable(String),
 }
 
-/// The controller checks that it can call a node.
+/// A node checks that it can call another one.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Ping;
 
@@ -61,19 +74,25 @@ impl PeerCall for Ping {
 
 impl Heartbeats {
     pub(crate) fn new(context: Arc<Context>) -> Self {
-        Self { context, sessions: Mutex::new(None) }
+        Self { context, sessions: Mutex::new(None), links: Arc::default(), unreachable: Mutex::default() }
+    }
+
+    /// What the nodes report while this node is the controller.
+    pub(crate) fn links(&self) -> Arc<WatchedValue<BrokenLinks>> {
+        self.links.clone()
     }
 
     /// Starts the tasks of both ends. The node has registered.
     pub(crate) fn start(self: &Arc<Self>) {
         self.context.spawn(self.clone().send_heartbeats());
         self.context.spawn(self.clone().watch_sessions());
+        self.context.spawn(self.clone().watch_links());
     }
 
     /// Answers a heartbeat. It counts only if the link works in both directions: a node that the controller cannot call gets no
     /// metadata, and must not lead.
     pub(crate) async fn receive(&self, heartbeat: Heartbeat) -> HeartbeatResponse {
-        let Heartbeat { node, incarnation, is_fenced } = heartbeat;
+        let Heartbeat { node, incarnation, is_fenced, unreachable } = heartbeat;
         let nodes = self.context.metadata.image().nodes.clone();
         if nodes.is_member(node)
             && let Err(error) = self.ping(node, self.call_timeout() / 2).await
@@ -82,6 +101,7 @@ impl Heartbeats {
         }
         if let Some(sessions) = &mut *self.sessions.lock() {
             sessions.on_heartbeat(node, incarnation, is_fenced);
+            self.links.modify(|links| links.report(node, unreachable));
         }
         let has_ended = nodes.get(node).is_some_and(|known| (known.incarnation, !known.is_live) > (incarnation, false));
         if has_ended { HeartbeatResponse::IncarnationEnded } else { HeartbeatResponse::Received }
@@ -92,10 +112,10 @@ impl Heartbeats {
         while context.metadata.wait_until(|| needs_heartbeats(context)).await {
             let next = Instant::now() + self.interval();
             let (node, incarnation) = (context.node(), context.incarnation());
-            let heartbeat = Heartbeat { node, incarnation, is_fenced: context.directory.fenced().is_some() };
-            let response = self.send(heartbeat).await;
+            let (is_fenced, unreachable) = (context.directory.fenced().is_some(), self.unreachable.lock().clone());
+            let response = self.send(Heartbeat { node, incarnation, is_fenced, unreachable }).await;
             match &response {
-                Some(HeartbeatResponse::IncarnationEnded) if !heartbeat.is_fenced && !context.is_closing() => {
+                Some(HeartbeatResponse::IncarnationEnded) if !is_fenced && !context.is_closing() => {
                     context.metadata.register_again(incarnation).await;
                 }
                 Some(HeartbeatResponse::Unreachable(reason)) if !was_unreachable => {
@@ -116,6 +136,24 @@ impl Heartbeats {
         self.context.peers.call(controller, &heartbeat, Instant::now() + self.call_timeout()).await.ok()
     }
 
+    async fn watch_links(self: Arc<Self>) {
+        let (context, mut failures) = (&self.context, BTreeMap::new());
+        while context.metadata.wait_until(|| needs_heartbeats(context)).await {
+            let (next, earlier) = (Instant::now() + self.call_timeout(), std::mem::take(&mut failures));
+            for (other, answer) in context.ask_others(&Ping, self.call_timeout()).await {
+                let Err(error) = answer else { continue };
+                let count = earlier.get(&other).map_or(1, |count| count + 1);
+                if count == FAILED_PINGS && context.metadata.image().nodes.is_live(other) {
+                    tracing::warn!(node = %context.node(), %error, "this node cannot call another one; check the network");
+                }
+                failures.insert(other, count);
+            }
+            let broken = failures.iter().filter(|(_, count)| **count >= FAILED_PINGS);
+            *self.unreachable.lock() = broken.map(|(other, _)| *other).collect();
+            sleep_until(next).await;
+        }
+    }
+
     #[expect(clippy::disallowed_methods, reason = "a silent node causes no notification")]
     async fn watch_sessions(self: Arc<Self>) {
         let (context, started) = (&self.context, Instant::now());
@@ -131,6 +169,7 @@ impl Heartbeats {
                 }
             }
             *self.sessions.lock() = None;
+            self.links.modify(|links| *links = BrokenLinks::default());
         }
     }
 

@@ -172,6 +172,7 @@ impl Groups {
             coordinator => coordinator?.kafka_offsets(group.clone()).await?,
         };
         self.context.learn_partitions(&committed, |(at, _)| *at).await?;
+        self.context.learn_partitions(&Vec::from_iter(pending.iter().copied()), |at| *at).await?;
         Ok(KafkaOffsets { committed: committed.into_iter().collect(), pending })
     }
 

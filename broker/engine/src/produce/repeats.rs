@@ -76,13 +76,19 @@ impl StoredParts {
         };
         // Records that were placed before the topic changed may be in another partition than this attempt would choose.
         let may_be_elsewhere = producer.1 == SequenceCheck::Key && !state.is_settled.load(Ordering::Acquire);
-        let asked: Vec<_> = state.partitions.get(asked).unwrap_or_default().iter().flatten().cloned().collect();
+        let mut asked: Vec<_> = state.partitions.get(asked).unwrap_or_default().iter().flatten().cloned().collect();
+        let all_count = asked.len();
+        // Each partition then recognizes its own part. The search only finds a reused key, which is not worth an outage.
+        if !is_checked_before && has_fixed_partitions(state, records) {
+            let rules = state.image.rules();
+            asked.retain(|partition| partition.can_commit(rules));
+        }
         let after_queue = is_refused || may_be_elsewhere;
         if after_queue {
             wait_for_queue(&asked).await;
         }
         let parts = search(&asked, numbers, after_queue).await?;
-        if may_be_elsewhere {
+        if may_be_elsewhere && asked.len() == all_count {
             state.is_settled.store(true, Ordering::Release);
         }
         Ok(Self { parts, ..Self::default() })
@@ -224,6 +230,11 @@ impl StoredParts {
         }
         Some(stored)
     }
+}
+
+/// Whether every attempt has chosen the same partitions: the records name them, or murmur2 chooses in a topic that never changed.
+fn has_fixed_partitions(state: &TopicState, records: &[ProduceRecord]) -> bool {
+    (state.image.version == 1 && state.partitioner.is_none()) || records.iter().all(|record| record.partition.is_some())
 }
 
 /// The first results of an append in those partitions that have it. The leaders on this node are asked one after another.

@@ -170,10 +170,11 @@ impl Session {
                 let first = keys.partition_point(|key| Some(*key) <= self.last_sent);
                 keys.rotate_left(first);
             }
-            // One copy after another, so that each is in sync as early as possible. Groups and transactions come first.
+            // One copy after another, so that each is in sync as early as possible. Groups and transactions come first, then
+            // the shortest copy: a partition that grows faster than it is copied must not stop the others.
             LaneKind::CatchingUp => {
                 partitions_left = limits::CATCH_UP_PARTITIONS_MAX;
-                keys.sort_by_key(|key| !self.waiting[key].is_internal);
+                keys.sort_by_cached_key(|key| (!self.waiting[key].is_internal, self.waiting[key].lag()));
             }
         }
         let (mut replies, mut parts) = (Vec::new(), Vec::new());
@@ -200,6 +201,10 @@ impl Session {
 impl WaitingPosition {
     fn is_urgent(&self) -> bool {
         self.verdict != FetchVerdict::Batches || self.partition.log_end() > self.position.from
+    }
+
+    fn lag(&self) -> u64 {
+        self.partition.log_end().0.saturating_sub(self.position.from.0)
     }
 
     fn has_old_marks(&self) -> bool {

@@ -42,6 +42,7 @@ impl TopicChanges {
         }
         refresh_marks(wanted.iter().map(|(partition, _)| partition)).await?;
         for (partition, before) in &wanted {
+            self.context.learn_offset(partition, *before).await?;
             partition.check_available()?;
             let high_watermark = partition.high_watermark();
             if *before > high_watermark {

@@ -2,7 +2,7 @@
 //!
 //! Every node answers every request. So for a leader or coordinator without a listener, clients get another node.
 
-use levada_engine::{ClusterDescription, NodeDescription};
+use levada_engine::{ClusterDescription, NodeDescription, PartitionAddress};
 use levada_model::NodeId;
 
 use crate::call::Call;
@@ -41,6 +41,18 @@ impl Brokers {
     pub(super) fn serving(&self, node: NodeId) -> &Broker {
         let found = self.live.binary_search_by_key(&node.0.cast_signed(), |broker| broker.broker_id);
         &self.live[found.unwrap_or(node.0 as usize % self.live.len())]
+    }
+
+    /// The in-sync replica in `rack` to which this broker sends a consumer (KIP-392). Only the broker that clients know as the
+    /// leader does that, and only if it is in another rack.
+    pub(super) fn read_replica(&self, address: &PartitionAddress, rack: &str) -> Option<i32> {
+        let partition = self.cluster.partition(&address.topic, address.partition)?;
+        let leader = self.serving(partition.leader?);
+        if leader.broker_id != self.cluster.node.0.cast_signed() || leader.rack.as_deref() == Some(rack) {
+            return None;
+        }
+        let mut in_sync = partition.row.isr.iter().map(|node| node.0.cast_signed());
+        in_sync.find(|id| self.live.iter().any(|it| it.broker_id == *id && it.rack.as_deref() == Some(rack)))
     }
 
     /// Without a controller it is this node, whose errors then say what is missing.

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use levada_engine::{Isolation, KafkaFetch, KafkaFetchPartition, KafkaFetched};
 use levada_model::{Offset, limits};
 
+use super::brokers::Brokers;
 use super::lookups::{address, isolation};
 use crate::call::{Call, wait_time};
 use crate::codec::Records;
@@ -20,13 +21,15 @@ pub(super) async fn fetch(call: &Call<'_>, request: Request) -> Response {
     let isolation = isolation(request.isolation_level);
     let (mut responses, mut partitions) = prepare(call, &request, isolation);
     let has_errors = partitions.len() < responses.iter().map(|topic| topic.partitions.len()).sum();
+    let read_replicas = read_replicas(call, &request.rack_id, &partitions);
+    let is_urgent = has_errors || partitions.is_empty() || read_replicas.iter().any(Option::is_some);
     // Otherwise the first partitions could use all of `max_bytes` in every request.
     let first = call.session.first_partition.load(Ordering::Relaxed).checked_rem(partitions.len()).unwrap_or(0);
     partitions.rotate_left(first);
     // A waiting fetch keeps its batches, in the memory that all readers share.
     let min_bytes = byte_count(request.min_bytes).min(limits::READ_BYTES_DEFAULT);
     let read = KafkaFetch {
-        min_bytes: if has_errors || partitions.is_empty() { 0 } else { min_bytes },
+        min_bytes: if is_urgent { 0 } else { min_bytes },
         max_bytes: byte_count(request.max_bytes),
         wait: wait_time(request.max_wait_ms),
         partitions,
@@ -39,9 +42,10 @@ pub(super) async fn fetch(call: &Call<'_>, request: Request) -> Response {
     }
     results.rotate_right(first);
     let entries = responses.iter_mut().flat_map(|topic| &mut topic.partitions);
-    for (entry, result) in entries.filter(|entry| entry.error_code == ErrorCode::NONE).zip(results) {
+    for (index, (entry, result)) in entries.filter(|entry| entry.error_code == ErrorCode::NONE).zip(results).enumerate()
+    {
         match result.map_err(|error| read_code(&error)) {
-            Ok(fetched) => set_records(entry, fetched),
+            Ok(fetched) => set_records(entry, fetched, read_replicas.get(index).copied().flatten()),
             // Clients know this code only from version 6 on.
             Err(ErrorCode::KAFKA_STORAGE_ERROR) if call.version < 6 => {
                 entry.error_code = ErrorCode::NOT_LEADER_OR_FOLLOWER
@@ -84,11 +88,24 @@ fn prepare(
     (responses, reads)
 }
 
-fn set_records(entry: &mut PartitionData, fetched: KafkaFetched) {
+/// For each partition, the broker in the consumer's rack that it should read from. Empty for a consumer without a rack.
+fn read_replicas(call: &Call<'_>, rack: &str, partitions: &[KafkaFetchPartition]) -> Vec<Option<i32>> {
+    if rack.is_empty() {
+        return Vec::new();
+    }
+    let brokers = Brokers::new(call);
+    partitions.iter().map(|wanted| brokers.read_replica(&wanted.address, rack)).collect()
+}
+
+/// With a `read_replica` the consumer gets no records. The read has then only checked its permission, epoch and offset.
+fn set_records(entry: &mut PartitionData, fetched: KafkaFetched, read_replica: Option<i32>) {
     entry.high_watermark = fetched.high_watermark.0.cast_signed();
     entry.last_stable_offset = fetched.last_stable_offset.0.cast_signed();
     entry.log_start_offset = fetched.log_start_offset.0.cast_signed();
-    entry.records = Records(fetched.batches.iter().map(|batch| batch.bytes().clone()).collect());
+    match read_replica {
+        Some(broker) => entry.preferred_read_replica = broker,
+        None => entry.records = Records(fetched.batches.iter().map(|batch| batch.bytes().clone()).collect()),
+    }
 }
 
 fn byte_count(requested: i32) -> usize {

@@ -79,6 +79,14 @@ impl Cluster {
         (result.error_code.0, result.replication_factor)
     }
 
+    /// The preferred read replica and the batches that a node returns to a consumer.
+    async fn fetch_in_rack(&self, node: usize, rack: &str, offset: i64) -> (i32, String) {
+        let mut request = waiting_fetch(&[offset], 1);
+        request.rack_id = rack.into();
+        let data = fetch(&mut self.client(node).await, &request).await.remove(0);
+        (data.preferred_read_replica, outline(&data))
+    }
+
     async fn stop(&self, node: usize) {
         self.brokers[node - 1].engine.close().await.expect("it closes");
     }
@@ -224,4 +232,20 @@ async fn another_broker_serves_the_partitions_and_groups_of_a_node_without_a_lis
         let listed = cluster.client(node).await.call(&list_groups::Request::default()).await.groups;
         assert_eq!(Vec::from_iter(listed.into_iter().map(|group| group.group_id)), by_broker[&node]);
     }
+}
+
+#[tokio::test]
+async fn the_leader_sends_a_consumer_to_the_in_sync_replica_in_its_rack() {
+    let cluster = Cluster::start(3).await;
+    cluster.create(assigned(&[&[1, 2]], &[])).await;
+    store(&mut cluster.client(1).await, 0, batch(&["a", "b"])).await;
+    // At the end of the log too, without a wait.
+    for offset in [0, 2] {
+        assert_eq!(cluster.fetch_in_rack(1, "rack-2", offset).await, (2, String::new()));
+    }
+    for (node, rack) in [(2, "rack-2"), (2, "rack-1"), (1, "rack-1"), (1, "rack-3"), (1, "other"), (1, "")] {
+        assert_eq!(cluster.fetch_in_rack(node, rack, 0).await, (-1, "0-1".to_owned()), "{rack} at node {node}");
+    }
+    cluster.stop(2).await;
+    assert_eq!(cluster.fetch_in_rack(1, "rack-2", 0).await, (-1, "0-1".to_owned()));
 }

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::role::{Replica, Role};
-use crate::{AppendResults, Partition, PartitionError};
+use crate::{AppendResult, AppendResults, Partition, PartitionError};
 
 /// The marks of a partition, and results that wait for the high watermark.
 #[derive(Default)]
@@ -94,8 +94,9 @@ impl Committing {
 
     /// Sends the results of an append when all of it is committed.
     pub(super) fn send_when_committed(&self, results: AppendResults, reply: oneshot::Sender<AppendResults>) {
-        // An append without records waits for the earlier ones.
-        let end = if results.is_empty() { self.safe_end() } else { end_of(&results) };
+        // An append without records waits for the earlier ones. So does a rejection: a failover can take its reason back.
+        let end =
+            if results.is_empty() || results.iter().any(is_rejection) { self.safe_end() } else { end_of(&results) };
         if end > self.high_watermark() {
             let mut waiting = self.waiting.lock();
             // The high watermark may have moved before the lock was held, and then no other call sends these results.
@@ -119,10 +120,13 @@ impl Committing {
         self.waiting_count.store(waiting.len(), Ordering::Relaxed);
     }
 
-    /// Sends an error instead of each success that waits.
+    /// Sends an error instead of each success or rejection that waits.
     pub(super) fn fail_waiting(&self, error: &PartitionError) {
         for WaitingResults { mut results, reply, .. } in self.waiting.lock().drain(..) {
-            results.iter_mut().filter(|result| result.is_ok()).for_each(|result| *result = Err(error.clone()));
+            results
+                .iter_mut()
+                .filter(|result| result.is_ok() || is_rejection(result))
+                .for_each(|result| *result = Err(error.clone()));
             drop(reply.send(results));
         }
         self.waiting_count.store(0, Ordering::Relaxed);
@@ -137,6 +141,10 @@ impl Committing {
     pub(super) fn is_full(&self) -> bool {
         self.waiting_count.load(Ordering::Relaxed) >= limits::PARTITION_QUEUE_APPENDS_MAX
     }
+}
+
+fn is_rejection(result: &Result<AppendResult, PartitionError>) -> bool {
+    matches!(result, Err(PartitionError::Rejected(_)))
 }
 
 /// All batches are committed when the high watermark has reached this offset. It never lies within a batch, so it has passed

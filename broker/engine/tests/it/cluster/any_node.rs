@@ -38,16 +38,16 @@ async fn roles(cluster: &Cluster) -> Roles {
     Roles { leader, follower: cluster.other_than(&[leader, outsider]), outsider }
 }
 
-fn keyed(key: &str, records: Vec<ProduceRecord>) -> ProduceRequest {
+pub(super) fn keyed(key: &str, records: Vec<ProduceRecord>) -> ProduceRequest {
     ProduceRequest { once: Idempotence::Key { key: key.to_owned(), body_digest: [7; 32] }, ..request(records) }
 }
 
-async fn send(engine: &Engine, request: ProduceRequest) -> Produced {
+pub(super) async fn send(engine: &Engine, request: ProduceRequest) -> Produced {
     engine.produce(&me(), &name("t"), request).await.expect("the request is accepted")
 }
 
 /// The values of these many partitions, partition by partition.
-async fn stored(engine: &Engine, partitions: u32) -> Vec<String> {
+pub(super) async fn stored(engine: &Engine, partitions: u32) -> Vec<String> {
     let mut values = Vec::new();
     for partition in 0..partitions {
         values.extend(all(engine, "t", partition, 0).await.into_iter().map(|(_, value)| value));
