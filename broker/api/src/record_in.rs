@@ -5,6 +5,7 @@
 //! partitions, times), which the engine does.
 
 mod execute;
+mod headers;
 mod scalars;
 
 pub use execute::parse_execute;
@@ -13,8 +14,8 @@ use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
-use levada_model::limits::{JSON_DEPTH_MAX, RECORD_HEADERS_MAX, REQUEST_RECORDS_MAX};
-use levada_model::{Header, PartitionIndex, Record, Timestamp};
+use levada_model::limits::{JSON_DEPTH_MAX, REQUEST_RECORDS_MAX};
+use levada_model::{PartitionIndex, Record, Timestamp};
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -23,6 +24,7 @@ use thiserror::Error;
 use crate::depth::is_deeper_than;
 use crate::error::echo;
 use crate::strict::{pointer_token, without_place};
+use headers::HeadersSeed;
 use scalars::{Decoded, Integer, Text};
 
 /// A record of a produce request.
@@ -174,10 +176,10 @@ impl Path {
 
 /// Defines a type that reads a part of the body, with the position of the parser and the bytes to share.
 macro_rules! seed {
-    ($name:ident: $deserialize:ident => $value:ty) => {
-        struct $name<'p, 'b> {
-            path: &'p mut Path,
-            body: &'b Bytes,
+    ($vis:vis $name:ident: $deserialize:ident => $value:ty) => {
+        $vis struct $name<'p, 'b> {
+            $vis path: &'p mut Path,
+            $vis body: &'b Bytes,
         }
 
         impl<'de> DeserializeSeed<'de> for $name<'_, '_> {
@@ -419,97 +421,6 @@ fn json_value(value: &RawValue, body: &Bytes) -> Result<Option<Bytes>, String> {
         return Err(format!("the value is nested deeper than {JSON_DEPTH_MAX}; send it as value_text"));
     }
     Ok(Some(body.slice_ref(text.as_bytes())))
-}
-
-seed!(HeadersSeed: deserialize_seq => Vec<Header>);
-
-impl<'de> Visitor<'de> for HeadersSeed<'_, '_> {
-    type Value = Vec<Header>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of headers, each [name, text or null or {\"base64\":…}]")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
-        let mut headers = Vec::new();
-        loop {
-            self.path.0.push(Step::Index(headers.len()));
-            let next = seq.next_element_seed(HeaderSeed { path: &mut *self.path, body: self.body })?;
-            let Some(header) = next else {
-                self.path.leave();
-                return Ok(headers);
-            };
-            if headers.len() == RECORD_HEADERS_MAX {
-                return Err(A::Error::custom(format_args!("a record can have at most {RECORD_HEADERS_MAX} headers")));
-            }
-            self.path.leave();
-            headers.push(header);
-        }
-    }
-}
-
-seed!(HeaderSeed: deserialize_seq => Header);
-
-impl<'de> Visitor<'de> for HeaderSeed<'_, '_> {
-    type Value = Header;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of two: the name, and text, null or {\"base64\":…}")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
-        let missing = "expected a list of two: the name, and text, null or {\"base64\":…}";
-        self.path.0.push(Step::Index(0));
-        let Text(name) = seq.next_element()?.ok_or_else(|| A::Error::custom(missing))?;
-        self.path.leave();
-        self.path.0.push(Step::Index(1));
-        let value = seq
-            .next_element_seed(HeaderValueSeed { path: &mut *self.path, body: self.body })?
-            .ok_or_else(|| A::Error::custom(missing))?;
-        self.path.leave();
-        if seq.next_element::<IgnoredAny>()?.is_some() {
-            return Err(A::Error::custom(missing));
-        }
-        Ok(Header { name: name.into_owned(), value })
-    }
-}
-
-seed!(HeaderValueSeed: deserialize_any => Option<Bytes>);
-
-impl<'de> Visitor<'de> for HeaderValueSeed<'_, '_> {
-    type Value = Option<Bytes>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("text, null or {\"base64\":…}")
-    }
-
-    fn visit_unit<E>(self) -> Result<Self::Value, E> {
-        Ok(None)
-    }
-
-    fn visit_borrowed_str<E>(self, text: &'de str) -> Result<Self::Value, E> {
-        Ok(Some(self.body.slice_ref(text.as_bytes())))
-    }
-
-    fn visit_str<E>(self, text: &str) -> Result<Self::Value, E> {
-        Ok(Some(Bytes::copy_from_slice(text.as_bytes())))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut value = None;
-        while let Some(Text(name)) = map.next_key()? {
-            if name != "base64" {
-                return Err(self.path.unknown(&name, "base64"));
-            }
-            self.path.member("base64");
-            if value.is_some() {
-                return Err(A::Error::custom("the field is repeated"));
-            }
-            value = Some(map.next_value::<Decoded>()?.0);
-            self.path.leave();
-        }
-        value.map(Some).ok_or_else(|| A::Error::custom("the field base64 is missing"))
-    }
 }
 
 #[cfg(test)]

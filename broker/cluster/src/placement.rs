@@ -71,7 +71,7 @@ impl<'a> Placement<'a> {
     }
 
     /// Moves the replica that is the preferred leader of the fewest partitions to the front. `former` was there before.
-    pub fn choose_leader(&mut self, former: NodeId, replicas: &mut [NodeId]) {
+    pub(crate) fn choose_leader(&mut self, former: NodeId, replicas: &mut [NodeId]) {
         if let Some(load) = self.loads.get_mut(&former) {
             load.leaders = load.leaders.saturating_sub(1);
         }

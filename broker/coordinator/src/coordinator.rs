@@ -384,6 +384,12 @@ impl Coordinator {
         Some(group.committed().into_iter().collect())
     }
 
+    /// The last commit of a group in one partition.
+    #[must_use]
+    pub fn last_commit(&self, group: &GroupName, at: TopicPartition) -> Option<&Committed> {
+        self.groups.get(group)?.last_commit(at)
+    }
+
     /// The partitions that a member owns, without a heartbeat; none if the member does not exist.
     #[must_use]
     pub fn owned_partitions(&self, group: &GroupName, member: &MemberId) -> Option<Vec<OwnedPartition>> {
@@ -476,7 +482,7 @@ impl<T> Step<T> {
     }
 
     /// A result without effects.
-    fn empty(result: T) -> Self {
+    pub fn empty(result: T) -> Self {
         let records = Vec::new();
         Self { result, records, transactional: None, changed: Vec::new(), assign: Vec::new(), responses: Vec::new() }
     }

@@ -7,6 +7,7 @@ mod handle;
 mod messages;
 mod outbox;
 mod queries;
+mod queued;
 mod routes;
 mod serving;
 mod watch;
@@ -22,9 +23,10 @@ use levada_model::{ModuleRef, Offset, PartitionIndex, TopicConfig, TopicId, Topi
 use tokio::sync::{Mutex, Notify};
 use uuid::Uuid;
 
-use crate::metadata::{Metadata, TopicImage};
+use crate::metadata::{Metadata, PartitionImage, TopicImage};
 use crate::modules::{Extension, FromModule};
 use crate::peers::PeerClient;
+use handle::Watches;
 use levada_partition::{Counter, LogDirectory, Partition, WaitingReaders};
 use routes::Routes;
 
@@ -48,6 +50,7 @@ pub(crate) struct Topics {
 /// The topics at this moment, replaced as a whole.
 pub(crate) struct Catalog {
     routes: Arc<Routes>,
+    watches: Arc<Watches>,
     topics: ArcSwap<Topics>,
     /// Counts changes of topics and partitions; increased after each.
     version: AtomicU64,
@@ -101,7 +104,23 @@ impl Catalog {
     /// A catalog without topics. Needs a Tokio runtime.
     pub(crate) fn new(directory: Arc<LogDirectory>, metadata: Arc<dyn Metadata>, peers: Arc<PeerClient>) -> Self {
         let routes = Arc::new(Routes::new(directory, metadata, peers));
-        Self { routes, topics: ArcSwap::default(), version: AtomicU64::new(0), changed: Arc::default() }
+        Self {
+            routes,
+            watches: Arc::default(),
+            topics: ArcSwap::default(),
+            version: AtomicU64::new(0),
+            changed: Arc::default(),
+        }
+    }
+
+    /// A partition without a replica on this node. No topic has it yet.
+    pub(crate) fn new_partition(
+        &self,
+        topic: TopicId,
+        index: PartitionIndex,
+        row: Arc<PartitionImage>,
+    ) -> Arc<PartitionHandle> {
+        PartitionHandle::new(&self.routes, &self.watches, topic, index, row)
     }
 
     /// The way to partitions on other nodes.

@@ -13,6 +13,7 @@ mod marks;
 mod member_reader;
 mod members;
 mod offsets;
+mod resets;
 mod responses;
 mod transaction_offsets;
 mod types;
@@ -36,6 +37,7 @@ pub use kafka::KafkaGroupError;
 pub(crate) use kind::GroupKind;
 pub use members::new_member_id;
 pub(crate) use members::split;
+pub(crate) use resets::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub(crate) use transaction_offsets::{EndTransactionError, PendingOffsets, PendingOffsetsError};
 pub use types::{
     AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember,

@@ -30,7 +30,7 @@ pub use levada_metadata::{
 };
 pub(crate) use levada_metadata::{
     Applied, Command, Image, ModuleImage, ModuleSetting, ModuleVersionImage, PartitionImage, ProcessorImage, Refusal,
-    SourcePosition, Stage, StateImage, StateLayout, TopicImage, find_cycle, module_uses, topic_modules,
+    ResetImage, SourcePosition, Stage, StateImage, StateLayout, TopicImage, find_cycle, module_uses, topic_modules,
 };
 pub(crate) use replicated::ReplicatedMetadata;
 

@@ -26,6 +26,7 @@ mod turn;
 // The three kinds of tasks, and the state of windows.
 mod forward_task;
 mod memory;
+mod note;
 mod regroup_task;
 mod scratch;
 mod state_log;
@@ -68,6 +69,7 @@ use runner::Runner;
 pub(crate) use aggregation::{Aggregation, LoadedAggregator};
 pub(crate) use input::Input;
 pub(crate) use log::LineLog;
+pub(crate) use note::UsedModule;
 pub(crate) use notices::NotifyRunner;
 pub(crate) use outcome::{BatchOutcome, Output, StepError};
 pub(crate) use pipeline::{Pipeline, StepResult, Versions};
@@ -75,14 +77,13 @@ pub(crate) use positions::resolve_position;
 pub(crate) use queries::ReadWindows;
 pub(crate) use regrouped::partition_of;
 pub(crate) use scratch::remove_scratch_files;
-pub(crate) use state_log::UsedModule;
 pub(crate) use status::ReadTasks;
 pub use types::{
     FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting, ResetOutcome,
 };
 pub(crate) use window_output::{describe_window, source_location};
 
-/// The processors on this node. Each node has a runner for each processor, which runs the tasks that have their place there.
+/// The processors on this node. Each node has a runner for each processor, which runs the tasks of that node.
 ///
 /// Their tasks hold only weak references to it while they wait, so that they do not keep an engine alive.
 pub(crate) struct Processors {
@@ -166,7 +167,8 @@ impl Processors {
             let definition = Definition::find(&image, name).expect("the image has it");
             match registry.running.get_mut(name).filter(|running| !running.has_ended()) {
                 Some(running)
-                    if running.definition.is_same(&definition) && running.definition.places == definition.places => {}
+                    if running.definition.is_same(&definition)
+                        && running.definition.locations == definition.locations => {}
                 Some(running) => {
                     running.definition = definition;
                     running.control.notify(false);

@@ -48,7 +48,7 @@ pub use volume::{Volume, VolumeRequest};
 pub(crate) const IDLE_READS_MIN: u32 = 64;
 /// The same for reads through a filter.
 const IDLE_FILTERED_READS_MIN: u32 = 8;
-/// So often a reader asks the leaders after its deadline, if notifications or failed reads come in between.
+/// How often a reader asks the leaders after its deadline, if notifications or failed reads come in between.
 const CONFIRMATIONS_MAX: u32 = 8;
 
 /// The waits of a reader while its filter has no room.

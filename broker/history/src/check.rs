@@ -8,7 +8,7 @@ mod order;
 mod outcomes;
 
 use crate::account::Account;
-use crate::event::{At, Event};
+use crate::event::Event;
 use crate::violation::{Rule, Violation};
 
 use contents::Contents;
@@ -24,9 +24,10 @@ pub fn check(events: &[Event]) -> Vec<Violation> {
     let account = Account::of(events);
     let contents = Contents::of(&account);
     let outcomes = Outcomes::of(&account, &contents);
-    let unexpected =
-        |(at, what): &(At, &str)| Violation::new(Rule::NothingUnexpected, (*what).to_owned(), events, [*at]);
-    let mut violations: Vec<Violation> = account.unexpected.iter().map(unexpected).collect();
+    let unexpected = account.unexpected.iter();
+    let mut violations: Vec<_> = unexpected
+        .map(|(at, what)| Violation::new(Rule::NothingUnexpected, (*what).to_owned(), events, [*at]))
+        .collect();
     violations.extend(contents.check(&account));
     violations.extend(outcomes.check(&account, &contents));
     violations.extend(order::check(&account, &contents));

@@ -71,6 +71,7 @@ impl Image {
                 self.put_processor(name, owner, spec, layout.as_ref())
             }
             Command::ResetProcessor { name, layout } => self.reset_state(name, layout),
+            Command::ResetPositions { name, reset, with } => self.reset_positions(name, reset, with.as_deref()),
             Command::BeginRegroup { name, change_log } => self.begin_regroup(name, *change_log),
             Command::RegroupProcessor { name, layout } => self.regroup_state(name, layout),
             Command::PauseProcessor { name, paused } => self.pause_processor(name, *paused),

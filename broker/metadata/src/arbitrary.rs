@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::{
     AggregateSpec, AggregationSpec, Command, EmitSpec, Guarantee, ModuleVersionImage, OnError, ProcessorSpec,
-    ProcessorStep, SinkKey, SourcePosition, SourceSpec, StartPosition, StateLayout, Then,
+    ProcessorStep, ResetImage, SinkKey, SourcePosition, SourceSpec, StartPosition, StateLayout, Then,
 };
 
 fn module() -> impl Strategy<Value = ModuleName> {
@@ -56,7 +56,8 @@ fn layout() -> impl Strategy<Value = (ProcessorName, StateLayout)> {
     (processor(), 1..3_u32, any::<bool>(), 0..9_u64).prop_map(|(name, task_count, regroups, next)| {
         let first = u128::from(name.as_str().as_bytes()[0]) << 16 | u128::from(task_count) << 8;
         let [change_log, groups, topic] = [0, 1, 2].map(|number| TopicId(Uuid::from_u128(first + number)));
-        let positions = vec![SourcePosition { topic, partition: PartitionIndex(0), next: Offset(next) }];
+        let positions =
+            vec![SourcePosition { topic, partition: PartitionIndex(0), next: Offset(next), leader_epoch: None }];
         (name, StateLayout { task_count, change_log, groups: regroups.then_some(groups), positions })
     })
 }
@@ -132,6 +133,11 @@ pub fn command() -> impl Strategy<Value = Command> {
             }
         ),
         layout().prop_map(|(name, layout)| Command::ResetProcessor { name, layout }),
+        (layout(), 0..4_u64, any::<bool>()).prop_map(|((name, layout), epoch, deletes)| Command::ResetPositions {
+            with: deletes.then(|| Box::new(Command::DeleteProcessor { name: name.clone(), keep_state: false })),
+            reset: Arc::new(ResetImage { epoch, positions: layout.positions }),
+            name,
+        }),
         layout().prop_map(|(name, layout)| Command::RegroupProcessor { name, layout }),
         (processor(), any::<bool>()).prop_map(|(name, paused)| Command::PauseProcessor { name, paused }),
         (processor(), any::<bool>()).prop_map(|(name, keep_state)| Command::DeleteProcessor { name, keep_state }),

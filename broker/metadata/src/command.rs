@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::{Cycle, ModuleSetting, ModuleVersionImage, NodeRefusal, ProcessorSpec, Registration, StateLayout};
+use crate::{
+    Cycle, ModuleSetting, ModuleVersionImage, NodeRefusal, ProcessorSpec, Registration, ResetImage, StateLayout,
+};
 
 /// A change of the metadata. The names of variants and fields are part of the serialized form.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -115,6 +117,15 @@ pub enum Command {
         name: ProcessorName,
         /// With topic ids that were never used before.
         layout: StateLayout,
+    },
+    /// Discards the committed positions of a processor.
+    ResetPositions {
+        /// The processor.
+        name: ProcessorName,
+        /// With a higher epoch than the last one.
+        reset: Arc<ResetImage>,
+        /// Another change of the processor. Both are applied, or neither.
+        with: Option<Box<Command>>,
     },
     /// Stops the window tasks of a processor on all nodes, until [`RegroupProcessor`](Self::RegroupProcessor).
     BeginRegroup {

@@ -12,7 +12,7 @@ use levada_model::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{ProcessorSpec, StateImage};
+use crate::{ProcessorSpec, ResetImage, StateImage};
 
 pub(crate) const REPLICATION_FACTOR: &str = "replication.factor";
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -37,6 +37,9 @@ pub struct Image {
     pub processors: BTreeMap<ProcessorName, Arc<ProcessorImage>>,
     /// The states of processors with an aggregate, also of deleted ones whose state was kept.
     pub states: BTreeMap<ProcessorName, Arc<StateImage>>,
+    /// The last reset or deletion, by the name of the processor.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub resets: BTreeMap<ProcessorName, Arc<ResetImage>>,
 }
 
 /// A topic in the metadata.
@@ -113,6 +116,7 @@ impl Image {
             modules: BTreeMap::new(),
             processors: BTreeMap::new(),
             states: BTreeMap::new(),
+            resets: BTreeMap::new(),
         }
     }
 

@@ -27,5 +27,5 @@ pub use levada_cluster::{PartitionImage, Stage};
 pub use nodes::{NodeRefusal, Registration};
 pub use processor::{FieldSource, Guarantee, OnError, ProcessorSpec, ProcessorStep, SourceSpec, StartPosition, Then};
 pub use serialized::{SerializedError, decode_result, encode_result};
-pub use state::{SourcePosition, StateImage, StateLayout};
+pub use state::{ResetImage, SourcePosition, StateImage, StateLayout};
 pub use uses::{ModuleSetting, ModuleUse, module_uses, topic_modules};

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, TopicId, TopicName, limits};
+use levada_model::{GroupName, LeaderEpoch, Offset, PartitionIndex, ProcessorName, TopicId, TopicName, limits};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::apply::check_count;
-use crate::{AggregationSpec, Applied, Image, ProcessorSpec, Refusal, TopicImage, WindowShape};
+use crate::{AggregationSpec, Applied, Command, Image, ProcessorSpec, Refusal, TopicImage, WindowShape};
 
 /// The state of a processor with an aggregate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -54,6 +54,27 @@ pub struct SourcePosition {
     pub partition: PartitionIndex,
     /// The offset.
     pub next: Offset,
+    /// The partition's epoch when the offset was reached. Earlier versions did not store it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+/// The last reset or deletion of a processor. It outlives the processor, because positions in its group can do so too.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ResetImage {
+    /// Counts from 1. Only positions that were committed with this epoch count.
+    pub epoch: u64,
+    /// Where a processor without state reads its sources until the first commit.
+    pub positions: Vec<SourcePosition>,
+}
+
+impl SourcePosition {
+    /// The entry of a partition in a list.
+    #[must_use]
+    pub fn find(all: &[Self], topic: TopicId, partition: PartitionIndex) -> Option<Self> {
+        all.iter().find(|at| (at.topic, at.partition) == (topic, partition)).copied()
+    }
 }
 
 impl StateLayout {
@@ -83,8 +104,8 @@ impl StateLayout {
 
     /// The stored position of a partition.
     #[must_use]
-    pub fn position(&self, topic: TopicId, partition: PartitionIndex) -> Option<Offset> {
-        self.positions.iter().find(|at| (at.topic, at.partition) == (topic, partition)).map(|at| at.next)
+    pub fn position(&self, topic: TopicId, partition: PartitionIndex) -> Option<SourcePosition> {
+        SourcePosition::find(&self.positions, topic, partition)
     }
 }
 
@@ -113,6 +134,26 @@ impl StateImage {
 }
 
 impl Image {
+    /// The epoch of a processor's positions; 0 before its first reset or deletion.
+    #[must_use]
+    pub fn reset_epoch(&self, name: &ProcessorName) -> u64 {
+        self.resets.get(name).map_or(0, |reset| reset.epoch)
+    }
+
+    pub(crate) fn reset_positions(
+        &mut self,
+        name: &ProcessorName,
+        reset: &Arc<ResetImage>,
+        with: Option<&Command>,
+    ) -> Result<Applied, Refusal> {
+        if reset.epoch <= self.reset_epoch(name) {
+            return Err(Refusal::StateChanged(name.clone()));
+        }
+        let applied = with.map_or(Ok(Applied::Done), |command| self.apply(command))?;
+        self.resets.insert(name.clone(), reset.clone());
+        Ok(applied)
+    }
+
     /// Keeps, replaces or removes the state for a new document. Changes nothing if it fails.
     pub(crate) fn put_state(
         &mut self,

@@ -11,6 +11,7 @@ mod leading;
 mod misplaced;
 mod owner;
 mod queue;
+mod retention;
 mod role;
 mod tail_cache;
 mod waiters;
@@ -22,9 +23,9 @@ use std::sync::{Arc, OnceLock};
 use levada_cluster::Stage;
 use levada_log::{
     AppendError, AppendNumbers, LogIdentity, LogOptions, LogReader, LogSnapshot, OpenError, PartitionLog,
-    ProducerState, ReadChunk, ReadError, Retained, StorageError,
+    ProducerState, ReadChunk, ReadError, StorageError,
 };
-use levada_model::{Durability, LeaderEpoch, Offset, PartitionIndex, TimeRange, TimestampType, TopicConfig, TopicId};
+use levada_model::{Durability, LeaderEpoch, Offset, PartitionIndex, TimestampType, TopicConfig, TopicId};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub use compaction::{CompactError, PassFailure, remedy};
@@ -97,6 +98,8 @@ pub struct PartitionSpec<'a> {
     pub waiters: Arc<WaitingReaders>,
     /// Whether all logs of the directory were closed before the start.
     pub clean: bool,
+    /// Whether its directory was missing at the start of the node.
+    pub was_missing: bool,
 }
 
 impl Partition {
@@ -140,7 +143,7 @@ impl Partition {
             keyed_only: AtomicBool::new(spec.config.cleanup.compact),
             compaction: Compaction::default(),
             leader_epoch: AtomicI32::new(row.leader_epoch.0),
-            replica: Mutex::default(),
+            replica: Mutex::new(Replica::new(spec.was_missing)),
             role_changes: WatchedValue::default(),
             committing: Committing::default(),
             dirty: AtomicBool::new(false),
@@ -356,34 +359,6 @@ impl Partition {
         }
     }
 
-    /// Maintenance of the log: rolls by age, retention, the recovery point. Blocks.
-    pub fn maintain(&self, now: TimeRange) -> Result<Retained, Arc<StorageError>> {
-        let retained = self.with_flushed(|log| {
-            let retained = log.maintain(now, self.removable_end())?;
-            self.report_safe_end(&log.marks());
-            Ok(retained)
-        })?;
-        let retained = retained.unwrap_or_default();
-        self.directory.counters().segments_removed.add(retained.segments as u64);
-        Ok(retained)
-    }
-
-    /// Removes what retention allows, and writes nothing else. Blocks.
-    pub fn retain(&self, now: TimeRange) -> Result<(), Arc<StorageError>> {
-        let mut held = self.log.lock();
-        let Some(log) = &mut *held else { return Ok(()) };
-        let retained = log.retain(now, self.removable_end())?;
-        self.report_safe_end(&log.marks());
-        self.directory.counters().segments_removed.add(retained.segments as u64);
-        Ok(())
-    }
-
-    /// Records at or above the last stable offset stay, however old they are: not every reader could read them yet. A follower
-    /// removes only what its leader has removed.
-    fn removable_end(&self) -> Offset {
-        if self.leads_in().is_some() { self.last_stable_offset() } else { Offset(0) }
-    }
-
     /// Recovers the log if its last write found no space. Meanwhile the directory must reject writes. Returns false if a
     /// compaction has to end first. Blocks.
     pub fn reopen(&self) -> Result<bool, OpenError> {
@@ -473,19 +448,6 @@ impl Partition {
         let log = self.log.lock();
         self.keyed_only.store(required, Ordering::Release);
         log.as_ref().map_or(self.log_start(), |log| log.marks().log_end)
-    }
-
-    /// Removes the records below an offset. Returns the new log start. Blocks.
-    pub fn truncate_front(&self, before: Offset) -> Result<Offset, Arc<StorageError>> {
-        match &mut *self.log.lock() {
-            Some(log) => {
-                let log_start = log.truncate_front(before)?;
-                self.report_safe_end(&log.marks());
-                self.wake_followers(&self.replica.lock());
-                Ok(log_start)
-            }
-            None => Ok(self.log_start()),
-        }
     }
 
     /// Closes the log after [`stop_appends`](Self::stop_appends), so that the next start need not check it. Blocks.

@@ -41,6 +41,10 @@ impl Group {
         results
     }
 
+    pub(crate) fn last_commit(&self, at: TopicPartition) -> Option<&Committed> {
+        self.offsets.get(&at)?.committed()
+    }
+
     /// A client that is not a member commits offsets.
     pub(crate) fn commit_standalone(
         &mut self,

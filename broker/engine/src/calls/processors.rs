@@ -47,9 +47,11 @@ impl Engine {
         if context.is_closing() {
             return Err(ProcessorError::Closing);
         }
-        let is_visible =
-            |name: &ProcessorName| context.authorize(who, Operation::Describe, Resource::Processor(name)).is_ok();
-        self.parts.processors.list(after, limit, is_visible).await
+        let page = self
+            .parts
+            .processors
+            .list(after, limit, |name| context.authorize(who, Operation::Describe, Resource::Processor(name)).is_ok());
+        page.await
     }
 
     /// Describes a processor.

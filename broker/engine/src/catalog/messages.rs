@@ -7,11 +7,12 @@ use levada_log::{
     AbortedTransaction, AppendError, AppendNumbers, BatchBuf, BatchError, Damage, ProducerState, SequenceCheck,
 };
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
-use levada_partition::{Acks, AppendResult, AppendResults, Isolation, NewAppend, PartitionError};
+use levada_partition::{
+    Acks, AppendResult, AppendResults, Isolation, NewAppend, Partition, PartitionError, PartitionUnavailable,
+};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::handle::Marks;
 use crate::error::{ClusterError, QueryError};
 use crate::peers::PeerCall;
 
@@ -36,6 +37,16 @@ pub(super) struct Target {
 pub(super) struct Request {
     pub(super) target: Target,
     pub(super) query: Query,
+}
+
+/// The state of one replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Marks {
+    pub(super) log_start: Offset,
+    pub(super) last_stable: Offset,
+    pub(super) high_watermark: Offset,
+    pub(super) size_bytes: u64,
+    pub(super) unavailable: Option<PartitionUnavailable>,
 }
 
 /// An answer, with the marks of the replica after it.
@@ -190,5 +201,31 @@ impl AppendOptions {
         }
         let Self { check, expected_offset, keyless, acks, .. } = self;
         Ok(NewAppend { batches, check, expected_offset, keyless, acks, leader_epoch: Some(epoch) })
+    }
+}
+
+impl Marks {
+    pub(super) fn of(replica: &Partition) -> Self {
+        // In this order, so that none is beyond the next.
+        Self {
+            log_start: replica.log_start(),
+            last_stable: replica.last_stable_offset(),
+            high_watermark: replica.high_watermark(),
+            size_bytes: replica.size_bytes(),
+            unavailable: replica.check_available().err(),
+        }
+    }
+
+    pub(super) fn empty_at(start: Offset) -> Self {
+        Self { log_start: start, last_stable: start, high_watermark: start, ..Self::default() }
+    }
+
+    pub(super) fn raise(&mut self, to: Self) {
+        *self = Self {
+            log_start: self.log_start.max(to.log_start),
+            last_stable: self.last_stable.max(to.last_stable),
+            high_watermark: self.high_watermark.max(to.high_watermark),
+            ..to
+        };
     }
 }

@@ -4,7 +4,6 @@
 //! on its way to another node, and the next one forms meanwhile. A leader on this node gets each append at once. The outbox
 //! then keeps a copy only of those that may be sent again.
 
-use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::handle::{Leader, PartitionHandle, RETRY_BACKOFF, leader_deadline, may_retry};
 use super::messages::{Answer, AppendOptions, Query};
+use super::queued::{Outbox, QueuedAppend};
 use super::routes::Routes;
 use crate::error::{ClusterCause, ClusterError};
 
@@ -46,35 +46,6 @@ enum Wait {
         partition: PartitionIndex,
         batches: usize,
     },
-}
-
-/// The appends of one partition that have no result yet.
-#[derive(Default)]
-pub(super) struct Outbox {
-    waiting: VecDeque<QueuedAppend>,
-    /// With those that the task has taken. It runs while there are any.
-    count: usize,
-    size_bytes: usize,
-    /// How many of them no leader on this node has. No later append may overtake these.
-    unsent: usize,
-    /// The epoch in which a leader on this node got the others.
-    local_epoch: LeaderEpoch,
-}
-
-struct QueuedAppend {
-    options: AppendOptions,
-    bytes: Bytes,
-    batches: usize,
-    /// Whether the log recognizes a repeat.
-    is_idempotent: bool,
-    deadline: Instant,
-    /// Its try at the leader on this node.
-    pending: Option<PendingAppend>,
-    /// Whether it counts as unsent.
-    is_unsent: bool,
-    /// The error of an earlier try that may have stored it.
-    doubt: Option<ClusterError>,
-    reply: oneshot::Sender<AppendResults>,
 }
 
 impl Wait {
@@ -178,7 +149,7 @@ impl PartitionHandle {
         let is_replicated = replicated.is_some();
         // A replica learns that it no longer leads before the row here changes.
         let here = here.filter(|(replica, epoch)| {
-            outbox.is_all_in(*epoch) && (!is_replicated || replica.leads_in() == Some(*epoch))
+            outbox.is_all_in(*epoch) && (!is_replicated || replica.appends_in() == Some(*epoch))
         });
         let (batches, is_idempotent) = (append.batches.len(), is_idempotent(&append));
         if let Some((replica, _)) = &here
@@ -312,6 +283,7 @@ impl PartitionHandle {
         epoch: LeaderEpoch,
     ) -> Result<PendingAppend, PartitionError> {
         let replica = self.leading().ok_or_else(|| ClusterError::leader_moved(self.index()))?;
+        check_compared(&replica)?;
         push_to(&replica, options.append(bytes, epoch).expect("these bytes were batches"), options.also_if_retiring)
     }
 
@@ -412,6 +384,15 @@ impl Outbox {
             self.unsent += usize::from(!std::mem::replace(&mut queued.is_unsent, true));
             self.waiting.push_front(queued);
         }
+    }
+}
+
+/// Checks that a leader does not compare its log any more. Else it could reject an append, and store a later one before the retry.
+pub(super) fn check_compared(replica: &Partition) -> Result<(), ClusterError> {
+    if replica.appends_in() == replica.leads_in() {
+        Ok(())
+    } else {
+        Err(ClusterError::leader_settling(replica.index()))
     }
 }
 

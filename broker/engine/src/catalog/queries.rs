@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
-use super::handle::{Leader, PartitionHandle};
+use super::handle::{Leader, PartitionHandle, leader_deadline};
 use super::messages::{Answer, LogQuery, Query, Request, Target};
 use crate::error::{ClusterError, QueryError};
 
@@ -34,7 +34,7 @@ pub(super) type AnswerWithParts = (Result<Answer, QueryError>, Vec<Bytes>);
 /// As [`PartitionHandle::refresh`] for many partitions, with one call for each leader.
 ///
 /// # Errors
-/// The first error. The other partitions are refreshed all the same.
+/// The first error. The other partitions are still refreshed.
 pub(crate) fn refresh_marks<'a>(
     partitions: impl IntoIterator<Item = &'a Arc<PartitionHandle>>,
 ) -> BoxFuture<'static, Result<(), ClusterError>> {
@@ -241,7 +241,7 @@ impl PartitionHandle {
     /// Removes the records below a committed offset. Returns the log start when all in-sync replicas have it, so that no
     /// failover brings the records back.
     pub(crate) async fn truncate_front(&self, before: Offset) -> Result<Offset, PartitionError> {
-        let truncated = self.at_leader(super::leader_deadline(), true, |leader| async move {
+        let truncated = self.at_leader(leader_deadline(), true, |leader| async move {
             let (answer, _) = self.ask_once(leader, Query::Log(LogQuery::TruncateFront(before))).await?;
             let Ok(Answer::Truncated(answer)) = answer else { return Err(self.invalid_answer().or_possible(true)) };
             let row = self.row();

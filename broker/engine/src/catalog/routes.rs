@@ -16,7 +16,6 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::messages::{PartitionCalls, QueueKind, Reply, Request};
-use super::watch::Watch;
 use crate::error::ClusterError;
 use crate::metadata::Metadata;
 use crate::peers::PeerClient;
@@ -35,7 +34,6 @@ pub(crate) struct Routes {
     pub(super) peers: Arc<PeerClient>,
     /// The bytes in the outboxes of all partitions.
     pub(super) queued_bytes: WatchedValue<usize>,
-    pub(super) watches: Mutex<BTreeMap<NodeId, Watch>>,
     queues: Mutex<BTreeMap<(NodeId, QueueKind), CallQueue>>,
     /// Appends also begin on threads outside of the runtime.
     runtime: Handle,
@@ -64,7 +62,6 @@ impl Routes {
             metadata,
             peers,
             queued_bytes: WatchedValue::default(),
-            watches: Mutex::default(),
             queues: Mutex::default(),
             runtime: Handle::current(),
             is_closed: WatchedValue::default(),
@@ -159,7 +156,7 @@ impl Routes {
                 let mut parts = parts.into_iter();
                 for (caller, (reply, count)) in callers.into_iter().zip(replies) {
                     let parts = parts.by_ref().take(count).collect();
-                    // The caller may have turned to another leader.
+                    // The caller may use another leader by now.
                     drop(caller.send(reply.map(|reply| (reply, parts))));
                 }
             }

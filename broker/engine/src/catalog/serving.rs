@@ -13,9 +13,11 @@ use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
 
 use super::Catalog;
-use super::handle::{Marks, PartitionHandle};
-use super::messages::{Answer, AppendOptions, LogQuery, PartitionCalls, Query, QueueKind, Reply, Request, Target};
-use super::outbox::push_to;
+use super::handle::PartitionHandle;
+use super::messages::{
+    Answer, AppendOptions, LogQuery, Marks, PartitionCalls, Query, QueueKind, Reply, Request, Target,
+};
+use super::outbox::{check_compared, push_to};
 use super::queries::reaches_soon;
 use crate::error::{ClusterError, QueryError};
 use crate::peers::{PeerCall, PeerRequest};
@@ -154,6 +156,7 @@ impl PartitionHandle {
         options: Vec<AppendOptions>,
         parts: Vec<Bytes>,
     ) -> Result<Vec<AppendResults>, ClusterError> {
+        check_compared(replica)?;
         let appends: Result<Vec<_>, _> =
             options.iter().zip(&parts).map(|(options, bytes)| options.append(bytes, epoch)).collect();
         let appends = appends.map_err(|error| ClusterError::unreachable(self.routes.metadata.node(), &error))?;

@@ -1,19 +1,18 @@
 //! How readers on a node without an in-sync replica learn of new records. One long poll for each leader names all partitions
 //! that readers need there, however many readers wait. A partition without readers leaves it.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use levada_model::{NodeId, Offset, PartitionIndex, TopicId};
+use levada_model::{NodeId, Offset};
 use levada_partition::Isolation;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Catalog;
-use super::handle::{Marks, PartitionHandle, RETRY_BACKOFF, View};
-use super::messages::Target;
+use super::handle::{PartitionHandle, RETRY_BACKOFF, View, Watch, Watches};
+use super::messages::{Marks, Target};
 use super::routes::Routes;
 use crate::peers::PeerCall;
 
@@ -41,13 +40,6 @@ impl PeerCall for WatchMarks {
     type Response = MovedMarks;
 }
 
-/// The partitions that are watched at one leader. Its task runs while it exists.
-#[derive(Default)]
-pub(super) struct Watch {
-    partitions: BTreeMap<(TopicId, PartitionIndex), Weak<PartitionHandle>>,
-    added: Arc<Notify>,
-}
-
 impl PartitionHandle {
     /// Keeps the marks moving for a while, and for as long as readers wait.
     pub(crate) fn watch(&self) {
@@ -59,10 +51,10 @@ impl PartitionHandle {
         if before.is_some_and(|(watched, _)| watched == node) {
             return;
         }
-        let mut watches = self.routes.watches.lock();
+        let mut watches = self.watches.0.lock();
         let watch = watches.entry(node).or_insert_with(|| {
             let watch = Watch::default();
-            self.routes.spawn(self.routes.clone().run_watch(node, watch.added.clone()));
+            self.routes.spawn(self.watches.clone().run(self.routes.clone(), node, watch.added.clone()));
             watch
         });
         watch.partitions.insert((self.topic_id(), self.index()), self.this.clone());
@@ -92,15 +84,15 @@ impl View {
     }
 }
 
-impl Routes {
-    async fn run_watch(self: Arc<Self>, node: NodeId, added: Arc<Notify>) {
+impl Watches {
+    async fn run(self: Arc<Self>, routes: Arc<Routes>, node: NodeId, added: Arc<Notify>) {
         let mut backoff = RETRY_BACKOFF;
         loop {
             let (began, added) = (Instant::now(), added.notified());
             let Some((partitions, poll)) = self.next_poll(node) else { return };
             let response = tokio::select! {
                 biased;
-                response = self.peers.call(node, &poll, began + CALL_WAIT) => response,
+                response = routes.peers.call(node, &poll, began + CALL_WAIT) => response,
                 () = added => Ok(MovedMarks(Vec::new())),
             };
             let Ok(MovedMarks(moved)) = response else {
@@ -119,7 +111,7 @@ impl Routes {
 
     /// None if the watch has no partitions. Then it is removed.
     fn next_poll(&self, node: NodeId) -> Option<(Vec<Arc<PartitionHandle>>, WatchMarks)> {
-        let (mut watches, mut partitions, mut poll) = (self.watches.lock(), Vec::new(), Vec::new());
+        let (mut watches, mut partitions, mut poll) = (self.0.lock(), Vec::new(), Vec::new());
         watches.get_mut(&node)?.partitions.retain(|_, partition| {
             let Some(partition) = partition.upgrade() else { return false };
             let Some(entry) = partition.poll_entry(node) else { return false };

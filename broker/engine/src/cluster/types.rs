@@ -108,7 +108,7 @@ impl PartitionReplicas {
     pub(crate) fn new(image: &Image, name: &TopicName, topic: &TopicImage, partition: PartitionIndex) -> Self {
         let row = topic.partitions[partition.0 as usize].clone();
         let (leader, rules) = (row.live_leader(&image.nodes), topic.rules());
-        // The row's minimum is never above its replicas, but producers are held to the setting.
+        // The row's minimum is never above its replicas, but the setting applies to producers.
         let unreachable = rules.min_insync_replicas.map(|set| set as usize).filter(|set| *set > row.replicas.len());
         let minimum = unreachable.unwrap_or_else(|| row.minimum(rules));
         let behind = row.replicas.iter().copied().filter(|node| !row.isr.contains(node));

@@ -12,7 +12,7 @@ use levada_coordinator::{
     AddOffsetsError, ClassicJoin, ClassicJoined, CommitResults, Committed, ConsumerAssignment, ConsumerHeartbeat,
     Coordinator, GroupSummary, GroupView, JoinError, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember,
     KafkaMemberError, MarkerError, MemberCommit, MemberView, NewMember, Now, OffsetsMarker, OwnedPartition, Producer,
-    StandaloneError, Start,
+    StandaloneError, Start, Step,
 };
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
@@ -22,6 +22,7 @@ use tokio::time::timeout;
 use super::assignors::{AssignorVote, votes_of};
 use super::marks::refresh_soon;
 use super::members::{member_error, with_time};
+use super::resets::{highest_reset_epoch, remove_outdated};
 use super::{GroupCoordinator, GroupKind, delete_error};
 use crate::catalog::{PartitionHandle, refresh_marks};
 use crate::error::GroupError;
@@ -54,6 +55,7 @@ coordinator_calls! {
     Repeatable Committed = committed(group: GroupName) -> Option<Offsets>;
     OncePerEpoch CommitStandalone = commit_standalone(group: GroupName, commits: Offsets, only_first: bool) -> ();
     OncePerEpoch Delete = delete(group: GroupName) -> ();
+    Idempotent DeletePositions = delete_positions(group: GroupName, epoch: u64) -> ();
 
     OncePerEpoch AddPending = add_pending(group: GroupName, member: Option<MemberId>, producer: Producer, commits: Offsets)
         -> Result<(), AddOffsetsError>;
@@ -174,7 +176,7 @@ impl GroupCoordinator {
         Ok(self.read_durable(|machine| machine.committed(&group)).await?)
     }
 
-    /// With `only_first`, a partition that has a committed offset keeps it.
+    /// For `only_first`, see [`remove_outdated`].
     async fn commit_standalone(
         &self,
         group: GroupName,
@@ -187,10 +189,7 @@ impl GroupCoordinator {
             refresh_soon(self.unstarted(&group, &commits, |(at, _)| at.topic).await?).await;
         }
         let step = self.step(|machine, now, topics| {
-            if only_first {
-                let committed: BTreeMap<_, _> = machine.committed(&group).into_iter().flatten().collect();
-                commits.retain(|(at, _)| !committed.contains_key(at));
-            }
+            remove_outdated(machine, &group, &mut commits, only_first);
             machine.commit_standalone(now, topics, &group, commits)
         });
         step.await?.map_err(|StandaloneError::Active(members)| GroupError::Active(members))
@@ -200,17 +199,27 @@ impl GroupCoordinator {
         self.step(|machine, now, _| machine.delete(now, &group)).await?.map_err(|error| delete_error(&group, &error))
     }
 
+    async fn delete_positions(&self, group: GroupName, epoch: u64) -> Result<(), GroupError> {
+        let step = self.step(|machine, now, _| {
+            let highest = highest_reset_epoch(machine.committed(&group).iter().flatten().map(|(_, position)| position));
+            if highest < epoch { machine.delete(now, &group) } else { Step::empty(Ok(())) }
+        });
+        step.await?.map_err(|error| delete_error(&group, &error))
+    }
+
     async fn add_pending(
         &self,
         group: GroupName,
         member: Option<MemberId>,
         producer: Producer,
-        commits: Offsets,
+        mut commits: Offsets,
     ) -> Result<Result<(), AddOffsetsError>, GroupError> {
         self.context().learn_partitions(&commits, |(at, _)| *at).await?;
-        Ok(self
-            .step(|machine, now, _| machine.add_transaction_offsets(now, &group, member.as_ref(), producer, commits))
-            .await?)
+        let step = self.step(|machine, now, _| {
+            remove_outdated(machine, &group, &mut commits, false);
+            machine.add_transaction_offsets(now, &group, member.as_ref(), producer, commits)
+        });
+        Ok(step.await?)
     }
 
     async fn end_transaction(&self, marker: OffsetsMarker) -> Result<Result<(), MarkerError>, GroupError> {

@@ -110,7 +110,7 @@ impl MemberFetch<'_> {
         let mut renew_at = Instant::now() + renewal_interval(&view);
         let known = KnownAssignment::new(&view, cursor.as_ref());
         let mut reader = MemberReader::new(self.context.clone(), cursor);
-        let mut doubted = self.follow(&mut reader, &mut view).await?;
+        let mut unclean_count = self.follow(&mut reader, &mut view).await?;
         let (mut rounds_left, mut is_refreshed) = (IDLE_READS_MIN, false);
         loop {
             let parts = reader.read(max_records.max(1), max_bytes.max(1)).await?;
@@ -138,12 +138,12 @@ impl MemberFetch<'_> {
                 let (cursor, resets) = reader.finish(self.group);
                 return Ok(GroupFetched { membership: membership(view, now), parts, cursor, resets });
             }
-            has_news |= self.count_doubted(&view) > doubted;
+            has_news |= self.count_unclean(&view) > unclean_count;
             if has_news || watch.as_ref().is_some_and(Watch::has_news) || Instant::now() >= renew_at {
                 watch = self.watch(&woken);
                 (view, now) = self.poll(true).await?;
                 renew_at = Instant::now() + renewal_interval(&view);
-                doubted = self.follow(&mut reader, &mut view).await?;
+                unclean_count = self.follow(&mut reader, &mut view).await?;
             }
             if self.context.is_closing() {
                 return Err(GroupError::Closing);
@@ -153,8 +153,8 @@ impl MemberFetch<'_> {
 
     /// Gives the reader the member's partitions. Returns how many of their commits are from before an unclean election.
     async fn follow(&self, reader: &mut MemberReader, view: &mut MemberView) -> Result<usize, GroupError> {
-        let mut doubted = self.count_doubted(view);
-        if doubted > 0 {
+        let mut unclean_count = self.count_unclean(view);
+        if unclean_count > 0 {
             let mut checks = Vec::new();
             for holding in &view.owned_partitions {
                 checks.push(self.correction(holding));
@@ -162,11 +162,11 @@ impl MemberFetch<'_> {
             let corrections = join_all(checks).await;
             for (holding, correction) in view.owned_partitions.iter_mut().zip(corrections) {
                 match correction {
-                    None => holding.undecided |= self.doubted(holding).is_some(),
+                    None => holding.undecided |= self.unclean_partition(holding).is_some(),
                     Some(commit) if Some(commit.offset) < holding.committed => {
                         (holding.committed, holding.committed_in) = (Some(commit.offset), Some(commit.leader_epoch));
                         reader.rewind(holding, commit.offset);
-                        doubted = doubted.saturating_sub(1);
+                        unclean_count = unclean_count.saturating_sub(1);
                         // It is stored now, because the commit of a cursor never moves an offset back.
                         Box::pin(self.coordinator.commit(self.group.clone(), self.member.clone(), vec![commit]))
                             .await?;
@@ -176,22 +176,22 @@ impl MemberFetch<'_> {
             }
         }
         reader.follow(view).await?;
-        Ok(doubted)
+        Ok(unclean_count)
     }
 
     /// The partition, if it had an unclean election after the group's commit.
-    fn doubted(&self, holding: &OwnedPartition) -> Option<Arc<PartitionHandle>> {
+    fn unclean_partition(&self, holding: &OwnedPartition) -> Option<Arc<PartitionHandle>> {
         let epoch = holding.committed_in.filter(|_| !holding.revoked)?;
         self.context.partition_at(holding.partition).filter(|partition| partition.is_unclean_since(epoch))
     }
 
-    fn count_doubted(&self, view: &MemberView) -> usize {
-        view.owned_partitions.iter().filter_map(|holding| self.doubted(holding)).count()
+    fn count_unclean(&self, view: &MemberView) -> usize {
+        view.owned_partitions.iter().filter_map(|holding| self.unclean_partition(holding)).count()
     }
 
-    /// What remains of a [doubted](Self::doubted) commit, if the leader answers.
+    /// What remains of a commit from before an unclean election, if the leader answers.
     async fn correction(&self, holding: &OwnedPartition) -> Option<MemberCommit> {
-        let partition = self.doubted(holding)?;
+        let partition = self.unclean_partition(holding)?;
         let leader_epoch = partition.leader_epoch();
         let offset = surviving_soon(&partition, holding.committed?, holding.committed_in?).await?;
         Some(MemberCommit { partition: holding.partition, offset, leader_epoch, epoch: None })

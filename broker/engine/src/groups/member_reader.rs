@@ -59,7 +59,7 @@ impl MemberReader {
         let mut has_ends = refresh_soon(unsure.filter(|partition| !partition.is_fresh()).collect()).await;
         let behind: Vec<_> = view.owned_partitions.iter().filter_map(|holding| self.behind(holding)).collect();
         if has_ends && !behind.is_empty() {
-            // No position is reset on the word of a leader that may have been replaced just now.
+            // No position is reset by the answer of a leader that may have been replaced just now.
             has_ends = self.context.catch_up().await.is_ok() && refresh_soon(behind).await;
         }
         let mut held = BTreeMap::new();

@@ -101,13 +101,18 @@ impl Groups {
         self.shards.ensure_route(group.as_str()).await?.commit_standalone(group.clone(), commits, false).await
     }
 
-    /// The same for those of the partitions that have no committed offset, so that a late node moves no position back.
+    /// The same for those of the partitions that have no position of this reset epoch, so that a late node moves no position back.
     pub(crate) async fn commit_first_positions(
         &self,
         group: &GroupName,
         commits: Vec<(TopicPartition, Committed)>,
     ) -> Result<(), GroupError> {
         self.shards.ensure_route(group.as_str()).await?.commit_standalone(group.clone(), commits, true).await
+    }
+
+    /// Deletes the group of a processor, unless it has a position of this reset epoch or a later one.
+    pub(crate) async fn delete_positions(&self, group: &GroupName, epoch: u64) -> Result<(), GroupError> {
+        self.existing_coordinator(group).await?.delete_positions(group.clone(), epoch).await
     }
 
     /// Committed offsets with their lag in offsets and in time, sorted, without those of deleted topics and dropped

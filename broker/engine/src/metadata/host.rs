@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::identity::{History, Identity, IncarnationId};
+use super::identity::{History, Identity, IncarnationId, WriteCounts, WriteId};
 use super::store::Store;
 use super::{Command, Image};
 use crate::error::NodeFailure;
@@ -27,7 +27,7 @@ use crate::peers::{PeerCall, PeerClient};
 /// Called when a write of the metadata has failed.
 pub(crate) type OnWriteError = Box<dyn Fn(&WriteError) + Send + Sync>;
 
-/// The surroundings of this node's part of the quorum.
+/// The state, disk and network of this node's part of the quorum.
 pub(crate) struct QuorumHost {
     pub(crate) options: ClusterOptions,
     pub(crate) peers: Arc<PeerClient>,
@@ -50,18 +50,25 @@ pub(crate) struct QuorumCall {
     pub(crate) history: History,
     /// The receiver's last registration in the sender's image.
     pub(crate) receiver: Option<IncarnationId>,
+    /// The writes of the sender's incarnations.
+    #[serde(default)]
+    writes: WriteCounts,
+    /// The last write that the receiver has reported to the sender.
+    receiver_write: Option<WriteId>,
 }
 
 /// The response to a [`QuorumCall`].
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum QuorumResponse {
-    /// The response of the quorum is the first part.
+    /// The response of the quorum is the last part. Before it comes the receiver's last write.
     Served,
     /// The response to a greeting.
     Greeted { node: NodeId, address: String, controller_address: Option<String> },
     /// The sender's history lacks this registration.
     Registered(IncarnationId),
+    /// The sender lacks this write, which it has reported earlier.
+    Written(WriteId),
     /// The sender was removed from the cluster.
     Removed(NodeId),
     /// The receiver takes no part in the quorum, or cannot read the request.
@@ -76,9 +83,11 @@ impl PeerCall for QuorumCall {
 impl QuorumHost {
     /// The call for a node, or for an address whose node is not known.
     pub(crate) fn call_for(&self, node: Option<NodeId>) -> QuorumCall {
-        let history = self.identity.lock().history.clone();
+        let identity = self.identity.lock();
+        let (history, writes) = (identity.history.clone(), identity.writes.clone());
+        let receiver_write = node.and_then(|node| identity.seen.get(&node).copied());
         let receiver = node.and_then(|node| self.registration_of(node));
-        QuorumCall { address: self.options.advertise.clone(), history, receiver }
+        QuorumCall { address: self.options.advertise.clone(), history, receiver, writes, receiver_write }
     }
 
     pub(crate) fn registration_of(&self, node: NodeId) -> Option<IncarnationId> {
@@ -93,11 +102,40 @@ impl QuorumHost {
         }
     }
 
+    /// Checks that neither end of a call lacks a write that it has reported, and notes the sender's last one.
+    pub(crate) fn check_writes(&self, sender: NodeId, call: &QuorumCall) -> Result<(), QuorumResponse> {
+        if let Some(write) = &call.receiver_write {
+            self.check_own_write(write);
+        }
+        let mut identity = self.identity.lock();
+        if let Some(seen) = identity.seen.get(&sender).filter(|seen| call.writes.lacks(&call.history, seen)) {
+            return Err(QuorumResponse::Written(*seen));
+        }
+        if let Some(write) = call.writes.last(&call.history) {
+            identity.note_write(sender, write);
+        }
+        Ok(())
+    }
+
+    /// The first part of [`QuorumResponse::Served`].
+    pub(crate) fn encode_last_write(&self) -> Bytes {
+        let identity = self.identity.lock();
+        serde_json::to_vec(&identity.writes.last(&identity.history)).expect("plain data has a JSON form").into()
+    }
+
+    fn check_own_write(&self, write: &WriteId) {
+        let identity = self.identity.lock();
+        if let Some((_, node)) = identity.member.filter(|_| identity.writes.lacks(&identity.history, write)) {
+            self.set_failure(NodeFailure::OldCopy(node));
+        }
+    }
+
     /// Fails if the response says that this node must stop.
     pub(crate) fn check_response(&self, response: &QuorumResponse) {
         match response {
-            // The node may have registered again while the call was under way.
+            // The node may have registered again during the call.
             QuorumResponse::Registered(registered) => self.check_own(registered),
+            QuorumResponse::Written(write) => self.check_own_write(write),
             QuorumResponse::Removed(node) => {
                 self.set_failure(NodeFailure::Rejected(NodeRefusal::Removed(*node).to_string()));
             }
@@ -112,10 +150,15 @@ impl QuorumHost {
 
 impl Host for QuorumHost {
     fn write(&self, write: &Write) -> Result<(), WriteError> {
-        let identity = self.identity.lock().clone();
+        let mut identity = self.identity.lock().clone();
+        identity.writes.add(&identity.history);
         let state = write.state.as_ref().map(|(applied, state)| (&applied[..], image_of(state)));
         let mut store = self.store.lock();
         let written = store.write(&identity, write, state);
+        // Other nodes may learn only of a write that is durable.
+        if written.is_ok() {
+            self.identity.lock().writes = identity.writes;
+        }
         if let (Err(error), false) = (&written, store.is_closed()) {
             (self.on_write_error)(error);
         }
@@ -127,6 +170,11 @@ impl Host for QuorumHost {
             let sent = self.peers.call_with_parts(to, &self.call_for(Some(to)), request, deadline).await;
             let (response, mut parts) = sent.map_err(|error| SendError { possible: error.may_have_run() })?;
             self.check_response(&response);
+            if let [write, _] = &parts[..]
+                && let Ok(write) = serde_json::from_slice(write)
+            {
+                self.identity.lock().note_write(to, write);
+            }
             parts.pop().ok_or(SendError { possible: false })
         })
     }
@@ -139,6 +187,7 @@ impl Host for QuorumHost {
         share(&mut new.modules, &old.modules);
         share(&mut new.processors, &old.processors);
         share(&mut new.states, &old.states);
+        share(&mut new.resets, &old.resets);
         Ok(state_of(Arc::new(new)))
     }
 

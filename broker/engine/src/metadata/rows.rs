@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use levada_cluster::Nodes;
-use levada_metadata::{ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, StateImage, TopicImage};
+use levada_metadata::{ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, TopicImage};
 use levada_model::{
     ClusterId, ModuleName, NameError, PartitionIndex, Principal, ProcessorName, ProducerId, TopicId, TopicName,
 };
@@ -194,13 +194,13 @@ pub(crate) fn decode_processor(key: &[u8], value: &[u8]) -> Result<(ProcessorNam
     Ok((name(key, ProcessorName::new)?, processor))
 }
 
-/// The state of a processor: name → generation, tasks, topics, first positions.
-pub(crate) fn encode_state(name: &ProcessorName, state: &StateImage) -> (Vec<u8>, Vec<u8>) {
-    (name.as_str().as_bytes().to_vec(), encode(FORMAT, state))
+/// The state or the last reset of a processor, by its name.
+pub(crate) fn encode_of_processor<T: Serialize>(name: &ProcessorName, row: &T) -> (Vec<u8>, Vec<u8>) {
+    (name.as_str().as_bytes().to_vec(), encode(FORMAT, row))
 }
 
-/// Reads the row of a processor's state.
-pub(crate) fn decode_state(key: &[u8], value: &[u8]) -> Result<(ProcessorName, StateImage), String> {
+/// Reads the row of a processor's state or last reset.
+pub(crate) fn decode_of_processor<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<(ProcessorName, T), String> {
     Ok((name(key, ProcessorName::new)?, decode(FORMAT, value)?))
 }
 

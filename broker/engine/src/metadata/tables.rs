@@ -19,6 +19,7 @@ const MODULES: Table = TableDefinition::new("modules");
 const MODULE_VERSIONS: Table = TableDefinition::new("module_versions");
 const PROCESSORS: Table = TableDefinition::new("processors");
 const STATES: Table = TableDefinition::new("processor_states");
+const RESETS: Table = TableDefinition::new("processor_resets");
 
 /// The image, and whether an earlier version wrote it, with the partitions in the topics' rows.
 pub(super) fn load(read: &ReadTransaction) -> Result<(Image, bool), String> {
@@ -34,7 +35,8 @@ pub(super) fn load(read: &ReadTransaction) -> Result<(Image, bool), String> {
         deletions: deletions.collect::<Result<_, _>>()?,
         modules: load_modules(read)?,
         processors: load_by_processor(read, PROCESSORS, rows::decode_processor)?,
-        states: load_by_processor(read, STATES, rows::decode_state)?,
+        states: load_by_processor(read, STATES, rows::decode_of_processor)?,
+        resets: load_by_processor(read, RESETS, rows::decode_of_processor)?,
     };
     Ok((image, is_old))
 }
@@ -138,7 +140,8 @@ pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Res
     persist_deletions(write, old, new)?;
     persist_modules(write, old, new)?;
     persist_by_processor(write, PROCESSORS, [&old.processors, &new.processors], rows::encode_processor)?;
-    persist_by_processor(write, STATES, [&old.states, &new.states], rows::encode_state)
+    persist_by_processor(write, STATES, [&old.states, &new.states], rows::encode_of_processor)?;
+    persist_by_processor(write, RESETS, [&old.resets, &new.resets], rows::encode_of_processor)
 }
 
 /// Writes the topics that differ, and of their partitions those that differ.

@@ -1,7 +1,7 @@
 //! Changes of processors.
 //!
-//! A change is a command to the metadata; then its caller waits until the runners of all live nodes have followed it. Each change
-//! continues if the future of the caller is dropped.
+//! A change is one command to the metadata; then its caller waits until the runners of all live nodes have followed it. Each change
+//! continues if the future of the caller is dropped. What it does after the command may come late, or never.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,13 +13,12 @@ use tokio::time::{sleep, timeout};
 
 use super::Processors;
 use super::check::check;
-use super::control::Control;
 use super::definition::Definition;
 use super::generations::state_conflict;
-use super::notices::{Notice, NotifyRunner};
+use super::notices::followed;
 use super::types::{ProcessorInfo, ProcessorReset, ResetOutcome};
 use crate::error::{GroupError, ProcessorError, TopicError};
-use crate::metadata::{Applied, Change, Command, ProcessorImage, ProcessorSpec, Refusal};
+use crate::metadata::{Applied, Change, Command, Image, ProcessorImage, ProcessorSpec, Refusal, ResetImage};
 use crate::topics::ProposeError;
 
 /// How long a caller waits until the tasks have followed a change.
@@ -54,23 +53,22 @@ impl Processors {
         let (this, who, name) = (self.clone(), who.clone(), name.clone());
         complete(async move {
             let changes = this.lock_changes(&name).await;
-            let before = this.definition(&name).ok();
             let spec = Arc::new(spec);
             this.follow_image();
-            let (definition, is_new) = loop {
-                let layout = this.layout_for(&name, &spec).await?;
-                let command =
-                    Command::PutProcessor { name: name.clone(), owner: who.clone(), spec: spec.clone(), layout };
-                match this.propose(command, checked).await? {
-                    Some(Change { applied, image }) => {
-                        let definition =
-                            Definition::find(&image, &name).ok_or_else(|| ProcessorError::NotFound(name.clone()))?;
-                        break (definition, applied == Applied::Processor { is_new: true });
-                    }
-                    // Another version of a module is active since the check.
-                    None => checked = this.check(&who, &spec).await?,
+            let (before, Change { applied, image }) = loop {
+                let known = this.context.metadata.image();
+                let command = this.put_command(&known, &who, &name, &spec).await?;
+                let proposed = this.propose_if(command, Some(&spec), |image| {
+                    is_unchanged(&known, image, &name) && this.context.modules.are_active(&checked)
+                });
+                if let Some(change) = proposed.await? {
+                    break (Definition::find(&known, &name), change);
                 }
+                // Another version of a module may be active since the check.
+                checked = this.check(&who, &spec).await?;
             };
+            let (definition, is_new) =
+                (Definition::get(&image, &name)?, applied == Applied::Processor { is_new: true });
             let retries = before.as_ref().is_some_and(|before| Arc::ptr_eq(&before.image, &definition.image));
             this.notify(&name, retries);
             drop(changes);
@@ -96,7 +94,7 @@ impl Processors {
             let changes = this.lock_changes(&name).await;
             let before = this.image(&name)?;
             let command = Command::PauseProcessor { name: name.clone(), paused };
-            this.propose(command, Vec::new()).await?;
+            this.propose(command).await?;
             let definition = this.definition(&name)?;
             let retries = !paused && Arc::ptr_eq(&before, &definition.image);
             this.notify(&name, retries);
@@ -120,11 +118,17 @@ impl Processors {
         complete(async move {
             let _changes = this.lock_changes(&name).await;
             this.follow_image();
-            let outcome = this.begin_again(&name, reset).await?;
-            if !reset.dry_run {
-                followed(this, name, false).await?;
-            }
-            Ok(outcome)
+            let (outcome, after) = loop {
+                let known = this.context.metadata.image();
+                let (outcome, command) = this.reset_command(&known, &name, reset).await?;
+                let Some(command) = command else { return Ok(outcome) };
+                if let Some(change) = this.propose_if(command, None, |image| is_unchanged(&known, image, &name)).await?
+                {
+                    break (outcome, Definition::get(&change.image, &name)?);
+                }
+            };
+            this.show_first_positions(&after).await.map_err(ProcessorError::possible)?;
+            followed(this, name, false).await.map(|_| outcome)
         })
         .await
     }
@@ -140,27 +144,28 @@ impl Processors {
         let (this, name) = (self.clone(), name.clone());
         complete(async move {
             let _changes = this.lock_changes(&name).await;
-            let before = this.definition(&name).ok();
-            this.propose(Command::DeleteProcessor { name: name.clone(), keep_state }, Vec::new()).await?;
+            let (before, epoch) = loop {
+                let known = this.context.metadata.image();
+                let epoch = known.reset_epoch(&name) + 1;
+                let mut command = Command::DeleteProcessor { name: name.clone(), keep_state };
+                if !keep_state {
+                    let reset = Arc::new(ResetImage { epoch, positions: Vec::new() });
+                    command = Command::ResetPositions { name: name.clone(), reset, with: Some(Box::new(command)) };
+                }
+                if this.propose_if(command, None, |image| is_unchanged(&known, image, &name)).await?.is_some() {
+                    break (Definition::find(&known, &name), epoch);
+                }
+            };
             // A node that does not answer must not keep the positions alive: its tasks are fenced instead.
             let weak = Arc::downgrade(&this);
             let this = match followed(this, name.clone(), false).await {
                 Err(ProcessorError::Cluster(_)) => weak.upgrade().ok_or(ProcessorError::Closing)?,
                 followed => followed?,
             };
-            this.fence_removed(before, None).await?;
-            if keep_state { Ok(()) } else { this.delete_positions(&name).await }
+            this.fence_removed(before, this.definition(&name).ok().as_ref()).await?;
+            if keep_state { Ok(()) } else { this.delete_positions(&name, epoch).await }
         })
         .await
-    }
-
-    /// Makes the runners match the metadata. Returns the change that the runner of this processor has to follow; none if it has
-    /// ended. With `retries`, a processor that has failed starts again, although it was not changed.
-    pub(super) fn notify(self: &Arc<Self>, name: &ProcessorName, retries: bool) -> Option<(Arc<Control>, u64)> {
-        self.follow_image();
-        let control = self.control(name)?;
-        let change = control.notify(retries);
-        Some((control, change))
     }
 
     pub(crate) fn image(&self, name: &ProcessorName) -> Result<Arc<ProcessorImage>, ProcessorError> {
@@ -174,25 +179,29 @@ impl Processors {
     }
 
     pub(super) fn definition(&self, name: &ProcessorName) -> Result<Definition, ProcessorError> {
-        Definition::find(&self.context.metadata.image(), name).ok_or_else(|| ProcessorError::NotFound(name.clone()))
+        Definition::get(&self.context.metadata.image(), name)
     }
 
-    /// Changes the metadata, unless another version of a module is active since the check. Returns when the internal topics
-    /// match them.
-    pub(super) async fn propose(
+    /// Changes the metadata. Returns when the internal topics match them.
+    pub(super) async fn propose(self: &Arc<Self>, command: Command) -> Result<(), ProcessorError> {
+        self.propose_if(command, None, |_| true).await.map(drop)
+    }
+
+    /// The same if the newest image meets a condition. `spec` is the document in the command.
+    async fn propose_if(
         self: &Arc<Self>,
         command: Command,
-        checked: Vec<(ModuleRef, ModuleDigest)>,
+        spec: Option<&ProcessorSpec>,
+        condition: impl Fn(&Image) -> bool + Send + Sync,
     ) -> Result<Option<Change>, ProcessorError> {
         let changes = self.topics.begin_change().await.map_err(|error| match error {
             TopicError::Fenced { reason, possible } => ProcessorError::Fenced { reason, possible },
             _ => ProcessorError::Closing,
         })?;
-        let spec = if let Command::PutProcessor { spec, .. } = &command { Some(spec.clone()) } else { None };
         let before = self.context.metadata.image();
-        let change = self.topics.propose_if(command, |_| self.context.modules.are_active(&checked)).await;
+        let change = self.topics.propose_if(command, condition).await;
         let change = change.map_err(|error| match error {
-            ProposeError::Refused(refusal) => refusal_error(refusal, spec.as_deref()),
+            ProposeError::Refused(refusal) => refusal_error(refusal, spec),
             ProposeError::Cluster(error) => ProcessorError::Cluster(error),
             ProposeError::Fenced { reason, possible } => ProcessorError::Fenced { reason, possible },
         })?;
@@ -216,12 +225,12 @@ impl Processors {
         Ok(())
     }
 
-    /// Deletes the positions of a deleted processor.
+    /// Deletes the positions of a deleted processor, unless a new one has positions of this reset epoch.
     #[expect(clippy::disallowed_methods, reason = "a coordinator sends no notification when it is loaded")]
-    async fn delete_positions(&self, name: &ProcessorName) -> Result<(), ProcessorError> {
+    async fn delete_positions(&self, name: &ProcessorName, epoch: u64) -> Result<(), ProcessorError> {
         let mut backoff = DELETE_BACKOFF;
         loop {
-            match self.groups.delete(&GroupName::of_processor(name)).await {
+            match self.groups.delete_positions(&GroupName::of_processor(name), epoch).await {
                 Ok(()) | Err(GroupError::NotFound(_)) => return Ok(()),
                 Err(GroupError::Closing) => return Err(ProcessorError::Closing),
                 Err(GroupError::Storage(error)) => return Err(ProcessorError::Storage(error)),
@@ -253,29 +262,12 @@ pub(super) async fn complete<T: Send + 'static>(
     }
 }
 
-/// Notifies the runners of all live nodes, and waits until their tasks have followed. With `retries`, failed tasks of the other nodes
-/// start again. Keeps no engine alive while it waits for this node's tasks.
-pub(super) async fn followed(
-    mut processors: Arc<Processors>,
-    name: ProcessorName,
-    mut retries: bool,
-) -> Result<Arc<Processors>, ProcessorError> {
-    loop {
-        let (nodes, change) = (processors.context.other_nodes(), processors.notify(&name, false));
-        let call =
-            NotifyRunner { name: name.clone(), notice: Notice::Follow { retries: std::mem::take(&mut retries) } };
-        call.deliver(&processors.context).await.map_err(|error| error.or_possible(true))?;
-        let weak = Arc::downgrade(&processors);
-        drop(processors);
-        if let Some((control, change)) = change {
-            control.followed(change).await;
-        }
-        processors = weak.upgrade().ok_or(ProcessorError::Closing)?;
-        // Otherwise the tasks of a node that died meanwhile have moved to nodes that had answered already.
-        if processors.context.other_nodes() == nodes {
-            return Ok(processors);
-        }
-    }
+/// Whether no command has changed a processor between two images. Equal values are not enough: it may have run meanwhile.
+fn is_unchanged(known: &Image, now: &Image, name: &ProcessorName) -> bool {
+    let [known, now] = [known, now].map(|image| {
+        (image.processors.get(name).map(Arc::as_ptr), image.states.get(name).map(Arc::as_ptr), image.reset_epoch(name))
+    });
+    known == now
 }
 
 fn refusal_error(refusal: Refusal, spec: Option<&ProcessorSpec>) -> ProcessorError {

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use levada_model::PartitionIndex;
+use levada_partition::WatchedValue;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use super::definition::Definition;
 use super::halt::Failure;
@@ -24,15 +25,15 @@ pub(crate) struct Control {
     /// Whether a failed processor must start again.
     pub(super) retries: AtomicBool,
     pub(super) woken: Arc<Notify>,
-    status: watch::Sender<Status>,
+    status: WatchedValue<Status>,
     pub(super) closing: Notify,
     pub(super) progress: Mutex<BTreeMap<PartitionKey, Arc<Progress>>>,
     /// The state of its window tasks, after it was restored.
-    pub(super) stores: watch::Sender<Option<Arc<Stores>>>,
+    pub(super) stores: WatchedValue<Option<Arc<Stores>>>,
     /// The failure of a task on another node, until the runner takes it.
     pub(super) failed_elsewhere: Mutex<Option<(Definition, Failure)>>,
     /// The window tasks of this node that have not checked the groups of their first batch yet.
-    pub(super) unchecked: watch::Sender<BTreeSet<PartitionIndex>>,
+    pub(super) unchecked: WatchedValue<BTreeSet<PartitionIndex>>,
     pub(super) log: LineLog,
 }
 
@@ -52,34 +53,33 @@ impl Control {
             changes: AtomicU64::new(0),
             retries: AtomicBool::new(false),
             woken: Arc::default(),
-            status: watch::Sender::new(Status { followed: 0, state, waiting: None }),
+            status: WatchedValue::new(Status { followed: 0, state, waiting: None }),
             closing: Notify::new(),
             progress: Mutex::default(),
-            stores: watch::Sender::new(None),
+            stores: WatchedValue::new(None),
             failed_elsewhere: Mutex::default(),
-            unchecked: watch::Sender::default(),
+            unchecked: WatchedValue::default(),
             log: LineLog::default(),
         }
     }
 
     pub(crate) fn state(&self) -> ProcessorState {
-        self.status.borrow().state.clone()
+        self.status.read(|status| status.state.clone())
     }
 
     /// Why tasks start later.
     pub(super) fn waiting(&self) -> Option<String> {
-        self.status.borrow().waiting.clone()
+        self.status.read(|status| status.waiting.clone())
     }
 
     /// Waits until the window tasks of this node have checked the groups of their first batches.
     pub(super) async fn first_batches_checked(&self) {
-        // The sender is in `self`.
-        let _ = self.unchecked.subscribe().wait_for(BTreeSet::is_empty).await;
+        self.unchecked.wait_for(|tasks| tasks.is_empty().then_some(())).await;
     }
 
     /// Publishes the state. The tasks have followed a change when all have started.
     pub(super) fn publish(&self, change: u64, state: ProcessorState, waiting: Option<String>) {
-        self.status.send_modify(|status| {
+        self.status.modify(|status| {
             let followed = if waiting.is_none() { change } else { status.followed };
             *status = Status { followed, state, waiting };
         });
@@ -91,12 +91,10 @@ impl Control {
         if retries {
             *self.failed_elsewhere.lock() = None;
             self.retries.store(true, Ordering::Release);
-            self.status.send_if_modified(|status| {
-                let is_failed = matches!(status.state, ProcessorState::Failed { .. });
-                if is_failed {
+            self.status.modify(|status| {
+                if matches!(status.state, ProcessorState::Failed { .. }) {
                     status.state = ProcessorState::Running;
                 }
-                is_failed
             });
         }
         let number = self.changes.fetch_add(1, Ordering::AcqRel) + 1;
@@ -106,14 +104,13 @@ impl Control {
 
     /// Waits until the tasks have followed a change: old tasks have ended, and new ones run with committed positions.
     pub(crate) async fn followed(&self, change: u64) {
-        // The sender is in `self`.
-        let _ = self.status.subscribe().wait_for(|status| status.followed >= change).await;
+        self.status.wait_for(|status| (status.followed >= change).then_some(())).await;
     }
 
     /// The runner has ended.
     pub(super) fn end(&self) {
-        self.stores.send_replace(None);
-        self.status.send_modify(|status| {
+        self.stores.modify(Option::take);
+        self.status.modify(|status| {
             status.followed = u64::MAX;
             status.waiting = None;
             if thread::panicking() {

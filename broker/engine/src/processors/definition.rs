@@ -11,7 +11,10 @@ use uuid::Uuid;
 
 use super::halt::Halt;
 use crate::context::Context;
-use crate::metadata::{Guarantee, Image, PartitionImage, ProcessorImage, Stage, StateImage, StateLayout};
+use crate::error::ProcessorError;
+use crate::metadata::{
+    Guarantee, Image, PartitionImage, ProcessorImage, ResetImage, SourcePosition, Stage, StateImage, StateLayout,
+};
 use crate::read::PartitionKey;
 
 /// A task of a processor.
@@ -24,7 +27,7 @@ pub(super) enum TaskId {
 
 /// Where a task runs. With another epoch, another node may have run it meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct TaskLocation {
     pub(super) node: Option<NodeId>,
     epoch: LeaderEpoch,
 }
@@ -35,9 +38,10 @@ pub(super) struct Definition {
     pub(super) name: ProcessorName,
     pub(super) image: Arc<ProcessorImage>,
     pub(super) state: Option<Arc<StateImage>>,
+    reset: Option<Arc<ResetImage>>,
     /// The version of its aggregator's module.
     pub(super) aggregator: Option<ModuleDigest>,
-    pub(super) places: Arc<BTreeMap<TaskId, Place>>,
+    pub(super) locations: Arc<BTreeMap<TaskId, TaskLocation>>,
 }
 
 impl TaskId {
@@ -52,7 +56,7 @@ impl TaskId {
     }
 }
 
-impl Place {
+impl TaskLocation {
     fn at_leader(row: &PartitionImage) -> Self {
         Self { node: row.leader, epoch: row.leader_epoch }
     }
@@ -65,18 +69,42 @@ impl Definition {
             let module = metadata.modules.get(&named.name)?;
             Some(module.version(named.version.unwrap_or(module.active))?.digest)
         });
-        let places = match &state {
-            Some(state) => place_window_tasks(metadata, name, state),
-            None => place_forward_tasks(metadata, &image),
+        let locations = match &state {
+            Some(state) => locate_window_tasks(metadata, name, state),
+            None => locate_forward_tasks(metadata, &image),
         };
-        Some(Self { name: name.clone(), image, state, aggregator, places: Arc::new(places) })
+        let reset = metadata.resets.get(name).cloned();
+        Some(Self { name: name.clone(), image, state, reset, aggregator, locations: Arc::new(locations) })
+    }
+
+    /// As [`find`](Self::find), with the error for an operator.
+    pub(super) fn get(metadata: &Image, name: &ProcessorName) -> Result<Self, ProcessorError> {
+        Self::find(metadata, name).ok_or_else(|| ProcessorError::NotFound(name.clone()))
     }
 
     /// Whether no command has changed the processor. Its tasks may have moved.
     pub(super) fn is_same(&self, other: &Self) -> bool {
+        self.is_same_except_positions(other) && self.reset_epoch() == other.reset_epoch()
+    }
+
+    pub(super) fn is_same_except_positions(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.image, &other.image)
             && self.state.as_ref().map(Arc::as_ptr) == other.state.as_ref().map(Arc::as_ptr)
             && self.aggregator == other.aggregator
+    }
+
+    /// The epoch of its positions.
+    pub(super) fn reset_epoch(&self) -> u64 {
+        self.reset.as_ref().map_or(0, |reset| reset.epoch)
+    }
+
+    /// Where the sources are read until the first commit.
+    pub(super) fn first_positions(&self) -> &[SourcePosition] {
+        match (&self.state, &self.reset) {
+            (Some(state), _) => &state.layout.positions,
+            (None, Some(reset)) => &reset.positions,
+            (None, None) => &[],
+        }
     }
 
     /// The id of its change log, which names the generation of its state.
@@ -86,13 +114,13 @@ impl Definition {
 
     /// The node that runs a task; none while its partition has no leader.
     pub(super) fn node_of(&self, task: TaskId) -> Option<NodeId> {
-        self.places.get(&task)?.node
+        self.locations.get(&task)?.node
     }
 
-    /// The tasks of a node that have another place in `other`, or none.
+    /// The tasks of a node that have another location in `other`, or none.
     pub(super) fn moved_tasks(&self, node: NodeId, other: Option<&Self>) -> Vec<TaskId> {
-        let own = self.places.iter().filter(|(_, place)| place.node == Some(node));
-        let moved = own.filter(|(task, place)| other.and_then(|other| other.places.get(task)) != Some(place));
+        let own = self.locations.iter().filter(|(_, location)| location.node == Some(node));
+        let moved = own.filter(|(task, location)| other.and_then(|other| other.locations.get(task)) != Some(location));
         moved.map(|(task, _)| *task).collect()
     }
 
@@ -112,10 +140,10 @@ impl Definition {
 
     /// The tasks that have transactions.
     pub(super) fn transactional_tasks(&self) -> BTreeSet<TaskId> {
-        self.places.keys().copied().filter(|_| self.is_transactional()).collect()
+        self.locations.keys().copied().filter(|_| self.is_transactional()).collect()
     }
 
-    /// Asks the controller whether the processor is unchanged, and a task still has its place. A node that is cut off gets no
+    /// Asks the controller whether the processor is unchanged, and a task still has its location. A node that is cut off gets no
     /// answer, so it does not disturb the node that has its task now.
     ///
     /// # Errors
@@ -127,27 +155,28 @@ impl Definition {
         // With the replicas of this node, so that none answers as a leader that it no longer is.
         context.catch_up().await?;
         let now = Self::find(&context.metadata.image(), &self.name).filter(|now| now.is_same(self));
-        let now = now.filter(|now| task.is_none_or(|task| now.places.get(&task) == self.places.get(&task)));
+        let now = now.filter(|now| task.is_none_or(|task| now.locations.get(&task) == self.locations.get(&task)));
         now.map(drop).ok_or(Halt::Finished)
     }
 }
 
-fn place_forward_tasks(metadata: &Image, processor: &ProcessorImage) -> BTreeMap<TaskId, Place> {
+fn locate_forward_tasks(metadata: &Image, processor: &ProcessorImage) -> BTreeMap<TaskId, TaskLocation> {
     let topics = processor.spec.sources.iter().filter_map(|source| metadata.topics.get(&source.topic));
-    let places = topics
-        .flat_map(|topic| topic.rows().map(|(index, row)| (TaskId::Forward((topic.id, index)), Place::at_leader(row))));
-    places.collect()
+    let locations = topics.flat_map(|topic| {
+        topic.rows().map(|(index, row)| (TaskId::Forward((topic.id, index)), TaskLocation::at_leader(row)))
+    });
+    locations.collect()
 }
 
 /// The regroup task follows the first partition of the first source. A task whose partition is deleted follows its change log.
-fn place_window_tasks(metadata: &Image, name: &ProcessorName, state: &StateImage) -> BTreeMap<TaskId, Place> {
+fn locate_window_tasks(metadata: &Image, name: &ProcessorName, state: &StateImage) -> BTreeMap<TaskId, TaskLocation> {
     let (layout, source) = (&state.layout, metadata.topics.get(&state.spec.sources[0].topic));
     let log = &metadata.topics[&StateLayout::change_log_name(name)];
     let input = metadata.topics.get(&StateLayout::groups_name(name)).or(source);
     let windows = (0..layout.task_count).map(|index| (TaskId::Window(PartitionIndex(index)), input, index as usize));
-    let places = windows.chain(layout.groups.map(|_| (TaskId::Regroup, source, 0))).map(|(task, topic, index)| {
+    let locations = windows.chain(layout.groups.map(|_| (TaskId::Regroup, source, 0))).map(|(task, topic, index)| {
         let row = topic.and_then(|topic| topic.partitions.get(index)).filter(|row| row.stage != Stage::Dropped);
-        (task, Place::at_leader(row.unwrap_or(&log.partitions[index])))
+        (task, TaskLocation::at_leader(row.unwrap_or(&log.partitions[index])))
     });
-    places.collect()
+    locations.collect()
 }

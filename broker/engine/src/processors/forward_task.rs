@@ -6,7 +6,7 @@ use super::Processors;
 use super::definition::TaskId;
 use super::halt::Halt;
 use super::outcome::{Output, Rejection};
-use super::positions::{Position, rewind_lost};
+use super::positions::Position;
 use super::session::{CommitSession, Stored, portion_len};
 use super::source::Batch;
 use super::task::{Task, Turn, Work};
@@ -19,13 +19,12 @@ pub(super) struct ForwardTask;
 
 impl Work for ForwardTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
-        let (plan, source) = (&task.plan, &mut task.sources[0]);
+        let (plan, source) = (&task.plan, &task.sources[0]);
         let (topic, partition) = (source.topic.id(), source.partition.index());
         task.session = CommitSession::open(processors, &plan.definition, TaskId::Forward((topic, partition))).await?;
-        let mut committed = processors.groups.positions(&plan.group).await?;
-        rewind_lost(&mut committed, &source.partition).await?;
-        source.begin_at(Position::find(&committed, None, topic, partition).ok_or(Halt::Finished)?);
-        Ok(())
+        let committed = processors.groups.positions(&plan.group).await?;
+        let position = Position::find(&committed, &plan.definition, topic, partition).ok_or(Halt::Finished)?;
+        task.begin_at(0, position).await
     }
 
     async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {

@@ -3,101 +3,120 @@
 
 use std::sync::Arc;
 
-use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, TopicId};
+use levada_model::{GroupName, PartitionIndex, Principal, ProcessorName, TopicId};
 use levada_partition::random_id;
 
 use super::Processors;
-use super::changes::followed;
-use super::definition::TaskId;
+use super::definition::Definition;
 use super::halt::Failure;
-use super::notices::{Notice, NotifyRunner};
-use super::positions::{Position, PositionError, resolve_position};
+use super::notices::{Notice, NotifyRunner, followed};
+use super::positions::{Position, resolve_position};
 use super::progress::Report;
 use super::status::describe_task;
 use super::types::{ProcessorReset, ProcessorState, ResetOutcome};
 use crate::catalog::{PartitionHandle, Topic};
-use crate::error::ProcessorError;
-use crate::metadata::{Command, Guarantee, ProcessorSpec, ProcessorStep, SourcePosition, StartPosition, StateLayout};
+use crate::error::{FetchError, ProcessorError};
+use crate::groups::highest_reset_epoch;
+use crate::metadata::{
+    Command, Image, ProcessorSpec, ProcessorStep, ResetImage, SourcePosition, StartPosition, StateLayout,
+};
 
 /// Where a partition of a source begins.
 struct Start {
     topic: Arc<Topic>,
     partition: Arc<PartitionHandle>,
-    next: Offset,
+    at: SourcePosition,
 }
 
 impl Processors {
-    /// Prepares the change to a document. Returns the layout if it needs a new generation. The caller has locked the changes.
+    /// The command that stores a document. It fits only while the processor is as in `known`.
     ///
     /// # Errors
-    /// [`ProcessorError::StateConflict`] if the state does not fit it.
-    pub(super) async fn layout_for(
+    /// [`ProcessorError::StateConflict`] if the state does not fit the document.
+    pub(super) async fn put_command(
         self: &Arc<Self>,
+        known: &Image,
+        owner: &Principal,
         name: &ProcessorName,
-        spec: &ProcessorSpec,
-    ) -> Result<Option<StateLayout>, ProcessorError> {
-        let metadata = self.context.metadata.image();
-        let exists = metadata.processors.contains_key(name);
-        let starts = match metadata.states.get(name) {
-            Some(state) => match state.conflict(spec) {
-                None => return self.check_new_version(name, spec).await.map(|()| None),
-                Some(field) if !state.is_empty => return Err(state_conflict(field, exists)),
-                Some(_) => {
-                    self.starts(spec, |topic, index| state.layout.position(topic, index).map(StartPosition::Offset))
-                        .await?
-                }
-            },
-            None if spec.aggregation.is_none() => return Ok(None),
-            None if !exists => self.starts(spec, |_, _| None).await?,
-            None if self.is_running(name).await? => {
-                let reason = "the windows begin at the processor's positions: pause it first, and reset it for others"
-                    .to_owned();
-                return Err(ProcessorError::StateConflict { field: "/aggregate".to_owned(), reason });
-            }
-            None => {
-                let committed = self.groups.positions(&GroupName::of_processor(name)).await?;
-                self.starts(spec, |topic, index| {
-                    Some(StartPosition::Offset(Position::find(&committed, None, topic, index)?.next))
-                })
-                .await?
-            }
-        };
-        if spec.aggregation.is_none() {
-            return self.commit_starts(name, &starts).await.map(|()| None);
+        spec: &Arc<ProcessorSpec>,
+    ) -> Result<Command, ProcessorError> {
+        let mut starts = self.new_starts(known, name, spec).await?;
+        let layout = starts.take_if(|_| spec.aggregation.is_some()).map(|it| new_layout(spec, &it)).transpose()?;
+        let put = Command::PutProcessor { name: name.clone(), owner: owner.clone(), spec: spec.clone(), layout };
+        match starts {
+            Some(starts) => self.positions_command(known, name, &starts, Some(put)).await,
+            None => Ok(put),
         }
-        new_layout(spec, &starts).map(Some)
     }
 
-    /// Sets new positions, and discards the state. The caller has locked the changes.
-    pub(super) async fn begin_again(
+    /// The same for a reset, with its outcome. A dry run has no command.
+    pub(super) async fn reset_command(
         self: &Arc<Self>,
+        known: &Image,
         name: &ProcessorName,
         reset: ProcessorReset,
-    ) -> Result<ResetOutcome, ProcessorError> {
-        let spec = self.image(name)?.spec.clone();
+    ) -> Result<(ResetOutcome, Option<Command>), ProcessorError> {
+        let spec = Definition::get(known, name)?.image.spec.clone();
         let has_state = spec.aggregation.is_some();
         if !(has_state && reset.dry_run) && self.is_running(name).await? {
             return Err(ProcessorError::Running);
         }
-        let starts = self.starts(&spec, |_, _| Some(reset.start)).await?;
+        let starts = self.starts(&spec, Some(reset.start), |_, _| None).await?;
         let outcome = self.preview(name, &spec, &starts).await?;
         if reset.dry_run {
-            return Ok(outcome);
+            return Ok((outcome, None));
         }
-        if has_state {
-            self.propose(
-                Command::ResetProcessor { name: name.clone(), layout: new_layout(&spec, &starts)? },
-                Vec::new(),
-            )
-            .await?;
-        } else if spec.guarantee == Guarantee::ExactlyOnce {
-            // An open transaction could still commit the old position.
-            for Start { topic, partition, .. } in &starts {
-                self.fence(name, TaskId::Forward((topic.id(), partition.index()))).await?;
+        let (starts, with) = match has_state {
+            true => {
+                (Vec::new(), Some(Command::ResetProcessor { name: name.clone(), layout: new_layout(&spec, &starts)? }))
             }
-        }
-        self.commit_starts(name, &starts).await.map_err(ProcessorError::possible)?;
-        Ok(outcome)
+            false => (starts, None),
+        };
+        Ok((outcome, Some(self.positions_command(known, name, &starts, with).await?)))
+    }
+
+    async fn positions_command(
+        &self,
+        known: &Image,
+        name: &ProcessorName,
+        starts: &[Start],
+        with: Option<Command>,
+    ) -> Result<Command, ProcessorError> {
+        // In a recovered cluster, the group can be newer than the metadata.
+        let committed = self.groups.positions(&GroupName::of_processor(name)).await?;
+        let epoch = highest_reset_epoch(committed.values()).max(known.reset_epoch(name)) + 1;
+        let reset = Arc::new(ResetImage { epoch, positions: starts.iter().map(|start| start.at).collect() });
+        Ok(Command::ResetPositions { name: name.clone(), reset, with: with.map(Box::new) })
+    }
+
+    /// Where the sources begin, if a document begins or ends a generation.
+    async fn new_starts(
+        self: &Arc<Self>,
+        known: &Image,
+        name: &ProcessorName,
+        spec: &ProcessorSpec,
+    ) -> Result<Option<Vec<Start>>, ProcessorError> {
+        let starts = match (known.states.get(name), Definition::find(known, name)) {
+            (Some(state), before) => match state.conflict(spec) {
+                None => return self.check_new_version(name, spec).await.map(|()| None),
+                Some(field) if !state.is_empty => return Err(state_conflict(field, before.is_some())),
+                Some(_) => {
+                    self.starts(spec, None, |topic, index| Some(state.layout.position(topic, index)?.into())).await
+                }
+            },
+            _ if spec.aggregation.is_none() => return Ok(None),
+            (None, None) => self.starts(spec, None, |_, _| None).await,
+            _ if self.is_running(name).await? => {
+                let reason = "the windows begin at the processor's positions: pause it first, and reset it for others"
+                    .to_owned();
+                return Err(ProcessorError::StateConflict { field: "/aggregate".to_owned(), reason });
+            }
+            (None, Some(before)) => {
+                let committed = self.groups.positions(&GroupName::of_processor(name)).await?;
+                self.starts(spec, None, |topic, index| Position::find(&committed, &before, topic, index)).await
+            }
+        };
+        starts.map(Some)
     }
 
     /// Whether the processor runs. If not, its tasks on all live nodes have stopped when this returns.
@@ -126,53 +145,40 @@ impl Processors {
     ) -> Result<ResetOutcome, ProcessorError> {
         let reports = self.gather(&self.definition(name)?).await.reports;
         let entries = reports.values().map(|report| report.state_entries);
-        let tasks = starts.iter().map(|Start { topic, partition, next }| {
+        let tasks = starts.iter().map(|Start { topic, partition, at }| {
             // The counts of a processor with state begin again.
             let report = reports.get(&(topic.id(), partition.index())).filter(|_| spec.aggregation.is_none()).cloned();
             describe_task(
                 spec,
                 topic,
                 partition,
-                Report { position: Some(Position::at(*next)), ..report.unwrap_or_default() },
+                Report { position: Some(Position::from(*at)), ..report.unwrap_or_default() },
             )
         });
         Ok(ResetOutcome { tasks: tasks.collect(), discarded_entries: entries.sum() })
     }
 
-    /// The start of each partition of the existing sources: the selected one, or else that of the document.
+    /// The start of each partition of the existing sources: the `kept` position, or else `start`, or else that of the document.
     async fn starts(
         &self,
         spec: &ProcessorSpec,
-        select: impl Fn(TopicId, PartitionIndex) -> Option<StartPosition>,
-    ) -> Result<Vec<Start>, PositionError> {
+        start: Option<StartPosition>,
+        kept: impl Fn(TopicId, PartitionIndex) -> Option<Position>,
+    ) -> Result<Vec<Start>, ProcessorError> {
         let mut starts = Vec::new();
         for source in &spec.sources {
             let Some(topic) = self.context.catalog.get(&source.topic) else { continue };
             for partition in topic.state_full().partitions() {
-                let start = select(topic.id(), partition.index()).unwrap_or(source.start);
-                let next = resolve_position(&self.context, &topic, partition, start).await?;
-                starts.push(Start { topic: topic.clone(), partition: partition.clone(), next });
+                let kept = kept(topic.id(), partition.index());
+                let start = kept.map(|kept| StartPosition::Offset(kept.next)).or(start).unwrap_or(source.start);
+                let next = resolve_position(&self.context, &topic, partition, start).await.map_err(start_error)?;
+                let leader_epoch = kept.and_then(|kept| kept.leader_epoch).or(Some(partition.leader_epoch()));
+                let at = SourcePosition { topic: topic.id(), partition: partition.index(), next, leader_epoch };
+                starts.push(Start { topic: topic.clone(), partition: partition.clone(), at });
             }
         }
         Ok(starts)
     }
-
-    async fn commit_starts(&self, name: &ProcessorName, starts: &[Start]) -> Result<(), ProcessorError> {
-        if starts.is_empty() {
-            return Ok(());
-        }
-        let commits = starts
-            .iter()
-            .map(|it| Position::at(it.next).to_commit(&self.context, &it.topic, &it.partition, None))
-            .collect();
-        Ok(self.groups.commit_positions(&GroupName::of_processor(name), commits).await?)
-    }
-}
-
-/// Whether a topic has exactly this many partitions, and none that retires.
-pub(super) fn has_partitions(topic: &Topic, count: u32) -> bool {
-    let state = topic.state();
-    state.active_count == count && state.partitions().count() == count as usize
 }
 
 /// The error for a field that the state depends on. Without a processor, the state was kept of a deleted one.
@@ -193,12 +199,19 @@ fn new_layout(spec: &ProcessorSpec, starts: &[Start]) -> Result<StateLayout, Pro
     let keeps_keys = spec.aggregation.as_ref().is_some_and(|aggregation| aggregation.group_by.is_none())
         && !spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(_)));
     let is_direct = spec.sources.len() == 1 && starts.len() == task_count as usize && (task_count == 1 || keeps_keys);
-    let positions =
-        starts.iter().map(|it| SourcePosition { topic: it.topic.id(), partition: it.partition.index(), next: it.next });
     Ok(StateLayout {
         task_count,
         change_log: TopicId(random_id()),
         groups: (!is_direct).then(|| TopicId(random_id())),
-        positions: positions.collect(),
+        positions: starts.iter().map(|start| start.at).collect(),
     })
+}
+
+fn start_error(error: FetchError) -> ProcessorError {
+    match error {
+        FetchError::Closing => ProcessorError::Closing,
+        FetchError::Storage(error) => ProcessorError::Storage(error),
+        FetchError::Cluster(error) => ProcessorError::Cluster(error),
+        error => ProcessorError::busy(error),
+    }
 }

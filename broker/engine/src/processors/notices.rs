@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
 use super::Processors;
+use super::control::Control;
 use super::halt::Failure;
 use crate::context::Context;
-use crate::error::ClusterError;
+use crate::error::{ClusterError, ProcessorError};
 use crate::peers::PeerCall;
 
 /// How long one attempt to deliver a notice takes at most.
@@ -65,6 +66,15 @@ impl NotifyRunner {
 }
 
 impl Processors {
+    /// Makes the runners match the metadata. Returns the change that the runner of this processor has to follow; none if it has
+    /// ended. With `retries`, a processor that has failed starts again, although it was not changed.
+    pub(super) fn notify(self: &Arc<Self>, name: &ProcessorName, retries: bool) -> Option<(Arc<Control>, u64)> {
+        self.follow_image();
+        let control = self.control(name)?;
+        let change = control.notify(retries);
+        Some((control, change))
+    }
+
     pub(crate) async fn serve_notice(
         self: &Arc<Self>,
         NotifyRunner { name, notice }: NotifyRunner,
@@ -86,5 +96,30 @@ impl Processors {
             }
         }
         Ok(())
+    }
+}
+
+/// Notifies the runners of all live nodes, and waits until their tasks have followed. With `retries`, failed tasks of the other nodes
+/// start again. Keeps no engine alive while it waits for this node's tasks.
+pub(super) async fn followed(
+    mut processors: Arc<Processors>,
+    name: ProcessorName,
+    mut retries: bool,
+) -> Result<Arc<Processors>, ProcessorError> {
+    loop {
+        let (nodes, change) = (processors.context.other_nodes(), processors.notify(&name, false));
+        let call =
+            NotifyRunner { name: name.clone(), notice: Notice::Follow { retries: std::mem::take(&mut retries) } };
+        call.deliver(&processors.context).await.map_err(|error| error.or_possible(true))?;
+        let weak = Arc::downgrade(&processors);
+        drop(processors);
+        if let Some((control, change)) = change {
+            control.followed(change).await;
+        }
+        processors = weak.upgrade().ok_or(ProcessorError::Closing)?;
+        // Otherwise the tasks of a node that died meanwhile have moved to nodes that had answered already.
+        if processors.context.other_nodes() == nodes {
+            return Ok(processors);
+        }
     }
 }

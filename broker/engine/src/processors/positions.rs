@@ -2,22 +2,26 @@
 //!
 //! For a window task they are only for display: its position is in its change log. A regroup task marks its positions with the
 //! id of the topic that it writes, so that those of an earlier generation or of window tasks do not count.
+//!
+//! A reset or deletion is one command, which raises the reset epoch. Positions of an earlier epoch do not count either.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_coordinator::Committed;
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, Offset, PartitionIndex, Timestamp, TopicId};
+use levada_model::{GroupName, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use levada_partition::Isolation;
 use serde::{Deserialize, Serialize};
 
+use super::Processors;
+use super::definition::Definition;
 use super::halt::Halt;
 use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
-use crate::error::{FetchError, GroupError, ProcessorError};
-use crate::groups::Groups;
-use crate::metadata::{StartPosition, StateLayout};
+use crate::error::{FetchError, ProcessorError};
+use crate::groups::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
+use crate::metadata::{SourcePosition, StartPosition};
 use crate::read::PartitionReader;
 
 /// The position of a task. It is a committed offset of the processor's group, with the stream time as metadata.
@@ -27,86 +31,115 @@ pub(super) struct Position {
     pub(super) next: Offset,
     /// The highest timestamp of a processed record.
     pub(super) stream_time: Option<Timestamp>,
+    /// The last epoch of the partition that is known to have the records before `next`.
+    pub(super) leader_epoch: Option<LeaderEpoch>,
 }
 
 impl Position {
     /// Before the first record.
     pub(super) fn at(next: Offset) -> Self {
-        Self { next, stream_time: None }
+        Self { next, stream_time: None, leader_epoch: None }
     }
 
-    /// The position in a partition of a source. `layout` is that of a processor with state.
+    /// The position in a partition of a source.
     pub(super) fn find(
         committed: &BTreeMap<TopicPartition, Committed>,
-        layout: Option<&StateLayout>,
+        definition: &Definition,
         topic: TopicId,
         partition: PartitionIndex,
     ) -> Option<Self> {
         let found = committed.get(&TopicPartition { topic, partition }).and_then(|committed| {
-            let (time, mark) = committed.metadata.split_once(' ').unwrap_or((&committed.metadata, ""));
-            let counts = layout.is_none_or(|layout| layout.groups.is_some_and(|groups| groups.to_string() == mark));
-            counts.then(|| Self { next: committed.offset, stream_time: time.parse().ok().map(Timestamp) })
+            let (metadata, epoch) = split_reset_epoch(committed);
+            let (time, mark) = metadata.split_once(' ').unwrap_or((metadata, ""));
+            let layout = definition.state.as_ref().map(|state| &state.layout);
+            let has_mark = layout.is_none_or(|layout| layout.groups.is_some_and(|groups| groups.to_string() == mark));
+            (has_mark && epoch == definition.reset_epoch()).then(|| Self {
+                next: committed.offset,
+                stream_time: time.parse().ok().map(Timestamp),
+                leader_epoch: Some(committed.leader_epoch),
+            })
         });
-        found.or_else(|| layout?.position(topic, partition).map(Self::at))
+        found.or_else(|| SourcePosition::find(definition.first_positions(), topic, partition).map(Self::from))
     }
 
     /// As a committed offset. `mark` is the topic that a regroup task writes.
     pub(super) fn to_commit(
         self,
         context: &Context,
-        topic: &Topic,
+        definition: &Definition,
         partition: &PartitionHandle,
         mark: Option<TopicId>,
     ) -> (TopicPartition, Committed) {
         let time = self.stream_time.map_or(String::new(), |time| time.0.to_string());
+        let metadata = mark.map(|mark| format!("{time} {mark}")).unwrap_or(time);
         let committed = Committed {
             offset: self.next,
-            leader_epoch: partition.leader_epoch(),
+            leader_epoch: self.leader_epoch.unwrap_or_else(|| partition.leader_epoch()),
             committed_at: context.directory.time_range().latest,
-            metadata: mark.map(|mark| format!("{time} {mark}")).unwrap_or(time),
+            metadata: with_reset_epoch(metadata, definition.reset_epoch()),
         };
-        (TopicPartition { topic: topic.id(), partition: partition.index() }, committed)
+        (TopicPartition { topic: partition.topic_id(), partition: partition.index() }, committed)
     }
 }
 
-/// Moves the committed position in a partition back, if an unclean election has lost records before it.
-pub(super) async fn rewind_lost(
-    committed: &mut BTreeMap<TopicPartition, Committed>,
-    partition: &PartitionHandle,
-) -> Result<(), FetchError> {
-    let at = TopicPartition { topic: partition.topic_id(), partition: partition.index() };
-    if let Some(Committed { offset, leader_epoch, .. }) = committed.get_mut(&at) {
-        let surviving = partition.surviving_position(*offset, *leader_epoch).await;
-        *offset = surviving.map_err(|error| error.in_partition(at.partition))?;
+impl From<SourcePosition> for Position {
+    fn from(SourcePosition { next, leader_epoch, .. }: SourcePosition) -> Self {
+        Self { next, stream_time: None, leader_epoch }
     }
-    Ok(())
 }
 
-/// Commits the first position in each partition of a source that has none. In a new source, the partitions begin where
-/// the document says. Partitions that were added later begin at their start. Of several nodes, the first one decides.
-pub(super) async fn begin_positions(
-    context: &Context,
-    groups: &Groups,
-    group: &GroupName,
-    topic: &Arc<Topic>,
-    start: StartPosition,
-) -> Result<(), PositionError> {
-    let committed = groups.positions(group).await?;
-    let state = topic.state_full();
-    let is_new = !committed.keys().any(|at| at.topic == topic.id());
-    let mut commits = Vec::new();
-    for partition in state.partitions().filter(|partition| partition.is_available()) {
-        if committed.contains_key(&TopicPartition { topic: topic.id(), partition: partition.index() }) {
-            continue;
+impl Processors {
+    /// Commits the first position in each partition of a source that has none: that of the metadata, or else `start` in a new
+    /// source. Partitions that were added later begin at their start. Of several nodes, the first one decides.
+    ///
+    /// It comes before the commits of a task, so that the coordinator knows the reset epoch.
+    pub(super) async fn begin_positions(
+        &self,
+        definition: &Definition,
+        topic: &Topic,
+        start: StartPosition,
+    ) -> Result<(), Halt> {
+        let (context, group) = (&self.context, GroupName::of_processor(&definition.name));
+        let mut committed = self.groups.positions(&group).await?;
+        if highest_reset_epoch(committed.values()) > definition.reset_epoch() {
+            context.catch_up().await?;
+            // A cluster can be recovered from a node whose metadata lack the last reset.
+            return Err(match context.metadata.image().reset_epoch(&definition.name) > definition.reset_epoch() {
+                true => Halt::Finished,
+                false => Halt::failed("the metadata have lost its last reset or deletion: reset the processor"),
+            });
         }
+        committed.retain(|at, it| at.topic == topic.id() && split_reset_epoch(it).1 == definition.reset_epoch());
+        let is_new = committed.is_empty() && definition.first_positions().iter().all(|at| at.topic != topic.id());
         let start = if is_new { start } else { StartPosition::Earliest };
-        let next = resolve_position(context, topic, partition, start).await?;
-        commits.push(Position::at(next).to_commit(context, topic, partition, None));
+        let (state, mut commits) = (topic.state_full(), Vec::new());
+        for partition in state.partitions().filter(|partition| partition.is_available()) {
+            if committed.contains_key(&TopicPartition { topic: topic.id(), partition: partition.index() }) {
+                continue;
+            }
+            let position = match Position::find(&committed, definition, topic.id(), partition.index()) {
+                Some(position) => position,
+                None => Position::at(resolve_position(context, topic, partition, start).await?),
+            };
+            commits.push(position.to_commit(context, definition, partition, None));
+        }
+        if commits.is_empty() {
+            return Ok(());
+        }
+        Ok(self.groups.commit_first_positions(&group, commits).await?)
     }
-    if commits.is_empty() {
-        return Ok(());
+
+    /// Commits the first positions after a reset, so that the group shows them before a task runs.
+    pub(super) async fn show_first_positions(&self, definition: &Definition) -> Result<(), ProcessorError> {
+        let commits = Vec::from_iter(definition.first_positions().iter().filter_map(|at| {
+            let partition = self.context.partition_at(TopicPartition { topic: at.topic, partition: at.partition })?;
+            Some(Position::from(*at).to_commit(&self.context, definition, &partition, None))
+        }));
+        if commits.is_empty() {
+            return Ok(());
+        }
+        Ok(self.groups.commit_first_positions(&GroupName::of_processor(&definition.name), commits).await?)
     }
-    Ok(groups.commit_first_positions(group, commits).await?)
 }
 
 /// The offset of a start position, between the log start and the high watermark.
@@ -122,36 +155,4 @@ pub(crate) async fn resolve_position(
     let reader = PartitionReader { context, topic, partition, isolation: Isolation::ReadCommitted };
     let offset = reader.resolve(start).await?;
     Ok(offset.min(partition.high_watermark()).max(partition.log_start()))
-}
-
-/// Why positions were not read or committed.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum PositionError {
-    /// The group's coordinator failed.
-    #[error(transparent)]
-    Group(#[from] GroupError),
-    /// The offset of a start position was not found.
-    #[error(transparent)]
-    Fetch(#[from] FetchError),
-}
-
-impl From<PositionError> for Halt {
-    fn from(error: PositionError) -> Self {
-        match error {
-            PositionError::Group(error) => error.into(),
-            PositionError::Fetch(error) => error.into(),
-        }
-    }
-}
-
-impl From<PositionError> for ProcessorError {
-    fn from(error: PositionError) -> Self {
-        match error {
-            PositionError::Group(error) => error.into(),
-            PositionError::Fetch(FetchError::Closing) => Self::Closing,
-            PositionError::Fetch(FetchError::Storage(error)) => Self::Storage(error),
-            PositionError::Fetch(FetchError::Cluster(error)) => Self::Cluster(error),
-            PositionError::Fetch(error) => Self::busy(error),
-        }
-    }
 }

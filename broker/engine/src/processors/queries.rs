@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::Processors;
 use super::aggregation::Aggregation;
 use super::definition::{Definition, TaskId};
+use super::note::Note;
 use super::regrouped::partition_of;
-use super::state_log::Note;
 use super::stores::{RESTORING, Store, Stores};
 use crate::catalog::leader_deadline;
 use crate::error::{ClusterError, ProcessorError};
@@ -177,10 +177,8 @@ impl Processors {
     /// Waits until this node has restored its windows of a processor.
     async fn stores(&self, definition: &Definition) -> Result<Arc<Stores>, ProcessorError> {
         let control = self.control(&definition.name).ok_or_else(|| ProcessorError::busy(RESTORING))?;
-        let mut offered = control.stores.subscribe();
-        let restored = offered.wait_for(|stores| stores.as_ref().is_some_and(|it| it.is_of(definition.change_log())));
-        let stores = timeout(RESTORE_WAIT_MAX, restored).await.ok().and_then(|stores| stores.ok()?.clone());
-        stores.ok_or_else(|| ProcessorError::busy(RESTORING))
+        let restored = control.stores.wait_for(|stores| stores.clone().filter(|it| it.is_of(definition.change_log())));
+        timeout(RESTORE_WAIT_MAX, restored).await.map_err(|_| ProcessorError::busy(RESTORING))
     }
 
     async fn search(

@@ -20,13 +20,13 @@ use super::Processors;
 use super::definition::TaskId;
 use super::halt::Halt;
 use super::outcome::Output;
-use super::positions::{Position, rewind_lost};
+use super::positions::Position;
 use super::regrouped::{StepVersion, partition_of, wrap};
 use super::session::CommitSession;
 use super::source::{Batch, Source};
 use super::task::{Task, Turn, Work};
 use crate::catalog::Topic;
-use crate::metadata::{StateLayout, Then};
+use crate::metadata::{StartPosition, StateLayout, Then};
 
 /// The time between two time records.
 const TIME_RECORD_INTERVAL: Duration = Duration::from_secs(1);
@@ -156,16 +156,19 @@ impl Work for RegroupTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         self.batches.clear();
         self.named = vec![Vec::new(); self.layout.task_count as usize];
-        let plan = &task.plan;
+        let plan = task.plan.clone();
         task.session = CommitSession::open(processors, &plan.definition, TaskId::Regroup).await?;
         task.refresh_sources().await?;
-        let mut committed = processors.groups.positions(&plan.group).await?;
-        for source in &mut task.sources {
-            rewind_lost(&mut committed, &source.partition).await?;
+        let mut topics: Vec<_> = task.sources.iter().map(|source| source.topic.clone()).collect();
+        topics.dedup_by_key(|topic| topic.id());
+        for topic in topics {
+            processors.begin_positions(&plan.definition, &topic, StartPosition::Earliest).await?;
         }
-        for source in &mut task.sources {
-            let position = Position::find(&committed, Some(&self.layout), source.topic.id(), source.partition.index());
-            source.begin_at(position.unwrap_or(Position::at(source.partition.log_start())));
+        let committed = processors.groups.positions(&plan.group).await?;
+        for source in 0..task.sources.len() {
+            let partition = task.sources[source].partition.clone();
+            let position = Position::find(&committed, &plan.definition, partition.topic_id(), partition.index());
+            task.begin_at(source, position.unwrap_or(Position::at(partition.log_start()))).await?;
         }
         Ok(())
     }

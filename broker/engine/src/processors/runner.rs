@@ -12,8 +12,7 @@ use std::time::Duration;
 
 use levada_extension::LogLevel;
 use levada_model::ProcessorName;
-use levada_partition::WaitingReader;
-use tokio::sync::watch;
+use levada_partition::{WaitingReader, WatchedValue};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 
@@ -45,7 +44,7 @@ pub(super) struct Runner {
     tasks: JoinSet<(Vec<PartitionKey>, TaskEnd)>,
     /// The partitions that tasks read.
     running: BTreeSet<PartitionKey>,
-    stop: watch::Sender<bool>,
+    stop: Arc<WatchedValue<bool>>,
     failure: Option<Failure>,
     /// Whether the other nodes must be notified of the failure.
     is_failure_new: bool,
@@ -67,7 +66,7 @@ impl Runner {
             current: None,
             tasks: JoinSet::new(),
             running: BTreeSet::new(),
-            stop: watch::Sender::new(false),
+            stop: Arc::default(),
             failure: None,
             is_failure_new: false,
             unfenced: BTreeSet::new(),
@@ -169,8 +168,10 @@ impl Runner {
     /// Stops the tasks if the processor was changed or has failed.
     async fn follow(&mut self, processors: &Processors, next: &Definition) {
         let retries = self.control.retries.swap(false, Ordering::AcqRel) && self.failure.is_some();
-        let is_changed = retries || self.current.as_ref().is_none_or(|current| !current.is_same(next));
-        if is_changed || self.failure.is_some() {
+        let is_changed = retries || self.current.as_ref().is_none_or(|current| !current.is_same_except_positions(next));
+        // New positions alone do not start a failed processor.
+        let is_reset = self.current.as_ref().is_some_and(|current| current.reset_epoch() != next.reset_epoch());
+        if is_changed || is_reset || self.failure.is_some() {
             self.stop_tasks().await;
         }
         let before = self.current.replace(next.clone());
@@ -180,9 +181,9 @@ impl Runner {
         self.failure = self.find_running_cycle(processors, &next.image);
         if self.stores.as_ref().map(|stores| &stores.shared.layout) != next.state.as_ref().map(|state| &state.layout) {
             (self.stores, self.must_regroup) = (None, false);
-            self.control.stores.send_replace(None);
+            self.control.stores.modify(Option::take);
             self.control.progress.lock().clear();
-            self.control.unchecked.send_modify(BTreeSet::clear);
+            self.control.unchecked.modify(BTreeSet::clear);
         }
         if before.is_some_and(|before| before.image.spec.steps != next.image.spec.steps) {
             let of_stores = self.stores.iter().flat_map(|stores| &stores.all).map(|store| &store.progress);
@@ -205,12 +206,12 @@ impl Runner {
 
     /// Stops all tasks after their current batch.
     async fn stop_tasks(&mut self) {
-        self.stop.send_replace(true);
+        self.stop.modify(|stops| *stops = true);
         while let Some(ended) = self.tasks.join_next().await {
             self.note_end(ended);
         }
         self.running.clear();
-        self.stop = watch::Sender::new(false);
+        self.stop = Arc::default();
     }
 
     fn note_end(&mut self, ended: Result<(Vec<PartitionKey>, TaskEnd), JoinError>) {
@@ -226,7 +227,7 @@ impl Runner {
             Err(error) => {
                 // Its windows may be half changed.
                 self.stores = None;
-                self.control.stores.send_replace(None);
+                self.control.stores.modify(Option::take);
                 self.fail(Failure { reason: format!("a task panicked: {error}"), at: None });
             }
         }

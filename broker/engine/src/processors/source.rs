@@ -74,10 +74,29 @@ impl Source {
         if exists { Ok(()) } else { Err(Halt::Finished) }
     }
 
+    /// Whether an unclean election may have lost records before the position.
+    fn may_have_lost_records(&self) -> bool {
+        self.position.leader_epoch.is_some_and(|epoch| self.partition.is_unclean_since(epoch))
+    }
+
+    /// Notes the partition's epoch after a read. After an unclean election the task must start again, and check its position.
+    pub(super) fn follow_epoch(&mut self) -> Result<(), Halt> {
+        let epoch = self.partition.leader_epoch();
+        if self.may_have_lost_records() {
+            let (topic, partition) = (self.topic.name(), self.partition.index());
+            return Err(Halt::Restart(format!("{topic} partition {partition} had an unclean election")));
+        }
+        self.position.leader_epoch = self.position.leader_epoch.max(Some(epoch));
+        Ok(())
+    }
+
     /// Whether a read would move the position.
     pub(super) fn has_news(&self) -> bool {
         let (partition, next) = (&self.partition, self.position.next);
-        partition.log_start() > next || next > partition.high_watermark() || partition.last_stable_offset() > next
+        partition.log_start() > next
+            || next > partition.high_watermark()
+            || partition.last_stable_offset() > next
+            || self.may_have_lost_records()
     }
 
     /// Whether all records are read, and no open transaction hides any.

@@ -6,17 +6,17 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use levada_extension::{ModuleDigest, ModuleWork, TopicPartition};
-use levada_model::{ModuleName, Offset, Record, limits};
+use levada_extension::{ModuleWork, TopicPartition};
+use levada_model::{Offset, Record, limits};
 use levada_partition::{Isolation, run_blocking};
 use levada_streams::{
     Changes, CommitReader, Emit, ProcessError, RestoreError, WindowOperator, Windows, supports_merge,
 };
-use serde::{Deserialize, Serialize};
 
 use super::Processors;
 use super::aggregation::Aggregation;
 use super::halt::Halt;
+use super::note::{Note, UsedModule};
 use super::progress::Counts;
 use super::scratch::ScratchFile;
 use super::stores::{StateGuard, Store, WindowState};
@@ -25,32 +25,6 @@ use crate::catalog::PartitionHandle;
 use crate::context::Context;
 use crate::metadata::SourcePosition;
 use crate::read::{Fetched, PartitionReader};
-
-/// Most versions of each step's module, and of the aggregator, that a note remembers.
-const VERSIONS_MAX: usize = 8;
-
-/// What a task stores with each commit, as JSON.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Note {
-    generation: u64,
-    input_version: u32,
-    /// A list, since a join will have several.
-    positions: [SourcePosition; 1],
-    counts: Counts,
-    /// The oldest first.
-    pub(crate) modules: Vec<UsedModule>,
-}
-
-/// A version of a module that a task used, up to the next entry of the same step.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UsedModule {
-    /// The index of its step; none for the aggregator.
-    pub(crate) step: Option<usize>,
-    pub(crate) module: ModuleName,
-    pub(crate) digest: ModuleDigest,
-    /// The first offset of the task's input.
-    pub(crate) from: Offset,
-}
 
 /// Changes in the open transaction.
 struct WrittenChanges {
@@ -65,38 +39,6 @@ impl WrittenChanges {
         state.sweep_start = self.changes.begins_sweep.then_some(self.log_end).or(state.sweep_start);
         state.swept = state.sweep_start.take_if(|_| self.changes.ends_sweep).or(state.swept);
         state.operator.commit(&self.changes);
-    }
-}
-
-impl Note {
-    /// The partition that the task reads, and its position there.
-    pub(crate) fn input(&self) -> SourcePosition {
-        self.positions[0]
-    }
-
-    /// The next offset of the task's input.
-    pub(crate) fn position(&self) -> Offset {
-        self.positions[0].next
-    }
-
-    /// The version of the module that can read the accumulators.
-    pub(crate) fn aggregator(&self) -> Option<ModuleDigest> {
-        self.modules.iter().rfind(|used| used.step.is_none()).map(|used| used.digest)
-    }
-}
-
-impl UsedModule {
-    /// Adds it to a list, unless it is the last version of its step. Returns whether it is new.
-    pub(super) fn add_to(self, modules: &mut Vec<Self>) -> bool {
-        let earlier: Vec<_> = (0..modules.len()).filter(|index| modules[*index].step == self.step).collect();
-        if earlier.last().is_some_and(|last| modules[*last].digest == self.digest) {
-            return false;
-        }
-        if earlier.len() >= VERSIONS_MAX {
-            modules.remove(earlier[0]);
-        }
-        modules.push(self);
-        true
     }
 }
 
@@ -119,7 +61,7 @@ impl Store {
         source.position.stream_time = state.operator.stream_time();
         let counts = self.progress.lock().counts.clone();
         let mut note = Note { counts, modules: modules.to_vec(), ..self.first_note() };
-        note.positions[0].next = source.position.next;
+        note.set_position(source.position);
         note.counts.add(&source.counts);
         let written = self.append_changes(task, processors, state, &note).await?;
         task.prepare_commit(processors, None).await?;
@@ -191,11 +133,11 @@ impl Store {
     /// task of an earlier generation could have written.
     fn first_note(&self) -> Note {
         let (layout, topic) = (&self.shared.layout, self.shared.input_id);
-        let next = layout.position(topic, self.index).unwrap_or(Offset(0));
+        let start = SourcePosition { topic, partition: self.index, next: Offset(0), leader_epoch: None };
         Note {
             generation: self.shared.generation,
             input_version: layout.input_version(),
-            positions: [SourcePosition { topic, partition: self.index, next }],
+            positions: [layout.position(topic, self.index).unwrap_or(start)],
             counts: Counts::default(),
             modules: Vec::new(),
         }
@@ -284,7 +226,7 @@ impl Store {
             }
             // The regroup task reads these records again, so a task that still read the source must not count them.
             let is_beyond = note.input_version < layout.input_version()
-                && layout.position(note.positions[0].topic, self.index).is_some_and(|end| note.position() > end);
+                && layout.position(note.positions[0].topic, self.index).is_some_and(|end| note.is_after(end));
             if !is_beyond {
                 state.operator.restore(&commit).map_err(|error| match error {
                     RestoreError::Scratch(error) => error.into(),

@@ -21,7 +21,7 @@ use super::types::{ProcessorInfo, ProcessorState, ProcessorTask, ProcessorWaitin
 use crate::broadcast::ANSWER_WAIT_MAX;
 use crate::catalog::{PartitionHandle, Topic, refresh_marks};
 use crate::error::{ClusterError, ProcessorError};
-use crate::metadata::ProcessorSpec;
+use crate::metadata::{ProcessorSpec, StateLayout};
 use crate::peers::PeerCall;
 use crate::read::PartitionKey;
 
@@ -115,8 +115,20 @@ impl Processors {
             version: definition.image.version,
             document: definition.image.spec.document.clone(),
             state,
-            warning: waiting.or(warning),
+            warning: waiting.or(warning).or_else(|| self.unclean_warning(&definition.name)),
             tasks,
+        })
+    }
+
+    /// The warning after an unclean election in an internal topic of a processor. No task can find out what it has lost.
+    fn unclean_warning(&self, name: &ProcessorName) -> Option<String> {
+        let image = self.context.metadata.image();
+        [StateLayout::groups_name(name), StateLayout::change_log_name(name)].iter().find_map(|topic| {
+            let (partition, _) = image.topics.get(topic)?.rows().find(|(_, row)| row.unclean.is_some())?;
+            Some(format!(
+                "{topic} partition {partition} had an unclean election, so windows may lack records or count them twice: \
+                 reset the processor to compute them again"
+            ))
         })
     }
 
@@ -147,7 +159,7 @@ impl Processors {
         let control = self.control(name)?;
         // First, so that the tasks of a processor that has stopped are final.
         let (state, waiting) = (control.state(), control.waiting());
-        let stores = control.stores.borrow().clone().filter(|stores| stores.is_of(*change_log));
+        let stores = control.stores.read(Clone::clone).filter(|stores| stores.is_of(*change_log));
         let mut all = control.progress.lock().clone();
         match stores {
             Some(stores) => {
@@ -200,11 +212,11 @@ impl Processors {
         if all.iter().all(|(.., report)| report.position.is_some()) {
             return Ok(());
         }
-        let (name, layout) = (&definition.name, definition.state.as_ref().map(|state| &state.layout));
+        let name = &definition.name;
         let committed = self.groups.positions(&GroupName::of_processor(name)).await?;
         let mut ids = BTreeSet::new();
         for (topic, partition, report) in all.iter_mut().filter(|(.., report)| report.position.is_none()) {
-            report.position = Position::find(&committed, layout, topic.id(), partition.index());
+            report.position = Position::find(&committed, definition, topic.id(), partition.index());
             ids.insert(definition.reader_of((topic.id(), partition.index())).transactional_id(name));
         }
         // The group may have the marker of a transaction before the sink has it, above all after a restart.

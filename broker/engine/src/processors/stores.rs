@@ -14,9 +14,9 @@ use tokio::time::timeout;
 
 use super::aggregation::{Aggregation, LoadedAggregator};
 use super::memory::{MemoryShare, StateMemory};
+use super::note::Note;
 use super::positions::Position;
 use super::progress::{Progress, Report};
-use super::state_log::Note;
 use crate::catalog::Topic;
 use crate::context::Context;
 use crate::error::ProcessorError;
@@ -218,6 +218,6 @@ impl WindowState {
 
     /// The committed position, if there are no uncommitted changes.
     pub(super) fn position(&self) -> Position {
-        Position { next: self.note.position(), stream_time: self.operator.stream_time() }
+        Position { stream_time: self.operator.stream_time(), ..self.note.input().into() }
     }
 }

@@ -10,7 +10,8 @@ use levada_streams::{Calls, ProcessError, WindowOperator, supports_merge};
 
 use super::Processors;
 use super::aggregation::Aggregation;
-use super::changes::{complete, followed};
+use super::changes::complete;
+use super::notices::followed;
 use super::queries::Purpose;
 use super::stores::Store;
 use crate::error::{ModuleError, ProcessorError};

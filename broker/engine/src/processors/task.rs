@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use levada_extension::LogLevel;
 use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
-use levada_partition::Isolation;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use levada_partition::{Isolation, WatchedValue};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Processors;
@@ -18,6 +18,7 @@ use super::control::Control;
 use super::definition::Definition;
 use super::halt::{Halt, TaskEnd};
 use super::pipeline::Pipeline;
+use super::positions::Position;
 use super::session::CommitSession;
 use super::source::Source;
 use super::types::ProcessorWaiting;
@@ -51,8 +52,8 @@ pub(super) struct Plan {
     pub(super) permits: Arc<Semaphore>,
     pub(super) control: Arc<Control>,
     pub(super) processors: Weak<Processors>,
-    /// True when the tasks must stop after their current batch. The same if the sender was dropped.
-    pub(super) stop: watch::Receiver<bool>,
+    /// True when the tasks must stop after their current batch.
+    pub(super) stop: Arc<WatchedValue<bool>>,
 }
 
 /// What distinguishes the kinds of tasks.
@@ -143,6 +144,24 @@ impl Task {
         end
     }
 
+    /// Sets a source to its committed position. If an unclean election has lost records before it, the source begins at the
+    /// first new record instead.
+    pub(super) async fn begin_at(&mut self, source: usize, committed: Position) -> Result<(), Halt> {
+        let source = &mut self.sources[source];
+        let (topic, partition, epoch) =
+            (source.topic.name(), source.partition.index(), source.partition.leader_epoch());
+        let surviving = source.partition.surviving_position(committed.next, committed.leader_epoch.unwrap_or(epoch));
+        let next = surviving.await.map_err(|error| error.in_partition(partition))?;
+        if next < committed.next {
+            let (message, to) =
+                ("processed records were lost, and new records at their offsets are processed too", committed.next);
+            tracing::warn!(processor = %self.plan.definition.name, %topic, %partition, from = %next, %to, message);
+            self.plan.log(LogLevel::Warn, &format!("{message}: {topic} partition {partition}, offsets {next} to {to}"));
+        }
+        source.begin_at(Position { next, leader_epoch: committed.leader_epoch.max(Some(epoch)), ..committed });
+        Ok(())
+    }
+
     /// Notes that there is something to commit.
     pub(super) fn note_change(&mut self) {
         let interval = Duration::from_millis(self.plan.spec.commit_interval_ms);
@@ -162,8 +181,9 @@ impl Task {
     /// Prepares the commit of the session with the positions that have moved. For `mark`, see `positions`.
     pub(super) async fn prepare_commit(&mut self, processors: &Processors, mark: Option<TopicId>) -> Result<(), Halt> {
         let moved = self.sources.iter().filter(|source| source.has_moved());
-        let positions =
-            moved.map(|it| it.position.to_commit(&processors.context, &it.topic, &it.partition, mark)).collect();
+        let positions = moved
+            .map(|it| it.position.to_commit(&processors.context, &self.plan.definition, &it.partition, mark))
+            .collect();
         self.session.prepare(processors, &self.plan.group, positions).await
     }
 
@@ -336,8 +356,7 @@ impl Task {
 impl Plan {
     /// Returns when the tasks must stop.
     pub(super) async fn stopped(&self) {
-        // A task whose sender was dropped must stop too.
-        let _ = self.stop.clone().wait_for(|stops| *stops).await;
+        self.stop.wait_for(|stops| stops.then_some(())).await;
     }
 
     /// Writes a line to the processor's log.
@@ -348,7 +367,7 @@ impl Plan {
     }
 
     fn is_stopped(&self) -> bool {
-        *self.stop.borrow() || self.stop.has_changed().is_err()
+        self.stop.read(|stops| *stops)
     }
 }
 

@@ -204,8 +204,10 @@ impl Task {
     async fn read(&mut self, context: &Context, index: usize) -> Result<Option<Input>, Halt> {
         let bytes = limits::READ_BYTES_DEFAULT.min(BATCHES_BYTES / self.sources.len());
         let source = &mut self.sources[index];
+        let read = source.reader(context).read(source.position.next, limits::MODULE_CALL_RECORDS_MAX, bytes).await;
+        source.follow_epoch()?;
         let (topic, partition, from) = (source.topic.name(), source.partition.index(), source.position.next);
-        let fetched = match source.reader(context).read(from, limits::MODULE_CALL_RECORDS_MAX, bytes).await {
+        let fetched = match read {
             Err(
                 FetchError::BelowStart { log_start_offset: next, .. }
                 | FetchError::BeyondEnd { high_watermark: next, .. },

@@ -16,12 +16,13 @@ use super::Processors;
 use super::aggregation::Aggregation;
 use super::definition::TaskId;
 use super::halt::Halt;
+use super::note::UsedModule;
 use super::notices::{Notice, NotifyRunner};
 use super::outcome::{Output, Rejection};
 use super::regrouped::partition_of;
 use super::session::CommitSession;
 use super::source::{Batch, Source};
-use super::state_log::{UsedModule, delete_before};
+use super::state_log::delete_before;
 use super::stores::{StateGuard, Store, WindowState};
 use super::task::{Task, Turn, Work};
 use super::turn::FailedPart;
@@ -69,9 +70,11 @@ impl Work for WindowTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         task.session = CommitSession::open(processors, &task.plan.definition, TaskId::Window(self.store.index)).await?;
         self.store.restore(processors, &self.aggregation).await?;
+        let committed = self.state().await.position();
+        task.begin_at(0, committed).await?;
         let mut state = self.state().await;
         state.operator.reconfigure(self.aggregation.options.grace_ms, self.aggregation.options.emit);
-        task.sources[0].begin_at(state.position());
+        state.note.set_position(task.sources[0].position);
         self.modules.clone_from(&state.note.modules);
         drop(state);
         self.delete_read_records(&task.sources[0], processors).await;
@@ -212,7 +215,7 @@ impl WindowTask {
         }
         // After the other errors, the runner stops all tasks.
         if matches!(turn, Ok(_) | Err(Halt::Backoff(_) | Halt::Restart(_))) {
-            task.plan.control.unchecked.send_modify(|tasks| _ = tasks.remove(&self.store.index));
+            task.plan.control.unchecked.modify(|tasks| _ = tasks.remove(&self.store.index));
             let all_checked = first_batches.get_or_init(|| async {
                 task.plan.control.first_batches_checked().await;
                 // As after the timeout, the task continues without the others.
@@ -391,7 +394,7 @@ impl WindowTask {
 
 /// Evicts groups of the task's processor, if it uses too much memory.
 async fn evict(task: &Task) {
-    let stores = task.plan.control.stores.borrow().clone();
+    let stores = task.plan.control.stores.read(Clone::clone);
     if let Some(stores) = stores {
         stores.evict().await;
     }

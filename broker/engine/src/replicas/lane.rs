@@ -19,7 +19,7 @@ use super::Replicas;
 use super::fetch::{FetchCall, FetchReplies, LaneKind};
 use crate::peers::PeerError;
 
-/// So many rounds fit into the time after which a leader misses its followers.
+/// This number of rounds fits into the time after which a leader misses its followers.
 const ROUNDS_PER_CONTACT: u64 = 4;
 /// The waits after failed fetches.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));

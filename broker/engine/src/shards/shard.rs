@@ -8,6 +8,8 @@
 //!
 //! Records that only follow from durable ones may be [deferred](super::context::MachineRef::step_deferred): they are
 //! stored with the next entry, or after a while, and no request waits for them.
+//!
+//! The file is long because it has all code that takes the shard's lock.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};

@@ -50,6 +50,13 @@ struct Difference<'a> {
     handles: Vec<Option<Arc<PartitionHandle>>>,
 }
 
+/// When logs are opened.
+#[derive(Clone, Copy, PartialEq)]
+enum Opening {
+    AtStart { is_clean: bool },
+    Later,
+}
+
 impl Reconciler {
     pub(crate) fn new(
         directory: Arc<LogDirectory>,
@@ -83,7 +90,7 @@ impl Reconciler {
         directories::clear_unknown(&self.directory, &image, self.metadata.node())?;
         let differences = image.topics.iter().map(|(name, topic)| self.difference(name, topic, &image));
         let differences = differences.collect::<Result<Vec<_>, _>>()?;
-        self.open_missing(&differences, is_clean)?;
+        self.open_missing(&differences, Opening::AtStart { is_clean })?;
         differences.into_iter().for_each(|difference| self.publish(difference));
         Ok(())
     }
@@ -129,8 +136,9 @@ impl Reconciler {
 
     fn follow_difference(&self, difference: Difference<'_>) -> Result<(), OpenError> {
         // Roles first: a failover does not wait for new logs.
-        let followed =
-            self.update_running(&difference).and_then(|()| self.open_missing(std::slice::from_ref(&difference), false));
+        let followed = self
+            .update_running(&difference)
+            .and_then(|()| self.open_missing(std::slice::from_ref(&difference), Opening::Later));
         // A node of a cluster serves the partitions of the others, also if its own disk fails.
         let id = difference.image.id;
         if followed.is_ok() || difference.nodes.members().count() > 1 {
@@ -162,7 +170,7 @@ impl Reconciler {
         for (index, row) in topic.rows() {
             let known = running.as_ref().and_then(|(_, state)| state.partition(index)).cloned();
             handles[index.0 as usize] =
-                known.or_else(|| Some(PartitionHandle::new(self.catalog.routes(), topic.id, index, row.clone())));
+                known.or_else(|| Some(self.catalog.new_partition(topic.id, index, row.clone())));
         }
         let (node, incarnation, rules) = (self.metadata.node(), self.metadata.incarnation(), topic.rules());
         Ok(Difference { name, image: topic, nodes: &image.nodes, node, incarnation, config, rules, running, handles })
@@ -230,18 +238,20 @@ impl Reconciler {
     }
 
     /// Opens the logs that this node should have and has not, all in parallel.
-    fn open_missing(&self, differences: &[Difference<'_>], is_clean: bool) -> Result<(), OpenError> {
+    fn open_missing(&self, differences: &[Difference<'_>], opening: Opening) -> Result<(), OpenError> {
         let missing: Vec<_> = differences.iter().map(|difference| (difference, difference.missing())).collect();
         let mut specs = Vec::new();
         for (difference, handles) in missing.iter().filter(|(_, handles)| !handles.is_empty()) {
-            directories::create(&self.directory, difference.image.id, handles.iter().map(|handle| handle.index()))?;
+            let created =
+                directories::create(&self.directory, difference.image.id, handles.iter().map(|handle| handle.index()))?;
             specs.extend(handles.iter().map(|handle| PartitionSpec {
                 topic: difference.image.id,
                 index: handle.index(),
                 config: &difference.config,
                 assignment: difference.assignment(handle.index()),
                 waiters: handle.replica_waiters(),
-                clean: is_clean,
+                clean: opening == Opening::AtStart { is_clean: true },
+                was_missing: opening != Opening::Later && created.contains(&handle.index()),
             }));
         }
         let opened = run_in_parallel(specs, |spec| Partition::open(&self.directory, &spec));

@@ -54,6 +54,7 @@ struct Naive {
     processors: BTreeMap<String, NaiveProcessor>,
     /// By the name of the processor.
     states: BTreeMap<String, NaiveState>,
+    reset_epochs: BTreeMap<String, u64>,
 }
 
 impl Naive {
@@ -192,6 +193,12 @@ impl Naive {
                 self.begin_state(name.as_str(), processor.source.clone(), layout);
                 self.pause(name.as_str(), true)
             }
+            Command::ResetPositions { name, reset, with } => {
+                let is_later = reset.epoch > self.reset_epochs.get(name.as_str()).copied().unwrap_or(0);
+                let applies = is_later && with.as_ref().is_none_or(|command| self.apply(command));
+                self.reset_epochs.extend(applies.then(|| (name.to_string(), reset.epoch)));
+                applies
+            }
             Command::RegroupProcessor { name, layout } => {
                 let Some(state) = self.states.get_mut(name.as_str()) else { return false };
                 if state.layout.groups.is_some()
@@ -277,6 +284,8 @@ impl Naive {
         });
         assert_eq!(processors.collect::<BTreeMap<_, _>>(), self.processors);
         self.check_states(image);
+        let epochs = image.resets.iter().map(|(name, reset)| (name.to_string(), reset.epoch));
+        assert_eq!(epochs.collect::<BTreeMap<_, _>>(), self.reset_epochs);
         let topics: BTreeMap<_, _> = image.topics.iter().filter(|(name, _)| !name.is_internal()).collect();
         let names: Vec<_> = topics.keys().map(|name| name.to_string()).collect();
         assert_eq!(names, self.topics.keys().cloned().collect::<Vec<_>>());

@@ -121,6 +121,10 @@ fn the_bytes_of_commands_about_state_stay_as_they_are() {
     for (command, fields) in [
         ("put_processor", format!(r#""owner":"ann","spec":{spec},"layout":{layout}"#)),
         ("reset_processor", format!(r#""layout":{layout}"#)),
+        (
+            "reset_positions",
+            r#""reset":{"epoch":2,"positions":[]},"with":{"delete_processor":{"name":"p"}}"#.to_owned(),
+        ),
         ("regroup_processor", format!(r#""layout":{layout}"#)),
         ("delete_processor", r#""keep_state":true"#.to_owned()),
     ] {

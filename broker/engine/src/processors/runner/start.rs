@@ -16,10 +16,8 @@ use crate::processors::Processors;
 use crate::processors::aggregation::Aggregation;
 use crate::processors::definition::{Definition, TaskId};
 use crate::processors::forward_task::ForwardTask;
-use crate::processors::generations::has_partitions;
 use crate::processors::halt::{Halt, TaskEnd};
 use crate::processors::pipeline::Pipeline;
-use crate::processors::positions::begin_positions;
 use crate::processors::regroup_task::RegroupTask;
 use crate::processors::session::CommitSession;
 use crate::processors::source::Source;
@@ -101,7 +99,7 @@ impl Runner {
             });
             if !missing.is_empty() {
                 definition.confirm(&processors.context, None).await?;
-                begin_positions(&processors.context, &processors.groups, &plan.group, topic, spec.start).await?;
+                processors.begin_positions(definition, topic, spec.start).await?;
             }
             for source in missing {
                 self.spawn(Task::new(plan.clone(), pipeline.clone(), vec![source]), |task| task.run(ForwardTask));
@@ -138,7 +136,7 @@ impl Runner {
         let mut own: Vec<_> = stores.all.iter().zip(inputs).collect();
         own.retain(|(store, _)| runs_here(processors, definition, TaskId::Window(store.index)));
         let unchecked = own.iter().filter(|_| first_batches.is_some()).map(|(store, _)| store.index);
-        self.control.unchecked.send_replace(unchecked.collect());
+        self.control.unchecked.modify(|tasks| *tasks = unchecked.collect());
         for (store, mut input) in own {
             input.progress = store.progress.clone();
             let work =
@@ -178,7 +176,7 @@ impl Runner {
         }
         restores.join_all().await.into_iter().collect::<Result<(), _>>()?;
         stores.evict().await;
-        self.control.stores.send_replace(Some(stores.clone()));
+        self.control.stores.modify(|offered| offered.replace(stores.clone()));
         Ok(stores.clone())
     }
 
@@ -196,7 +194,7 @@ impl Runner {
         if definition.state.as_ref().is_some_and(|state| !state.is_regrouping) {
             let command =
                 Command::BeginRegroup { name: self.name.clone(), change_log: stores.shared.layout.change_log };
-            processors.propose(command, Vec::new()).await.map_err(|error| Halt::Restart(error.to_string()))?;
+            processors.propose(command).await.map_err(|error| Halt::Restart(error.to_string()))?;
             return Err(Halt::Regroup);
         }
         if !runs_here(processors, definition, TaskId::Window(PartitionIndex(0))) {
@@ -213,7 +211,7 @@ impl Runner {
         }
         let layout = StateLayout { groups: Some(TopicId(random_id())), positions, ..stores.shared.layout };
         let command = Command::RegroupProcessor { name: self.name.clone(), layout };
-        processors.propose(command, Vec::new()).await.map_err(|error| Halt::Restart(error.to_string()))?;
+        processors.propose(command).await.map_err(|error| Halt::Restart(error.to_string()))?;
         self.log(
             LogLevel::Info,
             "the partitions of the source do not match the groups: records are regrouped from now on",
@@ -233,7 +231,7 @@ impl Runner {
             permits: Arc::new(Semaphore::new(limits::PROCESSOR_BATCHES_EACH_MAX)),
             control: self.control.clone(),
             processors: self.processors.clone(),
-            stop: self.stop.subscribe(),
+            stop: self.stop.clone(),
         }))
     }
 
@@ -274,6 +272,12 @@ impl From<JsonPointerError> for Halt {
 
 fn runs_here(processors: &Processors, definition: &Definition, task: TaskId) -> bool {
     definition.node_of(task) == Some(processors.context.node())
+}
+
+/// Whether a topic has exactly this many partitions, and none that retires.
+fn has_partitions(topic: &Topic, count: u32) -> bool {
+    let state = topic.state();
+    state.active_count == count && state.partitions().count() == count as usize
 }
 
 fn key_of(source: &Source) -> PartitionKey {

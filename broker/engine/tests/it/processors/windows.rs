@@ -10,7 +10,9 @@ mod large_state;
 mod load;
 mod operation;
 mod regrouping;
+mod resets;
 mod time;
+mod unclean;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,5 +1,7 @@
 //! Two replicas of a partition, and what a leader and a follower do with their logs. What was committed is kept apart, and no
 //! replica may contradict it.
+//!
+//! The file is long because each operation changes both the logs and the record of what was committed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

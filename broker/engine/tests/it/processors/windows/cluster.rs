@@ -16,7 +16,7 @@ pub(super) async fn start(nodes: u32, partitions: u32) -> Cluster {
 }
 
 /// Produces records at a node, and waits until that node reports that they are processed.
-async fn process(engine: &Engine, records: Vec<ProduceRecord>) {
+pub(super) async fn process(engine: &Engine, records: Vec<ProduceRecord>) {
     offsets(&produce(engine, "in", records).await);
     catch_up(engine).await;
 }
@@ -26,12 +26,12 @@ pub(super) async fn catch_up(engine: &Engine) {
 }
 
 /// One record of this time for each of three partitions.
-fn one_each(time: i64) -> Vec<ProduceRecord> {
+pub(super) fn one_each(time: i64) -> Vec<ProduceRecord> {
     (0..3).map(|partition| event(&key_of_partition(partition, 3), time)).collect()
 }
 
 /// The committed values of all windows.
-async fn values(engine: &Engine) -> Vec<String> {
+pub(super) async fn values(engine: &Engine) -> Vec<String> {
     let query = StateQuery { limit: 100, ..StateQuery::default() };
     let (entries, _) = engine.processor_state(&me(), &called(P), query).await.expect("an answer");
     entries.into_iter().map(|entry| String::from_utf8_lossy(&entry.value.expect("a value")).into_owned()).collect()
@@ -42,7 +42,7 @@ async fn has_open_rows(engine: &Engine) -> bool {
     end.last_stable_offset < end.high_watermark
 }
 
-async fn reset(engine: &Engine) -> Result<ResetOutcome, ProcessorError> {
+pub(super) async fn reset(engine: &Engine) -> Result<ResetOutcome, ProcessorError> {
     engine.reset_processor(&me(), &called(P), ProcessorReset { start: StartPosition::Earliest, dry_run: false }).await
 }
 
