@@ -42,6 +42,10 @@ pub enum PlantedFault {
     DroppedIgnored,
     /// A new leader is settled at once, so coordinators load before all that is committed can be read.
     SettledEarly,
+    /// A replica leads after a restart without comparing its log with those of its followers.
+    OldLogTrusted,
+    /// A leader hands over to any follower whose last batch has a newer epoch.
+    NewerEpochSucceeds,
 }
 
 #[cfg(feature = "sim")]

@@ -2,6 +2,8 @@
 //!
 //! Not here: the log. The caller says what the log has, and sends the batches.
 
+mod comparison;
+
 use std::cmp::Ordering;
 
 use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, Tick};
@@ -11,6 +13,8 @@ use crate::faults::PlantedFault;
 use crate::row::RowView;
 use crate::timing::ClusterTiming;
 use crate::transitions::IsrProposal;
+pub use comparison::LogTrust;
+use comparison::{ComparedLog, Comparison};
 
 /// The state of a leader. Without followers it allocates nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -27,6 +31,9 @@ pub struct Leader {
     followers: Vec<Progress>,
     /// It can be applied at any time until the row has a higher version. So no response and no time-out ends it.
     pending: Option<IsrProposal>,
+    comparison: Option<Comparison>,
+    start_at: Offset,
+    unclean: Option<LeaderEpoch>,
 }
 
 /// A follower's request for one partition. It also acknowledges all records below `from`.
@@ -44,6 +51,8 @@ pub struct Fetch {
     pub from: Offset,
     /// The epoch of its last batch; none if its log is empty.
     pub last_epoch: Option<LeaderEpoch>,
+    /// Its high watermark.
+    pub high_watermark: Offset,
 }
 
 /// What the leader's log has at a fetch.
@@ -70,7 +79,7 @@ pub enum FetchVerdict {
     Restart,
     /// The fetch has an old epoch, incarnation or serial.
     Stale,
-    /// The follower's image is newer than the leader's.
+    /// The follower's image is newer than the leader's, or its log is longer and it may become the leader.
     Ahead,
     /// The node is no replica in the leader's image.
     NotReplica,
@@ -93,6 +102,8 @@ struct Progress {
     is_live: bool,
     is_draining: bool,
     is_in_sync: bool,
+    is_eligible: bool,
+    log: ComparedLog,
     serial: u64,
     from: Option<Offset>,
     fetched_at: Tick,
@@ -105,7 +116,14 @@ struct Progress {
 impl Leader {
     /// Begins to lead in the row's epoch. The caller syncs the log: else nothing makes its tail safe until the next append.
     #[must_use]
-    pub fn new(node: NodeId, view: RowView<'_>, log_end: Offset, high_watermark: Offset, now: Tick) -> Self {
+    pub fn new(
+        node: NodeId,
+        view: RowView<'_>,
+        log_end: Offset,
+        high_watermark: Offset,
+        trust: LogTrust,
+        now: Tick,
+    ) -> Self {
         let mut leader = Self {
             node,
             incarnation: None,
@@ -116,6 +134,9 @@ impl Leader {
             high_watermark,
             followers: Vec::new(),
             pending: None,
+            comparison: Comparison::begin(trust, view.row, now),
+            start_at: view.row.start_at,
+            unclean: view.row.unclean,
         };
         leader.update(view, now);
         leader
@@ -141,20 +162,27 @@ impl Leader {
                 })
                 .unwrap_or(Progress { node, fetched_at: now, ..Progress::default() });
             let complete_at = if known.is_in_sync { known.complete_at } else { now };
-            Progress { incarnation, is_live, is_draining: nodes.is_draining(node), is_in_sync, complete_at, ..known }
+            let (is_draining, is_eligible) = (nodes.is_draining(node), row.eligible.contains(&node));
+            Progress { incarnation, is_live, is_draining, is_in_sync, is_eligible, complete_at, ..known }
         });
         self.followers = followers.collect();
+        self.decide_comparison();
     }
 
     /// Decides the response to a fetch. It may be called again for the same fetch.
     pub fn on_fetch(&mut self, fetch: &Fetch, log: &LeaderLog, now: Tick) -> FetchVerdict {
-        let follower = self.followers.iter_mut().find(|follower| follower.node == fetch.node);
-        let Some(follower) = follower else { return FetchVerdict::NotReplica };
+        let place = self.followers.iter().position(|follower| follower.node == fetch.node);
+        let Some(place) = place else { return FetchVerdict::NotReplica };
+        let follower = &mut self.followers[place];
         match fetch.epoch.cmp(&self.epoch).then(fetch.incarnation.cmp(&follower.incarnation)) {
             Ordering::Greater => return FetchVerdict::Ahead,
             Ordering::Equal if follower.is_live && fetch.serial >= follower.serial => follower.serial = fetch.serial,
             Ordering::Equal | Ordering::Less => return FetchVerdict::Stale,
         }
+        if !self.compare(place, fetch, log) {
+            return FetchVerdict::Ahead;
+        }
+        let follower = &mut self.followers[place];
         let (epoch, end) = log.epoch_end.map_or((None, log.start), |(epoch, end)| (Some(epoch), end));
         let differs = fetch.last_epoch.is_some() && (epoch < fetch.last_epoch || end < fetch.from);
         if differs && fetch.from > log.start {
@@ -180,7 +208,7 @@ impl Leader {
         let has_minimum = self.has_minimum()
             || PlantedFault::MinimumIgnored.is_planted()
             || (PlantedFault::PendingMemberInMinimum.is_planted() && counted.clone().count() + 1 >= self.minimum);
-        if has_minimum {
+        if has_minimum && !self.is_comparing() {
             let least = counted.map(|follower| follower.from.unwrap_or_default()).fold(safe_end, Offset::min);
             self.high_watermark = self.high_watermark.max(least);
         }
@@ -192,6 +220,7 @@ impl Leader {
         if PlantedFault::ProposalForgotten.is_planted() && self.pending.take().is_some() {
             return None;
         }
+        self.limit_comparison(now, timing);
         if self.pending.is_none() && self.wants_change(now, timing) {
             let followers = self.followers.iter().filter(|follower| self.belongs_in_sync(follower, now, timing));
             let mut members = vec![(self.node, self.incarnation?)];
@@ -210,10 +239,14 @@ impl Leader {
     /// Whether the leader may say that nothing is committed above its high watermark.
     #[must_use]
     pub fn is_settled(&self, now: Tick, timing: &ClusterTiming) -> bool {
-        let in_sync = self.followers.iter().filter(|follower| follower.is_in_sync);
-        let last_contact = in_sync.map(|follower| follower.fetched_at).max();
+        let silent = self.followers.iter().filter(|follower| now.0 >= follower.fetched_at.0 + timing.contact_ms);
+        let silent_in_sync = silent.clone().filter(|follower| follower.is_in_sync).count();
+        // A follower that still fetches may be cut off too, while the silent ones are enough to commit under a new leader.
+        let may_be_replaced =
+            silent_in_sync > 0 && (silent_in_sync + 1 == self.in_sync_count() || silent.count() >= self.minimum);
         (self.high_watermark >= self.election_end || PlantedFault::SettledEarly.is_planted())
-            && last_contact.is_none_or(|at| now.0 < at.0 + timing.contact_ms)
+            && !may_be_replaced
+            && !self.is_comparing()
     }
 
     /// Whether enough replicas are in sync for `acks=all`.
@@ -246,6 +279,7 @@ impl Leader {
             return now.0 < follower.complete_at.0 + timing.replica_lag_ms;
         }
         !follower.is_draining
+            && !self.is_comparing()
             && now.0 < follower.fetched_at.0 + timing.contact_ms.min(timing.replica_lag_ms)
             && follower.from >= Some(self.high_watermark)
             && (follower.from >= Some(self.election_end) || PlantedFault::AddedBelowElectionEnd.is_planted())

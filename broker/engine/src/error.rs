@@ -78,7 +78,7 @@ impl WriteFailure for OpenError {
 /// Why a node cannot start or continue. The process should exit with this message.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum NodeFailure {
-    /// The cluster knows a registration that this directory has not made.
+    /// The cluster knows a registration or a write of the metadata that this directory has not made.
     #[error(
         "this data directory is an old copy of that of node {0}, so it may lack records and votes; start with the current \
          directory, or join with an empty one and run `levada cluster remove {0}`"

@@ -193,6 +193,7 @@ impl Membership {
             // Otherwise the new leaders would learn of it only from the next controller.
             if self.metadata.controller() == Some(node) {
                 self.context.ask_others(&CatchUp, self.context.cluster.election_timeout).await;
+                self.metadata.quorum.hand_over().await;
             }
             Ok::<_, MetadataError>(())
         });

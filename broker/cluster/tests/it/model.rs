@@ -16,6 +16,8 @@ use self::world::{Step, Violation, World};
 const GUARANTEES: &str = "the guarantees hold";
 /// The steps of a random run. The last one heals all faults.
 const RUN_STEPS: usize = 120;
+/// Most runs in which a planted fault is searched.
+const SEARCH_RUNS: u64 = 100_000;
 
 /// The steps of random runs, and how often each is chosen. Those below [`USUAL`] are missing in half of the runs.
 const WEIGHTS: [(Step, u64); 25] = [
@@ -48,7 +50,7 @@ const WEIGHTS: [(Step, u64); 25] = [
 const USUAL: u64 = 8;
 
 /// Each fault, and the seed of a run that shows it. If the model changes, the search continues with other runs.
-const FAULTS: [(PlantedFault, u64); 19] = [
+const FAULTS: [(PlantedFault, u64); 21] = [
     (PlantedFault::AckBeforeSync, 3),
     (PlantedFault::UnsyncedLeaderEnd, 3),
     (PlantedFault::CutToHighWatermark, 48),
@@ -68,6 +70,8 @@ const FAULTS: [(PlantedFault, u64); 19] = [
     (PlantedFault::NewLeaderUnsynced, 77),
     (PlantedFault::DroppedIgnored, 347),
     (PlantedFault::SettledEarly, 4),
+    (PlantedFault::OldLogTrusted, 0),
+    (PlantedFault::NewerEpochSucceeds, 0),
 ];
 
 /// All runs of three nodes with two records and two elections, up to a number of steps. A message that is never delivered is lost.
@@ -139,7 +143,20 @@ impl Model for LongRuns {
                 World::new(nodes, TopicRules { replication_factor, min_insync_replicas, is_page_cache })
             })
         });
-        worlds.map(|world| Run { world, steps: 0 }).collect()
+        let mut runs: Vec<_> = worlds.map(|world| Run { world, steps: 0 }).collect();
+        // No planted fault needs broken links to show.
+        if self.0.is_none() {
+            let usual = runs.len();
+            runs.extend_from_within(..);
+            runs[usual..].iter_mut().for_each(|run| run.world.reports_links = true);
+        }
+        if matches!(self.0, None | Some(PlantedFault::OldLogTrusted)) {
+            for (minimum, number, records) in [(1, 0, 1), (1, 2, 0), (2, 0, 0), (2, 1, 1), (3, 0, 1)] {
+                let world = World::new(3, TopicRules { min_insync_replicas: Some(minimum), ..TopicRules::default() });
+                runs.push(Run { world: world.with_old_log(number, records), steps: 0 });
+            }
+        }
+        runs
     }
 
     fn actions(&self, run: &Run, actions: &mut Vec<(Step, usize)>) {
@@ -231,11 +248,15 @@ fn no_long_run_breaks_a_guarantee() {
 }
 
 #[test]
+#[expect(clippy::print_stdout, reason = "after a change of the model, these are the new seeds")]
 fn each_planted_fault_breaks_a_guarantee_in_a_run_that_is_correct_without_it() {
     for (fault, seed) in FAULTS {
-        let checker =
-            LongRuns(Some(fault)).checker().target_state_count(10_000_000).spawn_simulation(seed, Swarm).join();
-        let path = checker.discovery(GUARANTEES).unwrap_or_else(|| panic!("{fault:?} was not found"));
+        let found = (seed..seed + SEARCH_RUNS).find_map(|seed| {
+            let one_run = LongRuns(Some(fault)).checker().target_state_count(1).spawn_simulation(seed, Swarm).join();
+            Some((seed, one_run.discovery(GUARANTEES)?))
+        });
+        let (seed, path) = found.unwrap_or_else(|| panic!("{fault:?} was not found"));
+        println!("(PlantedFault::{fault:?}, {seed}),");
         let first = path.clone().into_states().remove(0).world;
         let correct = path.into_actions().into_iter().fold(first, |world, action| after(&world, action, None));
         assert_eq!(correct.violation, None, "the run that shows {fault:?}");

@@ -1,8 +1,8 @@
 //! What the model leaves out: the leader's times, and logs whose start has moved.
 
 use levada_cluster::{
-    ClusterTiming, Cut, Divergence, Fetch, FetchVerdict, Follower, FollowerLog, Leader, LeaderLog, PartitionImage,
-    RowView, TopicRules,
+    ClusterTiming, Cut, Divergence, Fetch, FetchVerdict, Follower, FollowerLog, Leader, LeaderLog, LogTrust,
+    PartitionImage, RowView, TopicRules,
 };
 use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, Tick};
 
@@ -18,12 +18,21 @@ fn leader() -> Leader {
         RowView { row: &row, rules: TopicRules::default(), nodes: &nodes },
         Offset(0),
         Offset(0),
+        LogTrust::Checked,
         Tick(0),
     )
 }
 
 fn fetch(node: u32, from: u64, last_epoch: Option<LeaderEpoch>) -> Fetch {
-    Fetch { node: NodeId(node), incarnation: Incarnation(1), serial: 1, epoch: EPOCH, from: Offset(from), last_epoch }
+    Fetch {
+        node: NodeId(node),
+        incarnation: Incarnation(1),
+        serial: 1,
+        epoch: EPOCH,
+        from: Offset(from),
+        last_epoch,
+        high_watermark: Offset(0),
+    }
 }
 
 #[test]

@@ -209,7 +209,7 @@ impl Parts {
             }
         });
         context.spawn(self.replicas.clone().run());
-        context.spawn(run_controller(context.clone()));
+        context.spawn(run_controller(context.clone(), self.heartbeats.links()));
         context.spawn(update_internal_topics(context.clone()));
         context.spawn(maintenance::run_regularly(self.topics.clone(), maintenance_interval));
         start_ticker(self.groups.shards());

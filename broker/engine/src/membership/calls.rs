@@ -77,7 +77,7 @@ impl Membership {
             return (QuorumResponse::Greeted { node: self.metadata.node(), address, controller_address }, Vec::new());
         }
         match self.metadata.quorum.serve(request.parts).await {
-            Ok(response) => (QuorumResponse::Served, vec![response]),
+            Ok(response) => (QuorumResponse::Served, vec![self.metadata.host.encode_last_write(), response]),
             Err(error) => {
                 tracing::warn!(sender = %request.call.address, %error, "a request of the quorum cannot be read");
                 (QuorumResponse::Unavailable, Vec::new())
@@ -100,6 +100,7 @@ impl Membership {
         if let Some(registered) = &call.receiver {
             host.check_own(registered);
         }
+        host.check_writes(sender, call)?;
         if host.failure.read(Option::is_some) {
             return Err(QuorumResponse::Unavailable);
         }

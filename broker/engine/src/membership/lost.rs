@@ -1,6 +1,6 @@
 //! Replicas whose directories were lost while their node was down.
 //!
-//! Such a replica would open as a new, empty one. As a leader it would make the others give up their records. So it resigns after
+//! Such a replica would open as a new, empty one, and could lead while the complete ones are down. So it resigns after
 //! the registration and before any directory is created: after a crash in between, the next start finds the same.
 
 use std::cell::LazyCell;
@@ -23,10 +23,18 @@ pub(crate) fn resignation_of_lost(directory: &LogDirectory, image: &Image, node:
         });
         // The registration has changed each older row in which the node was in sync, so one with version 0 is new.
         let complete = topic.rows().filter(|(_, row)| row.version > 0 && row.has_committed(node));
-        for (partition, row) in complete.filter(|(_, row)| row.can_resign(node)) {
-            if !present.contains(&partition.to_string()) {
+        for (partition, row) in
+            complete.filter(|(index, row)| row.replicas.len() > 1 && !present.contains(&index.to_string()))
+        {
+            if row.can_resign(node) {
                 tracing::warn!(topic = %name, %partition, "the directory of a replica is missing; it is copied again");
                 lost.push(RowChange { topic: topic.id, partition, version: row.version, change: node });
+            } else {
+                tracing::warn!(
+                    topic = %name, %partition,
+                    "the directory of a replica is missing, and no other one is known to be complete; the partition waits for \
+                     another replica: start its node, or remove that node if it is lost"
+                );
             }
         }
     }

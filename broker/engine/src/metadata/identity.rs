@@ -1,5 +1,7 @@
 //! The identity of a data directory. It is stored with the vote and the log, so no crash can separate them.
 
+use std::collections::BTreeMap;
+
 use levada_model::{ClusterId, DirectoryId, Incarnation, NodeId, RegistrationId, limits};
 use levada_partition::random_id;
 use serde::{Deserialize, Serialize};
@@ -17,6 +19,23 @@ pub(crate) struct Identity {
     pub(crate) history: History,
     /// Set for ever when the cluster knows a newer state of this directory.
     pub(crate) is_old_copy: bool,
+    #[serde(default)]
+    pub(crate) writes: WriteCounts,
+    /// The last write that each other node has reported to this one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) seen: BTreeMap<NodeId, WriteId>,
+}
+
+/// How many durable writes of the metadata each of the last incarnations has made. A copy of the directory that lacks a vote
+/// or an entry has a lower count than the nodes have seen that got the vote or the acknowledgement.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct WriteCounts(BTreeMap<Incarnation, u64>);
+
+/// One durable write of a node's metadata.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct WriteId {
+    incarnation: IncarnationId,
+    count: u64,
 }
 
 /// The last incarnations that a directory has begun, oldest first, whether they have registered or not.
@@ -25,7 +44,44 @@ pub(crate) struct History(Vec<IncarnationId>);
 
 impl Identity {
     pub(super) fn random() -> Self {
-        Self { directory: DirectoryId(random_id()), member: None, history: History::default(), is_old_copy: false }
+        Self {
+            directory: DirectoryId(random_id()),
+            member: None,
+            history: History::default(),
+            is_old_copy: false,
+            writes: WriteCounts::default(),
+            seen: BTreeMap::new(),
+        }
+    }
+
+    /// Notes a write that another node has reported. The next own write stores it.
+    pub(crate) fn note_write(&mut self, node: NodeId, write: WriteId) {
+        let seen = self.seen.entry(node).or_insert(write);
+        if (seen.incarnation.0, seen.count) < (write.incarnation.0, write.count) {
+            *seen = write;
+        }
+    }
+}
+
+impl WriteCounts {
+    /// The last write of the newest incarnation. One that was read at the start may not be synced.
+    pub(crate) fn last(&self, history: &History) -> Option<WriteId> {
+        let incarnation = *history.0.last()?;
+        Some(WriteId { incarnation, count: *self.0.get(&incarnation.0)? })
+    }
+
+    /// Whether the write came from another copy of the directory. Only the count of an ended incarnation is final.
+    pub(crate) fn lacks(&self, history: &History, write: &WriteId) -> bool {
+        let (number, _) = write.incarnation;
+        let has_ended = self.0.last_key_value().is_some_and(|(newest, _)| *newest > number);
+        has_ended && history.0.contains(&write.incarnation) && self.0.get(&number) < Some(&write.count)
+    }
+
+    pub(super) fn add(&mut self, history: &History) {
+        *self.0.entry(history.newest().0).or_default() += 1;
+        if self.0.len() > limits::REGISTRATIONS_KEPT {
+            self.0.pop_first();
+        }
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
     loop {
         replicas.assignments.wait_for(|_| (!replicas.state.lock().replicas.is_empty()).then_some(())).await;
         let _ = timeout(interval, replicas.caught_up.notified()).await;
-        // Its followers cannot fetch, which is not their fault. The controller moves its leaderships.
+        // Its followers cannot fetch, but must stay in sync. The controller moves its leaderships.
         if replicas.directory.fenced().is_some() {
             continue;
         }
@@ -51,23 +51,31 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
 fn collect(replicas: &Replicas, applied: &Versions) -> (Vec<Command>, Versions) {
     let all: Vec<_> = replicas.state.lock().replicas.values().cloned().collect();
     let (mut resignations, mut sets, mut versions) = (Vec::new(), Vec::new(), Versions::new());
+    let mut elections = Vec::new();
     for Replica { partition: replica, row, .. } in all {
         let key @ (topic, partition) = replica.key();
         if replica.resign_if_damaged() {
             versions.insert((key, row.version));
             let resignation = RowChange { topic, partition, version: row.version, change: replicas.metadata.node() };
             resignations.extend((!applied.contains(&(key, row.version))).then_some(resignation));
-        } else if let Some((version, change)) = replica.isr_proposal() {
+        } else if let Some((version, change)) = replica.isr_proposal().filter(|(_, it)| it.epoch == row.leader_epoch) {
             versions.insert((key, version));
-            sets.extend((!applied.contains(&(key, version))).then_some(RowChange {
-                topic,
-                partition,
-                version,
-                change,
-            }));
+            if applied.contains(&(key, version)) {
+                continue;
+            }
+            if let [(successor, _)] = change.members[..]
+                && successor != replicas.metadata.node()
+            {
+                tracing::warn!(path = %replica.path().display(), %successor, "another replica has a longer log and takes over");
+            }
+            match change.unclean_election(&row) {
+                Some(change) => elections.push(RowChange { topic, partition, version, change }),
+                None => sets.push(RowChange { topic, partition, version, change }),
+            }
         }
     }
     let resign = (!resignations.is_empty()).then_some(Command::Resign(resignations));
     let alter = (!sets.is_empty()).then_some(Command::AlterIsr(sets));
-    (resign.into_iter().chain(alter).collect(), versions)
+    let elect = (!elections.is_empty()).then_some(Command::ChangeReplicas(elections));
+    (resign.into_iter().chain(alter).chain(elect).collect(), versions)
 }

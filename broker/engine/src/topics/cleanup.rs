@@ -73,7 +73,7 @@ impl TopicChanges {
 
 /// Stops a retiring partition, if it holds nothing.
 fn stop_if_empty(partition: &Partition) -> bool {
-    if !partition.is_available() || partition.leads_in().is_none() || partition.log_start() != partition.log_end() {
+    if !partition.is_available() || partition.appends_in().is_none() || partition.log_start() != partition.log_end() {
         return false;
     }
     // Appends may still have come until it accepts nothing at all.

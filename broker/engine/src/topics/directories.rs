@@ -27,23 +27,26 @@ pub(crate) fn remove_old_aside(directory: &LogDirectory) -> Result<(), StorageEr
     Ok(())
 }
 
-/// Creates missing directories of a topic and these partitions, with one sync for all.
+/// Creates missing directories of a topic and these partitions, with one sync for all. Returns those that were missing.
 pub(super) fn create(
     directory: &LogDirectory,
     topic: TopicId,
     partitions: impl Iterator<Item = PartitionIndex>,
-) -> Result<(), StorageError> {
+) -> Result<BTreeSet<PartitionIndex>, StorageError> {
     let (storage, path) = (&**directory.storage(), directory.topic_dir(topic));
     let names = names_in(directory, &path)?;
     if names.is_empty() {
         create_dir(storage, &path)?;
     }
-    let missing: Vec<_> = partitions.filter(|index| !names.contains(&index.to_string())).collect();
+    let missing: BTreeSet<_> = partitions.filter(|index| !names.contains(&index.to_string())).collect();
     for index in &missing {
         let path = directory.partition_dir(topic, *index);
         storage.create_dir(&path).map_err(StorageError::at("create", &path))?;
     }
-    if missing.is_empty() { Ok(()) } else { sync_dir(storage, &path) }
+    if !missing.is_empty() {
+        sync_dir(storage, &path)?;
+    }
+    Ok(missing)
 }
 
 /// Removes a directory and all in it, if it exists.
@@ -68,7 +71,7 @@ pub(super) fn move_aside(directory: &LogDirectory, path: &Path) -> Result<PathBu
     Ok(target)
 }
 
-/// Clears away the copies that the image does not give to this node. It may have missed a deletion or a reassignment.
+/// Removes or moves aside the copies that the image does not give to this node. It may have missed a deletion or a reassignment.
 pub(super) fn clear_unknown(directory: &LogDirectory, image: &Image, node: NodeId) -> Result<(), StorageError> {
     let known: BTreeSet<_> = image.topics.values().map(|topic| topic.id.to_string()).collect();
     for unknown in names_in(directory, &directory.logs_dir())?.difference(&known) {

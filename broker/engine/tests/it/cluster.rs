@@ -4,10 +4,13 @@
 //! nodes, and `net=trace` also their fetches and heartbeats.
 
 mod any_node;
+mod availability;
+mod deposed;
 mod groups;
 mod harness;
 mod membership;
 mod network;
+mod old_copies;
 mod operations;
 mod planted;
 mod replicas;

@@ -25,7 +25,7 @@ impl Partition {
         position: &FetchPosition,
         changes: &Arc<ChangedPartitions>,
     ) -> Option<FetchVerdict> {
-        let FetchPosition { epoch, from, last_epoch, .. } = *position;
+        let FetchPosition { epoch, from, last_epoch, high_watermark, .. } = *position;
         let Fetcher { node, incarnation, serial } = fetcher;
         let mut replica = self.replica.lock();
         let Replica { role: Role::Leading(leader), dropping_end, watchers, .. } = &mut *replica else { return None };
@@ -34,8 +34,15 @@ impl Partition {
             return None;
         }
         let log = self.leader_log(position).inspect_err(|error| self.log_failed_read(error)).ok()?;
-        let fetch = Fetch { node, incarnation, serial, epoch, from, last_epoch };
+        let fetch = Fetch { node, incarnation, serial, epoch, from, last_epoch, high_watermark };
+        let was_reported = leader.lacks_committed();
         let verdict = leader.on_fetch(&fetch, &log, self.directory.tick());
+        if leader.lacks_committed() && !was_reported {
+            tracing::error!(
+                path = %self.path.display(), end = %log.end, follower = %node, committed = %high_watermark,
+                "this log is an old copy or was emptied: it lacks committed records, so another replica must lead"
+            );
+        }
         watchers.retain(|watcher| watcher.strong_count() > 0 && watcher.as_ptr() != Arc::as_ptr(changes));
         watchers.push(Arc::downgrade(changes));
         self.advance_high_watermark(replica, Offset(0));
@@ -70,8 +77,15 @@ impl Partition {
 
     /// The in-sync set to propose, with the version of the row. It is returned again until the row has a higher version.
     pub fn isr_proposal(&self) -> Option<(u64, IsrProposal)> {
-        let Role::Leading(leader) = &mut self.replica.lock().role else { return None };
-        leader.propose(self.directory.tick(), self.timing())
+        let mut replica = self.replica.lock();
+        let Role::Leading(leader) = &mut replica.role else { return None };
+        let was_comparing = leader.is_comparing();
+        let proposal = leader.propose(self.directory.tick(), self.timing());
+        if was_comparing && !leader.is_comparing() {
+            self.advance_high_watermark(replica, Offset(0));
+            self.role_changes.modify(|()| ());
+        }
+        proposal
     }
 
     /// Notifies the fetches that wait for new batches or marks.

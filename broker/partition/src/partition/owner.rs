@@ -157,8 +157,9 @@ impl Partition {
             return reject(group, &self.fenced_error(reason, false));
         }
         // Roles change only while the log is held.
-        let (Some(log), Some(epoch)) = (log, self.leads_in()) else {
-            return reject(group, &ClusterError::leader_moved(self.index).into());
+        let (Some(log), Some(epoch)) = (log, self.appends_in()) else {
+            let error = self.check_in_sync().err().unwrap_or_else(|| ClusterError::leader_moved(self.index));
+            return reject(group, &error.into());
         };
         let in_sync = self.check_in_sync();
         if let Err(error) = self.open_files_for(log, &group) {

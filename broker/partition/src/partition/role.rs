@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use levada_cluster::{ClusterTiming, Follower, Leader, PartitionImage, PlantedFault, RowView};
+use levada_cluster::{ClusterTiming, Follower, Leader, LogTrust, PartitionImage, PlantedFault, RowView};
 use levada_log::{PartitionLog, StorageError};
 use levada_model::{ClusterError, Incarnation, LeaderEpoch, NodeId, Offset};
 use tokio::time::timeout;
@@ -33,6 +33,7 @@ pub struct Assignment<'a> {
 #[derive(Default)]
 pub(super) struct Replica {
     pub(super) role: Role,
+    trust: LogTrust,
     /// Whether another replica has all that is committed.
     pub(super) can_resign: bool,
     /// The number of in-sync replicas that `acks=all` needs.
@@ -64,6 +65,10 @@ impl Assignment<'_> {
 }
 
 impl Replica {
+    pub(super) fn new(was_missing: bool) -> Self {
+        Self { trust: if was_missing { LogTrust::Missing } else { LogTrust::Unchecked }, ..Self::default() }
+    }
+
     pub(super) fn leader(&self) -> Option<&Leader> {
         if let Role::Leading(leader) = &self.role { Some(leader) } else { None }
     }
@@ -96,6 +101,11 @@ impl Partition {
     /// The epoch in which this replica leads, if it does.
     pub fn leads_in(&self) -> Option<LeaderEpoch> {
         self.replica.lock().leader().map(Leader::epoch)
+    }
+
+    /// As [`leads_in`](Self::leads_in), if the leader accepts appends. It does not while its log may be an old copy.
+    pub fn appends_in(&self) -> Option<LeaderEpoch> {
+        self.replica.lock().leader().filter(|leader| !leader.is_comparing()).map(Leader::epoch)
     }
 
     /// As [`leads_in`](Self::leads_in), if the leader may also say that nothing is committed above its high watermark.
@@ -144,10 +154,10 @@ impl Partition {
         }
     }
 
-    /// Whether the copy must be given up, because it is damaged and another replica has all that is committed. From then on it
+    /// Whether the copy must be given up, because it is damaged or old and another replica has all that is committed. From then on it
     /// neither leads nor follows, and the caller proposes its resignation. Blocks if it has just found damage.
     pub fn resign_if_damaged(&self) -> bool {
-        if self.must_resign() {
+        if self.must_resign() || self.replica.lock().leader().is_some_and(Leader::lacks_committed) {
             let _log = self.log.lock();
             self.resign();
         }
@@ -178,6 +188,9 @@ impl Partition {
     pub(super) fn check_in_sync(&self) -> Result<(), ClusterError> {
         let replica = self.replica.lock();
         match replica.leader() {
+            Some(leader) if leader.has_minimum() && leader.is_comparing() => {
+                Err(ClusterError::leader_settling(self.index))
+            }
             Some(leader) if leader.has_minimum() => Ok(()),
             Some(leader) => Err(ClusterError::not_enough_replicas(self.index, leader.in_sync_count(), replica.minimum)),
             None => Err(ClusterError::leader_moved(self.index)),
@@ -220,6 +233,7 @@ impl Partition {
         replica.can_resign = view.row.can_resign(node);
         replica.minimum = view.row.minimum(view.rules);
         replica.has_others = view.row.replicas.len() > 1;
+        replica.trust = replica.trust.follow(node, view.row, replica.leader());
         replica.role = match (std::mem::take(&mut replica.role), log) {
             (Role::Resigning(stopped_in), _) if replica.can_resign => Role::Resigning(stopped_in),
             _ if replica.can_resign && self.is_damaged() => Role::Resigning(epoch),
@@ -232,7 +246,7 @@ impl Partition {
                 tracing::debug!(%node, path = %self.path.display(), %epoch, end = %self.log_end(), "the replica leads");
                 let committed =
                     self.high_watermark().max(log.map(|log| log.marks().high_watermark).unwrap_or_default());
-                Role::Leading(Leader::new(node, view, self.log_end(), committed, now))
+                Role::Leading(Leader::new(node, view, self.log_end(), committed, replica.trust, now))
             }
             (Role::Following(mut following), _) if is_follower => {
                 if following.rules.epoch() != epoch {

@@ -2,4 +2,5 @@
 
 mod committing;
 mod replicas;
+mod stable;
 mod support;

@@ -138,6 +138,7 @@ async fn a_follower_below_the_log_start_begins_there_with_the_producers_of_remov
     assert_eq!((follower.catch_up(leader).await, late.catch_up(leader).await), (0, 1));
     assert!(nodes.iter().all(|node| node.partition.log_start() == Offset(2)));
     assert_eq!(late.batches(ReadCommitted).await, leader.batches(ReadCommitted).await);
+    assign_all(nodes, &row(0, &[1, 2, 3]));
     assign_all(nodes, &row(1, &[3, 2]));
     assert_eq!(stored(late.append(record(1, 0))).await, (0, true));
 }
@@ -187,13 +188,18 @@ async fn committed_records_are_cut_only_after_an_unclean_election() {
         new.catch_up(old).await;
         drop(old.append(keyed(&[("a", Some("2"))])));
         follower.catch_up(old).await;
+        assign_all(nodes, &row(0, &[1, 2, 3]));
         assign_all(nodes, &row(1, &[3]));
+        // Without a record of its own, the new leader would hand over.
+        stored(new.append(NewAppend { acks: Acks::Leader, ..keyed(&[("b", Some("3"))]) })).await;
         assert!(!old.receive(old.ask(new).await.expect("a reply")).await);
         assert!(old.partition.resign_if_damaged() && old.partition.log_end() == Offset(2));
         assign_all(nodes, &PartitionImage { unclean: Some(LeaderEpoch(2)), ..row(2, &[3, 2]) });
+        assert!(follower.receive(follower.ask(new).await.expect("a reply")).await);
+        assert_eq!(follower.partition.high_watermark(), Offset(u64::from(policy == "delete")));
         follower.catch_up(new).await;
-        assert_eq!(follower.read(ReadCommitted).await, [0]);
-        assert_eq!(follower.partition.high_watermark(), Offset(1));
+        assert_eq!(follower.read(ReadCommitted).await, [0, 1]);
+        assert_eq!(follower.batches(ReadCommitted).await, new.batches(ReadCommitted).await);
     }
 }
 

@@ -192,6 +192,7 @@ impl Node {
             assignment: assignment(id, row),
             waiters: Arc::default(),
             clean: false,
+            was_missing: false,
         };
         let partition = Partition::open(&directory, &spec).expect("it opens");
         Self { id, disk, clock, partition, config, _threads: directory.start() }

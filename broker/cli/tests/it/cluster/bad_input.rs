@@ -1,8 +1,8 @@
-//! Nodes that must not become members, with the messages of the program.
+//! Nodes that must not become members, and disks that have lost records, with the messages of the program.
 
 use std::process::Command;
 
-use super::nodes::Nodes;
+use super::nodes::{Nodes, until};
 use crate::program::{run, write_file};
 
 #[tokio::test]
@@ -62,4 +62,24 @@ async fn a_node_with_an_old_copy_of_its_directory_stops() {
     std::fs::rename(nodes.path("copy"), nodes.path(2)).expect("it is ours");
     assert_eq!(nodes.start_until_logged(2, "old copy").await.wait().code(), Some(1));
     assert_eq!(nodes.levada(1, "consume t").ok(), "1\n");
+}
+
+#[tokio::test]
+async fn the_only_eligible_replica_gets_its_deleted_log_back_from_another_node() {
+    let mut nodes = Nodes::new();
+    nodes.start(1);
+    nodes.start(2);
+    nodes.at(1).server.pipe(&["produce", "t"], "1\n").ok();
+    nodes.wait_until_in_sync();
+    nodes.stop(2);
+    nodes.until("node 2 has left", |cluster| !cluster.out_of_sync.is_empty()).await;
+    nodes.stop(1);
+    std::fs::remove_dir_all(nodes.path(1).join("log")).expect("it is ours");
+    nodes.start(1);
+    nodes.start(2);
+    nodes.wait_until_in_sync();
+    assert_eq!(nodes.levada(1, "consume t").ok(), "1\n");
+    for words in ["the directory of a replica is missing", "another replica has a longer log and takes over"] {
+        until(words, async || nodes.log(1).contains(words)).await;
+    }
 }

@@ -2,7 +2,9 @@
 //!
 //! A record at an even offset opens a transaction, and the next record is its marker. Compaction removes both together.
 
-use levada_cluster::{Cut, Fetch, FetchVerdict, Follower, FollowerLog, Leader, LeaderLog, PlantedFault, RowView};
+use levada_cluster::{
+    Cut, Fetch, FetchVerdict, Follower, FollowerLog, Leader, LeaderLog, LogTrust, PlantedFault, RowView,
+};
 use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, Tick};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -41,6 +43,7 @@ pub(super) struct Replica {
     /// The number of its image.
     pub(super) image: usize,
     pub(super) role: Role,
+    pub(super) trust: LogTrust,
     pub(super) log: Vec<Record>,
     pub(super) synced: usize,
     /// Whether an append waits for its sync.
@@ -52,6 +55,7 @@ pub(super) struct Replica {
 impl Replica {
     pub(super) fn follow_image(&mut self, view: RowView<'_>, now: Tick) {
         let epoch = view.row.leader_epoch;
+        self.trust = self.trust.follow(self.id, view.row, self.leader());
         if let Role::Resigning(stopped_in) = self.role {
             let has_left = PlantedFault::ResignationKeepsEpoch.is_planted() && !view.row.has_committed(self.id);
             if has_left || view.row.has_resigned(self.id, stopped_in) {
@@ -70,7 +74,7 @@ impl Replica {
             Role::Leader(leader) if leader.epoch() == epoch => leader.update(view, now),
             _ => {
                 self.is_syncing |= !PlantedFault::NewLeaderUnsynced.is_planted();
-                self.role = Role::Leader(Leader::new(self.id, view, self.end(), self.high_watermark, now));
+                self.role = Role::Leader(Leader::new(self.id, view, self.end(), self.high_watermark, self.trust, now));
             }
         }
     }
@@ -98,6 +102,7 @@ impl Replica {
             epoch,
             from: self.end(),
             last_epoch,
+            high_watermark: self.high_watermark,
         })
     }
 
@@ -157,6 +162,7 @@ impl Replica {
 
     pub(super) fn stop(&mut self, loses_power: bool) {
         (self.is_down, self.is_syncing, self.role) = (true, false, Role::Idle);
+        self.trust = LogTrust::Unchecked;
         if loses_power {
             self.has_lost_power = true;
             self.truncate(self.synced);

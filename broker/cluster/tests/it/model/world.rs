@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_cluster::{
-    ClusterTiming, Controller, Departure, Fetch, IsrProposal, Membership, Nodes, PartitionImage, ReplicaChange,
-    RowView, TopicRows, TopicRules,
+    BrokenLinks, ClusterTiming, Controller, Departure, Fetch, IsrProposal, Membership, Nodes, PartitionImage,
+    ReplicaChange, RowView, TopicRows, TopicRules,
 };
 use levada_model::{Incarnation, LeaderEpoch, NodeId, Tick, TopicId};
 use uuid::Uuid;
@@ -31,6 +31,8 @@ pub(super) enum Violation {
     MarkerMissed,
     /// The newest leader is settled, and does not return all committed records.
     SettledTooEarly,
+    /// A leader takes its sound log for an old copy, without an unclean election.
+    FalseAlarm,
     /// Without faults, the replicas do not get in sync, or the log is not committed.
     NoRecovery,
 }
@@ -93,6 +95,10 @@ pub(super) struct World {
     pub(super) network: Vec<Message>,
     now: Tick,
     pub(super) appended: u8,
+    /// Whether nodes sometimes report that they cannot call the leader, true or not.
+    pub(super) reports_links: bool,
+    /// The node whose log was replaced by an old copy.
+    restored: Option<NodeId>,
     /// The ids below any high watermark since each unclean election.
     committed: BTreeMap<Option<LeaderEpoch>, Vec<u8>>,
     leaders: BTreeMap<LeaderEpoch, NodeId>,
@@ -120,6 +126,17 @@ impl World {
         Self { replicas: replicas.collect(), images: vec![Arc::new(image)], ..Self::default() }
     }
 
+    /// Two records are committed, all nodes lose power, and one of them gets an old log with this number of records.
+    pub(super) fn with_old_log(mut self, number: usize, records: usize) -> Self {
+        for _ in 0..2 {
+            self.step(Step::Append, 0);
+            (0..2).for_each(|_| self.work(None));
+        }
+        self.replicas[number].synced = records;
+        self.replicas.iter_mut().for_each(|replica| replica.stop(true));
+        Self { restored: Some(self.replicas[number].id), ..self }
+    }
+
     pub(super) fn image(&self) -> &Image {
         self.images.last().expect("there is a first image")
     }
@@ -129,13 +146,22 @@ impl World {
         let (id, value) = (NodeId(number as u32 + 1), Some(number as u32).filter(|value| *value > 0));
         match step {
             Step::Deliver | Step::Repeat | Step::Lose if number >= self.network.len() => (),
+            // An old log is safe only while its leader waits for the replicas that have the records.
+            Step::FindDamage
+            | Step::EndNode
+            | Step::PassTime
+            | Step::Reassign
+            | Step::Drain
+            | Step::SetFactor
+            | Step::Control
+                if self.restored.is_some() => {}
             Step::Deliver => {
                 let message = self.network.remove(number);
                 self.deliver(message);
             }
             Step::Repeat => self.deliver(self.network[number].clone()),
             Step::Lose => drop(self.network.remove(number)),
-            Step::Control => self.control(number == 0),
+            Step::Control => self.control(number == 0, self.reports_links && number == 1),
             Step::PassTime => self.now.0 += ClusterTiming::default().replica_lag_ms,
             Step::SetMinimum => self.apply(|image| {
                 image.rules.min_insync_replicas = value;
@@ -160,7 +186,7 @@ impl World {
         let (replica, latest) = (&mut self.replicas[number], self.images.len() - 1);
         let row = &self.images[replica.image].row;
         match (step, &mut replica.role) {
-            (Step::Append, Role::Leader(leader)) => {
+            (Step::Append, Role::Leader(leader)) if !leader.is_comparing() => {
                 self.appended += 1;
                 replica.log.push(Record { epoch: leader.epoch(), id: self.appended, is_compacted: false });
                 replica.is_syncing = true;
@@ -174,9 +200,15 @@ impl World {
                     self.deliver_from(earlier);
                 }
             }
+            (Step::Propose, Role::Leader(leader)) if leader.lacks_committed() && row.can_resign(replica.id) => {
+                replica.role = Role::Resigning(row.leader_epoch);
+            }
             (Step::Propose, Role::Leader(leader)) => {
                 let proposal = leader.propose(self.now, &ClusterTiming::default());
-                self.network.extend(proposal.map(|(version, proposal)| Message::AlterIsr(version, proposal)));
+                self.network.extend(proposal.map(|(version, proposal)| match proposal.unclean_election(row) {
+                    Some(change) => Message::ChangeReplicas(version, change),
+                    None => Message::AlterIsr(version, proposal),
+                }));
             }
             (Step::Propose, Role::Resigning(_)) => self.network.push(Message::Resign(row.version, replica.id)),
             (Step::FindDamage, Role::Leader(_) | Role::Follower(_)) if row.can_resign(replica.id) => {
@@ -222,12 +254,17 @@ impl World {
         }
     }
 
-    fn control(&mut self, replaces_dead: bool) {
+    fn control(&mut self, replaces_dead: bool, is_leader_unreachable: bool) {
         let replace_dead_ms = u64::from(!replaces_dead);
         let timing = ClusterTiming { preferred_leader_ms: 0, replace_dead_ms, ..ClusterTiming::default() };
         let Image { row, rules, nodes } = self.image();
         let topic = TopicRows { id: TopicId(Uuid::nil()), rules: *rules, partitions: std::slice::from_ref(row) };
-        let entries = Controller::new(timing).react(nodes, &[topic], self.now);
+        let (mut controller, mut links) = (Controller::new(timing), BrokenLinks::default());
+        for node in row.replicas.iter().filter(|node| is_leader_unreachable && Some(**node) != row.leader) {
+            links.report(*node, Vec::from_iter(row.leader));
+        }
+        controller.set_links(links);
+        let entries = controller.react(nodes, &[topic], self.now);
         self.network.extend(entries.into_iter().map(|entry| Message::ChangeReplicas(entry.version, entry.change)));
     }
 
@@ -289,7 +326,7 @@ impl World {
                 .filter(|number| Some(*number) != except)
                 .for_each(|number| self.step(step, number));
         }
-        self.control(false);
+        self.control(false, false);
         self.deliver_from(earlier);
     }
 
@@ -322,8 +359,9 @@ impl World {
         let row = &self.image().row;
         let committed = self.committed.get(&row.unclean).map_or(&[][..], Vec::as_slice);
         let found = self.replicas.iter().find_map(|replica| {
-            // Such a node does nothing before its registration takes it out of both lists.
-            let may_lack = replica.is_page_cache && replica.has_lost_power;
+            let is_restored = self.restored == Some(replica.id);
+            // After a power cut a node does nothing before its registration takes it out of both lists.
+            let may_lack = (replica.is_page_cache && replica.has_lost_power) || is_restored;
             let has_all = replica.safe().len() >= committed.len() && agrees(&replica.log, committed);
             let is_settled = replica.leader().is_some_and(|leader| {
                 leader.epoch() == row.leader_epoch && leader.is_settled(self.now, &ClusterTiming::default())
@@ -332,6 +370,10 @@ impl World {
                 Some(Violation::CommittedRecordLost)
             } else if is_settled && index(replica.high_watermark) < committed.len() {
                 Some(Violation::SettledTooEarly)
+            } else if !is_restored
+                && replica.leader().is_some_and(|it| it.lacks_committed() && Some(it.epoch()) > row.unclean)
+            {
+                Some(Violation::FalseAlarm)
             } else {
                 let has_missed =
                     replica.log.chunks(2).any(|pair| !pair[0].is_compacted && pair[pair.len() - 1].is_compacted);

@@ -4,12 +4,14 @@
 use std::time::Duration;
 
 use levada_cluster::PlantedFault;
-use levada_engine::{CreateTopic, Engine, Idempotence, OffsetCommit, ProduceRequest, StartPosition};
+use levada_engine::{Acks, AlterTopic, CreateTopic, Engine, Idempotence, OffsetCommit, ProduceRequest, StartPosition};
 use levada_model::{NodeId, Offset};
 use serde_json::{Value, json};
 
+use super::network::RuleId;
+use super::replicas::{try_write, write};
 use super::seeds::Invariants;
-use super::{Calls, Cluster, Effect, pass, simulate};
+use super::{Calls, Cluster, Effect, eventually, pass, simulate};
 use crate::groups::group;
 use crate::support::{LONG, all, create, me, name, offsets, p, produce, record, request, set, to};
 use crate::transactions::coordinator::{self, abort, begin};
@@ -47,13 +49,118 @@ async fn return_after_power_cut(survivor: u32) -> Result<(), String> {
     invariants.check(&cluster)
 }
 
+/// Checks that a replica lacks committed records with the fault, and only with it.
+fn assert_found(fault: PlantedFault, scenario: impl AsyncFn() -> Result<(), String>) {
+    let [sound, faulty] = without_and_with(fault, scenario);
+    assert_eq!(sound, Ok(()), "without {fault:?}");
+    assert!(faulty.is_err_and(|broken| broken.contains("lacks committed records")), "{fault:?}");
+}
+
 #[test]
 fn a_leader_or_follower_that_counts_unsynced_records_is_found() {
     for (fault, survivor) in [(PlantedFault::UnsyncedLeaderEnd, 1), (PlantedFault::AckBeforeSync, 2)] {
-        let [sound, faulty] = without_and_with(fault, async || return_after_power_cut(survivor).await);
-        assert_eq!(sound, Ok(()));
-        assert!(faulty.is_err_and(|broken| broken.contains("lacks committed records")), "{fault:?}");
+        assert_found(fault, async || return_after_power_cut(survivor).await);
     }
+}
+
+/// Node 2 leads, so its proposals cross the network. These followers leave the in-sync set one after the other. Returns the
+/// rules that keep them out.
+async fn start_without(followers: &[u32]) -> (Cluster, Vec<RuleId>) {
+    let (cluster, mut rules) = (Cluster::start(3).await, Vec::new());
+    let new = CreateTopic { name: name("t"), partitions: 1, config: set(&[]) };
+    cluster.node(2).create_topic_on(&me(), new, vec![[2, 1, 3].map(NodeId).into()]).await.expect("a topic");
+    for node in followers {
+        rules.push(cluster.block(Calls::all().from(*node).named("fetch"), Effect::Lose));
+        eventually("it leaves", async || !cluster.replicas(2, "t", 0).row.isr.contains(&NodeId(*node))).await;
+    }
+    (cluster, rules)
+}
+
+/// Node 2 stores a record, and gets the time to commit it. Returns what the invariants say.
+async fn append_and_check(cluster: &Cluster) -> Result<(), String> {
+    assert!(try_write(cluster, 2, "a", Acks::Leader).await);
+    pass(Duration::from_secs(1)).await;
+    Invariants::default().check(cluster)
+}
+
+/// Node 3 catches up, and the proposal that adds it is held by the returned rule.
+async fn hold_proposal(cluster: &Cluster, keeps_out: RuleId) -> RuleId {
+    // The fetch that was lost has a long deadline by now.
+    cluster.kill(3);
+    cluster.lift(keeps_out);
+    cluster.restart(3).await;
+    let held = cluster.block(Calls::all().from(2).named("quorum-raft"), Effect::Hold);
+    pass(Duration::from_secs(2)).await;
+    held
+}
+
+#[test]
+fn a_leader_that_commits_what_an_eligible_replica_lacks_is_found() {
+    assert_found(PlantedFault::MinimumIgnored, async || append_and_check(&start_without(&[3, 1]).await.0).await);
+    assert_found(PlantedFault::EligibleAfterLowerMinimum, async || {
+        let (cluster, _) = start_without(&[3, 1]).await;
+        let change =
+            AlterTopic { config: [("min.insync.replicas".to_owned(), Some(json!(1)))].into(), ..AlterTopic::default() };
+        cluster.node(2).alter_topic(&me(), &name("t"), change).await.expect("altered");
+        append_and_check(&cluster).await
+    });
+    assert_found(PlantedFault::PendingMemberInMinimum, async || {
+        let (cluster, rules) = start_without(&[3, 1]).await;
+        hold_proposal(&cluster, rules[0]).await;
+        append_and_check(&cluster).await
+    });
+}
+
+#[test]
+fn a_leader_that_does_not_wait_for_a_proposed_member_is_found() {
+    assert_found(PlantedFault::PendingMemberIgnored, async || {
+        let (cluster, rules) = start_without(&[3]).await;
+        let held = hold_proposal(&cluster, rules[0]).await;
+        cluster.block(Calls::all().from(3).named("fetch"), Effect::Lose);
+        pass(Duration::from_secs(1)).await;
+        append_and_check(&cluster).await.expect("node 3 is in no list yet");
+        cluster.lift(held);
+        eventually("it is added", async || cluster.replicas(1, "t", 0).row.isr.contains(&NodeId(3))).await;
+        Invariants::default().check(&cluster)
+    });
+}
+
+#[test]
+fn a_leader_that_counts_what_a_follower_had_before_a_power_cut_is_found() {
+    assert_found(PlantedFault::FormerIncarnation, async || {
+        let cluster = start(3, &[("durability", json!("page-cache"))]).await;
+        for value in ["a", "b", "c"] {
+            write(&cluster, 1, value).await;
+        }
+        cluster.block(Calls::all().from(3).named("fetch"), Effect::Lose);
+        cluster.power_cut(3);
+        cluster.restart(3).await;
+        pass(Duration::from_secs(1)).await;
+        Invariants::default().check(&cluster)
+    });
+}
+
+#[test]
+fn a_leader_that_trusts_an_old_copy_of_its_log_is_found() {
+    let next_offsets = without_and_with(PlantedFault::OldLogTrusted, async || {
+        let cluster = start(2, &[]).await;
+        write(&cluster, 1, "a").await;
+        let backup = cluster.disk(1).restart();
+        write(&cluster, 1, "b").await;
+        cluster.power_cut(2);
+        cluster.power_cut(3);
+        cluster.set_disk(1, backup);
+        // The last one that registers is the only eligible one.
+        cluster.isolate(1);
+        cluster.launch(1);
+        cluster.launch(3);
+        cluster.restart(2).await;
+        cluster.kill(1);
+        cluster.heal();
+        cluster.restart(1).await;
+        write(&cluster, 1, "c").await
+    });
+    assert_eq!(next_offsets, [2, 1]);
 }
 
 #[test]

@@ -29,23 +29,23 @@ async fn started() -> (Cluster, [u32; 3]) {
 }
 
 /// Stores a record with `acks=all`, and returns its offset.
-async fn write(cluster: &Cluster, node: u32, value: &str) -> u64 {
+pub(super) async fn write(cluster: &Cluster, node: u32, value: &str) -> u64 {
     offsets(&produce(&cluster.node(node), "t", vec![to(0, value)]).await)[0]
 }
 
 /// Whether a record was acknowledged.
-async fn try_write(cluster: &Cluster, node: u32, value: &str, acks: Acks) -> bool {
+pub(super) async fn try_write(cluster: &Cluster, node: u32, value: &str, acks: Acks) -> bool {
     let request = ProduceRequest { acks, ..request(vec![to(0, value)]) };
     cluster.node(node).produce(&me(), &name("t"), request).await.is_ok_and(|produced| produced.records[0].is_ok())
 }
 
-fn replica(cluster: &Cluster, node: u32) -> Option<Arc<Partition>> {
+pub(super) fn replica(cluster: &Cluster, node: u32) -> Option<Arc<Partition>> {
     let mut replicas = cluster.node(node).local_replicas().into_iter();
     replicas.find(|(topic, replica)| *topic == name("t") && replica.index() == p(0)).map(|(_, replica)| replica)
 }
 
 /// Waits until all nodes are in sync, and their own logs have exactly these committed values.
-async fn assert_copies(cluster: &Cluster, expected: &[&str]) {
+pub(super) async fn assert_copies(cluster: &Cluster, expected: &[&str]) {
     for node in cluster.running() {
         cluster
             .wait(&|| {
@@ -61,7 +61,7 @@ async fn assert_copies(cluster: &Cluster, expected: &[&str]) {
     cluster.in_sync().await;
 }
 
-fn segments(cluster: &Cluster, node: u32, within: &str) -> Vec<String> {
+pub(super) fn segments(cluster: &Cluster, node: u32, within: &str) -> Vec<String> {
     cluster.disk(node).paths().into_iter().filter(|path| path.contains(within) && path.ends_with(".log")).collect()
 }
 
@@ -190,6 +190,28 @@ fn a_node_with_a_full_disk_loses_its_roles_and_returns_when_it_has_space() {
             create(&cluster.node(nodes[2]), "created-meanwhile", 1, &[]).await;
             cluster.disk(nodes[full]).heal();
             assert_copies(&cluster, &["first", &large]).await;
+        });
+    }
+}
+
+#[test]
+fn a_leader_whose_clock_jumps_stays_the_leader_and_deletes_nothing() {
+    for days in [400, -400] {
+        simulate(1, async {
+            let cluster = Cluster::start(3).await;
+            create(&cluster.node(1), "t", 1, &[("retention.ms", json!(DAY_MS))]).await;
+            let leader = cluster.leader("t", 0).await;
+            write(&cluster, leader, "first").await;
+            let row = cluster.replicas(leader, "t", 0).row;
+            cluster.jump_clock(leader, days * DAY_MS);
+            pass(Duration::from_secs(12)).await;
+            for node in cluster.running() {
+                cluster.node(node).run_maintenance().await;
+                assert_eq!(cluster.node(node).stats().clock_doubted_ms > 0, node == leader);
+            }
+            write(&cluster, leader, "second").await;
+            assert_copies(&cluster, &["first", "second"]).await;
+            assert_eq!(cluster.replicas(leader, "t", 0).row, row);
         });
     }
 }

@@ -1,0 +1,153 @@
+//! A leader whose log may be an old copy compares it with those of its followers, and hands over to a longer one.
+//!
+//! Meanwhile it stores and commits nothing. It hands over only to a log that has all committed records if its own has. So
+//! the comparison is harmless with sound disks, where a longer log only has records that were never acknowledged.
+
+use levada_model::{LeaderEpoch, NodeId, Offset, Tick};
+
+use super::{Fetch, Leader, LeaderLog, Progress};
+use crate::faults::PlantedFault;
+use crate::row::PartitionImage;
+use crate::timing::ClusterTiming;
+use crate::transitions::IsrProposal;
+
+/// What a running replica knows about its own log. The metadata cannot know what happened to a disk while its node was down.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum LogTrust {
+    /// It may lack committed records.
+    #[default]
+    Unchecked,
+    /// Its directory was missing at the start of the node.
+    Missing,
+    /// It was in sync since it was opened, and has been in sync or eligible from then on.
+    Checked,
+}
+
+/// A comparison that has not ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Comparison {
+    /// None when it no longer waits for live followers that are silent.
+    waits_since: Option<Tick>,
+    is_log_missing: bool,
+    /// Whether a follower has committed records that the leader lacks. Then only a new epoch ends the comparison.
+    lacks_committed: bool,
+}
+
+/// A follower's log at its first fetch. The greatest is the best successor.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum ComparedLog {
+    #[default]
+    Unknown,
+    NoSuccessor,
+    /// With its last epoch and its end. It gets no reply, so it stays as it is.
+    Longer(Option<LeaderEpoch>, Offset),
+}
+
+impl LogTrust {
+    /// The trust with a newer row. `leader` is the replica's state so far, if it has led.
+    #[must_use]
+    pub fn follow(self, node: NodeId, row: &PartitionImage, leader: Option<&Leader>) -> Self {
+        let is_new = row.leader_epoch == LeaderEpoch(0);
+        let follows_in_sync = row.isr.contains(&node) && row.leader != Some(node);
+        if !row.has_committed(node) || leader.is_some_and(Leader::lacks_committed) {
+            Self::Unchecked
+        } else if is_new || follows_in_sync || leader.is_some_and(|leader| !leader.is_comparing()) {
+            Self::Checked
+        } else {
+            self
+        }
+    }
+}
+
+impl Comparison {
+    pub(super) fn begin(trust: LogTrust, row: &PartitionImage, now: Tick) -> Option<Self> {
+        let is_needed =
+            trust != LogTrust::Checked && row.replicas.len() > 1 && !PlantedFault::OldLogTrusted.is_planted();
+        is_needed.then_some(Self {
+            waits_since: Some(now),
+            is_log_missing: trust == LogTrust::Missing,
+            lacks_committed: false,
+        })
+    }
+}
+
+impl Leader {
+    /// Whether it compares its log with those of its followers. The caller must not append then.
+    #[must_use]
+    pub fn is_comparing(&self) -> bool {
+        self.comparison.is_some()
+    }
+
+    /// Whether a follower has committed records that this log lacks. The caller resigns if it can.
+    #[must_use]
+    pub fn lacks_committed(&self) -> bool {
+        self.comparison.is_some_and(|comparison| comparison.lacks_committed)
+    }
+
+    /// Notes what a fetch shows of the log of the follower at this place. Returns whether the fetch may get a reply.
+    pub(super) fn compare(&mut self, place: usize, fetch: &Fetch, log: &LeaderLog) -> bool {
+        let (epoch, end) = log.epoch_end.map_or((None, log.start), |(epoch, end)| (Some(epoch), end));
+        let is_ahead = match fetch.last_epoch {
+            Some(_) => end == log.end && (fetch.from > end || (epoch.is_some() && epoch < fetch.last_epoch)),
+            None => log.end == self.election_end && fetch.from > log.end,
+        };
+        // What an unclean election has given up stays lost, once its leader has begun to work.
+        let may_count = is_ahead && (fetch.last_epoch >= self.unclean || (self.is_unclean() && self.is_comparing()));
+        // A newer epoch alone is not enough: a later leader can have committed older records at its offsets.
+        let continues_log = (epoch.is_some() && epoch == fetch.last_epoch)
+            || log.end == self.start_at
+            || PlantedFault::NewerEpochSucceeds.is_planted();
+        let (follower, longer) = (&mut self.followers[place], ComparedLog::Longer(fetch.last_epoch, fetch.from));
+        if may_count && fetch.high_watermark > log.end {
+            self.comparison.get_or_insert_default().lacks_committed = true;
+            follower.log = longer;
+        } else if follower.log == ComparedLog::Unknown {
+            // One in sync has a current high watermark, and the controller may just have taken the leadership from it.
+            let succeeds = !follower.is_in_sync && ((may_count && continues_log) || (is_ahead && follower.is_eligible));
+            follower.log = if succeeds && self.comparison.is_some() { longer } else { ComparedLog::NoSuccessor };
+        }
+        self.decide_comparison();
+        !self.is_comparing() || self.followers[place].log == ComparedLog::NoSuccessor
+    }
+
+    /// Stops waiting for followers that have been silent for too long.
+    pub(super) fn limit_comparison(&mut self, now: Tick, timing: &ClusterTiming) {
+        if let Some(comparison) = &mut self.comparison {
+            comparison.waits_since.take_if(|since| now.0 >= since.0 + timing.replica_lag_ms);
+            self.decide_comparison();
+        }
+    }
+
+    /// Ends the comparison or proposes a successor, if enough followers have fetched.
+    pub(super) fn decide_comparison(&mut self) {
+        let Some(comparison) = self.comparison.filter(|it| self.pending.is_none() && self.knows_enough(it)) else {
+            return;
+        };
+        // A resignation leaves the partition to a replica that has all. The longest live log may not.
+        if comparison.lacks_committed && self.followers.iter().any(|it| it.is_in_sync || it.is_eligible) {
+            return;
+        }
+        let longer = self.followers.iter().filter(|it| it.log > ComparedLog::NoSuccessor && !it.is_draining);
+        match longer.max_by_key(|follower| follower.log) {
+            Some(&Progress { node, incarnation, .. }) => {
+                self.pending = Some(IsrProposal { epoch: self.epoch, members: vec![(node, incarnation)] });
+            }
+            None if comparison.lacks_committed => (),
+            None => self.comparison = None,
+        }
+    }
+
+    fn knows_enough(&self, comparison: &Comparison) -> bool {
+        let mut known = self.followers.iter().filter(|follower| follower.log != ComparedLog::Unknown);
+        // With fewer, nothing could be committed anyway. An unclean election does not wait for dead nodes.
+        let needed = if self.is_unclean() { 0 } else { self.minimum - 1 };
+        let waits = comparison.waits_since.is_some()
+            && self.followers.iter().any(|follower| follower.is_live && follower.log == ComparedLog::Unknown);
+        (!waits && known.clone().count() >= needed.max(comparison.is_log_missing.into()))
+            || known.any(|follower| follower.is_in_sync)
+    }
+
+    fn is_unclean(&self) -> bool {
+        self.unclean == Some(self.epoch)
+    }
+}
