@@ -57,7 +57,7 @@ const FAULTS: [(PlantedFault, u64); 21] = [
     (PlantedFault::PendingMemberIgnored, 12),
     (PlantedFault::MinimumIgnored, 4),
     (PlantedFault::PendingMemberInMinimum, 107),
-    (PlantedFault::AddedBelowElectionEnd, 50),
+    (PlantedFault::AddedBelowElectionEnd, 90),
     (PlantedFault::OldAlterIsr, 6423),
     (PlantedFault::OldChangeReplicas, 339),
     (PlantedFault::ProposalForgotten, 12),
@@ -70,8 +70,8 @@ const FAULTS: [(PlantedFault, u64); 21] = [
     (PlantedFault::NewLeaderUnsynced, 77),
     (PlantedFault::DroppedIgnored, 347),
     (PlantedFault::SettledEarly, 4),
-    (PlantedFault::OldLogTrusted, 0),
-    (PlantedFault::NewerEpochSucceeds, 0),
+    (PlantedFault::OldLogTrusted, 1),
+    (PlantedFault::NewerEpochSucceeds, 43577),
 ];
 
 /// All runs of three nodes with two records and two elections, up to a number of steps. A message that is never delivered is lost.
