@@ -99,7 +99,10 @@ impl Leader {
             || PlantedFault::NewerEpochSucceeds.is_planted();
         let (follower, longer) = (&mut self.followers[place], ComparedLog::Longer(fetch.last_epoch, fetch.from));
         if may_count && fetch.high_watermark > log.end {
-            self.comparison.get_or_insert_default().lacks_committed = true;
+            // After an unclean election that is expected, and no reason to wait if the follower dies.
+            if self.unclean != Some(self.epoch) {
+                self.comparison.get_or_insert_default().lacks_committed = true;
+            }
             follower.log = longer;
         } else if follower.log == ComparedLog::Unknown {
             // One in sync has a current high watermark, and the controller may just have taken the leadership from it.

@@ -31,7 +31,7 @@ pub(super) enum Violation {
     MarkerMissed,
     /// The newest leader is settled, and does not return all committed records.
     SettledTooEarly,
-    /// A leader takes its sound log for an old copy, without an unclean election.
+    /// A leader takes its sound log for an old copy.
     FalseAlarm,
     /// Without faults, the replicas do not get in sync, or the log is not committed.
     NoRecovery,
@@ -370,9 +370,7 @@ impl World {
                 Some(Violation::CommittedRecordLost)
             } else if is_settled && index(replica.high_watermark) < committed.len() {
                 Some(Violation::SettledTooEarly)
-            } else if !is_restored
-                && replica.leader().is_some_and(|it| it.lacks_committed() && Some(it.epoch()) > row.unclean)
-            {
+            } else if !is_restored && replica.leader().is_some_and(|leader| leader.lacks_committed()) {
                 Some(Violation::FalseAlarm)
             } else {
                 let has_missed =
