@@ -155,6 +155,24 @@ impl Context {
         self.catalog.get(name).ok_or_else(|| FetchError::NotFound(name.clone()))
     }
 
+    /// Runs `read` on a [`readable_topic`](Self::readable_topic). A node that was paused or cut off may learn during the read
+    /// that this was an earlier topic of the name. Then it reads the present one.
+    pub(crate) async fn read_topic<T, F: Future<Output = Result<T, FetchError>>>(
+        &self,
+        who: &Principal,
+        name: &TopicName,
+        read: impl Fn(Arc<Topic>) -> F,
+    ) -> Result<T, FetchError> {
+        let topic = self.readable_topic(who, name).await?;
+        let result = read(topic.clone()).await;
+        if !topic.is_deleted() || self.is_alone() {
+            return result;
+        }
+        drop(result);
+        self.reconciled().await;
+        read(self.readable_topic(who, name).await?).await
+    }
+
     /// Saves the time with which the next start checks the clock, if the interval has passed or `now` is set.
     pub(crate) fn save_time(&self, now: bool) {
         if let Err(error) = self.directory.clock().save(&**self.directory.storage(), &self.data_dir, now) {

@@ -339,6 +339,7 @@ fn store_error(source: &TopicName, error: &PartitionError) -> GroupError {
         | PartitionError::Keyless(_)
         | PartitionError::TopicDeleted
         | PartitionError::Retiring(_)
+        | PartitionError::PlacementChanged
         | PartitionError::Unavailable(_) => busy(source, error),
         PartitionError::Rejected(_) => GroupError::DeadLetters { topic: source.clone(), reason: error.to_string() },
     }

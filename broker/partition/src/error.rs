@@ -47,6 +47,9 @@ pub enum PartitionError {
     /// The partition is retiring; nothing was stored.
     #[error("partition {0} is being removed; send the records again, so that they go to another one")]
     Retiring(PartitionIndex),
+    /// The partition was chosen before the topic got other partitions or another partitioner; nothing was stored.
+    #[error("the partitions or the partitioner of the topic have changed; send the request again")]
+    PlacementChanged,
     /// Its directory has another partition's log; nothing was stored.
     #[error(transparent)]
     Unavailable(#[from] PartitionUnavailable),

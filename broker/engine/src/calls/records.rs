@@ -4,7 +4,8 @@ use levada_model::{Operation, PartitionIndex, Principal, ProducerEpoch, Producer
 use levada_partition::Isolation;
 
 use crate::engine::Engine;
-use crate::error::{FetchError, ProduceError};
+use crate::error::{ClusterError, FetchError, ProduceError};
+use crate::metadata::MetadataError;
 use crate::produce::{Accepted, BatchesRequest, ProduceRequest, Produced};
 use crate::producer_ids::FIRST_EPOCH;
 use crate::read::{
@@ -73,7 +74,7 @@ impl Engine {
     /// Assigns a producer id with epoch 0. Never returns the same id twice.
     ///
     /// # Errors
-    /// [`ProduceError::Closing`], or [`ProduceError::Fenced`] if the metadata cannot be changed.
+    /// [`ProduceError::Closing`], [`ProduceError::Cluster`] without a quorum, or [`ProduceError::Fenced`] if the disk fails.
     pub async fn init_producer(&self, who: &Principal) -> Result<(ProducerId, ProducerEpoch), ProduceError> {
         self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
         if self.parts.context.is_closing() {
@@ -81,7 +82,11 @@ impl Engine {
         }
         let context = &self.parts.context;
         let id = context.producer_ids.give().await;
-        let id = id.map_err(|error| ProduceError::Fenced(error.to_string()))?;
+        let id = id.map_err(|error| match error {
+            // An id that is taken and not used is no effect.
+            MetadataError::Cluster(error) => ClusterError { possible: false, ..error }.into(),
+            error => ProduceError::Fenced(error.to_string()),
+        })?;
         Ok((id, FIRST_EPOCH))
     }
 
@@ -96,8 +101,10 @@ impl Engine {
         partition: PartitionIndex,
         request: FetchRequest,
     ) -> Result<Fetched, FetchError> {
-        let topic = self.parts.context.readable_topic(who, topic).await?;
-        fetch(&self.parts.context, &topic, partition, request).await
+        let (context, request) = (&self.parts.context, &request);
+        context
+            .read_topic(who, topic, |topic| async move { fetch(context, &topic, partition, request.clone()).await })
+            .await
     }
 
     /// The offsets of a time, in every partition.
@@ -110,8 +117,7 @@ impl Engine {
         topic: &TopicName,
         time: Timestamp,
     ) -> Result<Vec<TimeOffset>, FetchError> {
-        let topic = self.parts.context.readable_topic(who, topic).await?;
-        offsets_for_time(&topic, time).await
+        self.parts.context.read_topic(who, topic, |topic| async move { offsets_for_time(&topic, time).await }).await
     }
 
     /// The number of offsets of a topic in equal periods of time.
@@ -140,8 +146,8 @@ impl Engine {
         start: TopicStart,
         isolation: Isolation,
     ) -> Result<TopicReader, FetchError> {
-        let topic = self.parts.context.readable_topic(who, topic).await?;
-        TopicReader::new(&self.parts.context, topic, start, isolation).await
+        let context = &self.parts.context;
+        context.read_topic(who, topic, |topic| TopicReader::new(context, topic, start.clone(), isolation)).await
     }
 
     /// A reader of all partitions of several topics, each named once.

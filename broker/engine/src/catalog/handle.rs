@@ -58,6 +58,9 @@ pub(super) struct View {
     pub(super) watched: Option<(NodeId, Instant)>,
     /// The changes of the topic for which the leader rejects records without a key. None if the topic is compacted.
     pub(super) key_holds: Option<Vec<Uuid>>,
+    pub(super) topic_version: u64,
+    /// Since this version of the topic, its active partitions and its partitioner are the same.
+    pub(super) placement_version: u64,
 }
 
 /// The watches of a node, by leader.
@@ -102,6 +105,8 @@ impl PartitionHandle {
             has_ended: false,
             watched: None,
             key_holds: None,
+            topic_version: 0,
+            placement_version: 0,
         };
         Arc::new_cyclic(|this| Self {
             topic,
@@ -161,9 +166,16 @@ impl PartitionHandle {
     }
 
     /// Called for each new state of its topic.
-    pub(super) fn join_topic(&self, readers: &Arc<WaitingReaders>, is_compacted: bool) {
+    pub(super) fn join_topic(
+        &self,
+        readers: &Arc<WaitingReaders>,
+        is_compacted: bool,
+        version: u64,
+        placement_version: u64,
+    ) {
         self.topic_readers.get_or_init(|| readers.clone());
         let mut view = self.view.write();
+        (view.topic_version, view.placement_version) = (version, placement_version);
         view.key_holds = (!is_compacted).then(|| view.key_holds.take().unwrap_or_default());
         if let Some(replica) = &view.replica {
             replica.join_topic(readers);

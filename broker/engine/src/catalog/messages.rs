@@ -37,6 +37,9 @@ pub(super) struct Target {
 pub(super) struct Request {
     pub(super) target: Target,
     pub(super) query: Query,
+    /// A node that has not reached this version of the topic does not answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) topic_version: Option<u64>,
 }
 
 /// The state of one replica.
@@ -71,7 +74,7 @@ pub(super) enum Query {
     Marks,
     /// Answered when all that the leader has accepted is committed.
     Committed,
-    /// Answered when the replica has removed the records before this offset.
+    /// Answered with the log start when the replica has removed the records before this offset.
     StartsAt(Offset),
     /// Work on the log, which blocks.
     Log(LogQuery),
@@ -119,7 +122,18 @@ pub(super) struct AppendOptions {
     expected_offset: Option<Offset>,
     keyless: bool,
     acks: Acks,
-    pub(super) also_if_retiring: bool,
+    pub(super) admission: Admission,
+}
+
+/// When a leader accepts an append, besides the checks of its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Admission {
+    /// Unless the partition retires.
+    Active,
+    AlsoIfRetiring,
+    /// As `Active`, and only while the topic places records as it did at this version.
+    PlacedAt(u64),
 }
 
 /// Requests share a call only with those that take about as long.
@@ -141,6 +155,11 @@ impl Query {
             Self::Marks | Self::StartsAt(_) | Self::Log(LogQuery::FindRepeats(_)) => QueueKind::Memory,
             Self::Read { .. } | Self::Log(_) => QueueKind::Files,
         }
+    }
+
+    /// Whether it is a step of the search for an earlier attempt of a request. An append without bytes only waits for others.
+    pub(super) fn is_search(&self, parts: &[Bytes]) -> bool {
+        matches!(self, Self::Committed | Self::Log(LogQuery::FindRepeats(_))) || parts.iter().any(Bytes::is_empty)
     }
 
     /// The bytes of batches that the answer may have, unless one batch is larger.
@@ -188,9 +207,9 @@ impl QueueKind {
 }
 
 impl AppendOptions {
-    pub(super) fn of(append: &NewAppend, also_if_retiring: bool) -> Self {
+    pub(super) fn of(append: &NewAppend, admission: Admission) -> Self {
         let NewAppend { check, expected_offset, keyless, acks, .. } = *append;
-        Self { check, expected_offset, keyless, acks, also_if_retiring }
+        Self { check, expected_offset, keyless, acks, admission }
     }
 
     /// The append of these batches for the leader of `epoch`. It has its own copy, because the log stamps offsets into it.

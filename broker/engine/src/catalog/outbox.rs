@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::handle::{Leader, PartitionHandle, RETRY_BACKOFF, leader_deadline, may_retry};
-use super::messages::{Answer, AppendOptions, Query};
+use super::messages::{Admission, Answer, AppendOptions, Query};
 use super::queued::{Outbox, QueuedAppend};
 use super::routes::Routes;
 use crate::error::{ClusterCause, ClusterError};
@@ -100,12 +100,40 @@ impl PartitionHandle {
     /// # Errors
     /// When it is not accepted. Then nothing of it is stored.
     pub(crate) fn push(&self, append: NewAppend) -> Result<AcceptedAppend, PartitionError> {
-        self.accept(append, false)
+        self.accept(append, Admission::Active)
     }
 
     /// As [`push`](Self::push), for a producer that cannot know that a partition retires.
     pub(crate) fn push_also_if_retiring(&self, append: NewAppend) -> Result<AcceptedAppend, PartitionError> {
-        self.accept(append, true)
+        self.accept(append, Admission::AlsoIfRetiring)
+    }
+
+    /// As [`push`](Self::push), for a request with an idempotency key whose partitions were chosen at this version
+    /// of the topic. A later version may choose other partitions for a retry, and then the leader rejects the old choice.
+    pub(crate) fn push_placed_at(&self, append: NewAppend, version: u64) -> Result<AcceptedAppend, PartitionError> {
+        self.accept(append, Admission::PlacedAt(version))
+    }
+
+    /// Gives an append to the leader on this node.
+    pub(super) fn push_to(
+        &self,
+        replica: &Arc<Partition>,
+        append: NewAppend,
+        admission: Admission,
+    ) -> Result<PendingAppend, PartitionError> {
+        match admission {
+            Admission::Active => replica.push(append),
+            Admission::AlsoIfRetiring => replica.push_also_if_retiring(append),
+            Admission::PlacedAt(version) => {
+                // Locked until the append is in the queue, where a search of the next version finds it.
+                let view = self.view.read();
+                if version >= view.placement_version {
+                    replica.push(append)
+                } else {
+                    Err(PartitionError::PlacementChanged)
+                }
+            }
+        }
     }
 
     /// Waits for all appends that this node or the leader has accepted. None if all have results.
@@ -136,7 +164,7 @@ impl PartitionHandle {
         (fits || outbox.count == 0) && self.routes.queued_bytes.read(|all| *all < limits::FORWARD_QUEUE_BYTES_MAX)
     }
 
-    fn accept(&self, mut append: NewAppend, also_if_retiring: bool) -> Result<AcceptedAppend, PartitionError> {
+    fn accept(&self, mut append: NewAppend, admission: Admission) -> Result<AcceptedAppend, PartitionError> {
         let mut outbox = self.outbox.lock();
         let (here, replicated) = {
             let view = self.view.read();
@@ -156,7 +184,7 @@ impl PartitionHandle {
             && !(is_replicated && is_idempotent)
         {
             drop(outbox);
-            let wait = self.wait_here(push_to(replica, append, also_if_retiring)?, batches);
+            let wait = self.wait_here(self.push_to(replica, append, admission)?, batches);
             return Ok(AcceptedAppend { wait, replicated });
         }
         if self.routes.is_closed() {
@@ -165,12 +193,12 @@ impl PartitionHandle {
         if !self.has_room_for(&outbox, append.batches.iter().map(|batch| batch.header().size_bytes).sum()) {
             return Err(PartitionError::Overloaded(self.index()));
         }
-        let options = AppendOptions::of(&append, also_if_retiring);
+        let options = AppendOptions::of(&append, admission);
         let (bytes, pending) = match here {
             Some((replica, epoch)) => {
                 (append.leader_epoch, outbox.local_epoch) = (Some(epoch), epoch);
                 // After an error the task tries again, and decides whether the next leader should get it.
-                (copy_of(&append.batches), push_to(&replica, append, also_if_retiring).ok())
+                (copy_of(&append.batches), self.push_to(&replica, append, admission).ok())
             }
             None if batches == 1 => (append.batches.remove(0).stamp(Offset(0), LeaderEpoch(0)).bytes().clone(), None),
             None => (copy_of(&append.batches), None),
@@ -284,7 +312,7 @@ impl PartitionHandle {
     ) -> Result<PendingAppend, PartitionError> {
         let replica = self.leading().ok_or_else(|| ClusterError::leader_moved(self.index()))?;
         check_compared(&replica)?;
-        push_to(&replica, options.append(bytes, epoch).expect("these bytes were batches"), options.also_if_retiring)
+        self.push_to(&replica, options.append(bytes, epoch).expect("these bytes were batches"), options.admission)
     }
 
     /// The results of each append, or one error for all.
@@ -389,19 +417,7 @@ impl Outbox {
 
 /// Checks that a leader does not compare its log any more. Else it could reject an append, and store a later one before the retry.
 pub(super) fn check_compared(replica: &Partition) -> Result<(), ClusterError> {
-    if replica.appends_in() == replica.leads_in() {
-        Ok(())
-    } else {
-        Err(ClusterError::leader_settling(replica.index()))
-    }
-}
-
-pub(super) fn push_to(
-    replica: &Arc<Partition>,
-    append: NewAppend,
-    also_if_retiring: bool,
-) -> Result<PendingAppend, PartitionError> {
-    if also_if_retiring { replica.push_also_if_retiring(append) } else { replica.push(append) }
+    if replica.is_comparing() { Err(ClusterError::leader_settling(replica.index())) } else { Ok(()) }
 }
 
 fn is_idempotent(append: &NewAppend) -> bool {

@@ -69,6 +69,12 @@ impl PartitionHandle {
         if self.is_fresh() { Ok(()) } else { self.ask_leader(&Query::Marks, SHORT_WAIT).await.map(drop) }
     }
 
+    /// The log start of the leader, settled or not, whose marks are noted too. None if it does not answer soon.
+    pub(crate) async fn ask_log_start(&self) -> Option<Offset> {
+        let (answer, _) = self.ask_leader(&Query::StartsAt(Offset(0)), SHORT_WAIT).await.ok()?;
+        answer.ok()?.offset()
+    }
+
     /// As [`Partition::read`], but the chunk may end earlier.
     pub(crate) async fn read(
         &self,
@@ -299,11 +305,14 @@ impl PartitionHandle {
     ) -> Result<AnswerWithParts, ClusterError> {
         let is_append = matches!(query, Query::Append(_));
         let target = Target { topic: self.topic_id(), partition: self.index(), epoch };
-        let (reply, parts) = self.routes.send(node, Request { target, query }, parts).await.map_err(|error| {
-            // The only replica stays the leader in its row while its node is dead.
-            let is_dead = self.row().live_leader(&self.routes.metadata.image().nodes).is_none();
-            if is_dead { ClusterError::no_leader(self.index()).or_possible(error.possible) } else { error }
-        })?;
+        // After a search, the leader must reject attempts that were placed by an earlier version of the topic.
+        let topic_version = query.is_search(&parts).then(|| self.view.read().topic_version);
+        let (reply, parts) =
+            self.routes.send(node, Request { target, query, topic_version }, parts).await.map_err(|error| {
+                // The only replica stays the leader in its row while its node is dead.
+                let is_dead = self.row().live_leader(&self.routes.metadata.image().nodes).is_none();
+                if is_dead { ClusterError::no_leader(self.index()).or_possible(error.possible) } else { error }
+            })?;
         self.note(epoch, reply.marks);
         // The marks of a former epoch are not noted, so the caller could not rely on them.
         if !is_append && self.leader_epoch() != epoch {

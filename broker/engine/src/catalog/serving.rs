@@ -17,7 +17,7 @@ use super::handle::PartitionHandle;
 use super::messages::{
     Answer, AppendOptions, LogQuery, Marks, PartitionCalls, Query, QueueKind, Reply, Request, Target,
 };
-use super::outbox::{check_compared, push_to};
+use super::outbox::check_compared;
 use super::queries::reaches_soon;
 use crate::error::{ClusterError, QueryError};
 use crate::peers::{PeerCall, PeerRequest};
@@ -52,11 +52,13 @@ impl Catalog {
 
     async fn serve(
         &self,
-        Request { target, query }: Request,
+        Request { target, query, topic_version }: Request,
         parts: Vec<Bytes>,
         threads: &Semaphore,
     ) -> Result<(Reply, Vec<Bytes>), ClusterError> {
-        let partition = self.find(target).ok_or_else(|| ClusterError::leader_moved(target.partition))?;
+        let partition =
+            self.find(target).filter(|partition| Some(partition.view.read().topic_version) >= topic_version);
+        let partition = partition.ok_or_else(|| ClusterError::leader_moved(target.partition))?;
         let replica = partition.wait_until_able(target.epoch, &query).await?;
         let _thread =
             if matches!(query, Query::Append(_) | Query::Committed) { None } else { threads.acquire().await.ok() };
@@ -75,6 +77,10 @@ impl PartitionHandle {
     pub(super) fn replica_for(&self, query: &Query) -> Option<Arc<Partition>> {
         if matches!(query, Query::Append(_)) || self.is_fresh() {
             return self.leading();
+        }
+        // A leader whose followers have full disks may settle only after the truncation.
+        if let Query::Log(LogQuery::TruncateFront(before)) = query {
+            return self.leading().filter(|replica| replica.high_watermark() >= *before);
         }
         let (isolation, end) = query.needs()?;
         self.view.read().current().filter(|replica| replica.bound(isolation) >= end).cloned()
@@ -142,7 +148,8 @@ impl PartitionHandle {
                 committed.map_err(|_| ClusterError::leader_settling(self.index()))??;
                 Ok(Answer::Nothing)
             }
-            Query::Marks | Query::StartsAt(_) => Ok(Answer::Nothing),
+            Query::StartsAt(_) => Ok(Answer::Offset(replica.log_start())),
+            Query::Marks => Ok(Answer::Nothing),
             Query::Log(query) => self.query_log(replica.clone(), query).await,
         };
         Ok((Reply { marks: Marks::of(&replica), answer }, read_parts))
@@ -163,7 +170,7 @@ impl PartitionHandle {
         drop(parts);
         let mut accepted = Vec::with_capacity(appends.len());
         for (append, options) in appends.into_iter().zip(options) {
-            accepted.push((append.batches.len(), push_to(replica, append, options.also_if_retiring)));
+            accepted.push((append.batches.len(), self.push_to(replica, append, options.admission)));
         }
         let mut all = Vec::with_capacity(accepted.len());
         for (batches, pending) in accepted {

@@ -198,6 +198,7 @@ pub(super) fn append(
     let transactional = matches!(request.once, Idempotence::Transaction { .. });
     let acks = acks_for(request.acks, transactional);
     let new = NewBatch { compression: state.config.compression, producer, transactional, ..NewBatch::default() };
+    let is_chosen = check == SequenceCheck::Key && request.records.iter().any(|record| record.partition.is_none());
     let parts = stored.separate(by_partition(partitions)).into_iter().map(|(index, indexes)| {
         let partition = state.partition(index).expect("records have partitions that exist").clone();
         if let Some(result) = stored.result(index) {
@@ -209,7 +210,9 @@ pub(super) fn append(
         let keyless = indexes.iter().any(|index| request.records[*index].record.key.is_none());
         let append =
             NewAppend { acks, expected_offset: request.expected_offset, keyless, ..NewAppend::new(vec![batch], check) };
-        let append = partition.push(append).map_err(|error| Arc::new(error.into()));
+        let append =
+            if is_chosen { partition.push_placed_at(append, state.image.version) } else { partition.push(append) };
+        let append = append.map_err(|error| Arc::new(error.into()));
         PartitionAppend { partition, indexes, is_known: false, append }
     });
     let parts = parts.collect();

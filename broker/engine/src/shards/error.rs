@@ -109,7 +109,10 @@ impl From<&PartitionError> for ShardError {
                 Self::Loading
             }
             // Only another leader of the partition, or another broker, can have changed its topic.
-            PartitionError::TopicDeleted | PartitionError::Retiring(_) | PartitionError::Keyless(_) => {
+            PartitionError::TopicDeleted
+            | PartitionError::Retiring(_)
+            | PartitionError::PlacementChanged
+            | PartitionError::Keyless(_) => {
                 tracing::error!(%error, "the topic of a coordinator was changed");
                 Self::Loading
             }

@@ -92,7 +92,9 @@ fn partition_code(error: &PartitionError) -> ErrorCode {
             ErrorCode::KAFKA_STORAGE_ERROR
         }
         PartitionError::Uncommitted(_) | PartitionError::Closing => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-        PartitionError::TopicDeleted | PartitionError::Retiring(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        PartitionError::TopicDeleted | PartitionError::Retiring(_) | PartitionError::PlacementChanged => {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        }
     }
 }
 

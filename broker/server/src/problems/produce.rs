@@ -150,6 +150,7 @@ pub(crate) fn append(error: &StoreError) -> Problem {
         StoreError::Partition(PartitionError::Overloaded(_))
         | StoreError::Partition(PartitionError::OutOfFiles(_))
         | StoreError::Partition(PartitionError::Keyless(_))
+        | StoreError::Partition(PartitionError::PlacementChanged)
         | StoreError::Partition(PartitionError::Retiring(_)) => Problem::new(ErrorCode::Overloaded, detail),
         StoreError::OtherTry(_) => Problem::new(ErrorCode::Overloaded, detail).effect(Effect::Possible),
         StoreError::Partition(PartitionError::Fenced { possible, .. }) => {

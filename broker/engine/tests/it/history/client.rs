@@ -87,7 +87,8 @@ fn of_append(fault: &StoreError) -> Refusal {
     match fault {
         StoreError::Partition(PartitionError::Rejected(AppendError::ProducerFenced { .. })) => Refusal::Fenced,
         StoreError::Partition(PartitionError::Cluster(error)) => of_cluster(error),
-        StoreError::Partition(PartitionError::Uncommitted(_)) => Refusal::Unknown,
+        StoreError::Partition(PartitionError::PlacementChanged) => Refusal::Later,
+        StoreError::Partition(PartitionError::Uncommitted(_)) | StoreError::OtherTry(_) => Refusal::Unknown,
         StoreError::Transaction(error) => of_transaction(error),
         StoreError::Partition(PartitionError::Overloaded(_)) | StoreError::Partition(PartitionError::OutOfFiles(_)) => {
             Refusal::Later

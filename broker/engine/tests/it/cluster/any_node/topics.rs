@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use levada_engine::{AlterTopic, CreateTopic, StartPosition, TopicError};
+use levada_engine::{AlterTopic, CreateTopic, Isolation, ProduceError, StartPosition, TopicError, TopicStart};
 use levada_model::{NodeId, Offset};
 use serde_json::json;
 
-use super::{Roles, start, stored};
+use super::{Roles, keyed, send, start, stored};
 use crate::cluster::{Calls, Cluster, Effect, pass, simulate};
-use crate::support::{LONG, create, fetch, me, name, offsets, p, produce, record, set, to};
+use crate::support::{LONG, create, fetch, me, name, offsets, p, produce, record, set, to, values};
 
 #[test]
 fn a_node_with_old_metadata_finds_new_topics_and_partitions() {
@@ -37,6 +37,61 @@ fn a_node_with_old_metadata_finds_new_topics_and_partitions() {
             );
             assert_eq!((offsets(&produced), read.expect("a read").from), (vec![0], Offset(0)));
         }
+    });
+}
+
+#[test]
+fn a_retry_at_a_node_that_has_missed_new_partitions_stores_no_second_copy() {
+    simulate(1, async {
+        let (cluster, Roles { leader, .. }) = start(1).await;
+        let behind = cluster.other_than(&[leader, cluster.controller().await]);
+        let (engine, old) = (cluster.node(leader), cluster.node(behind));
+        let raft = cluster.block(Calls::all().to(behind).named("quorum-raft"), Effect::Hold);
+        let more = AlterTopic { partitions: Some(8), ..AlterTopic::default() };
+        engine.alter_topic(&me(), &name("t"), more).await.expect("altered");
+        let request = keyed("k", vec![record("a", "once")]);
+        // The node places the record in the only partition that it knows, and its append arrives last.
+        let late = cluster.block(Calls::all().from(behind).named("partitions"), Effect::Hold);
+        let accepted = old.begin_produce(&me(), &name("t"), request.clone()).await.expect("accepted");
+        cluster.lift(raft);
+        let first = send(&engine, request.clone()).await.records.remove(0).expect("stored");
+        assert_ne!(first.partition, p(0));
+        cluster.lift(late);
+        assert!(accepted.produced().await.records[0].is_err());
+        assert!(send(&old, request).await.duplicate);
+        assert_eq!(stored(&engine, 8).await, ["once"]);
+    });
+}
+
+#[test]
+fn a_node_that_was_paused_reads_the_new_topic_of_a_name() {
+    simulate(1, async {
+        let (cluster, Roles { leader, outsider, .. }) = start(1).await;
+        let (engine, paused, who, topic) = (cluster.node(leader), cluster.node(outsider), me(), name("t"));
+        cluster.pause(outsider);
+        cluster.in_sync().await;
+        engine.delete_topic(&who, &topic).await.expect("deleted");
+        create(&engine, "t", 1, &[]).await;
+        produce(&engine, "t", vec![to(0, "new")]).await;
+        let (fetched, reader, ()) = tokio::join!(
+            fetch(&paused, "t", 0, StartPosition::Earliest),
+            paused.topic_reader(&who, &topic, TopicStart::From(StartPosition::Earliest), Isolation::ReadCommitted),
+            async { cluster.resume(outsider) }
+        );
+        let mut read = reader.expect("a reader").next(1, 1 << 20, LONG).await.expect("a read");
+        for fetched in [fetched.expect("a read"), read.remove(0)] {
+            assert_eq!(values(&fetched), [(0, "new".to_owned())]);
+        }
+    });
+}
+
+#[test]
+fn a_request_for_a_producer_id_says_that_the_quorum_is_missing() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        cluster.isolate(3);
+        let rejected = cluster.node(3).init_producer(&me()).await;
+        assert!(matches!(&rejected, Err(ProduceError::Cluster(error)) if !error.possible), "{rejected:?}");
     });
 }
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{
-    CommitWhat, Engine, GroupCursor, GroupError, GroupFetch, GroupFetched, Idempotence, JoinGroup, ProduceRequest,
+    AlterTopic, CommitWhat, Engine, GroupCursor, GroupError, GroupFetch, GroupFetched, Idempotence, JoinGroup,
+    ProduceRequest,
 };
 use levada_history::{Dice, Refusal};
 use levada_model::{MemberId, PartitionIndex};
@@ -23,7 +24,8 @@ use crate::support::{all, create, me, name, p, record, request, values};
 
 /// The name of the topic and of the group.
 pub(super) const KEYED: &str = "keyed";
-const PARTITIONS: u32 = 3;
+/// The topic begins with one partition, and grows at random moments.
+const PARTITIONS: u32 = 4;
 /// Shorter than many faults, so that members lose their partitions without notice.
 const SESSION_MS: u64 = 3_000;
 
@@ -37,7 +39,7 @@ pub(super) struct Consumers {
 
 impl Consumers {
     pub(super) async fn create(cluster: &Arc<Cluster>) -> Self {
-        create(&cluster.node(1), KEYED, PARTITIONS, &[]).await;
+        create(&cluster.node(1), KEYED, 1, &[]).await;
         Self { nodes: RandomNodes::new(cluster), received: Mutex::default(), committed: Mutex::default() }
     }
 
@@ -45,7 +47,7 @@ impl Consumers {
     pub(super) async fn run(self, load: &Load) {
         tokio::select! {
             biased;
-            () = async { self.check(self.write(load).await).await } => {}
+            () = async { self.check(tokio::join!(self.write(load), self.grow()).0).await } => {}
             _ = async { tokio::join!(self.consume(), self.consume()) } => {}
         }
     }
@@ -65,6 +67,24 @@ impl Consumers {
             pass(Duration::from_millis(400)).await;
         }
         written
+    }
+
+    async fn grow(&self) {
+        let mut dice = Dice::new(random_seed());
+        for count in 2..=PARTITIONS {
+            pass(Duration::from_millis(dice.below(6_000) as u64)).await;
+            let grown = self.nodes.until_answered(|engine| async move {
+                let topic = engine.describe_topic(&me(), &name(KEYED)).map_err(|_| Refusal::Later)?;
+                if topic.partition_count >= count {
+                    return Ok(());
+                }
+                // Without the version, a late try would make the topic smaller again.
+                let more =
+                    AlterTopic { partitions: Some(count), if_version: Some(topic.version), ..AlterTopic::default() };
+                engine.alter_topic(&me(), &name(KEYED), more).await.map(drop).map_err(|_| Refusal::Unknown)
+            });
+            grown.await.expect("no error is final");
+        }
     }
 
     async fn check(&self, mut written: Vec<String>) {
