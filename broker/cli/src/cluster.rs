@@ -114,23 +114,37 @@ async fn describe(client: &Client, wait_s: Option<u32>, mut printer: Printer) ->
     let deadline = Instant::now() + Duration::from_secs(wait_s.unwrap_or(0).into());
     let cluster = loop {
         let cluster = client.cluster().await;
-        if Instant::now() >= deadline || cluster.as_ref().is_ok_and(is_in_sync) {
+        if Instant::now() >= deadline || cluster.as_ref().is_ok_and(|cluster| failed_conditions(cluster).is_empty()) {
             break cluster?;
         }
         sleep_until(Instant::now() + POLL_INTERVAL).await;
     };
     printer.result(&cluster, cluster_text(&cluster))?;
-    if let Some(wait_s) = wait_s.filter(|_| !is_in_sync(&cluster)) {
-        note(format!("error: the cluster is not in sync after {wait_s} s"));
+    let failed = failed_conditions(&cluster);
+    if let Some(wait_s) = wait_s.filter(|_| !failed.is_empty()) {
+        for condition in failed {
+            note(format!("error: after {wait_s} s, {condition}"));
+        }
         return Ok(ExitCode::FAILURE);
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn is_in_sync(cluster: &Cluster) -> bool {
-    let is_drained = cluster.nodes.iter().all(|node| !node.draining || node.replicas == 0);
-    let has_voters = cluster.nodes.iter().all(|node| node.alive || node.draining || !node.voter);
-    cluster.warning.is_none() && cluster.out_of_sync.is_empty() && is_drained && has_voters
+/// What `describe --wait` still waits for.
+fn failed_conditions(cluster: &Cluster) -> Vec<String> {
+    let quorum = cluster.warning.is_some().then(|| "no controller confirms the state of the cluster".to_owned());
+    let nodes = cluster.nodes.iter().filter_map(|node| match node {
+        Node { id, draining: true, replicas: 1.., .. } => Some(format!(
+            "node {id} is draining and still has replicas; if no other node can take them, add a node, or accept fewer \
+             replicas with `levada cluster remove {id}`"
+        )),
+        Node { id, voter: true, alive: false, draining: false, .. } => {
+            Some(format!("node {id} is a voter and is dead; start it or drain it"))
+        }
+        _ => None,
+    });
+    let partitions = (!cluster.out_of_sync.is_empty()).then(|| "the listed partitions are not in sync".to_owned());
+    quorum.into_iter().chain(partitions).chain(nodes).collect()
 }
 
 fn cluster_text(cluster: &Cluster) -> String {

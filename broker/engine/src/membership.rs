@@ -6,11 +6,12 @@ mod calls;
 mod lost;
 mod voters;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_model::{ClusterId, NodeId};
 use levada_partition::{WatchedValue, run_blocking};
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -20,7 +21,7 @@ use crate::context::Context;
 use crate::error::NodeFailure;
 use crate::metadata::{Metadata, MetadataError, QuorumResponse, ReplicatedMetadata};
 use crate::peers::{PeerError, PeerRejection};
-use calls::{Join, JoinError, ReportOldCopy};
+use calls::{Join, JoinError, REACH_BACK_TIMEOUTS, ReachBack, ReportOldCopy};
 pub(crate) use lost::resignation_of_lost;
 
 /// A stopping node waits for this number of election timeouts: enough for an election and a proposal.
@@ -67,8 +68,11 @@ impl Membership {
             None => self.join().await,
         };
         metadata.start(cluster, node);
+        self.check_new_address().await;
         self.set_waiting(metadata.no_quorum().to_string());
-        while !self.succeeds(metadata.register(kept).await).await {}
+        while !self.succeeds(metadata.register(kept).await).await {
+            self.check_new_address().await;
+        }
         tracing::info!(%cluster, %node, incarnation = %metadata.incarnation(), kept, "the node has registered");
         self.resign_lost(node).await;
         self.set_waiting("the node opens its logs".to_owned());
@@ -77,6 +81,41 @@ impl Membership {
             let _ =
                 timeout_at(self.after(2), self.context.metadata.wait_until(|| voters::are_complete(metadata))).await;
         }
+    }
+
+    /// Waits while the address of this node has changed, and the other nodes say that they cannot call it there.
+    async fn check_new_address(&self) {
+        while let Some(reason) = self.problem_of_new_address().await {
+            if self.set_waiting(reason.clone()) {
+                tracing::warn!(%reason, "the node waits");
+            }
+            self.pause().await;
+        }
+    }
+
+    /// None also if no node responds: their addresses may have changed too, or they run an older version.
+    async fn problem_of_new_address(&self) -> Option<String> {
+        let (image, host, node) = (self.metadata.image(), &self.metadata.host, self.metadata.node());
+        if image.nodes.get(node)?.details.address == host.options.advertise {
+            return None;
+        }
+        let call = ReachBack { directory: host.identity.lock().directory, address: host.options.advertise.clone() };
+        let others = image.nodes.members().filter(|(id, _)| *id != node).map(|(_, other)| &other.details.address);
+        let addresses: BTreeSet<_> = others.chain(&host.options.join).collect();
+        let deadline = self.after(REACH_BACK_TIMEOUTS + 1);
+        let mut calls: FuturesUnordered<_> = addresses
+            .iter()
+            .map(|address| host.peers.call_address(address, None, &call, Vec::new(), deadline))
+            .collect();
+        let mut problem = None;
+        while let Some(response) = calls.next().await {
+            match response {
+                Ok((Some(Ok(())), _)) => return None,
+                Ok((Some(Err(reason)), _)) => problem = Some(reason),
+                Ok((None, _)) | Err(_) => (),
+            }
+        }
+        problem
     }
 
     /// Returns when the image shows the resignations. One is skipped if its row has changed meanwhile.

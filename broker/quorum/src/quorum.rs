@@ -5,12 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use levada_model::NodeId;
 use levada_partition::run_to_completion;
 use openraft::{ChangeMembers, EmptyNode, EntryPayload, LogIdOptionExt, StoredMembership};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::driver;
 use crate::error::{QuorumError, WriteError};
@@ -22,6 +23,8 @@ use crate::types::{LogHead, LogId, Membership, Vote, decode, encode, is_only_vot
 
 /// A member counts as caught up while it lacks at most this number of entries.
 const LAG_ENTRIES_MAX: u64 = 100;
+/// How often a probe checks what a member has stored.
+const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 
 type Call<T, E = QuorumError> = Pin<Box<dyn Future<Output = Result<T, E>> + Send>>;
 
@@ -54,13 +57,25 @@ impl Quorum {
     /// Whether the log says that no other node votes.
     #[must_use]
     pub fn is_only_voter(&self, node: NodeId) -> bool {
+        is_only_voter(&self.newest_members(), node.0)
+    }
+
+    /// The sets of voters in each of which a leader needs a majority: one, or during a change the old and the new one.
+    #[must_use]
+    pub fn voter_sets(&self) -> Vec<Vec<NodeId>> {
+        let members = self.newest_members();
+        members.get_joint_config().iter().map(|voters| voters.iter().copied().map(NodeId).collect()).collect()
+    }
+
+    /// Raft uses the last members in the log, committed or not.
+    fn newest_members(&self) -> Membership {
         let (machine, log) = (self.member.machine(), self.member.log.lock());
         let mut entries = log.entries.range(machine.progress.last.next_index()..).rev();
         let newest = entries.find_map(|(_, entry)| match &entry.payload {
             EntryPayload::Membership(members) => Some(members),
             EntryPayload::Blank | EntryPayload::Normal(_) => None,
         });
-        is_only_voter(newest.unwrap_or(machine.members()), node.0)
+        newest.unwrap_or(machine.members()).clone()
     }
 
     /// Before the start, makes `node` the only voter and the leader of a new term. It applies the whole log and then `change`.
@@ -178,6 +193,25 @@ impl Quorum {
             .flatten()
             .filter(|(node, last)| last.index() >= needed && contacts.has_link(**node, limit));
         followers.map(|(node, _)| *node).chain([metrics.id]).map(NodeId).collect()
+    }
+
+    /// At the leader: whether a member responds now, and stores the present log within an election timeout. One that has just
+    /// failed still counts as [caught up](Self::caught_up).
+    pub fn probe(&self, NodeId(node): NodeId) -> Pin<Box<dyn Future<Output = bool> + Send>> {
+        let (member, needed) = (self.member.clone(), self.member.log.lock().last());
+        Box::pin(async move {
+            let deadline = Instant::now() + member.options.election_timeout;
+            let Ok(Response::Accepted) = member.call(node, Request::Ping, None).await else { return false };
+            while let Some(raft) = member.raft().filter(|_| Instant::now() < deadline) {
+                let stored = raft.metrics().borrow().replication.as_ref().and_then(|stored| *stored.get(&node)?);
+                if stored >= needed {
+                    return true;
+                }
+                // The core's reports wake their readers in random order, so a simulation could not be repeated.
+                sleep_until(Instant::now() + PROBE_INTERVAL).await;
+            }
+            false
+        })
     }
 
     /// At a leader that is about to stop: makes another voter the leader, if there are three and all respond. It gives up after

@@ -11,6 +11,9 @@ use super::Membership;
 use crate::metadata::{Applied, Change, Command, Metadata, MetadataError, QuorumCall, QuorumResponse};
 use crate::peers::{PeerCall, PeerMessage, PeerRejection, PeerRequest};
 
+/// A node waits for this number of election timeouts when it calls another one back.
+pub(super) const REACH_BACK_TIMEOUTS: u32 = 3;
+
 /// Asks any node of a cluster for a node id.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Join {
@@ -32,6 +35,13 @@ pub(super) enum JoinError {
 #[derive(Serialize, Deserialize)]
 struct Identify;
 
+/// Asks another node to call the sender at its new address.
+#[derive(Serialize, Deserialize)]
+pub(super) struct ReachBack {
+    pub(super) directory: DirectoryId,
+    pub(super) address: String,
+}
+
 /// The last call of an old copy of a directory, which may not propose itself.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ReportOldCopy;
@@ -48,6 +58,12 @@ impl PeerCall for Identify {
     type Response = DirectoryId;
 }
 
+impl PeerCall for ReachBack {
+    const NAME: &'static str = "quorum-reach-back";
+    /// None if the sender has called itself.
+    type Response = Option<Result<(), String>>;
+}
+
 impl PeerCall for ReportOldCopy {
     const NAME: &'static str = "quorum-old-copy";
     type Response = ();
@@ -61,6 +77,7 @@ impl Membership {
             QuorumCall::NAME => host.peers.serve_with_parts(message, |request| self.serve_quorum(request)).await,
             Join::NAME => host.peers.serve(message, |join| self.admit(join)).await,
             Identify::NAME => host.peers.serve(message, |Identify| async { host.identity.lock().directory }).await,
+            ReachBack::NAME => host.peers.serve(message, |call| self.serve_reach_back(call)).await,
             ReportOldCopy::NAME => host.peers.serve_with_parts(message, |request| self.expel(request)).await,
             _ => Err(PeerRejection::UnknownCall(name.to_owned())),
         }
@@ -113,22 +130,33 @@ impl Membership {
         if !self.context.is_ready() {
             return Err(JoinError::Later(PeerRejection::NotReady.to_string()));
         }
-        let address = &details.address;
-        let problem = match self.context.peers.call_address(address, None, &Identify, Vec::new(), self.after(3)).await {
-            Ok((found, _)) => (found != directory).then(|| "another node answers there".to_owned()),
-            Err(error) => Some(error.to_string()),
-        };
-        if let Some(problem) = problem {
-            return Err(JoinError::Later(format!(
-                "this node cannot be reached back at {address} ({problem}); set --advertise to an address that all nodes reach"
-            )));
-        }
+        self.reach_back(directory, &details.address).await.map_err(JoinError::Later)?;
         match self.metadata.propose(Command::AddNode { directory, details }).await {
             Ok(Change { applied: Applied::Node { id }, image }) => Ok((image.cluster_id, id)),
             Ok(_) => unreachable!("the result of this command has the id"),
             Err(MetadataError::Refused(refusal)) => Err(JoinError::Rejected(refusal.to_string())),
             Err(error) => Err(JoinError::Later(error.to_string())),
         }
+    }
+
+    async fn serve_reach_back(&self, ReachBack { directory, address }: ReachBack) -> Option<Result<(), String>> {
+        if self.metadata.host.identity.lock().directory == directory {
+            return None;
+        }
+        Some(self.reach_back(directory, &address).await)
+    }
+
+    /// Checks that the node with this directory answers at an address. The error is a message for that node.
+    async fn reach_back(&self, directory: DirectoryId, address: &str) -> Result<(), String> {
+        let deadline = self.after(REACH_BACK_TIMEOUTS);
+        let problem = match self.context.peers.call_address(address, None, &Identify, Vec::new(), deadline).await {
+            Ok((found, _)) if found == directory => return Ok(()),
+            Ok(_) => "another node answers there".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(format!(
+            "this node cannot be reached back at {address} ({problem}); set --advertise to an address that all nodes reach"
+        ))
     }
 
     /// Registers the sender's last incarnation with another id, as the copy would have. So its replicas leave all lists.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use levada_cluster::Nodes;
 use levada_model::NodeId;
 use levada_quorum::{Members, QuorumError};
@@ -68,7 +69,7 @@ async fn change_members(
     let dead = voters.iter().filter(|voter| !image.nodes.is_live(**voter));
     *dead_since = dead.map(|voter| (*voter, dead_since.get(voter).copied().unwrap_or_else(Instant::now))).collect();
     let limit = Duration::from_millis(options.timing.replace_dead_ms);
-    let candidates = Candidates {
+    let mut candidates = Candidates {
         nodes: &image.nodes,
         controller: metadata.node(),
         voters: &voters,
@@ -76,9 +77,17 @@ async fn change_members(
         long_dead: dead_since.iter().filter(|(_, since)| since.elapsed() >= limit).map(|(node, _)| *node).collect(),
     };
     let count = if is_changing { options.voters } else { options.voters.max(voters.len()) };
-    if let Some(selected) = candidates.select(count).filter(|selected| is_changing || *selected != voters) {
-        quorum.set_voters(&selected).await?;
-        tracing::info!(voters = ?selected.iter().map(|voter| voter.0).collect::<Vec<_>>(), "the voters have changed");
+    while let Some(selected) = candidates.select(count).filter(|selected| is_changing || *selected != voters) {
+        // A change that has begun cannot be undone without a majority of the new voters.
+        let others = selected.intersection(&candidates.caught_up).copied().filter(|node| *node != metadata.node());
+        let probes = others.map(|node| async move { (!quorum.probe(node).await).then_some(node) });
+        let failed: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
+        if failed.is_empty() {
+            quorum.set_voters(&selected).await?;
+            tracing::info!(voters = ?selected.iter().map(|voter| voter.0).collect::<Vec<_>>(), "the voters have changed");
+            break;
+        }
+        candidates.caught_up.retain(|node| !failed.contains(node));
     }
     Ok(())
 }

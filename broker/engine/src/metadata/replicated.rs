@@ -321,19 +321,24 @@ fn explain(host: &QuorumHost, quorum: &Quorum, error: QuorumError) -> MetadataEr
 }
 
 fn no_quorum(host: &QuorumHost, quorum: &Quorum) -> ClusterError {
-    let (image, voters) = (host.image.load(), quorum.members().voters);
-    let names = voters.iter().filter_map(|id| Some(format!("node {id} at {}", image.nodes.get(*id)?.details.address)));
-    let message = if voters.is_empty() {
+    let (image, sets) = (host.image.load(), quorum.voter_sets());
+    let majorities = sets.iter().zip(["voters", "new voters"]).map(|(voters, kind)| {
+        let names = voters.iter().map(|id| match image.nodes.get(*id) {
+            Some(node) => format!("node {id} at {}", node.details.address),
+            None => format!("node {id}"),
+        });
+        format!("{} of the {kind} ({})", voters.len() / 2 + 1, names.collect::<Vec<_>>().join(", "))
+    });
+    let message = if sets.iter().all(Vec::is_empty) {
         format!(
             "no quorum: the controller has not called this node; check that it can reach {}",
             host.options.advertise
         )
     } else {
         format!(
-            "no quorum: this node has no contact with a controller, which needs {} of the voters ({}); start them or \
+            "no quorum: this node has no contact with a controller, which needs {}; start them or \
              repair the network; if they are lost for ever, see `levada cluster recover`",
-            voters.len() / 2 + 1,
-            names.collect::<Vec<_>>().join(", "),
+            majorities.collect::<Vec<_>>().join(" and "),
         )
     };
     ClusterError::new(ClusterCause::NoQuorum, message)

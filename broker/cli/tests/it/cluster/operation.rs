@@ -116,6 +116,18 @@ async fn a_wait_needs_a_voter_without_replicas_unless_it_is_drained() {
     nodes.wait_until_in_sync();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_names_a_draining_node_whose_replicas_no_other_can_take() {
+    let mut nodes = Nodes::new();
+    nodes.start(1);
+    nodes.start(2);
+    nodes.levada(1, "topic create t --replication-factor 2").ok();
+    nodes.levada(1, "cluster drain 2").ok();
+    let described = nodes.levada(1, "cluster describe --wait 0");
+    assert_eq!(described.code, Some(1));
+    assert!(described.err.contains("node 2 is draining and still has replicas"), "{described:?}");
+}
+
 #[test]
 fn a_local_cluster_rejects_a_repeated_address() {
     let rejected = levada(&["cluster", "local", "--listen=127.0.0.1:1,127.0.0.1:1"]);

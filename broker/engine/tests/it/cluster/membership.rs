@@ -1,6 +1,8 @@
 //! The quorum of the metadata and the life of a node: joining, voters, a lost controller, a lost quorum, and nodes that must
 //! not take part.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use levada_engine::{ClusterCause, CreateTopic, Engine, NodeFailure, PeerMessage, TopicDescription, TopicError};
@@ -339,4 +341,73 @@ fn nodes_find_each_other_after_all_addresses_have_changed() {
         assert_eq!(cluster.node(4).describe_cluster().nodes[2].details.address, address(6));
         assert_works(&cluster, 5).await;
     });
+}
+
+#[test]
+fn a_member_that_cannot_be_reached_at_a_new_address_waits_and_keeps_its_old_one() {
+    // No node listens at the first address, and another one at the second.
+    for wrong in [9, 2] {
+        simulate(19, async {
+            let advertised = Arc::new(AtomicU32::new(3));
+            let of_third = advertised.clone();
+            let cluster = Cluster::start_with(3, move |node, options| {
+                options.cluster.advertise = address(if node == 3 { of_third.load(Ordering::Relaxed) } else { node });
+            })
+            .await;
+            cluster.stop(3).await;
+            advertised.store(wrong, Ordering::Relaxed);
+            let reason = cluster.try_restart(3).await.expect_err("it waits");
+            assert!(reason.contains(&format!("cannot be reached back at {}", address(wrong))), "{reason}");
+            assert!(reason.contains("--advertise") && !reason.contains("recover"), "{reason}");
+            assert_eq!(cluster.node(1).describe_cluster().nodes[2].details.address, address(3));
+            advertised.store(3, Ordering::Relaxed);
+            cluster.restart(3).await;
+            cluster.in_sync().await;
+        });
+    }
+}
+
+#[test]
+fn a_removed_controller_passes_no_vote_to_a_node_that_has_just_failed() {
+    for fail in [Cluster::kill, Cluster::pause] {
+        simulate(20, async {
+            let cluster = Cluster::start(3).await;
+            cluster.node(1).drain_node(&me(), NodeId(1), true).await.expect("it drains");
+            pass(Duration::from_secs(2)).await;
+            fail(&cluster, 2);
+            cluster.node(3).remove_node(&me(), NodeId(1)).await.expect("removed");
+            eventually("only node 3 votes", async || voters(&cluster, 3) == [3]).await;
+            create(&cluster.node(3), "t", 1, &[]).await;
+        });
+    }
+}
+
+#[test]
+fn the_only_voter_keeps_its_vote_when_it_drains_just_after_the_other_node_has_failed() {
+    simulate(21, async {
+        let cluster = Cluster::start(2).await;
+        pass(Duration::from_secs(2)).await;
+        cluster.pause(2);
+        cluster.node(1).drain_node(&me(), NodeId(1), true).await.expect("it drains");
+        pass(Duration::from_secs(10)).await;
+        cluster.node(1).drain_node(&me(), NodeId(1), false).await.expect("it has a quorum");
+    });
+}
+
+#[test]
+fn a_node_that_fails_while_it_gets_the_vote_is_named_as_needed() {
+    let mut messages = Vec::new();
+    for delay_ms in 0..8 {
+        messages.extend(simulate(22, async {
+            let cluster = Cluster::start(2).await;
+            pass(Duration::from_secs(2)).await;
+            cluster.node(1).drain_node(&me(), NodeId(1), true).await.expect("it drains");
+            pass(Duration::from_millis(delay_ms)).await;
+            cluster.kill(2);
+            pass(Duration::from_secs(10)).await;
+            cluster.node(1).drain_node(&me(), NodeId(1), false).await.err().map(|error| error.to_string())
+        }));
+    }
+    assert!(messages.iter().all(|message| message.contains("voters (node 2 at")), "{messages:?}");
+    assert!(messages.iter().any(|message| message.contains("and 1 of the new voters")), "{messages:?}");
 }
