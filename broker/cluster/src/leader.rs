@@ -134,7 +134,7 @@ impl Leader {
             high_watermark,
             followers: Vec::new(),
             pending: None,
-            comparison: Comparison::begin(trust, view.row, now),
+            comparison: Comparison::begin(node, trust, view.row, log_end, now),
             start_at: view.row.start_at,
             unclean: view.row.unclean,
         };
@@ -183,7 +183,7 @@ impl Leader {
             return FetchVerdict::Ahead;
         }
         let follower = &mut self.followers[place];
-        let (epoch, end) = log.epoch_end.map_or((None, log.start), |(epoch, end)| (Some(epoch), end));
+        let Divergence { epoch, end } = log.divergence();
         let differs = fetch.last_epoch.is_some() && (epoch < fetch.last_epoch || end < fetch.from);
         if differs && fetch.from > log.start {
             return FetchVerdict::Diverged(Divergence { epoch, end });
@@ -291,6 +291,13 @@ impl Leader {
 
     fn follower(&self, node: NodeId) -> Option<&Progress> {
         self.followers.iter().find(|follower| follower.node == node)
+    }
+}
+
+impl LeaderLog {
+    fn divergence(&self) -> Divergence {
+        let (epoch, end) = self.epoch_end.unzip();
+        Divergence { epoch, end: end.unwrap_or(self.start) }
     }
 }
 

@@ -5,7 +5,7 @@
 
 use levada_model::{LeaderEpoch, NodeId, Offset, Tick};
 
-use super::{Fetch, Leader, LeaderLog, Progress};
+use super::{Divergence, Fetch, Leader, LeaderLog, Progress};
 use crate::faults::PlantedFault;
 use crate::row::PartitionImage;
 use crate::timing::ClusterTiming;
@@ -19,6 +19,8 @@ pub enum LogTrust {
     Unchecked,
     /// Its directory was missing at the start of the node.
     Missing,
+    /// As the leader it has learned that records up to this end are committed, and it did not have them all.
+    Lacks(Offset),
     /// It was in sync since it was opened, and has been in sync or eligible from then on.
     Checked,
 }
@@ -29,8 +31,8 @@ pub(super) struct Comparison {
     /// None when it no longer waits for live followers that are silent.
     waits_since: Option<Tick>,
     is_log_missing: bool,
-    /// Whether a follower has committed records that the leader lacks. Then only a new epoch ends the comparison.
-    lacks_committed: bool,
+    /// The end of the committed records that the leader lacks, if it knows of any. Then only a new epoch ends the comparison.
+    lacks_until: Option<Offset>,
 }
 
 /// A follower's log at its first fetch. The greatest is the best successor.
@@ -49,8 +51,10 @@ impl LogTrust {
     pub fn follow(self, node: NodeId, row: &PartitionImage, leader: Option<&Leader>) -> Self {
         let is_new = row.leader_epoch == LeaderEpoch(0);
         let follows_in_sync = row.isr.contains(&node) && row.leader != Some(node);
-        if !row.has_committed(node) || leader.is_some_and(Leader::lacks_committed) {
+        if !row.has_committed(node) {
             Self::Unchecked
+        } else if let Some(end) = leader.and_then(Leader::lacks_until) {
+            Self::Lacks(end)
         } else if is_new || follows_in_sync || leader.is_some_and(|leader| !leader.is_comparing()) {
             Self::Checked
         } else {
@@ -60,13 +64,23 @@ impl LogTrust {
 }
 
 impl Comparison {
-    pub(super) fn begin(trust: LogTrust, row: &PartitionImage, now: Tick) -> Option<Self> {
+    pub(super) fn begin(
+        node: NodeId,
+        trust: LogTrust,
+        row: &PartitionImage,
+        log_end: Offset,
+        now: Tick,
+    ) -> Option<Self> {
         let is_needed =
             trust != LogTrust::Checked && row.replicas.len() > 1 && !PlantedFault::OldLogTrusted.is_planted();
         is_needed.then_some(Self {
             waits_since: Some(now),
             is_log_missing: trust == LogTrust::Missing,
-            lacks_committed: false,
+            lacks_until: match trust {
+                // If it cannot resign, it could wait for records that no replica has any more.
+                LogTrust::Lacks(end) if log_end < end && row.can_resign(node) => Some(end),
+                _ => None,
+            },
         })
     }
 }
@@ -81,12 +95,12 @@ impl Leader {
     /// Whether a follower has committed records that this log lacks. The caller resigns if it can.
     #[must_use]
     pub fn lacks_committed(&self) -> bool {
-        self.comparison.is_some_and(|comparison| comparison.lacks_committed)
+        self.lacks_until().is_some()
     }
 
     /// Notes what a fetch shows of the log of the follower at this place. Returns whether the fetch may get a reply.
     pub(super) fn compare(&mut self, place: usize, fetch: &Fetch, log: &LeaderLog) -> bool {
-        let (epoch, end) = log.epoch_end.map_or((None, log.start), |(epoch, end)| (Some(epoch), end));
+        let Divergence { epoch, end } = log.divergence();
         let is_ahead = match fetch.last_epoch {
             Some(_) => end == log.end && (fetch.from > end || (epoch.is_some() && epoch < fetch.last_epoch)),
             None => log.end == self.election_end && fetch.from > log.end,
@@ -97,17 +111,19 @@ impl Leader {
         let continues_log = (epoch.is_some() && epoch == fetch.last_epoch)
             || log.end == self.start_at
             || PlantedFault::NewerEpochSucceeds.is_planted();
-        let (follower, longer) = (&mut self.followers[place], ComparedLog::Longer(fetch.last_epoch, fetch.from));
+        let (follower, longer) = (self.followers[place], ComparedLog::Longer(fetch.last_epoch, fetch.from));
         if may_count && fetch.high_watermark > log.end {
             // After an unclean election that is expected, and no reason to wait if the follower dies.
-            if self.unclean != Some(self.epoch) {
-                self.comparison.get_or_insert_default().lacks_committed = true;
+            if !self.is_unclean() {
+                let comparison = self.comparison.get_or_insert_default();
+                comparison.lacks_until = comparison.lacks_until.max(Some(fetch.high_watermark));
             }
-            follower.log = longer;
+            self.followers[place].log = longer;
         } else if follower.log == ComparedLog::Unknown {
             // One in sync has a current high watermark, and the controller may just have taken the leadership from it.
             let succeeds = !follower.is_in_sync && ((may_count && continues_log) || (is_ahead && follower.is_eligible));
-            follower.log = if succeeds && self.comparison.is_some() { longer } else { ComparedLog::NoSuccessor };
+            self.followers[place].log =
+                if succeeds && self.comparison.is_some() { longer } else { ComparedLog::NoSuccessor };
         }
         self.decide_comparison();
         !self.is_comparing() || self.followers[place].log == ComparedLog::NoSuccessor
@@ -127,7 +143,7 @@ impl Leader {
             return;
         };
         // A resignation leaves the partition to a replica that has all. The longest live log may not.
-        if comparison.lacks_committed && self.followers.iter().any(|it| it.is_in_sync || it.is_eligible) {
+        if self.lacks_committed() && self.followers.iter().any(|it| it.is_in_sync || it.is_eligible) {
             return;
         }
         let longer = self.followers.iter().filter(|it| it.log > ComparedLog::NoSuccessor && !it.is_draining);
@@ -135,7 +151,7 @@ impl Leader {
             Some(&Progress { node, incarnation, .. }) => {
                 self.pending = Some(IsrProposal { epoch: self.epoch, members: vec![(node, incarnation)] });
             }
-            None if comparison.lacks_committed => (),
+            None if self.lacks_committed() => (),
             None => self.comparison = None,
         }
     }
@@ -148,6 +164,10 @@ impl Leader {
             && self.followers.iter().any(|follower| follower.is_live && follower.log == ComparedLog::Unknown);
         (!waits && known.clone().count() >= needed.max(comparison.is_log_missing.into()))
             || known.any(|follower| follower.is_in_sync)
+    }
+
+    fn lacks_until(&self) -> Option<Offset> {
+        self.comparison?.lacks_until
     }
 
     fn is_unclean(&self) -> bool {

@@ -14,7 +14,7 @@ use crate::metadata::{Command, Image};
 /// The least time between two visits of all partitions, so that many changes of the image share one.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
-/// Runs until the metadata close. It costs nothing while the image and the links stay and no time runs.
+/// Runs until the metadata close. It costs nothing while the image and the links are unchanged and no timer is set.
 #[expect(clippy::disallowed_methods, reason = "the pause lets many changes share one round")]
 pub(crate) async fn run_controller(context: Arc<Context>, links: Arc<WatchedValue<BrokenLinks>>) {
     let (timing, changes, started) = (context.cluster.timing, context.metadata.changes(), Instant::now());

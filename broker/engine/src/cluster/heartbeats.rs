@@ -21,7 +21,8 @@ use crate::peers::{PeerCall, PeerError};
 
 /// How often the controller checks the sessions between two heartbeats.
 const CHECKS_PER_HEARTBEAT: u32 = 5;
-/// A link is broken after so many failed pings in a row. They take a session, within which a dead node is found anyway.
+/// A link is broken after so many failed pings in a row. That lasts as long as a session time-out, so a dead node is
+/// found by then.
 const FAILED_PINGS: u32 = 3;
 
 /// Both ends of the heartbeats.

@@ -68,7 +68,7 @@ pub(crate) enum QuorumResponse {
     /// The sender's history lacks this registration.
     Registered(IncarnationId),
     /// The sender lacks this write, which it has reported earlier.
-    Written(WriteId),
+    LacksWrite(WriteId),
     /// The sender was removed from the cluster.
     Removed(NodeId),
     /// The receiver takes no part in the quorum, or cannot read the request.
@@ -109,7 +109,7 @@ impl QuorumHost {
         }
         let mut identity = self.identity.lock();
         if let Some(seen) = identity.seen.get(&sender).filter(|seen| call.writes.lacks(&call.history, seen)) {
-            return Err(QuorumResponse::Written(*seen));
+            return Err(QuorumResponse::LacksWrite(*seen));
         }
         if let Some(write) = call.writes.last(&call.history) {
             identity.note_write(sender, write);
@@ -135,7 +135,7 @@ impl QuorumHost {
         match response {
             // The node may have registered again during the call.
             QuorumResponse::Registered(registered) => self.check_own(registered),
-            QuorumResponse::Written(write) => self.check_own_write(write),
+            QuorumResponse::LacksWrite(write) => self.check_own_write(write),
             QuorumResponse::Removed(node) => {
                 self.set_failure(NodeFailure::Rejected(NodeRefusal::Removed(*node).to_string()));
             }

@@ -94,7 +94,8 @@ impl Committing {
 
     /// Sends the results of an append when all of it is committed.
     pub(super) fn send_when_committed(&self, results: AppendResults, reply: oneshot::Sender<AppendResults>) {
-        // An append without records waits for the earlier ones. So does a rejection: a failover can take its reason back.
+        // An append without records waits for the earlier ones. So does a rejection: a failover can remove the records
+        // that caused it.
         let end =
             if results.is_empty() || results.iter().any(is_rejection) { self.safe_end() } else { end_of(&results) };
         if end > self.high_watermark() {

@@ -108,6 +108,11 @@ impl Partition {
         self.replica.lock().leader().filter(|leader| !leader.is_comparing()).map(Leader::epoch)
     }
 
+    /// Whether it leads, and still compares its log with those of its followers.
+    pub fn is_comparing(&self) -> bool {
+        self.replica.lock().leader().is_some_and(Leader::is_comparing)
+    }
+
     /// As [`leads_in`](Self::leads_in), if the leader may also say that nothing is committed above its high watermark.
     pub fn settled_in(&self) -> Option<LeaderEpoch> {
         let replica = self.replica.lock();
