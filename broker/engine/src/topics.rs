@@ -266,7 +266,8 @@ impl TopicChanges {
         let checked_ends = self.check_keys(name, change).await?;
         loop {
             let checked = self.check_altered_modules(name, change).await?;
-            let _changes = self.begin_change().await?;
+            let _changes =
+                if change.is_only_retention() { self.begin_removal().await? } else { self.begin_change().await? };
             let topic = self.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
             let state = topic.state_full();
             let config = changed(&state, change)?;

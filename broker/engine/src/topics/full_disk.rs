@@ -7,7 +7,9 @@ use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use levada_log::{OpenError, Storage, StorageError};
+use levada_model::Offset;
 use levada_partition::Partition;
 use tokio::sync::OwnedRwLockWriteGuard;
 
@@ -90,18 +92,52 @@ impl TopicChanges {
     /// there is space.
     pub(crate) async fn maintain_full_disk(self: &Arc<Self>) {
         self.while_full(Self::retain_all).await;
+        self.follow_log_starts().await;
         self.leave_full_disk().await;
     }
 
     fn retain_all(&self) {
         for partition in self.reopen_logs() {
-            if let Err(error) = partition.retain(self.context.directory.time_range())
-                && !error.is_out_of_space()
-                && !error.is_out_of_files()
-            {
-                self.context.directory.fence(&error);
+            if !self.may_continue(partition.retain(self.context.directory.time_range())) {
                 return;
             }
+        }
+    }
+
+    /// Removes from the followers on a full disk what their leaders have removed. They do not fetch, so they ask for it.
+    async fn follow_log_starts(self: &Arc<Self>) {
+        if !self.context.directory.is_full() {
+            return;
+        }
+        let mut asked = Vec::new();
+        for topic in self.context.catalog.topics().iter() {
+            for partition in topic.state().partitions().filter(|partition| !partition.is_led_here()).cloned() {
+                asked.push(async move { Some((partition.replica()?, partition.ask_log_start().await?)) });
+            }
+        }
+        let starts = join_all(asked).await.into_iter().flatten().collect();
+        self.while_full(move |this| this.truncate_followers(starts)).await;
+    }
+
+    fn truncate_followers(&self, leader_starts: Vec<(Arc<Partition>, Offset)>) {
+        for (replica, start) in leader_starts {
+            // Records above the high watermark may differ from the leader's. A later cut needs them, unless none stays.
+            let before =
+                start.min(if start >= replica.log_end() { replica.log_end() } else { replica.high_watermark() });
+            if before > replica.log_start() && !self.may_continue(replica.truncate_front(before).map(drop)) {
+                return;
+            }
+        }
+    }
+
+    /// Fences the directory until a restart, unless the work succeeded or can be tried again.
+    fn may_continue(&self, result: Result<(), Arc<StorageError>>) -> bool {
+        match result {
+            Err(error) if !error.is_out_of_space() && !error.is_out_of_files() => {
+                self.context.directory.fence(&error);
+                false
+            }
+            _ => true,
         }
     }
 
@@ -114,9 +150,13 @@ impl TopicChanges {
     }
 
     fn end_full_disk(&self) -> bool {
-        if let Err(error) = self.reserve.renew() {
-            if !error.is_out_of_space() && !error.is_out_of_files() {
-                self.context.directory.fence(&error);
+        // In a cluster, removals and changes of the metadata come from other nodes at any time. So the reserve stays free while
+        // the disk is full, and does not count as new space.
+        let is_alone = self.context.is_alone();
+        let taken = if is_alone { Ok(()) } else { self.reserve.take() };
+        if let Err(error) = taken.and_then(|()| self.reserve.renew()) {
+            if self.may_continue(Err(error.into())) && !is_alone {
+                self.make_room_for_removal();
             }
             return false;
         }
@@ -131,7 +171,7 @@ impl TopicChanges {
     /// If the disk is full, runs blocking work while no change runs. Also returns the lock.
     pub(super) async fn while_full<T: Send + 'static>(
         self: &Arc<Self>,
-        work: fn(&Self) -> T,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> Option<(T, OwnedRwLockWriteGuard<()>)> {
         if !self.context.directory.is_full() {
             return None;

@@ -40,7 +40,13 @@ impl TopicChanges {
                 return Err(TopicError::Repeated(index));
             }
         }
-        refresh_marks(wanted.iter().map(|(partition, _)| partition)).await?;
+        // A leader that answers need not be settled, which full disks can prevent.
+        let starts: Vec<_> = wanted.iter().map(|(partition, _)| partition.ask_log_start()).collect();
+        let starts = join_all(starts).await;
+        let refreshed = refresh_marks(
+            wanted.iter().zip(starts).filter(|(_, start)| start.is_none()).map(|((partition, _), _)| partition),
+        );
+        refreshed.await?;
         for (partition, before) in &wanted {
             self.context.learn_offset(partition, *before).await?;
             partition.check_available()?;
@@ -56,7 +62,9 @@ impl TopicChanges {
         self: &Arc<Self>,
         wanted: &[(Arc<PartitionHandle>, Offset)],
     ) -> Result<Vec<Truncated>, TopicError> {
-        let _change = self.begin_removal().await?;
+        let change = self.begin_removal().await?;
+        // This waits for the followers. Those on this node's full disk follow in the maintenance, which needs the lock.
+        let _change = (self.context.is_alone() || !self.context.directory.is_full()).then_some(change);
         let mut truncated = Vec::with_capacity(wanted.len());
         // A single node waits for no follower, and keeps few files open.
         for some in wanted.chunks(if self.context.is_alone() { 1 } else { PARTITIONS_AT_ONCE }) {

@@ -30,6 +30,15 @@ pub struct AlterTopic {
     pub if_version: Option<u64>,
 }
 
+impl AlterTopic {
+    /// Whether it changes the retention and nothing else. A full disk does not prevent that.
+    pub(super) fn is_only_retention(&self) -> bool {
+        self.partitions.is_none()
+            && !self.config.is_empty()
+            && self.config.keys().all(|setting| matches!(setting.as_str(), "retention.ms" | "retention.bytes"))
+    }
+}
+
 /// A topic as it is.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicDescription {

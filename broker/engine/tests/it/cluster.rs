@@ -6,6 +6,7 @@
 mod any_node;
 mod availability;
 mod deposed;
+mod full_disks;
 mod groups;
 mod harness;
 mod membership;
