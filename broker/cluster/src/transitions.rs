@@ -134,10 +134,7 @@ impl RowView<'_> {
         match change {
             // A leader hands over to a node that has stopped since. Only a higher version ends its proposal.
             ReplicaChange::ElectUnclean(node)
-                if !self.nodes.is_live(*node) && self.row.live_leader(self.nodes).is_some() =>
-            {
-                ()
-            }
+                if !self.nodes.is_live(*node) && self.row.live_leader(self.nodes).is_some() => {}
             ReplicaChange::Elect(node) | ReplicaChange::ElectUnclean(node) if !self.nodes.is_live(*node) => {
                 return None;
             }

@@ -139,9 +139,9 @@ impl Leader {
 
     /// Ends the comparison or proposes a successor, if enough followers have fetched.
     pub(super) fn decide_comparison(&mut self) {
-        let Some(comparison) = self.comparison.filter(|it| self.pending.is_none() && self.knows_enough(it)) else {
+        if self.pending.is_some() || !self.comparison.is_some_and(|it| self.knows_enough(&it)) {
             return;
-        };
+        }
         // A resignation leaves the partition to a replica that has all. The longest live log may not.
         if self.lacks_committed() && self.followers.iter().any(|it| it.is_in_sync || it.is_eligible) {
             return;
