@@ -111,7 +111,8 @@ impl TopicChanges {
         }
         let mut asked = Vec::new();
         for topic in self.context.catalog.topics().iter() {
-            for partition in topic.state().partitions().filter(|partition| !partition.is_led_here()).cloned() {
+            for partition in topic.state().partitions().filter(|partition| !partition.is_led_here()) {
+                let partition = partition.clone();
                 asked.push(async move { Some((partition.replica()?, partition.ask_log_start().await?)) });
             }
         }
