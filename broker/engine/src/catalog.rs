@@ -91,8 +91,6 @@ pub(crate) struct TopicState {
     pub(crate) validator: Option<Arc<Extension<dyn Transform>>>,
     /// Whether the partitions have stored or refused what they accepted before this was the state.
     pub(crate) is_settled: AtomicBool,
-    /// The first version that this node knows with these active partitions and this partitioner.
-    placement_version: u64,
 }
 
 /// How often murmur2 stood in for a topic's partitioner.
@@ -278,17 +276,14 @@ impl Topic {
     }
 
     /// Replaces the state, and wakes readers of the whole topic.
-    pub(crate) fn set_state(&self, mut state: TopicState) {
+    pub(crate) fn set_state(&self, state: TopicState) {
         let before = self.state_full();
-        if (before.active_count, &before.config.partitioner) == (state.active_count, &state.config.partitioner) {
-            state.placement_version = before.placement_version;
-        }
         state.update_partitions(&self.readers);
         // New leaders and replicas do not change where records are placed.
         let is_same = before.image.version == state.image.version;
         state.is_settled.store(is_same && before.is_settled.load(Ordering::Acquire), Ordering::Release);
         let state = Arc::new(state);
-        let before = self.state.swap(state.clone());
+        self.state.store(state.clone());
         let dropped = before.partitions().filter(|partition| state.partition(partition.index()).is_none());
         dropped.for_each(|partition| partition.end());
         self.watchers.wake_all();
@@ -363,17 +358,7 @@ impl TopicState {
         let validator = config.validator.as_ref().map(extension);
         let (active_count, is_settled) = (image.active_count(), AtomicBool::new(false));
         let min_insync_replicas = image.rules().min_insync_replicas;
-        Self {
-            active_count,
-            placement_version: image.version,
-            min_insync_replicas,
-            image,
-            config,
-            partitions,
-            partitioner,
-            validator,
-            is_settled,
-        }
+        Self { active_count, min_insync_replicas, image, config, partitions, partitioner, validator, is_settled }
     }
 
     /// Those that there are, by number.
@@ -398,7 +383,7 @@ impl TopicState {
 
     fn update_partitions(&self, readers: &Arc<WaitingReaders>) {
         for partition in self.partitions() {
-            partition.join_topic(readers, self.config.cleanup.compact, self.image.version, self.placement_version);
+            partition.join_topic(readers, self.config.cleanup.compact, self.image.version);
         }
     }
 }

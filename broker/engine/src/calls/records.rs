@@ -83,7 +83,7 @@ impl Engine {
         let context = &self.parts.context;
         let id = context.producer_ids.give().await;
         let id = id.map_err(|error| match error {
-            // An id that is taken and not used is no effect.
+            // An id that is taken and not used has no effect.
             MetadataError::Cluster(error) => ClusterError { possible: false, ..error }.into(),
             error => ProduceError::Fenced(error.to_string()),
         })?;

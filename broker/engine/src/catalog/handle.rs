@@ -59,8 +59,8 @@ pub(super) struct View {
     /// The changes of the topic for which the leader rejects records without a key. None if the topic is compacted.
     pub(super) key_holds: Option<Vec<Uuid>>,
     pub(super) topic_version: u64,
-    /// Since this version of the topic, its active partitions and its partitioner are the same.
-    pub(super) placement_version: u64,
+    /// Since this version of the topic, its active partitions and its partitioner are known to be the same.
+    pub(super) placement_version: Option<u64>,
 }
 
 /// The watches of a node, by leader.
@@ -106,7 +106,7 @@ impl PartitionHandle {
             watched: None,
             key_holds: None,
             topic_version: 0,
-            placement_version: 0,
+            placement_version: None,
         };
         Arc::new_cyclic(|this| Self {
             topic,
@@ -165,17 +165,17 @@ impl PartitionHandle {
         }
     }
 
+    /// Makes a leader on this node reject requests with an idempotency key that an earlier version of the topic has placed.
+    pub(crate) fn set_placement_version(&self, version: u64) {
+        self.view.write().placement_version = Some(version);
+    }
+
     /// Called for each new state of its topic.
-    pub(super) fn join_topic(
-        &self,
-        readers: &Arc<WaitingReaders>,
-        is_compacted: bool,
-        version: u64,
-        placement_version: u64,
-    ) {
+    pub(super) fn join_topic(&self, readers: &Arc<WaitingReaders>, is_compacted: bool, version: u64) {
         self.topic_readers.get_or_init(|| readers.clone());
         let mut view = self.view.write();
-        (view.topic_version, view.placement_version) = (version, placement_version);
+        view.topic_version = version;
+        view.placement_version.get_or_insert(version);
         view.key_holds = (!is_compacted).then(|| view.key_holds.take().unwrap_or_default());
         if let Some(replica) = &view.replica {
             replica.join_topic(readers);

@@ -111,7 +111,9 @@ impl PartitionHandle {
     /// As [`push`](Self::push), for a request with an idempotency key whose partitions were chosen at this version
     /// of the topic. A later version may choose other partitions for a retry, and then the leader rejects the old choice.
     pub(crate) fn push_placed_at(&self, append: NewAppend, version: u64) -> Result<AcceptedAppend, PartitionError> {
-        self.accept(append, Admission::PlacedAt(version))
+        // The only replica, on this node, gets the append at once, and the caller has just checked the version.
+        let is_direct = self.is_led_here() && !self.view.read().is_replicated();
+        self.accept(append, if is_direct { Admission::Active } else { Admission::PlacedAt(version) })
     }
 
     /// Gives an append to the leader on this node.
@@ -127,7 +129,7 @@ impl PartitionHandle {
             Admission::PlacedAt(version) => {
                 // Locked until the append is in the queue, where a search of the next version finds it.
                 let view = self.view.read();
-                if version >= view.placement_version {
+                if Some(version) >= view.placement_version {
                     replica.push(append)
                 } else {
                     Err(PartitionError::PlacementChanged)

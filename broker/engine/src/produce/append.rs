@@ -198,7 +198,8 @@ pub(super) fn append(
     let transactional = matches!(request.once, Idempotence::Transaction { .. });
     let acks = acks_for(request.acks, transactional);
     let new = NewBatch { compression: state.config.compression, producer, transactional, ..NewBatch::default() };
-    let is_chosen = check == SequenceCheck::Key && request.records.iter().any(|record| record.partition.is_none());
+    let is_placed_by_broker =
+        check == SequenceCheck::Key && request.records.iter().any(|record| record.partition.is_none());
     let parts = stored.separate(by_partition(partitions)).into_iter().map(|(index, indexes)| {
         let partition = state.partition(index).expect("records have partitions that exist").clone();
         if let Some(result) = stored.result(index) {
@@ -210,8 +211,11 @@ pub(super) fn append(
         let keyless = indexes.iter().any(|index| request.records[*index].record.key.is_none());
         let append =
             NewAppend { acks, expected_offset: request.expected_offset, keyless, ..NewAppend::new(vec![batch], check) };
-        let append =
-            if is_chosen { partition.push_placed_at(append, state.image.version) } else { partition.push(append) };
+        let append = if is_placed_by_broker {
+            partition.push_placed_at(append, state.image.version)
+        } else {
+            partition.push(append)
+        };
         let append = append.map_err(|error| Arc::new(error.into()));
         PartitionAppend { partition, indexes, is_known: false, append }
     });

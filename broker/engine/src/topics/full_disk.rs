@@ -14,6 +14,7 @@ use levada_partition::Partition;
 use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::TopicChanges;
+use crate::catalog::PartitionHandle;
 
 /// The file that reserves the space.
 const FILE: &str = "reserve";
@@ -98,7 +99,7 @@ impl TopicChanges {
 
     fn retain_all(&self) {
         for partition in self.reopen_logs() {
-            if !self.may_continue(partition.retain(self.context.directory.time_range())) {
+            if !self.fence_unless_temporary(partition.retain(self.context.directory.time_range())) {
                 return;
             }
         }
@@ -112,27 +113,33 @@ impl TopicChanges {
         let mut asked = Vec::new();
         for topic in self.context.catalog.topics().iter() {
             for partition in topic.state().partitions().filter(|partition| !partition.is_led_here()) {
-                let partition = partition.clone();
-                asked.push(async move { Some((partition.replica()?, partition.ask_log_start().await?)) });
+                asked.push(self.find_removable(partition.clone()));
             }
         }
         let starts = join_all(asked).await.into_iter().flatten().collect();
         self.while_full(move |this| this.truncate_followers(starts)).await;
     }
 
-    fn truncate_followers(&self, leader_starts: Vec<(Arc<Partition>, Offset)>) {
-        for (replica, start) in leader_starts {
-            // Records above the high watermark may differ from the leader's. A later cut needs them, unless none stays.
-            let before =
-                start.min(if start >= replica.log_end() { replica.log_end() } else { replica.high_watermark() });
-            if before > replica.log_start() && !self.may_continue(replica.truncate_front(before).map(drop)) {
+    /// The follower on this node, and the offset below which it may remove its records.
+    async fn find_removable(&self, partition: Arc<PartitionHandle>) -> Option<(Arc<Partition>, Offset)> {
+        let (replica, start) = (partition.replica()?, partition.ask_log_start().await?);
+        // In a replica that is neither in sync nor eligible, records above the high watermark may differ from the leader's.
+        // The next fetch needs them to find that out, unless they end before its start: then the log is copied again.
+        let may_differ = start <= replica.log_end() && !partition.row().has_committed(self.context.node());
+        let end = if may_differ { replica.high_watermark() } else { replica.log_end() };
+        Some((replica, start.min(end)))
+    }
+
+    fn truncate_followers(&self, removable: Vec<(Arc<Partition>, Offset)>) {
+        for (replica, before) in removable {
+            if before > replica.log_start() && !self.fence_unless_temporary(replica.truncate_front(before).map(drop)) {
                 return;
             }
         }
     }
 
-    /// Fences the directory until a restart, unless the work succeeded or can be tried again.
-    fn may_continue(&self, result: Result<(), Arc<StorageError>>) -> bool {
+    /// Fences the directory until a restart, unless the work succeeded or can be tried again. Returns false if it fenced.
+    fn fence_unless_temporary(&self, result: Result<(), Arc<StorageError>>) -> bool {
         match result {
             Err(error) if !error.is_out_of_space() && !error.is_out_of_files() => {
                 self.context.directory.fence(&error);
@@ -151,12 +158,12 @@ impl TopicChanges {
     }
 
     fn end_full_disk(&self) -> bool {
-        // In a cluster, removals and changes of the metadata come from other nodes at any time. So the reserve stays free while
-        // the disk is full, and does not count as new space.
+        // In a cluster, removals and changes of the metadata come from other nodes at any time. So the reserve is freed again
+        // after each failed try, and does not count as new space.
         let is_alone = self.context.is_alone();
         let taken = if is_alone { Ok(()) } else { self.reserve.take() };
         if let Err(error) = taken.and_then(|()| self.reserve.renew()) {
-            if self.may_continue(Err(error.into())) && !is_alone {
+            if self.fence_unless_temporary(Err(error.into())) && !is_alone {
                 self.make_room_for_removal();
             }
             return false;

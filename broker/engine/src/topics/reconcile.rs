@@ -179,6 +179,13 @@ impl Reconciler {
     /// Gives the running partitions their settings, roles and rows, and closes the replicas that must go.
     fn update_running(&self, difference: &Difference<'_>) -> Result<(), OpenError> {
         let Some((topic, old)) = &difference.running else { return Ok(()) };
+        // Before a replica here can become the leader. A version that this node has skipped may have changed anything.
+        if difference.image.version > old.image.version + 1
+            || difference.image.active_count() != old.active_count
+            || difference.config.partitioner != old.config.partitioner
+        {
+            old.partitions().for_each(|handle| handle.set_placement_version(difference.image.version));
+        }
         let followed = self.followed_nodes.lock().get(&topic.id()).cloned();
         let has_new_settings = followed.is_none() || old.image.version != difference.image.version;
         let affects_all = has_new_settings || followed.as_ref() != Some(difference.nodes);

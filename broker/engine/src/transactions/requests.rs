@@ -76,7 +76,7 @@ impl TransactionsCoordinator {
     }
 
     async fn new_producer_id(&self) -> Result<ProducerId, TransactionError> {
-        // An id that is taken and not used is no effect.
+        // An id that is taken and not used has no effect.
         self.context().producer_ids.give_transactional().await.map_err(|error| match error {
             MetadataError::Cluster(error) => ClusterError { possible: false, ..error }.into(),
             error => TransactionError::Fenced { reason: error.to_string(), possible: false },
