@@ -285,6 +285,12 @@ impl Coordinator {
         })
     }
 
+    /// A number that changes whenever this transaction gets offsets; none before the first. A load may change it too.
+    #[must_use]
+    pub fn last_pending_write(&self, producer: Producer) -> Option<u64> {
+        self.producers.last_write(producer)
+    }
+
     /// Adds offsets to a transaction if `check` accepts their sender.
     fn add_checked_offsets(
         &mut self,

@@ -52,6 +52,12 @@ impl Producers {
         }
     }
 
+    /// The number of the last write of this transaction, if it is open.
+    pub(crate) fn last_write(&self, producer: Producer) -> Option<u64> {
+        let known = self.known.get(&producer.id)?;
+        (known.epoch == producer.epoch && !known.groups.is_empty()).then_some(known.last_write)
+    }
+
     /// Whether the log accepts a marker.
     pub(crate) fn check_marker(&self, marker: &OffsetsMarker) -> Result<MarkerStatus, MarkerError> {
         let Some(known) = self.known.get(&marker.producer.id) else { return Ok(MarkerStatus::New) };

@@ -11,6 +11,7 @@ mod context;
 mod error;
 mod kind;
 mod loading;
+mod ordered;
 mod route;
 mod serving;
 mod shard;
@@ -40,6 +41,7 @@ pub(crate) use calls::{CallResult, CoordinatorCall, Delivery, coordinator_calls}
 pub(crate) use context::ShardContext;
 pub(crate) use error::ShardError;
 pub(crate) use kind::{Entry, Kind, StepParts, Stored, outcome_of, transaction_end};
+pub(crate) use ordered::{LastChange, OrderedReply};
 pub(crate) use route::{Gathered, Route};
 pub(crate) use serving::{LeaderEpochs, ShardCall};
 pub(crate) use shard::{Shard, Stepped};

@@ -9,7 +9,6 @@ mod kind;
 mod markers;
 mod participants;
 mod requests;
-mod starts;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +26,6 @@ use crate::groups::{Groups, PendingOffsets, PendingOffsetsError};
 use crate::shards::{CoordinatorHandle, Route, ShardSet};
 use crate::topics::TopicChanges;
 use requests::init_reply;
-use starts::repeat_start;
 
 pub(crate) use coordinator::KeptResult;
 pub(crate) use kind::TransactionKind;
@@ -89,7 +87,8 @@ impl Transactions {
         timeout_ms: u64,
     ) -> Result<Producer, TransactionError> {
         let coordinator = self.shards.ensure_route(id.as_str()).await?;
-        let producer = repeat_start(|last| coordinator.start_producer(id.clone(), timeout_ms, last)).await?;
+        let producer =
+            coordinator.call_in_order(|last| coordinator.start_producer(id.clone(), timeout_ms, last)).await?;
         self.remember(producer.id, &coordinator);
         Ok(producer)
     }

@@ -27,7 +27,7 @@ use super::{GroupCoordinator, GroupKind, delete_error};
 use crate::catalog::{PartitionHandle, refresh_marks};
 use crate::error::GroupError;
 use crate::pattern::PatternError;
-use crate::shards::coordinator_calls;
+use crate::shards::{LastChange, OrderedReply, coordinator_calls};
 
 /// How long one call waits for news of a member: not so long that it counts as lost.
 const NEWS_WAIT: Duration = Duration::from_secs(3);
@@ -57,8 +57,10 @@ coordinator_calls! {
     OncePerEpoch Delete = delete(group: GroupName) -> ();
     Idempotent DeletePositions = delete_positions(group: GroupName, epoch: u64) -> ();
 
-    OncePerEpoch AddPending = add_pending(group: GroupName, member: Option<MemberId>, producer: Producer, commits: Offsets)
-        -> Result<(), AddOffsetsError>;
+    // Offsets that arrive late would replace newer ones of the same transaction.
+    OncePerEpoch AddPending = add_pending(
+        group: GroupName, member: Option<MemberId>, producer: Producer, commits: Offsets, last: LastChange<u64>
+    ) -> OrderedReply<Result<(), AddOffsetsError>, u64>;
     Idempotent EndTransaction = end_transaction(marker: OffsetsMarker) -> Result<(), MarkerError>;
 
     Once ClassicJoin = classic_join(group: GroupName, join: ClassicJoin) -> KafkaResult<ClassicJoined>;
@@ -73,8 +75,8 @@ coordinator_calls! {
     OncePerEpoch KafkaCommit = kafka_commit(group: GroupName, caller: Option<KafkaCaller>, commits: Vec<KafkaCommit>)
         -> KafkaResult<()>;
     OncePerEpoch AddKafkaPending = add_kafka_pending(
-        group: GroupName, caller: Option<KafkaCaller>, producer: Producer, commits: Vec<KafkaCommit>
-    ) -> KafkaResult<Result<(), AddOffsetsError>>;
+        group: GroupName, caller: Option<KafkaCaller>, producer: Producer, commits: Vec<KafkaCommit>, last: LastChange<u64>
+    ) -> OrderedReply<KafkaResult<Result<(), AddOffsetsError>>, u64>;
     Repeatable KafkaOffsets = kafka_offsets(group: GroupName) -> (Offsets, BTreeSet<TopicPartition>);
     OncePerEpoch DeleteOffsets = delete_offsets(group: GroupName, partitions: Vec<(TopicName, TopicPartition)>)
         -> Vec<bool>;
@@ -213,11 +215,15 @@ impl GroupCoordinator {
         member: Option<MemberId>,
         producer: Producer,
         mut commits: Offsets,
-    ) -> Result<Result<(), AddOffsetsError>, GroupError> {
+        last: LastChange<u64>,
+    ) -> Result<OrderedReply<Result<(), AddOffsetsError>, u64>, GroupError> {
         self.context().learn_partitions(&commits, |(at, _)| *at).await?;
         let step = self.step(|machine, now, _| {
+            if let Some(rejected) = self.reject_outdated(last, machine.last_pending_write(producer)) {
+                return Step::empty(rejected);
+            }
             remove_outdated(machine, &group, &mut commits, false);
-            machine.add_transaction_offsets(now, &group, member.as_ref(), producer, commits)
+            machine.add_transaction_offsets(now, &group, member.as_ref(), producer, commits).map(OrderedReply::Done)
         });
         Ok(step.await?)
     }

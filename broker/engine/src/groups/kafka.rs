@@ -162,8 +162,10 @@ impl Groups {
     ) -> Result<Result<(), PendingOffsetsError>, KafkaGroupError> {
         check_limit("offsets", commits.len(), limits::GROUP_OFFSETS_MAX)?;
         let coordinator = self.existing_coordinator(group).await?;
-        let added = coordinator.add_kafka_pending(group.clone(), caller.cloned(), transaction, commits).await??;
-        Ok(added.map_err(|error| pending_error(error, &[])))
+        let added = coordinator.call_in_order(|last| {
+            coordinator.add_kafka_pending(group.clone(), caller.cloned(), transaction, commits.clone(), last)
+        });
+        Ok(added.await??.map_err(|error| pending_error(error, &[])))
     }
 
     pub(crate) async fn kafka_offsets(&self, group: &GroupName) -> Result<KafkaOffsets, GroupError> {

@@ -141,8 +141,10 @@ impl Groups {
     ) -> Result<(), PendingOffsetsError> {
         let PendingOffsets { coordinator, offsets: TransactionOffsets { group, member_id, offsets }, commits } =
             pending;
-        let added = coordinator.add_pending(group, member_id, transaction, commits).await?;
-        added.map_err(|error| pending_error(error, &offsets))
+        let added = coordinator.call_in_order(|last| {
+            coordinator.add_pending(group.clone(), member_id.clone(), transaction, commits.clone(), last)
+        });
+        added.await?.map_err(|error| pending_error(error, &offsets))
     }
 
     /// The commit for an offset, or what is wrong with it.

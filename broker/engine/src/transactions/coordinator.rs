@@ -7,28 +7,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_coordinator::{
-    AddError, BodyDigest, Executing, KafkaTransaction, Now, Producer, Progress, ResolveError, TransactionCoordinator,
-    TransactionHandle, TransactionOutcome, TransactionState, TransactionStep, TransactionUse, TransactionView,
-    TransactionalIdView,
+    AddError, BodyDigest, Executing, InitError, KafkaTransaction, Now, Producer, Progress, ResolveError,
+    TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionState, TransactionStep, TransactionUse,
+    TransactionView, TransactionalIdView,
 };
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{GroupName, ProducerId, TransactionalId, limits};
 use tokio::time::timeout;
 
-use super::requests::{Durability, Reply, begin_reply, end_reply, execute_reply, unless_waiting};
-use super::starts::StartReply;
+use super::requests::{Durability, Reply, begin_reply, end_reply, execute_reply, init_reply, unless_waiting};
 use super::{TransactionKind, TransactionsCoordinator, producer_of};
 use crate::error::TransactionError;
-use crate::shards::coordinator_calls;
+use crate::shards::{LastChange, OrderedReply, coordinator_calls};
 
 /// The digest of a request with an `Idempotency-Key`, and the result that is stored with its commit.
 pub(crate) type KeptResult = (BodyDigest, Base64Bytes);
 
+/// A start that arrives late would fence the producer of the client's retry.
+type StartReply = OrderedReply<Producer, Producer>;
+type InitStep = TransactionStep<Result<Progress<Producer>, InitError>>;
+
 coordinator_calls! {
     TransactionKind: TransactionCall -> TransactionReply;
 
-    OncePerEpoch StartProducer = start_producer(id: TransactionalId, timeout_ms: u64, last: Option<Producer>) -> StartReply;
+    OncePerEpoch StartProducer = start_producer(id: TransactionalId, timeout_ms: u64, last: LastChange<Producer>) -> StartReply;
     Gathered KnowsProducer = knows_producer(id: ProducerId) -> bool;
     Repeatable Begin = begin(producer: Producer) -> TransactionHandle;
     // Partitions and groups reject what arrives after the marker of its transaction.
@@ -47,7 +50,7 @@ coordinator_calls! {
     Repeatable DescribeId = describe_id(id: TransactionalId) -> Option<TransactionalIdView>;
 
     OncePerEpoch StartKafkaProducer = start_kafka_producer(
-        id: TransactionalId, timeout_ms: u64, old: Option<Producer>, last: Option<Producer>
+        id: TransactionalId, timeout_ms: u64, old: Option<Producer>, last: LastChange<Producer>
     ) -> StartReply;
     Repeatable Resolve = resolve(transaction: KafkaTransaction, pair: Producer, purpose: TransactionUse)
         -> TransactionHandle;
@@ -60,7 +63,7 @@ impl TransactionsCoordinator {
         &self,
         id: TransactionalId,
         timeout_ms: u64,
-        last: Option<Producer>,
+        last: LastChange<Producer>,
     ) -> Result<StartReply, TransactionError> {
         self.start_after(&id, last, |machine, now, spare| machine.init(now, &id, timeout_ms, spare)).await
     }
@@ -179,7 +182,7 @@ impl TransactionsCoordinator {
         id: TransactionalId,
         timeout_ms: u64,
         old: Option<Producer>,
-        last: Option<Producer>,
+        last: LastChange<Producer>,
     ) -> Result<StartReply, TransactionError> {
         self.start_after(&id, last, |machine, now, spare| machine.init_kafka(now, &id, timeout_ms, old, spare)).await
     }
@@ -210,6 +213,22 @@ impl TransactionsCoordinator {
     ) -> Result<Producer, TransactionError> {
         let handle = self.resolve(transaction, pair, TransactionUse::End(outcome)).await?;
         self.end(handle, outcome, None).await
+    }
+
+    /// Runs `init` only while `last` is the last start of the id, also after each wait.
+    async fn start_after(
+        &self,
+        id: &TransactionalId,
+        last: LastChange<Producer>,
+        init: impl Fn(&mut TransactionCoordinator, Now, Option<ProducerId>) -> InitStep,
+    ) -> Result<StartReply, TransactionError> {
+        self.request(Durability::Required, |machine, now, spare| {
+            match self.reject_outdated(last, machine.last_start(id)) {
+                Some(rejected) => TransactionStep::empty(Ok(Reply::Done(rejected))),
+                None => init(machine, now, spare).map(|result| init_reply(result, OrderedReply::Done)),
+            }
+        })
+        .await
     }
 
     async fn add(

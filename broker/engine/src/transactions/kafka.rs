@@ -9,7 +9,6 @@ use levada_extension::TopicPartition;
 use levada_log::{BatchBuf, SequenceCheck};
 use levada_model::{GroupName, Operation, Principal, ProducerEpoch, Resource, TransactionalId};
 
-use super::starts::repeat_start;
 use super::{TransactionRoute, Transactions, producer_of};
 use crate::error::TransactionError;
 use crate::groups::KafkaGroupError;
@@ -23,7 +22,7 @@ impl Transactions {
         old: Option<Producer>,
     ) -> Result<Producer, TransactionError> {
         let coordinator = self.shards.ensure_route(id.as_str()).await?;
-        repeat_start(|last| coordinator.start_kafka_producer(id.clone(), timeout_ms, old, last)).await
+        coordinator.call_in_order(|last| coordinator.start_kafka_producer(id.clone(), timeout_ms, old, last)).await
     }
 
     /// Prepares a transactional batch for its partition: the transaction has the partition durably, and the batch has the

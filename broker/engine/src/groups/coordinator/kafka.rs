@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use levada_coordinator::{
     AddOffsetsError, ClassicJoin, ClassicJoined, ClassicResult, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat,
-    Coordinator, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember, MatchedTopics, Producer, TopicsView,
+    Coordinator, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember, MatchedTopics, Producer, Step, TopicsView,
 };
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
@@ -13,6 +13,7 @@ use levada_model::{GroupName, InstanceId, MemberId, Operation, Principal, Resour
 use super::{GroupCoordinator, KafkaResult, Offsets, delete_error, refresh_soon};
 use crate::error::GroupError;
 use crate::pattern::{PatternError, select_by_pattern};
+use crate::shards::{LastChange, OrderedReply};
 
 impl GroupCoordinator {
     pub(super) async fn classic_join(
@@ -110,10 +111,14 @@ impl GroupCoordinator {
         caller: Option<KafkaCaller>,
         producer: Producer,
         commits: Vec<KafkaCommit>,
-    ) -> Result<KafkaResult<Result<(), AddOffsetsError>>, GroupError> {
+        last: LastChange<u64>,
+    ) -> Result<OrderedReply<KafkaResult<Result<(), AddOffsetsError>>, u64>, GroupError> {
         self.context().learn_partitions(&commits, |commit| commit.partition).await?;
         let step = self.step(|machine, now, _| {
-            machine.kafka_commit_in_transaction(now, &group, caller.as_ref(), producer, commits)
+            if let Some(rejected) = self.reject_outdated(last, machine.last_pending_write(producer)) {
+                return Step::empty(rejected);
+            }
+            machine.kafka_commit_in_transaction(now, &group, caller.as_ref(), producer, commits).map(OrderedReply::Done)
         });
         Ok(step.await?)
     }

@@ -189,6 +189,24 @@ fn a_start_that_arrives_after_the_clients_retry_fences_no_producer() {
 }
 
 #[test]
+fn an_offset_that_arrives_after_the_clients_retry_replaces_no_later_one() {
+    simulate(10, async {
+        let cluster = cluster().await;
+        let (group, slow, engine) = (group_at(&cluster, 2).await, cluster.node(1), cluster.node(2));
+        let transaction = begin(&engine, start(&engine, "p").await).await;
+        let delay = cluster.block(Calls::all().from(1).named("groups"), Effect::Hold);
+        timeout(MOMENT, write(&slow, transaction, &group, 1)).await.expect_err("it waits");
+        for number in [1, 2] {
+            write(&engine, transaction, &group, number).await;
+        }
+        cluster.lift(delay);
+        pass(MOMENT).await;
+        commit(&engine, transaction).await;
+        assert_eq!(committed(&engine, &group).await, Some(2));
+    });
+}
+
+#[test]
 fn the_end_of_an_older_kafka_client_is_not_sent_twice_in_one_epoch() {
     simulate(5, async {
         let cluster = cluster().await;
