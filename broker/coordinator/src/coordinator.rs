@@ -1,6 +1,6 @@
 //! The coordinator of one partition of `__consumer_offsets`: passes each event to its group and collects the effects.
 //!
-//! Requests of Kafka clients are in `kafka`.
+//! Requests of Kafka clients are in `kafka`. The file is long because all events share the groups, timers and producers.
 
 mod kafka;
 
