@@ -46,6 +46,10 @@ pub enum PlantedFault {
     OldLogTrusted,
     /// A leader hands over to any follower whose last batch has a newer epoch.
     NewerEpochSucceeds,
+    /// A leader stores the start of its epoch before all replicas that can be elected have cut their logs.
+    EpochStartBeforeCuts,
+    /// A leader hands over to a follower whose further records the start of a later epoch has given up.
+    EpochStartIgnored,
 }
 
 #[cfg(feature = "sim")]

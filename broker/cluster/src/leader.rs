@@ -10,7 +10,7 @@ use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, Tick};
 use serde::{Deserialize, Serialize};
 
 use crate::faults::PlantedFault;
-use crate::row::RowView;
+use crate::row::{EpochStart, RowView};
 use crate::timing::ClusterTiming;
 use crate::transitions::IsrProposal;
 pub use comparison::LogTrust;
@@ -34,6 +34,8 @@ pub struct Leader {
     comparison: Option<Comparison>,
     start_at: Offset,
     unclean: Option<LeaderEpoch>,
+    epoch_start: Option<EpochStart>,
+    is_final_requested: bool,
 }
 
 /// A follower's request for one partition. It also acknowledges all records below `from`.
@@ -137,6 +139,8 @@ impl Leader {
             comparison: Comparison::begin(node, trust, view.row, log_end, now),
             start_at: view.row.start_at,
             unclean: view.row.unclean,
+            epoch_start: None,
+            is_final_requested: false,
         };
         leader.update(view, now);
         leader
@@ -150,6 +154,7 @@ impl Leader {
             self.pending = None;
         }
         self.version = row.version;
+        self.epoch_start = row.epoch_start;
         self.minimum = row.minimum(rules);
         self.incarnation = nodes.live_incarnation(self.node);
         let others = row.replicas.iter().copied().filter(|node| *node != self.node);
@@ -225,15 +230,17 @@ impl Leader {
             let followers = self.followers.iter().filter(|follower| self.belongs_in_sync(follower, now, timing));
             let mut members = vec![(self.node, self.incarnation?)];
             members.extend(followers.map(|follower| (follower.node, follower.incarnation)));
-            self.pending = Some(IsrProposal { epoch: self.epoch, members });
+            let epoch_start = self.can_store_epoch_start().then_some(self.election_end);
+            self.pending = Some(IsrProposal { epoch: self.epoch, members, epoch_start });
         }
         Some((self.version, self.pending.clone()?))
     }
 
-    /// Whether a follower should join or leave the in-sync set.
+    /// Whether a follower should join or leave the in-sync set, or the start of the epoch should be stored.
     #[must_use]
     pub fn wants_change(&self, now: Tick, timing: &ClusterTiming) -> bool {
-        self.followers.iter().any(|follower| follower.is_in_sync != self.belongs_in_sync(follower, now, timing))
+        self.can_store_epoch_start()
+            || self.followers.iter().any(|follower| follower.is_in_sync != self.belongs_in_sync(follower, now, timing))
     }
 
     /// Whether the leader may say that nothing is committed above its high watermark.
@@ -247,6 +254,22 @@ impl Leader {
         (self.high_watermark >= self.election_end || PlantedFault::SettledEarly.is_planted())
             && !may_be_replaced
             && !self.is_comparing()
+    }
+
+    /// Whether no record of an earlier epoch that this log lacks can be committed later, except after an unclean election.
+    ///
+    /// Before that, another replica may still have such records, and may lead next. A committed record of this epoch takes their
+    /// place, as in Raft (Ongaro and Ousterhout 2014, section 5.4.2). An [`EpochStart`] in the row does the same without an offset.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        self.epoch == LeaderEpoch(0)
+            || self.high_watermark > self.election_end
+            || self.epoch_start.is_some_and(|start| start.epoch == self.epoch)
+    }
+
+    /// Makes it propose the start of its epoch, unless it becomes [final](Self::is_final) without that.
+    pub fn request_final(&mut self) {
+        self.is_final_requested = true;
     }
 
     /// Whether enough replicas are in sync for `acks=all`.
@@ -283,6 +306,16 @@ impl Leader {
             && now.0 < follower.fetched_at.0 + timing.contact_ms.min(timing.replica_lag_ms)
             && follower.from >= Some(self.high_watermark)
             && (follower.from >= Some(self.election_end) || PlantedFault::AddedBelowElectionEnd.is_planted())
+    }
+
+    /// The row keeps only other replicas from taking over. Those that can be elected must have cut their logs.
+    fn can_store_epoch_start(&self) -> bool {
+        let mut electable = self.followers.iter().filter(|follower| follower.is_in_sync || follower.is_eligible);
+        self.is_final_requested
+            && !self.is_final()
+            && !self.is_comparing()
+            && self.high_watermark >= self.election_end
+            && (electable.all(|follower| follower.from.is_some()) || PlantedFault::EpochStartBeforeCuts.is_planted())
     }
 
     fn is_proposed(&self, node: NodeId) -> bool {

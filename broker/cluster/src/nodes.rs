@@ -9,7 +9,10 @@ use serde::{Deserialize, Serialize};
 pub const FIRST_NODE: NodeId = NodeId(1);
 
 /// Says which commands and peer calls this version knows. A version that adds one raises it.
-pub const FEATURE_LEVEL: u32 = 1;
+pub const FEATURE_LEVEL: u32 = 2;
+
+/// From this feature level on, a node may ask a leader to become [final](crate::Leader::is_final).
+pub const EPOCH_START_LEVEL: u32 = 2;
 
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -43,6 +43,19 @@ pub struct PartitionImage {
     /// The epoch that the last unclean election began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unclean: Option<LeaderEpoch>,
+    /// The last one that a leader has stored since that election.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch_start: Option<EpochStart>,
+}
+
+/// Where a leader's epoch begins. All records below are committed. Records of earlier epochs from here on never will be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EpochStart {
+    /// The leader's epoch.
+    pub epoch: LeaderEpoch,
+    /// The end of its log at its election.
+    pub offset: Offset,
 }
 
 /// The stages of a partition's life. From the last two it can become active again.
@@ -109,6 +122,7 @@ impl Default for PartitionImage {
             eligible: Vec::new(),
             last: None,
             unclean: None,
+            epoch_start: None,
         }
     }
 }

@@ -2,11 +2,11 @@
 //!
 //! Every change ends in `finish`, which also elects a leader if there is none. So a failover is a single command.
 
-use levada_model::{Incarnation, LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
 use crate::faults::PlantedFault;
-use crate::row::{PartitionImage, RowView};
+use crate::row::{EpochStart, PartitionImage, RowView};
 
 /// The image of a recovered node can be old. Its epochs rise by this much, to pass all that it has missed.
 const RECOVERY_EPOCHS: i32 = 1_000;
@@ -34,6 +34,9 @@ pub struct IsrProposal {
     /// The new set, each member with the incarnation whose progress the leader knows (KIP-903). A leader that hands over
     /// names only its successor.
     pub members: Vec<(NodeId, Incarnation)>,
+    /// The offset of an [`EpochStart`] to store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch_start: Option<Offset>,
 }
 
 /// A decision of the controller or of an operator.
@@ -91,7 +94,7 @@ impl RowView<'_> {
         (PartitionImage { version: self.row.version, ..next.clone() } != *self.row).then_some(next)
     }
 
-    /// A leader's proposal. One with an unfit member only raises the version, which ends it for the leader.
+    /// A leader's proposal. One with an unfit member changes no set, but raises the version, which ends it for the leader.
     #[must_use]
     pub fn alter_isr(&self, version: u64, proposal: &IsrProposal) -> Option<PartitionImage> {
         let is_current = version == self.row.version || PlantedFault::OldAlterIsr.is_planted();
@@ -106,6 +109,9 @@ impl RowView<'_> {
         });
         if are_fit {
             next.isr = proposal.members.iter().map(|(node, _)| *node).collect();
+        }
+        if let Some(offset) = proposal.epoch_start {
+            next.epoch_start = Some(EpochStart { epoch: proposal.epoch, offset });
         }
         Some(self.finish(next, None))
     }
@@ -267,6 +273,7 @@ impl RowView<'_> {
         self.make_leader(next, node);
         next.unclean = Some(next.leader_epoch);
         next.last = None;
+        next.epoch_start = None;
     }
 
     fn next_epoch(&self) -> LeaderEpoch {

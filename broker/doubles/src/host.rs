@@ -345,7 +345,8 @@ impl Partitioner for Configured {
         }
         let partitions = keys.records.iter().map(|record| {
             let key_length = record.key.unwrap_or_default().len() as u64;
-            let partition = self.config["to"].as_u64().unwrap_or(key_length % u64::from(partition_count));
+            let named = self.config["to"].as_u64().or(self.document["to"].as_u64());
+            let partition = named.unwrap_or(key_length % u64::from(partition_count));
             PartitionIndex(u32::try_from(partition).expect("small"))
         });
         Ok(partitions.collect())

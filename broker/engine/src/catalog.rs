@@ -33,7 +33,7 @@ use routes::Routes;
 pub(crate) use handle::{Leader, PartitionHandle, leader_deadline};
 pub(crate) use messages::PartitionCalls;
 pub(crate) use outbox::AcceptedAppend;
-pub(crate) use queries::refresh_marks;
+pub(crate) use queries::{SearchDepth, refresh_marks};
 pub(crate) use serving::KEY_HOLD;
 pub(crate) use watch::WatchMarks;
 
@@ -89,7 +89,7 @@ pub(crate) struct TopicState {
     pub(crate) partitioner: Option<Arc<Extension<dyn Partitioner>>>,
     /// Its validator, if it has one.
     pub(crate) validator: Option<Arc<Extension<dyn Transform>>>,
-    /// Whether the partitions have stored or refused what they accepted before this was the state.
+    /// Whether the partitions have committed or given up what they accepted before this was the state.
     pub(crate) is_settled: AtomicBool,
 }
 

@@ -31,6 +31,8 @@ pub struct ClusterOptions {
     pub kept_entries: u64,
     /// Limits the copying by this node's replicas that are not in sync.
     pub catch_up_bytes_per_second: Option<u64>,
+    /// The feature level that this node reports. Tests lower it to stand for an older version.
+    pub feature_level: u32,
 }
 
 impl Default for ClusterOptions {
@@ -47,6 +49,7 @@ impl Default for ClusterOptions {
             election_timeout,
             kept_entries,
             catch_up_bytes_per_second: None,
+            feature_level: FEATURE_LEVEL,
         }
     }
 }
@@ -57,7 +60,7 @@ impl ClusterOptions {
             address: self.advertise.clone(),
             kafka_address: self.kafka_address.clone(),
             rack: self.rack.clone(),
-            feature_level: FEATURE_LEVEL,
+            feature_level: self.feature_level,
         }
     }
 

@@ -15,7 +15,6 @@ use std::sync::atomic::AtomicU64;
 use levada_model::NodeId;
 use levada_partition::{LogDirectory, Partition, PartitionKey, WatchedValue};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -40,8 +39,6 @@ pub(crate) struct Replicas {
     fetched_at: Mutex<BTreeMap<(NodeId, LaneKind), Instant>>,
     next_serial: AtomicU64,
     throttle: Throttle,
-    /// Notified when a follower has caught up.
-    caught_up: Notify,
 }
 
 /// What replication has done on this node since its start.
@@ -98,7 +95,6 @@ impl Replicas {
             fetched_at: Mutex::default(),
             next_serial: AtomicU64::new(1),
             throttle: Throttle::new(catch_up_bytes_per_second),
-            caught_up: Notify::new(),
         }
     }
 

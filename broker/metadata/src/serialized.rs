@@ -1,7 +1,8 @@
 //! The serialized form of commands and their results: JSON with a format number. A form that this version does not know is
 //! an error and never skipped, since a node that skipped a command would have another image than all others.
 //!
-//! A new command, or a new field, needs a new format number.
+//! A new command, or a new field, needs a new format number. Each command has the oldest format that can express it, so that
+//! the nodes of an older version can read it during an upgrade.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -9,8 +10,10 @@ use thiserror::Error;
 
 use crate::{Applied, Command, Refusal};
 
-/// The format that this version writes and reads. Formats 1 and 2 were never stored or sent.
-const FORMAT: u32 = 3;
+/// Formats 1 and 2 were never stored or sent.
+const FIRST_FORMAT: u32 = 3;
+/// The newest format. It adds the start of an epoch to the proposals of leaders.
+const FORMAT: u32 = 4;
 
 /// Bytes that are no command or result that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -57,7 +60,11 @@ impl Command {
     /// The serialized form.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        serde_json::to_vec(&CommandForm { format: FORMAT, command: self }).expect("plain data has a JSON form")
+        let format = match self {
+            Self::AlterIsr(entries) if entries.iter().any(|entry| entry.change.epoch_start.is_some()) => FORMAT,
+            _ => FIRST_FORMAT,
+        };
+        serde_json::to_vec(&CommandForm { format, command: self }).expect("plain data has a JSON form")
     }
 
     /// Reads the serialized form.
@@ -76,7 +83,7 @@ pub fn encode_result(result: &Result<Applied, Refusal>) -> Vec<u8> {
         Ok(applied) => ResultKind::Applied(*applied),
         Err(refusal) => ResultKind::Refused(refusal.clone()),
     };
-    serde_json::to_vec(&ResultForm { format: FORMAT, result }).expect("plain data has a JSON form")
+    serde_json::to_vec(&ResultForm { format: FIRST_FORMAT, result }).expect("plain data has a JSON form")
 }
 
 /// Reads the serialized form of a command's result.
@@ -92,7 +99,7 @@ pub fn decode_result(bytes: &[u8]) -> Result<Result<Applied, Refusal>, Serialize
 
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, SerializedError> {
     match parse(bytes)? {
-        FormatOnly { format: FORMAT } => parse(bytes),
+        FormatOnly { format: FIRST_FORMAT..=FORMAT } => parse(bytes),
         FormatOnly { format } if format > FORMAT => Err(SerializedError::NewerFormat { format }),
         FormatOnly { format } => Err(SerializedError::Invalid(format!("format {format} was never used"))),
     }

@@ -69,6 +69,16 @@ impl ClusterError {
         Self::new(ClusterCause::LeaderSettling, message)
     }
 
+    /// A [`ClusterCause::LeaderSettling`] during the search for an earlier attempt of a request.
+    #[must_use]
+    pub fn not_final(partition: PartitionIndex) -> Self {
+        let message = format!(
+            "partition {partition} may have an earlier attempt of this request; to find out, its leader waits for its followers \
+             or the controller; try again"
+        );
+        Self::new(ClusterCause::LeaderSettling, message)
+    }
+
     /// See [`ClusterCause::NotEnoughReplicas`].
     #[must_use]
     pub fn not_enough_replicas(partition: PartitionIndex, in_sync: usize, needed: usize) -> Self {

@@ -62,6 +62,7 @@ pub struct LogDirectory {
     fence: Mutex<Option<Fence>>,
     /// Notified when the disk has become full.
     filled: Notify,
+    proposal_due: Notify,
     run_queue: RunQueue,
     tail_budget: Arc<TailCacheBudget>,
     reads: ByteBudget,
@@ -119,6 +120,7 @@ impl LogDirectory {
             is_fenced: AtomicBool::new(false),
             fence: Mutex::default(),
             filled: Notify::new(),
+            proposal_due: Notify::new(),
             run_queue: RunQueue::new(options.linger),
             tail_budget: Arc::new(TailCacheBudget::new(limits::TAIL_CACHE_BYTES_MAX)),
             reads: ByteBudget::new(limits::READS_BYTES_MAX, limits::READ_BYTES_FREE),
@@ -130,6 +132,11 @@ impl LogDirectory {
     #[cfg(feature = "sim")]
     pub fn with_faults(self, faults: levada_log::PlantedFaults) -> Self {
         Self { faults, ..self }
+    }
+
+    /// Notified when a leader has a proposal that should not wait for the next heartbeat.
+    pub fn proposal_due(&self) -> &Notify {
+        &self.proposal_due
     }
 
     /// Opens the log of a partition in its directory, or creates it there.

@@ -30,7 +30,7 @@ pub use log_threads::LogThreads;
 pub use partition::{
     Acks, AppendResult, AppendResults, Assignment, ChangedPartitions, CompactError, FetchPosition, FetchReply, Fetcher,
     LeaderMarks, NewAppend, Partition, PartitionKey, PartitionSpec, PartitionUnavailable, PassFailure, PendingAppend,
-    StopReason, WaitingReader, WaitingReaders, remedy,
+    Repeat, StopReason, WaitingReader, WaitingReaders, remedy,
 };
 pub use simulation::{Simulation, is_simulated, random_id};
 pub use threads::{run_blocking, run_in_parallel, run_to_completion};

@@ -11,6 +11,7 @@ mod leading;
 mod misplaced;
 mod owner;
 mod queue;
+mod repeats;
 mod retention;
 mod role;
 mod tail_cache;
@@ -22,8 +23,8 @@ use std::sync::{Arc, OnceLock};
 
 use levada_cluster::Stage;
 use levada_log::{
-    AppendError, AppendNumbers, LogIdentity, LogOptions, LogReader, LogSnapshot, OpenError, PartitionLog,
-    ProducerState, ReadChunk, ReadError, StorageError,
+    LogIdentity, LogOptions, LogReader, LogSnapshot, OpenError, PartitionLog, ProducerState, ReadChunk, ReadError,
+    StorageError,
 };
 use levada_model::{Durability, LeaderEpoch, Offset, PartitionIndex, TimestampType, TopicConfig, TopicId};
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -33,6 +34,7 @@ pub use fetch::{ChangedPartitions, FetchPosition, FetchReply, Fetcher, LeaderMar
 pub(crate) use following::ReceivedReply;
 pub use misplaced::PartitionUnavailable;
 pub use queue::{Acks, AppendResult, AppendResults, NewAppend, PendingAppend, StopReason};
+pub use repeats::Repeat;
 pub use role::Assignment;
 pub(crate) use tail_cache::TailCacheBudget;
 pub use waiters::{WaitingReader, WaitingReaders};
@@ -404,37 +406,6 @@ impl Partition {
             self.directory.counters().syncs.add(1);
         }
         Ok(())
-    }
-
-    /// The result of the first append with these numbers, if it is committed, even if a new append would be rejected now.
-    ///
-    /// # Errors
-    /// [`AppendError::KeyReused`].
-    pub async fn find_repeat(self: &Arc<Self>, numbers: AppendNumbers) -> Result<Option<AppendResult>, AppendError> {
-        // The search is in memory. It needs another thread only while the owner writes or syncs.
-        if let Some(log) = self.log.try_lock() {
-            return self.find_repeat_in(log.as_ref(), &numbers);
-        }
-        let partition = self.clone();
-        run_blocking(move || partition.find_repeat_in(partition.log.lock().as_ref(), &numbers)).await
-    }
-
-    fn find_repeat_in(
-        &self,
-        log: Option<&PartitionLog>,
-        numbers: &AppendNumbers,
-    ) -> Result<Option<AppendResult>, AppendError> {
-        let Some(log) = log else { return Ok(None) };
-        let repeat = log.find_repeat(numbers, self.directory.time_range().earliest)?;
-        // The log also remembers appends that are not committed, or that the disk failed to store.
-        let stored = repeat.filter(|(base_offset, _)| *base_offset < self.high_watermark());
-        let append_time = self.append_time.load(Ordering::Acquire);
-        Ok(stored.map(|(base_offset, appended_at)| AppendResult {
-            base_offset,
-            appended_at,
-            append_time,
-            duplicate: true,
-        }))
     }
 
     /// The producers that the log remembers, by id. Blocks.

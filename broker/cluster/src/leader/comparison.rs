@@ -1,7 +1,8 @@
 //! A leader whose log may be an old copy compares it with those of its followers, and hands over to a longer one.
 //!
 //! Meanwhile it stores and commits nothing. It hands over only to a log that has all committed records if its own has. So
-//! the comparison is harmless with sound disks, where a longer log only has records that were never acknowledged.
+//! the comparison is harmless with sound disks, where a longer log only has records that were never acknowledged. But it must
+//! not bring back records that a final leader has denied.
 
 use levada_model::{LeaderEpoch, NodeId, Offset, Tick};
 
@@ -121,7 +122,9 @@ impl Leader {
             self.followers[place].log = longer;
         } else if follower.log == ComparedLog::Unknown {
             // One in sync has a current high watermark, and the controller may just have taken the leadership from it.
-            let succeeds = !follower.is_in_sync && ((may_count && continues_log) || (is_ahead && follower.is_eligible));
+            let succeeds = !follower.is_in_sync
+                && !self.is_given_up(fetch.last_epoch, log.end)
+                && ((may_count && continues_log) || (is_ahead && follower.is_eligible));
             self.followers[place].log =
                 if succeeds && self.comparison.is_some() { longer } else { ComparedLog::NoSuccessor };
         }
@@ -149,7 +152,8 @@ impl Leader {
         let longer = self.followers.iter().filter(|it| it.log > ComparedLog::NoSuccessor && !it.is_draining);
         match longer.max_by_key(|follower| follower.log) {
             Some(&Progress { node, incarnation, .. }) => {
-                self.pending = Some(IsrProposal { epoch: self.epoch, members: vec![(node, incarnation)] });
+                let members = vec![(node, incarnation)];
+                self.pending = Some(IsrProposal { epoch: self.epoch, members, epoch_start: None });
             }
             None if self.lacks_committed() => (),
             None => self.comparison = None,
@@ -164,6 +168,12 @@ impl Leader {
             && self.followers.iter().any(|follower| follower.is_live && follower.log == ComparedLog::Unknown);
         (!waits && known.clone().count() >= needed.max(comparison.is_log_missing.into()))
             || known.any(|follower| follower.is_in_sync)
+    }
+
+    /// Whether the row says that records of this epoch from this offset on will never be committed.
+    fn is_given_up(&self, epoch: Option<LeaderEpoch>, from: Offset) -> bool {
+        self.epoch_start.zip(epoch).is_some_and(|(start, epoch)| epoch < start.epoch && from >= start.offset)
+            && !PlantedFault::EpochStartIgnored.is_planted()
     }
 
     fn lacks_until(&self) -> Option<Offset> {

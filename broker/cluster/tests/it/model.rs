@@ -50,7 +50,7 @@ const WEIGHTS: [(Step, u64); 25] = [
 const USUAL: u64 = 8;
 
 /// Each fault, and the seed of a run that shows it. If the model changes, the search continues with other runs.
-const FAULTS: [(PlantedFault, u64); 21] = [
+const FAULTS: [(PlantedFault, u64); 23] = [
     (PlantedFault::AckBeforeSync, 3),
     (PlantedFault::UnsyncedLeaderEnd, 3),
     (PlantedFault::CutToHighWatermark, 48),
@@ -72,6 +72,8 @@ const FAULTS: [(PlantedFault, u64); 21] = [
     (PlantedFault::SettledEarly, 4),
     (PlantedFault::OldLogTrusted, 1),
     (PlantedFault::NewerEpochSucceeds, 43577),
+    (PlantedFault::EpochStartBeforeCuts, 169),
+    (PlantedFault::EpochStartIgnored, 25370),
 ];
 
 /// All runs of three nodes with two records and two elections, up to a number of steps. A message that is never delivered is lost.
@@ -155,6 +157,11 @@ impl Model for LongRuns {
                 let world = World::new(3, TopicRules { min_insync_replicas: Some(minimum), ..TopicRules::default() });
                 runs.push(Run { world: world.with_old_log(number, records), steps: 0 });
             }
+        }
+        if matches!(self.0, None | Some(PlantedFault::EpochStartBeforeCuts | PlantedFault::EpochStartIgnored)) {
+            let usual = runs.len();
+            runs.extend_from_within(..);
+            runs[usual..].iter_mut().for_each(|run| run.world.requests_final = true);
         }
         runs
     }

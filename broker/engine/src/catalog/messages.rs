@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use levada_log::{
-    AbortedTransaction, AppendError, AppendNumbers, BatchBuf, BatchError, Damage, ProducerState, SequenceCheck,
-};
+use levada_log::{AbortedTransaction, AppendNumbers, BatchBuf, BatchError, Damage, ProducerState, SequenceCheck};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use levada_partition::{
-    Acks, AppendResult, AppendResults, Isolation, NewAppend, Partition, PartitionError, PartitionUnavailable,
+    Acks, AppendResults, Isolation, NewAppend, Partition, PartitionError, PartitionUnavailable, Repeat,
 };
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -74,6 +72,8 @@ pub(super) enum Query {
     Marks,
     /// Answered when all that the leader has accepted is committed.
     Committed,
+    /// As [`LogQuery::FindRepeats`], by a final leader. From feature level 2 on.
+    FinalRepeats(Vec<AppendNumbers>),
     /// Answered with the log start when the replica has removed the records before this offset.
     StartsAt(Offset),
     /// Work on the log, which blocks.
@@ -110,7 +110,7 @@ pub(super) enum Answer {
     Offset(Offset),
     Record(Offset, Timestamp),
     Epoch(LeaderEpoch, Offset),
-    Repeats(Vec<Result<Option<AppendResult>, AppendError>>),
+    Repeats(Vec<Repeat>),
     Producers(Vec<ProducerState>),
     Truncated(Result<Offset, PartitionError>),
 }
@@ -152,14 +152,17 @@ impl Query {
             Self::Append(appends) if appends.iter().any(|append| append.acks == Acks::All) => QueueKind::Commits,
             Self::Committed => QueueKind::Commits,
             Self::Append(_) => QueueKind::Appends,
-            Self::Marks | Self::StartsAt(_) | Self::Log(LogQuery::FindRepeats(_)) => QueueKind::Memory,
+            Self::Marks | Self::StartsAt(_) | Self::FinalRepeats(_) | Self::Log(LogQuery::FindRepeats(_)) => {
+                QueueKind::Memory
+            }
             Self::Read { .. } | Self::Log(_) => QueueKind::Files,
         }
     }
 
     /// Whether it is a step of the search for an earlier attempt of a request. An append without bytes only waits for others.
     pub(super) fn is_search(&self, parts: &[Bytes]) -> bool {
-        matches!(self, Self::Committed | Self::Log(LogQuery::FindRepeats(_))) || parts.iter().any(Bytes::is_empty)
+        matches!(self, Self::Committed | Self::FinalRepeats(_) | Self::Log(LogQuery::FindRepeats(_)))
+            || parts.iter().any(Bytes::is_empty)
     }
 
     /// The bytes of batches that the answer may have, unless one batch is larger.
@@ -179,7 +182,7 @@ impl Query {
             }
             Self::Log(LogQuery::FirstKeyless(_, end)) => Some((Isolation::ReadUncommitted, end)),
             Self::StartsAt(_) => Some((Isolation::ReadUncommitted, Offset(0))),
-            Self::Append(_) | Self::Marks | Self::Committed | Self::Log(_) => None,
+            Self::Append(_) | Self::Marks | Self::Committed | Self::FinalRepeats(_) | Self::Log(_) => None,
         }
     }
 }

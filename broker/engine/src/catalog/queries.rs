@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
-use levada_log::{AppendError, AppendNumbers, Batch, ProducerState, ReadChunk, ReadError};
+use levada_cluster::EPOCH_START_LEVEL;
+use levada_log::{AppendNumbers, Batch, ProducerState, ReadChunk, ReadError};
 use levada_model::{LeaderEpoch, NodeId, Offset, Timestamp, limits};
-use levada_partition::{AppendResult, Isolation, Partition, PartitionError};
+use levada_partition::{Isolation, Partition, PartitionError, Repeat};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
@@ -30,6 +31,17 @@ const SHORT_WAIT: Duration = Duration::from_millis(300);
 
 /// What a replica answered, and the batches of a read.
 pub(super) type AnswerWithParts = (Result<Answer, QueryError>, Vec<Bytes>);
+
+/// Which earlier attempts of an append a search finds. Each depth includes those before it, and can need more nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SearchDepth {
+    /// Those below the high watermark. That is enough if the append then goes to the same partition, which checks it again.
+    Committed,
+    /// Those that any replica has stored, and that can still be committed.
+    Stored,
+    /// Those in the leader's queue. The search waits until all before it is committed.
+    Queued,
+}
 
 /// As [`PartitionHandle::refresh`] for many partitions, with one call for each leader.
 ///
@@ -214,16 +226,24 @@ impl PartitionHandle {
     }
 
     /// As [`Partition::find_repeat`] of the settled leader, for each append.
-    /// With `after_queue`, all that the leader has stored is committed first, also with `acks=leader`.
     pub(crate) async fn find_repeats(
         &self,
         numbers: Vec<AppendNumbers>,
-        after_queue: bool,
-    ) -> Result<Vec<Result<Option<AppendResult>, AppendError>>, ClusterError> {
-        if after_queue && self.view.read().is_replicated() {
+        depth: SearchDepth,
+    ) -> Result<Vec<Repeat>, ClusterError> {
+        let depth = if self.view.read().is_replicated() { depth } else { SearchDepth::Committed };
+        if depth == SearchDepth::Queued {
             drop(self.ask_leader(&Query::Committed, QUERY_WAIT).await?);
         }
-        match self.ask(LogQuery::FindRepeats(numbers)).await {
+        let is_final =
+            depth != SearchDepth::Committed && self.routes.metadata.image().nodes.feature_level() >= EPOCH_START_LEVEL;
+        let answer = if is_final {
+            let answered = self.ask_leader(&Query::FinalRepeats(numbers), QUERY_WAIT).await;
+            answered.map_err(QueryError::from).and_then(|(answer, _)| answer)
+        } else {
+            self.ask(LogQuery::FindRepeats(numbers)).await
+        };
+        match answer {
             Ok(Answer::Repeats(found)) => Ok(found),
             Err(QueryError::Cluster(error)) if !self.has_ended() => Err(error),
             // It has no log.

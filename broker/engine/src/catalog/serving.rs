@@ -60,8 +60,8 @@ impl Catalog {
             self.find(target).filter(|partition| Some(partition.view.read().topic_version) >= topic_version);
         let partition = partition.ok_or_else(|| ClusterError::leader_moved(target.partition))?;
         let replica = partition.wait_until_able(target.epoch, &query).await?;
-        let _thread =
-            if matches!(query, Query::Append(_) | Query::Committed) { None } else { threads.acquire().await.ok() };
+        let only_waits = matches!(query, Query::Append(_) | Query::Committed | Query::FinalRepeats(_));
+        let _thread = if only_waits { None } else { threads.acquire().await.ok() };
         partition.answer(replica, target.epoch, query, parts).await
     }
 
@@ -148,6 +148,7 @@ impl PartitionHandle {
                 committed.map_err(|_| ClusterError::leader_settling(self.index()))??;
                 Ok(Answer::Nothing)
             }
+            Query::FinalRepeats(all) => Ok(Answer::Repeats(replica.find_final_repeats(&all).await?)),
             Query::StartsAt(_) => Ok(Answer::Offset(replica.log_start())),
             Query::Marks => Ok(Answer::Nothing),
             Query::Log(query) => self.query_log(replica.clone(), query).await,

@@ -21,6 +21,8 @@ const FORMAT: u32 = 1;
 const TOPIC_FORMAT: u32 = 2;
 /// The format of the cluster's row with nodes. Earlier versions reject it, so they never read the image without the log.
 const CLUSTER_FORMAT: u32 = 2;
+/// The format of partitions with the start of an epoch. The others keep format 1, which older nodes read in a snapshot.
+const PARTITION_FORMAT: u32 = 2;
 
 /// The key of the one row about the cluster as a whole.
 pub(crate) const CLUSTER_KEY: &[u8] = b"cluster";
@@ -125,14 +127,16 @@ pub(crate) fn encode_partition(
     index: PartitionIndex,
     partition: &PartitionImage,
 ) -> (Vec<u8>, Vec<u8>) {
-    (partition_key(topic, index), encode(FORMAT, partition))
+    let format = if partition.epoch_start.is_some() { PARTITION_FORMAT } else { FORMAT };
+    (partition_key(topic, index), encode(format, partition))
 }
 
 /// Reads a partition's row.
 pub(crate) fn decode_partition(key: &[u8], value: &[u8]) -> Result<(TopicId, PartitionIndex, PartitionImage), String> {
     let (topic, index) = key.split_last_chunk().ok_or("the key is short")?;
     let topic = Uuid::from_slice(topic).map_err(|error| error.to_string())?;
-    Ok((TopicId(topic), PartitionIndex(u32::from_be_bytes(*index)), decode(FORMAT, value)?))
+    let partition = decode(format_of(value)?.clamp(FORMAT, PARTITION_FORMAT), value)?;
+    Ok((TopicId(topic), PartitionIndex(u32::from_be_bytes(*index)), partition))
 }
 
 /// A deleted topic whose directories may still exist: topic id → name.

@@ -16,7 +16,7 @@ use levada_partition::{AppendResult, CpuWork, Isolation, PartitionError, run_cpu
 use super::append::Producer;
 use super::checks::one_partition;
 use super::types::{ProduceRecord, ProduceRequest};
-use crate::catalog::{PartitionHandle, TopicState};
+use crate::catalog::{PartitionHandle, SearchDepth, TopicState};
 use crate::error::{ClusterCause, ClusterError, ProduceError, StoreError};
 use crate::read::unpacking_bytes;
 
@@ -74,21 +74,27 @@ impl StoredParts {
             }
             _ => return Ok(Self::default()),
         };
-        // Records that were placed before the topic changed may be in another partition than this attempt would choose.
-        let may_be_elsewhere = producer.1 == SequenceCheck::Key && !state.is_settled.load(Ordering::Acquire);
         let mut asked: Vec<_> = state.partitions.get(asked).unwrap_or_default().iter().flatten().cloned().collect();
-        let all_count = asked.len();
         // Each partition then recognizes its own part. The search only finds a reused key, which is not worth an outage.
-        if !is_checked_before && has_fixed_partitions(state, records) {
+        let is_optional = !is_checked_before && has_fixed_partitions(state, records);
+        if is_optional {
             let rules = state.image.rules();
             asked.retain(|partition| partition.can_commit(rules));
         }
-        let after_queue = is_refused || may_be_elsewhere;
-        if after_queue {
+        // Records that were placed before the topic changed may be in another partition than this attempt would choose.
+        let may_be_elsewhere =
+            producer.1 == SequenceCheck::Key && !is_optional && !state.is_settled.load(Ordering::Acquire);
+        let depth = if is_refused || may_be_elsewhere {
             wait_for_queue(&asked).await;
-        }
-        let parts = search(&asked, numbers, after_queue).await?;
-        if may_be_elsewhere && asked.len() == all_count {
+            SearchDepth::Queued
+        } else if !is_optional && (state.validator.is_some() || state.partitioner.is_some()) {
+            // A module can decide differently at each attempt, without a change of the topic.
+            SearchDepth::Stored
+        } else {
+            SearchDepth::Committed
+        };
+        let parts = search(&asked, numbers, depth).await?;
+        if may_be_elsewhere {
             state.is_settled.store(true, Ordering::Release);
         }
         Ok(Self { parts, ..Self::default() })
@@ -241,16 +247,14 @@ fn has_fixed_partitions(state: &TopicState, records: &[ProduceRecord]) -> bool {
 async fn search(
     partitions: &[Arc<PartitionHandle>],
     numbers: AppendNumbers,
-    after_queue: bool,
+    depth: SearchDepth,
 ) -> Result<BTreeMap<PartitionIndex, AppendResult>, SearchError> {
     let (mut here, mut asked) = (Vec::new(), Vec::new());
     for partition in partitions {
-        let is_ready = partition.is_fresh() && !(after_queue && partition.row().replicas.len() > 1);
+        let is_ready = partition.is_fresh() && (depth == SearchDepth::Committed || partition.row().replicas.len() == 1);
         match partition.leading().filter(|_| is_ready) {
             Some(replica) => here.push(replica),
-            None => {
-                asked.push(async move { (partition.index(), partition.find_repeats(vec![numbers], after_queue).await) })
-            }
+            None => asked.push(async move { (partition.index(), partition.find_repeats(vec![numbers], depth).await) }),
         }
     }
     let here = async move {
@@ -296,10 +300,11 @@ pub(super) async fn first_result(
     {
         return None;
     }
-    partition.find_repeats(vec![numbers?], false).await.ok()?.pop()?.ok()?
+    partition.find_repeats(vec![numbers?], SearchDepth::Committed).await.ok()?.pop()?.ok()?
 }
 
-/// The first results of those appends that are stored. `is_refused` is whether they are about to be refused.
+/// The first results of those appends that are stored. `is_refused` is whether they are about to be refused; else a validator
+/// may still do that.
 pub(super) async fn first_results(
     partition: &Arc<PartitionHandle>,
     numbers: Vec<AppendNumbers>,
@@ -308,10 +313,13 @@ pub(super) async fn first_results(
     if numbers.is_empty() {
         return Ok(Vec::new());
     }
-    if is_refused {
+    let depth = if is_refused {
         wait_for_queue(std::slice::from_ref(partition)).await;
-    }
-    Ok(partition.find_repeats(numbers, is_refused).await?.into_iter().flatten().flatten().collect())
+        SearchDepth::Queued
+    } else {
+        SearchDepth::Stored
+    };
+    Ok(partition.find_repeats(numbers, depth).await?.into_iter().flatten().flatten().collect())
 }
 
 /// Whether a partition treated an append as a repeat of another part of the same request: two attempts ran at the same

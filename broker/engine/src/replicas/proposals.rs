@@ -24,7 +24,7 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
     let mut applied = Versions::new();
     loop {
         replicas.assignments.wait_for(|_| (!replicas.state.lock().replicas.is_empty()).then_some(())).await;
-        let _ = timeout(interval, replicas.caught_up.notified()).await;
+        let _ = timeout(interval, replicas.directory.proposal_due().notified()).await;
         // Its followers cannot fetch, but must stay in sync. The controller moves its leaderships.
         if replicas.directory.fenced().is_some() {
             continue;

@@ -94,7 +94,7 @@ impl Replicas {
         {
             // The proposal begins now: under load the high watermark passes the follower again a moment later.
             if !row.isr.contains(&fetcher.node) && partition.isr_proposal().is_some() {
-                self.caught_up.notify_one();
+                self.directory.proposal_due().notify_one();
             }
             session.waiting.insert(key, WaitingPosition { partition, is_internal, position, verdict });
             session.check(key);

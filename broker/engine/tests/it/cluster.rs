@@ -15,8 +15,10 @@ mod old_copies;
 mod operations;
 mod planted;
 mod replicas;
+mod retries;
 mod seeds;
 mod transactions;
+mod versions;
 
 use std::cell::Cell;
 use std::sync::Once;

@@ -144,10 +144,12 @@ fn the_bytes_of_commands_about_nodes_and_replicas_stay_as_they_are() {
         r#"{"remove_node":{"node":2}}"#,
         r#"{"change_replicas":[{ROW:{"elect":2}},{ROW:{"elect_unclean":2}},{ROW:{"reassign":[2,1]}},{ROW:"complete"}]}"#,
         r#"{"alter_isr":[{ROW:{"epoch":4,"members":[[2,3]]}}]}"#,
+        r#"{"alter_isr":[{ROW:{"epoch":4,"members":[[2,3]],"epoch_start":9}}]}"#,
         r#"{"resign":[{ROW:2}]}"#,
         r#"{"create_topic":{"name":"a","id":ID,"partitions":1,"config":{},"assignments":[[2,1]]}}"#,
     ] {
-        let bytes = format!(r#"{{"format":3,"command":{command}}}"#)
+        let format = if command.contains("epoch_start") { 4 } else { 3 };
+        let bytes = format!(r#"{{"format":{format},"command":{command}}}"#)
             .replace("ROW", r#""topic":ID,"partition":0,"version":7,"change""#)
             .replace("DETAILS", r#""details":{"address":"a:1","kafka_address":"a:2","rack":null,"feature_level":1}"#)
             .replace("ID", r#""00000000-0000-0000-0000-000000000001""#);
@@ -183,8 +185,8 @@ fn the_bytes_of_results_stay_as_they_are() {
 
 #[test]
 fn an_unknown_form_is_an_error() {
-    let newer = Command::from_bytes(br#"{"format":4,"anything":[]}"#);
-    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 4 }));
+    let newer = Command::from_bytes(br#"{"format":5,"anything":[]}"#);
+    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 5 }));
     for unknown in [
         r#"{"format":3,"command":{"rename_topic":{"name":"a"}}}"#,
         r#"{"format":3,"command":{"delete_topic":{"name":"a","force":true}}}"#,

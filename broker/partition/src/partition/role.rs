@@ -16,7 +16,7 @@ use super::following::Following;
 use crate::{ChangedPartitions, Partition};
 
 /// How long a request waits for a leader that is not settled.
-const SETTLE_WAIT: Duration = Duration::from_secs(1);
+pub(super) const SETTLE_WAIT: Duration = Duration::from_secs(1);
 
 /// What one image of the metadata says about a replica.
 #[derive(Clone, Copy, Debug)]

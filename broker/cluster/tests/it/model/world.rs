@@ -2,7 +2,7 @@
 //!
 //! Raft is not modelled: commands apply in one order, and each node learns the images late and may skip some.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_cluster::{
@@ -31,9 +31,11 @@ pub(super) enum Violation {
     MarkerMissed,
     /// The newest leader is settled, and does not return all committed records.
     SettledTooEarly,
+    /// A record of an earlier epoch is committed that a final leader did not have.
+    RecordReturned,
     /// A leader takes its sound log for an old copy.
     FalseAlarm,
-    /// Without faults, the replicas do not get in sync, or the log is not committed.
+    /// Without faults, the replicas do not get in sync, the log is not committed, or the leader does not become final.
     NoRecovery,
 }
 
@@ -97,11 +99,15 @@ pub(super) struct World {
     pub(super) appended: u8,
     /// Whether nodes sometimes report that they cannot call the leader, true or not.
     pub(super) reports_links: bool,
+    /// Whether clients ask each leader to become final.
+    pub(super) requests_final: bool,
     /// The node whose log was replaced by an old copy.
     restored: Option<NodeId>,
     /// The ids below any high watermark since each unclean election.
     committed: BTreeMap<Option<LeaderEpoch>, Vec<u8>>,
     leaders: BTreeMap<LeaderEpoch, NodeId>,
+    /// Each final leader: the last unclean election, its epoch, and its number of records from earlier epochs.
+    final_leaders: BTreeSet<(Option<LeaderEpoch>, LeaderEpoch, usize)>,
     pub(super) violation: Option<Violation>,
 }
 
@@ -204,6 +210,9 @@ impl World {
                 replica.role = Role::Resigning(row.leader_epoch);
             }
             (Step::Propose, Role::Leader(leader)) => {
+                if self.requests_final {
+                    leader.request_final();
+                }
                 let proposal = leader.propose(self.now, &ClusterTiming::default());
                 self.network.extend(proposal.map(|(version, proposal)| match proposal.unclean_election(row) {
                     Some(change) => Message::ChangeReplicas(version, change),
@@ -351,7 +360,10 @@ impl World {
             && row.isr == row.replicas
             && !row.is_reassigning()
             && row.replicas.len() == rules.factor().min(nodes.members().count())
-            && replicas.all(|replica| replica.high_watermark == replica.end())
+            && replicas.all(|replica| {
+                let is_final = replica.leader().is_none_or(|leader| leader.is_final() || !self.requests_final);
+                replica.high_watermark == replica.end() && is_final
+            })
     }
 
     fn check(&mut self) {
@@ -388,10 +400,17 @@ impl World {
         let unclean = self.images[replica.image].row.unclean;
         let (served, committed) =
             (&replica.log[..index(replica.high_watermark)], self.committed.entry(unclean).or_default());
-        let mut is_only_leader = true;
+        let (mut is_only_leader, mut has_returned) = (true, false);
         if let Some(leader) = replica.leader() {
             is_only_leader = *self.leaders.entry(leader.epoch()).or_insert(replica.id) == replica.id;
             committed.extend(served.iter().skip(committed.len()).map(|record| record.id));
+            if leader.is_final() {
+                let earlier = replica.log.partition_point(|record| record.epoch < leader.epoch());
+                self.final_leaders.insert((unclean, leader.epoch(), earlier));
+            }
+            has_returned = self.final_leaders.iter().any(|&(since, epoch, earlier)| {
+                since == unclean && served.get(earlier).is_some_and(|record| record.epoch < epoch)
+            });
         } else if served.last().map(|record| record.epoch) < unclean {
             // It has not yet cut what an unclean election has lost.
             return;
@@ -399,6 +418,7 @@ impl World {
         let is_committed = served.len() <= committed.len() && agrees(served, committed);
         self.require(is_only_leader, Violation::TwoLeaders);
         self.require(is_committed, Violation::CommittedRecordLost);
+        self.require(!has_returned, Violation::RecordReturned);
     }
 
     fn require(&mut self, holds: bool, violation: Violation) {

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use levada_engine::{ClusterCause, CreateTopic, Engine, NodeFailure, PeerMessage, TopicDescription, TopicError};
+use levada_engine::{ClusterCause, CreateTopic, Engine, NodeFailure, TopicDescription, TopicError};
 use levada_model::NodeId;
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::network::address;
@@ -277,31 +276,6 @@ fn a_joiner_whose_power_fails_at_any_change_of_its_disk_joins_once() {
             break;
         }
     }
-}
-
-/// Makes a peer call as a node without a cluster.
-async fn call(engine: Engine, name: &str, call: Value) -> Value {
-    let head = json!({ "from": null, "to": null, "call": call }).to_string().into();
-    let response = engine.serve_peer(name, PeerMessage { head, parts: Vec::new() }).await.expect("it is served");
-    serde_json::from_slice(&response.head).expect("JSON")
-}
-
-#[test]
-fn a_joiner_of_an_older_version_is_rejected_and_one_of_a_newer_version_is_added() {
-    simulate(15, async {
-        let cluster = Cluster::start(1).await;
-        let node = cluster.add_machine();
-        cluster.cut_one_way(node, 1);
-        cluster.launch(node);
-        let directory = call(cluster.node(node), "quorum-identify", Value::Null).await;
-        for (level, expected, nodes) in [(0, "upgrade the node", 1), (1_000, "Ok", 2)] {
-            let join =
-                json!({ "directory": directory, "details": { "address": address(node), "feature_level": level } });
-            let response = call(cluster.node(1), "quorum-join", join).await;
-            assert!(response.to_string().contains(expected), "{response}");
-            assert_eq!(cluster.node(1).describe_cluster().nodes.len(), nodes);
-        }
-    });
 }
 
 #[test]

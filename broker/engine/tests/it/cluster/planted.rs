@@ -17,7 +17,7 @@ use crate::support::{LONG, all, create, me, name, offsets, p, produce, record, r
 use crate::transactions::coordinator::{self, abort, begin};
 
 /// The results of a scenario without the fault and with it.
-fn without_and_with<T>(fault: PlantedFault, scenario: impl AsyncFn() -> T) -> [T; 2] {
+pub(super) fn without_and_with<T>(fault: PlantedFault, scenario: impl AsyncFn() -> T) -> [T; 2] {
     [None, Some(fault)].map(|fault| {
         PlantedFault::plant(fault);
         let result = simulate(0, scenario());

@@ -34,6 +34,8 @@ use crate::processors;
 use crate::support::{all, create, name, produce, to};
 
 const SEEDS: u64 = 2;
+/// The numbers of nodes and voters. The length is odd, so that each size also ends with a dead node.
+const SIZES: [(u32, usize); 7] = [(3, 3), (5, 5), (3, 3), (4, 3), (3, 3), (5, 3), (3, 3)];
 /// Of so many seeds one runs twice.
 const REPLAY_EVERY: u64 = 10;
 const PRODUCERS: u32 = 2;
@@ -71,8 +73,8 @@ fn passes(seed: u64) -> bool {
 
 /// Returns all messages and all that clients saw, and a summary as the last line.
 async fn run(seed: u64) -> Vec<String> {
-    let nodes = [3, 4, 3, 5, 3][(seed % 5) as usize];
-    let cluster = Arc::new(Cluster::start_with(nodes, configure).await);
+    let (nodes, voters) = SIZES[seed as usize % SIZES.len()];
+    let cluster = Arc::new(Cluster::start_with(nodes, move |_, options| configure(options, voters)).await);
     let load = Client::load(RandomNodes::new(&cluster), prepare(&cluster).await);
     let invariants = Invariants::default();
     tokio::select! {
@@ -89,7 +91,8 @@ async fn run(seed: u64) -> Vec<String> {
 }
 
 /// Short times, so that a short run has deaths, elections, compactions and snapshots.
-fn configure(_: u32, options: &mut EngineOptions) {
+fn configure(options: &mut EngineOptions, voters: usize) {
+    options.cluster.voters = voters;
     options.maintenance_interval = Duration::from_secs(3);
     options.cluster.kept_entries = 10;
     options.cluster.timing = ClusterTiming {

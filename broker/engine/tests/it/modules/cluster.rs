@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use levada_engine::{ModuleError, ModuleUse, ProduceError};
+use levada_engine::{Acks, Idempotence, ModuleError, ModuleUse, ProduceError, ProduceRequest};
 use levada_extension::ModuleWorld;
 use levada_log::Storage;
 use serde_json::json;
@@ -10,7 +10,7 @@ use serde_json::json;
 use super::assigning::{group, joining};
 use super::dry_runs::{dry_run, given};
 use super::*;
-use crate::cluster::{Cluster, eventually, pass, simulate};
+use crate::cluster::{Calls, Cluster, Effect, eventually, pass, simulate};
 use crate::support::{create, name, produce, record, request};
 
 const TOPIC: &str = "__modules";
@@ -50,6 +50,32 @@ fn a_module_works_at_every_node_right_after_its_upload() {
             assert_eq!(stats.calls, 16, "two requests with two calls at each node");
         }
     });
+}
+
+#[test]
+fn a_retry_finds_an_uncommitted_first_attempt_although_its_module_now_decides_differently() {
+    for (setting, world, second_version) in
+        [("partitioner", "partitioner", json!({ "to": 0 })), ("validator", "transform", json!({ "records_max": 0 }))]
+    {
+        simulate(1, async {
+            let cluster = start_cluster(3).await;
+            let (engine, who, topic) = (cluster.node(1), me(), name("t"));
+            put(&engine, "m", module(&[world], json!({ "to": 1 }))).await;
+            engine.put_module(&who, &named("m"), module(&[world], second_version), false).await.expect("stored");
+            create(&engine, "t", 2, &[(setting, json!("module:m"))]).await;
+            let once = Idempotence::Key { key: "key".to_owned(), body_digest: [1; 32] };
+            let keyed = ProduceRequest { once, acks: Acks::Leader, ..request(vec![record("k", "v")]) };
+            cluster.block(Calls::all().named("fetch"), Effect::Hold);
+            let first = engine.produce(&who, &topic, keyed.clone()).await.expect("accepted");
+            engine.activate_module(&who, &named("m"), 2).await.expect("activated");
+            let (again, ()) = tokio::join!(engine.produce(&who, &topic, keyed), async {
+                pass(Duration::from_millis(300)).await;
+                cluster.heal();
+            });
+            let again = again.expect("a stored request is not refused");
+            assert!(again.duplicate && again.records.iter().flatten().eq(first.records.iter().flatten()), "{again:?}");
+        });
+    }
 }
 
 #[test]

@@ -1,0 +1,70 @@
+//! Nodes of unequal versions. A node stands for another version by the feature level that it reports.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use levada_cluster::FEATURE_LEVEL;
+
+use super::retries::{fail_first_attempt, request, retry};
+use super::{Cluster, simulate};
+use crate::support::{me, name};
+
+/// A cluster of this level, and the level of each node that starts later.
+async fn start(nodes: u32, level: u32) -> (Cluster, Arc<AtomicU32>) {
+    let level = Arc::new(AtomicU32::new(level));
+    let shared = level.clone();
+    let cluster = Cluster::start_with(nodes, move |_, options| {
+        options.cluster.feature_level = shared.load(Ordering::Relaxed);
+    });
+    (cluster.await, level)
+}
+
+async fn upgrade(cluster: &Cluster, node: u32) {
+    cluster.stop(node).await;
+    cluster.restart(node).await;
+}
+
+#[test]
+fn a_cluster_uses_a_new_command_only_when_its_last_node_knows_it_even_if_that_is_dead() {
+    simulate(1, async {
+        let (cluster, level) = start(5, 1).await;
+        level.store(FEATURE_LEVEL, Ordering::Relaxed);
+        for node in [1, 2, 3, 5] {
+            upgrade(&cluster, node).await;
+            cluster.in_sync().await;
+        }
+        fail_first_attempt(&cluster, 2, &[3, 5]).await;
+        cluster.heal();
+        retry(&cluster).await;
+        assert_eq!(cluster.replicas(1, "t", 0).row.epoch_start, None);
+
+        cluster.restart(4).await;
+        cluster.in_sync().await;
+        let repeated = cluster.node(2).produce(&me(), &name("t"), request()).await.expect("accepted");
+        assert!(repeated.duplicate);
+        assert!(cluster.replicas(2, "t", 0).row.epoch_start.is_some());
+    });
+}
+
+#[test]
+fn a_node_can_return_to_its_old_version_until_all_nodes_are_upgraded() {
+    simulate(1, async {
+        let (cluster, level) = start(3, 1).await;
+        for (node, to) in [(3, 2), (3, 1), (1, 2), (2, 2), (3, 2)] {
+            level.store(to, Ordering::Relaxed);
+            upgrade(&cluster, node).await;
+            cluster.in_sync().await;
+        }
+        level.store(1, Ordering::Relaxed);
+        cluster.stop(3).await;
+        for node in [3, cluster.add_machine()] {
+            let reason = cluster.try_restart(node).await.expect_err("it is too old");
+            assert!(reason.contains("feature level 1, and the cluster uses level 2; upgrade the node"), "{reason}");
+        }
+        assert_eq!(cluster.node(1).describe_cluster().nodes.len(), 3);
+        level.store(1_000, Ordering::Relaxed);
+        cluster.restart(3).await;
+        cluster.restart(4).await;
+        cluster.in_sync().await;
+    });
+}
