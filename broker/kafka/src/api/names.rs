@@ -6,6 +6,7 @@ use levada_engine::{Generation, KafkaCaller, KafkaTransaction, Producer, TopicPa
 use levada_model::{
     GroupName, InstanceId, MemberId, Operation, ProducerEpoch, ProducerId, TopicName, TransactionalId, limits,
 };
+use uuid::Uuid;
 
 use crate::call::{Call, partition_index};
 use crate::error_code::ErrorCode;
@@ -61,7 +62,33 @@ pub(super) fn pair(id: i64, epoch: i16) -> Producer {
     Producer { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
 }
 
-/// The partition, if it exists and the client may do `operation` with its topic.
+/// The topic that a request names, for [`find_partition`]. After this, those of the partitions that this node does not
+/// know do not exist.
+pub(super) async fn learn_topic<T>(
+    call: &Call<'_>,
+    operation: Operation,
+    name: &str,
+    id: Uuid,
+    partitions: &[T],
+    index: fn(&T) -> i32,
+) -> Result<TopicName, Failure> {
+    let topic = call.topic(name, id);
+    let has_unknown = partitions.iter().any(|partition| {
+        let found = find_partition(call, operation, &topic, index(partition));
+        matches!(found, Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID))
+    });
+    if !has_unknown {
+        return topic;
+    }
+    if !call.catch_up().await {
+        // Clients expect the codes of coordinators in these responses, and retry after this one.
+        let message = "this node does not know a partition, and cannot reach the controller";
+        return Err(Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, message));
+    }
+    call.topic(name, id)
+}
+
+/// The partition, if this node knows it and the client may do `operation` with its topic.
 pub(super) fn find_partition(
     call: &Call<'_>,
     operation: Operation,

@@ -4,9 +4,10 @@
 
 use levada_engine::{KafkaCaller, KafkaCommit, TopicPartition};
 use levada_model::{LeaderEpoch, Offset, Operation, TopicName, limits};
+use uuid::Uuid;
 
-use super::names::{caller, code_of, find_partition, group_name, pair, transaction};
-use crate::call::{Call, topic_name};
+use super::names::{caller, code_of, find_partition, group_name, learn_topic, pair, transaction};
+use crate::call::Call;
 use crate::error_code::ErrorCode;
 use crate::failure::Failure;
 use crate::failure::transactions::TransactionCodes;
@@ -22,7 +23,7 @@ struct Commits(Vec<KafkaCommit>);
 pub(super) async fn offset_commit(call: &Call<'_>, mut request: offset_commit::Request) -> offset_commit::Response {
     let (mut commits, mut topics) = (Commits::default(), Vec::new());
     for offset_commit::RequestTopic { name, topic_id, partitions } in std::mem::take(&mut request.topics) {
-        let topic = call.topic(&name, topic_id);
+        let topic = learn_topic(call, Operation::Read, &name, topic_id, &partitions, |it| it.partition_index).await;
         let partitions = partitions.into_iter().map(|it| {
             let found = find_partition(call, Operation::Read, &topic, it.partition_index);
             let error_code = commits.add(found, it.committed_offset, it.committed_leader_epoch, it.committed_metadata);
@@ -42,7 +43,7 @@ pub(super) async fn txn_offset_commit(
 ) -> txn_offset_commit::Response {
     let (mut commits, mut topics) = (Commits::default(), Vec::new());
     for txn_offset_commit::RequestTopic { name, partitions } in std::mem::take(&mut request.topics) {
-        let topic = topic_name(&name);
+        let topic = learn_topic(call, Operation::Read, &name, Uuid::nil(), &partitions, |it| it.partition_index).await;
         let partitions = partitions.into_iter().map(|it| {
             let found = find_partition(call, Operation::Read, &topic, it.partition_index);
             let error_code = commits.add(found, it.committed_offset, it.committed_leader_epoch, it.committed_metadata);
@@ -59,7 +60,7 @@ pub(super) async fn txn_offset_commit(
 pub(super) async fn offset_delete(call: &Call<'_>, request: offset_delete::Request) -> offset_delete::Response {
     let (mut existing, mut topics) = (Vec::new(), Vec::new());
     for offset_delete::RequestTopic { name, partitions } in request.topics {
-        let topic = topic_name(&name);
+        let topic = learn_topic(call, Operation::Read, &name, Uuid::nil(), &partitions, |it| it.partition_index).await;
         let partitions = partitions.into_iter().map(|offset_delete::RequestPartition { partition_index }| {
             let found = find_partition(call, Operation::Read, &topic, partition_index);
             existing.extend(topic.as_ref().ok().cloned().zip(found.ok()));

@@ -4,9 +4,10 @@
 
 use levada_engine::{ProduceError, Producer, TopicPartition, TransactionError, TransactionOutcome};
 use levada_model::{Operation, limits};
+use uuid::Uuid;
 
-use super::names::{code_of, find_partition, group_name, pair, transaction, transactional_id};
-use crate::call::{Call, topic_name};
+use super::names::{code_of, find_partition, group_name, learn_topic, pair, transaction, transactional_id};
+use crate::call::Call;
 use crate::error_code::ErrorCode;
 use crate::failure::Failure;
 use crate::failure::transactions::TransactionCodes;
@@ -35,7 +36,7 @@ pub(super) async fn add_partitions_to_txn(
 ) -> add_partitions_to_txn::Response {
     let (mut found, mut topics) = (Vec::new(), Vec::new());
     for add_partitions_to_txn::Topic { name, partitions } in std::mem::take(&mut request.v3_and_below_topics) {
-        let topic = topic_name(&name);
+        let topic = learn_topic(call, Operation::Write, &name, Uuid::nil(), &partitions, |index| *index).await;
         let results = partitions.into_iter().map(|partition_index| {
             let partition = find_partition(call, Operation::Write, &topic, partition_index);
             found.push(partition.ok());

@@ -9,23 +9,30 @@ use levada_engine::{
 };
 use levada_kafka::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic};
 use levada_kafka::messages::{
-    alter_configs, alter_partition_reassignments as reassign, create_partitions, create_topics, describe_cluster,
-    describe_log_dirs, describe_topic_partitions, elect_leaders, find_coordinator, list_groups,
-    list_partition_reassignments, metadata, produce,
+    add_partitions_to_txn, alter_configs, alter_partition_reassignments as reassign, create_partitions, create_topics,
+    describe_cluster, describe_log_dirs, describe_topic_partitions, elect_leaders, find_coordinator, list_groups,
+    list_partition_reassignments, metadata, offset_commit, offset_delete, produce, txn_offset_commit,
 };
 use levada_kafka::{ErrorCode, TestClient};
 use levada_model::GroupName;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::{Instant, interval};
+use uuid::Uuid;
 
 use crate::admin::new_topic;
 use crate::harness::{Broker, LONG, me, name};
 use crate::metadata::topics;
+use crate::offsets::{codes, commit};
 use crate::records::{self, batch, fetch, outline, produce_request, store, waiting_fetch};
 
-/// The engines of one process, by address.
+/// The engines of one process.
 #[derive(Default)]
-struct Engines(Mutex<BTreeMap<String, Engine>>);
+struct Engines {
+    by_address: Mutex<BTreeMap<String, Engine>>,
+    /// While this is set, node 3 gets no metadata. That ends when a node asks the controller for the newest ones.
+    has_lag: watch::Sender<bool>,
+}
 
 struct Cluster {
     engines: Arc<Engines>,
@@ -34,8 +41,18 @@ struct Cluster {
 
 impl Peers for Engines {
     fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture {
-        let engine = self.0.lock().get(address).cloned();
-        Box::pin(async move { Ok(engine.ok_or(PeerError::Refused)?.serve_peer(name, message).await?) })
+        if name == "quorum-raft" && message.parts.iter().any(|part| part.ends_with(br#""read_index""#)) {
+            self.has_lag.send_replace(false);
+        }
+        let mut has_lag = self.has_lag.subscribe();
+        // After a change, this call makes the other nodes ask the controller.
+        let is_refused = name == "catch-up" && *has_lag.borrow();
+        let is_held = name == "quorum-raft" && address == "node-3:8080";
+        let engine = self.by_address.lock().get(address).filter(|_| !is_refused).cloned();
+        Box::pin(async move {
+            has_lag.wait_for(|has_lag| !(is_held && *has_lag)).await.map_err(|_| PeerError::Refused)?;
+            Ok(engine.ok_or(PeerError::Refused)?.serve_peer(name, message).await?)
+        })
     }
 }
 
@@ -60,7 +77,7 @@ impl Cluster {
                 },
                 ..ClusterOptions::default()
             });
-            cluster.engines.0.lock().insert(format!("node-{node}:8080"), broker.engine.clone());
+            cluster.engines.by_address.lock().insert(format!("node-{node}:8080"), broker.engine.clone());
             broker.engine.ready().await.expect("it joins");
             cluster.brokers.push(broker);
         }
@@ -77,6 +94,14 @@ impl Cluster {
         let request = create_topics::Request { topics: vec![topic], ..Default::default() };
         let result = self.client(2).await.call(&request).await.topics.remove(0);
         (result.error_code.0, result.replication_factor)
+    }
+
+    /// Creates a topic of which node 3 learns only when it asks the controller.
+    async fn create_with_lag(&self, name: &str) -> Uuid {
+        self.engines.has_lag.send_replace(true);
+        let topics = vec![CreatableTopic { name: name.into(), ..assigned(&[&[1]], &[]) }];
+        let request = create_topics::Request { topics, ..Default::default() };
+        self.client(1).await.call(&request).await.topics[0].topic_id
     }
 
     /// The preferred read replica and the batches that a node returns to a consumer.
@@ -114,7 +139,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        let engines = std::mem::take(&mut *self.engines.0.lock());
+        let engines = std::mem::take(&mut *self.engines.by_address.lock());
         drop(engines);
     }
 }
@@ -248,4 +273,38 @@ async fn the_leader_sends_a_consumer_to_the_in_sync_replica_in_its_rack() {
     }
     cluster.stop(2).await;
     assert_eq!(cluster.fetch_in_rack(1, "rack-2", 0).await, (-1, "0-1".to_owned()));
+}
+
+#[tokio::test]
+async fn a_node_whose_metadata_lag_asks_the_controller_about_the_topics_of_offsets_and_transactions() {
+    let cluster = Cluster::start(3).await;
+    let mut client = cluster.client(3).await;
+    // The requests name no group and no transaction. A partition gets the error for that only if the node has found it.
+    let (no_group, no_transaction) = (ErrorCode::INVALID_GROUP_ID, ErrorCode::INVALID_REQUEST);
+    let id = cluster.create_with_lag("by-id").await;
+    let request = offset_commit::Request { group_id: String::new(), ..commit(id, &[(0, 1), (1, 1)]) };
+    assert_eq!(codes(client.call(&request).await), [no_group, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]);
+
+    cluster.create_with_lag("pending").await;
+    let topics = vec![txn_offset_commit::RequestTopic { name: "pending".into(), partitions: vec![Default::default()] }];
+    let response = client.call(&txn_offset_commit::Request { topics, ..Default::default() }).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, no_transaction);
+
+    cluster.create_with_lag("deleted").await;
+    let topics = vec![offset_delete::RequestTopic { name: "deleted".into(), partitions: vec![Default::default()] }];
+    let response = client.call(&offset_delete::Request { topics, ..Default::default() }).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, no_group);
+
+    cluster.create_with_lag("added").await;
+    let v3_and_below_topics = vec![add_partitions_to_txn::Topic { name: "added".into(), partitions: vec![0] }];
+    let response = client.call(&add_partitions_to_txn::Request { v3_and_below_topics, ..Default::default() }).await;
+    assert_eq!(response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code, no_transaction);
+}
+
+#[tokio::test]
+async fn a_node_without_a_controller_rejects_the_offset_of_an_unknown_topic_with_a_retriable_code() {
+    let cluster = Cluster::start(3).await;
+    let mut client = cluster.client(3).await;
+    cluster.engines.by_address.lock().remove("node-1:8080");
+    assert_eq!(codes(client.call(&commit(Uuid::max(), &[(0, 1)])).await), [ErrorCode::COORDINATOR_NOT_AVAILABLE]);
 }
