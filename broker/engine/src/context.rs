@@ -155,22 +155,40 @@ impl Context {
         self.catalog.get(name).ok_or_else(|| FetchError::NotFound(name.clone()))
     }
 
-    /// Runs `read` on a [`readable_topic`](Self::readable_topic). A node that was paused or cut off may learn during the read
-    /// that this was an earlier topic of the name. Then it reads the present one.
+    /// As [`read_topics`](Self::read_topics), for one topic.
     pub(crate) async fn read_topic<T, F: Future<Output = Result<T, FetchError>>>(
         &self,
         who: &Principal,
         name: &TopicName,
         read: impl Fn(Arc<Topic>) -> F,
     ) -> Result<T, FetchError> {
-        let topic = self.readable_topic(who, name).await?;
-        let result = read(topic.clone()).await;
-        if !topic.is_deleted() || self.is_alone() {
+        self.read_topics(who, std::slice::from_ref(name), |topics| read(topics[0].clone())).await
+    }
+
+    /// Runs `read` on the [`readable_topic`](Self::readable_topic) of each name. A node that was paused or cut off may
+    /// learn during the read that one was an earlier topic of its name. Then it reads the present ones.
+    pub(crate) async fn read_topics<T, F: Future<Output = Result<T, FetchError>>>(
+        &self,
+        who: &Principal,
+        names: &[TopicName],
+        read: impl Fn(&[Arc<Topic>]) -> F,
+    ) -> Result<T, FetchError> {
+        let topics = self.readable_topics(who, names).await?;
+        let result = read(&topics).await;
+        if !topics.iter().any(|topic| topic.is_deleted()) || self.is_alone() {
             return result;
         }
         drop(result);
         self.reconciled().await;
-        read(self.readable_topic(who, name).await?).await
+        read(&self.readable_topics(who, names).await?).await
+    }
+
+    async fn readable_topics(&self, who: &Principal, names: &[TopicName]) -> Result<Vec<Arc<Topic>>, FetchError> {
+        let mut topics = Vec::with_capacity(names.len());
+        for name in names {
+            topics.push(self.readable_topic(who, name).await?);
+        }
+        Ok(topics)
     }
 
     /// Saves the time with which the next start checks the clock, if the interval has passed or `now` is set.

@@ -130,8 +130,8 @@ impl Engine {
         topic: &TopicName,
         request: VolumeRequest,
     ) -> Result<Volume, FetchError> {
-        let topic = self.parts.context.readable_topic(who, topic).await?;
-        volume(&topic, request, self.now()).await
+        let context = &self.parts.context;
+        context.read_topic(who, topic, |topic| async move { volume(&topic, request, self.now()).await }).await
     }
 
     /// A reader of all partitions.
@@ -161,10 +161,9 @@ impl Engine {
         start: TopicsStart,
         isolation: Isolation,
     ) -> Result<TopicsReader, FetchError> {
-        let mut found = Vec::with_capacity(topics.len());
-        for name in topics {
-            found.push(self.parts.context.readable_topic(who, name).await?);
-        }
-        TopicsReader::new(&self.parts.context, found, start, isolation).await
+        let context = &self.parts.context;
+        context
+            .read_topics(who, topics, |found| TopicsReader::new(context, found.to_vec(), start.clone(), isolation))
+            .await
     }
 }

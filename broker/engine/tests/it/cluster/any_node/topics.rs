@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use levada_engine::{AlterTopic, CreateTopic, Isolation, ProduceError, StartPosition, TopicError, TopicStart};
+use levada_engine::{
+    AlterTopic, CreateTopic, Isolation, ProduceError, StartPosition, TopicError, TopicStart, TopicsStart, VolumeRequest,
+};
 use levada_model::{NodeId, Offset};
 use serde_json::json;
 
@@ -68,20 +70,26 @@ fn a_node_that_was_paused_reads_the_new_topic_of_a_name() {
     simulate(1, async {
         let (cluster, Roles { leader, outsider, .. }) = start(1).await;
         let (engine, paused, who, topic) = (cluster.node(leader), cluster.node(outsider), me(), name("t"));
+        let both = [name("t"), name("kept")];
+        create(&paused, "kept", 1, &[]).await;
         cluster.pause(outsider);
         cluster.in_sync().await;
         engine.delete_topic(&who, &topic).await.expect("deleted");
         create(&engine, "t", 1, &[]).await;
         produce(&engine, "t", vec![to(0, "new")]).await;
-        let (fetched, reader, ()) = tokio::join!(
+        let (fetched, reader, reader_of_both, volume, ()) = tokio::join!(
             fetch(&paused, "t", 0, StartPosition::Earliest),
             paused.topic_reader(&who, &topic, TopicStart::From(StartPosition::Earliest), Isolation::ReadCommitted),
+            paused.topics_reader(&who, &both, TopicsStart::From(StartPosition::Earliest), Isolation::ReadCommitted),
+            paused.volume(&who, &topic, VolumeRequest { from: None, to: None, buckets: 1 }),
             async { cluster.resume(outsider) }
         );
         let mut read = reader.expect("a reader").next(1, 1 << 20, LONG).await.expect("a read");
-        for fetched in [fetched.expect("a read"), read.remove(0)] {
+        let mut parts = reader_of_both.expect("a reader").next(1, 1 << 20, LONG).await.expect("a read");
+        for fetched in [fetched.expect("a read"), read.remove(0), parts.remove(0).fetched] {
             assert_eq!(values(&fetched), [(0, "new".to_owned())]);
         }
+        assert_eq!(volume.expect("a volume").counts, [1]);
     });
 }
 
