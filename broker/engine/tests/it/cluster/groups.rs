@@ -235,6 +235,33 @@ fn a_coordinator_whose_metadata_lag_keeps_the_offsets_of_a_new_topic() {
 }
 
 #[test]
+fn a_node_whose_metadata_lag_knows_the_partitions_of_the_kafka_offsets_that_it_returns() {
+    simulate(8, async {
+        let cluster = Cluster::start(3).await;
+        let of = group(&group_at(&cluster, 1).await);
+        cluster.in_sync().await;
+        let lag = cluster.block(Calls::all().to(3).named("quorum-raft"), Effect::Hold);
+        let (entry, behind, who, topic) = (cluster.node(1), cluster.node(3), me(), name("new"));
+        create(&entry, "new", 1, &[]).await;
+        let partition = entry.find_partition(&who, Operation::Read, &topic, p(0)).expect("allowed").expect("created");
+        let commit =
+            KafkaCommit { partition, offset: Some(Offset(7)), leader_epoch: LeaderEpoch(0), metadata: String::new() };
+        entry.commit_kafka_offsets(&who, &of, None, vec![commit]).await.expect("committed");
+        assert!(behind.describe_topic(&who, &topic).is_err(), "the node does not know it");
+        let read = async {
+            let offsets = behind.kafka_offsets(&who, &of).await.expect("offsets");
+            // Otherwise OffsetFetch would report no offset, and the consumer would reset its position.
+            assert_eq!(behind.find_partition(&who, Operation::Read, &topic, p(0)).expect("allowed"), Some(partition));
+            assert_eq!(offsets.committed[&partition].offset, Offset(7));
+        };
+        tokio::join!(read, async {
+            pass(SECOND / 2).await;
+            cluster.lift(lag);
+        });
+    });
+}
+
+#[test]
 fn a_coordinator_whose_clock_has_jumped_expires_no_offset_and_no_member() {
     simulate(6, async {
         let cluster = Cluster::start(3).await;
