@@ -70,6 +70,19 @@ async fn a_follower_has_acknowledged_records_on_its_disk_and_knows_their_produce
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_leader_syncs_the_records_that_it_has_copied_to_its_page_cache() {
+    let _simulation = Simulation::begin(1);
+    let [leader, follower, _] = &replicas(&json!({"durability": "page-cache"}));
+    drop(leader.append(record(1, 0)));
+    follower.catch_up(leader).await;
+    for (row, kept) in [(row(0, &[1, 2]), Offset(0)), (row(1, &[2, 1]), Offset(1))] {
+        follower.assign(&row);
+        let restarted = follower.reopen(follower.disk.crash(&CrashPlan::all_lost()), &row);
+        assert_eq!(restarted.partition.log_end(), kept, "with the leader {:?}", row.leader);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_former_leader_fails_its_waiting_appends_and_cuts_them() {
     let _simulation = Simulation::begin(1);
     for durability in ["fsync", "page-cache"] {
@@ -108,6 +121,25 @@ async fn a_late_or_damaged_reply_changes_nothing() {
     assert_eq!(old.partition.log_end(), Offset(1));
     old.catch_up(new).await;
     assert_eq!(old.read(ReadCommitted).await, [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_three_damaged_replies_the_leader_reads_its_files() {
+    let _simulation = Simulation::begin(1);
+    let [leader, follower, _] = &replicas(&json!({}));
+    drop(leader.append(record(1, 0)));
+    idle().await;
+    // Now each reply shows that the leader has not read a file.
+    leader.disk.fail_reads(true);
+    for _ in 0..3 {
+        let mut damaged = follower.ask(leader).await.expect("a reply from the tail cache");
+        damaged.bytes = [&damaged.bytes[..damaged.bytes.len() - 1], b"x"].concat().into();
+        assert!(!follower.receive(damaged).await);
+    }
+    assert!(follower.ask(leader).await.is_none(), "the leader does not trust its tail cache");
+    leader.disk.fail_reads(false);
+    follower.catch_up(leader).await;
+    assert_eq!(follower.read(ReadCommitted).await, [0]);
 }
 
 #[tokio::test(start_paused = true)]
