@@ -67,6 +67,22 @@ fn a_change_waits_for_the_next_controller_when_the_controller_dies() {
 }
 
 #[test]
+fn five_voters_continue_without_the_controller_and_any_other_one() {
+    for other in 0..4 {
+        simulate(23, async {
+            let cluster = Cluster::start_with(5, |_, options| options.cluster.voters = 5).await;
+            eventually("all nodes vote", async || voters(&cluster, 1).len() == 5).await;
+            let settings = [("replication.factor", json!(5)), ("min.insync.replicas", json!(3))];
+            create(&cluster.node(1), "t", 1, &settings).await;
+            assert_eq!(offsets(&produce(&cluster.node(1), "t", vec![to(0, "a")]).await), [0]);
+            cluster.kill(cluster.controller().await);
+            cluster.kill(cluster.running()[other]);
+            assert_works(&cluster, cluster.other_than(&[])).await;
+        });
+    }
+}
+
+#[test]
 fn of_nodes_that_create_a_topic_at_the_same_time_one_succeeds() {
     simulate(3, async {
         let cluster = Cluster::start(3).await;
@@ -202,6 +218,23 @@ fn a_voter_that_stays_dead_is_replaced() {
         cluster.kill(1);
         create(&cluster.node(4), "t", 1, &[]).await;
     });
+}
+
+#[test]
+fn a_dead_voter_is_replaced_by_a_node_in_a_rack_without_a_voter() {
+    for (racks, expected) in [(["a", "b", "c", "a", "d"], [1, 3, 5]), (["a", "b", "c", "d", "c"], [1, 3, 4])] {
+        simulate(24, async {
+            let cluster = Cluster::start_with(5, move |node, options| {
+                options.cluster.rack = Some(racks[node as usize - 1].to_owned());
+                options.cluster.timing.replace_dead_ms = 10_000;
+            })
+            .await;
+            assert_eq!(voters(&cluster, 1), [1, 2, 3]);
+            cluster.kill(2);
+            eventually("node 2 does not vote", async || !voters(&cluster, 1).contains(&2)).await;
+            assert_eq!(voters(&cluster, 1), expected);
+        });
+    }
 }
 
 #[test]
