@@ -3,6 +3,7 @@
 mod any_node;
 mod bad_input;
 mod failover;
+mod gate;
 mod history;
 mod links;
 mod nodes;

@@ -4,16 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use levada_api::Placement;
+use levada_api::{Partition, Placement};
 use levada_client::{AcksWord, Client, NewRecord, Record};
 use serde_json::Value;
 use tokio::task::JoinSet;
 
+use super::gate::Gate;
 use super::nodes::{Nodes, until};
-use crate::program::{PATIENCE, http_client};
+use crate::program::{PATIENCE, Running, program};
 
 const CREATE: &str = "topic create orders --partitions 6 --replication-factor 3";
 const BENCH: &str = "bench produce --topic orders --acks all --record-size 100 --records 600 --output json";
+/// The size of the values of `BENCH`. Its requests have more bytes.
+const BENCH_BYTES: usize = 100 * 600;
+const OFFSETS: &str = "__consumer_offsets";
 
 /// The partition and offset of records, by their keys.
 type Places = BTreeMap<String, (u32, u64)>;
@@ -77,6 +81,18 @@ async fn check_records(nodes: &Nodes, node: u32, acknowledged: &Places, keyless:
     assert_eq!(&found.collect::<Places>(), acknowledged, "node {node}");
 }
 
+/// The partition whose leader coordinates the only group.
+async fn partition_of_group(nodes: &Nodes) -> Partition {
+    let mut found = None;
+    until("a leader has the group", async || {
+        let partitions = nodes.at(1).client.topic(OFFSETS).await.expect("a topic").partitions;
+        found = partitions.into_iter().find(|partition| partition.high_watermark > 0);
+        found.is_some()
+    })
+    .await;
+    found.expect("it was found")
+}
+
 /// The steps of `broker/docs/cluster-exercise.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_9_under_load_loses_and_doubles_nothing_and_the_node_returns_to_the_in_sync_set() {
@@ -85,12 +101,29 @@ async fn kill_9_under_load_loses_and_doubles_nothing_and_the_node_returns_to_the
     assert_eq!(nodes.levada(2, &format!("{BENCH} --linger-ms 20")).json()["records"], 600);
     let member = nodes.spawn(3, "consume orders --group billing --follow --output ndjson");
     let mut consumed = BTreeSet::from([member.line()]);
+    let of_group = format!("{OFFSETS} --partition {}", partition_of_group(&nodes).await.partition);
+    nodes.levada(1, &format!("cluster reassign {of_group} --replicas 1,2,3")).ok();
     nodes.wait_until_in_sync();
+    nodes.levada(1, &format!("cluster elect {of_group}")).ok();
 
-    let bench = nodes.spawn(2, &format!("{BENCH} --linger-ms 0 --connections 3"));
     let producers = Producers::start(&nodes, &[2, 3]);
     producers.make_progress().await;
+    // The bench cannot end before the kill, however late that is.
+    let gate = Gate::start(nodes.address(2), BENCH_BYTES).await;
+    let line = format!("{BENCH} --linger-ms 0 --connections 3 --url http://{}", gate.address);
+    let bench = Running::start(program().args(line.split(' ')));
+    until("the bench runs", async || gate.bytes_left() < BENCH_BYTES * 9 / 10).await;
+    // On a busy machine, the leader may have moved again.
+    until("node 1 coordinates the group", async || {
+        let coordinates = partition_of_group(&nodes).await.leader == Some(1);
+        if !coordinates {
+            nodes.levada(1, &format!("cluster elect {of_group}")).ok();
+        }
+        coordinates
+    })
+    .await;
     nodes.kill(1);
+    gate.open();
     let summary: Value = serde_json::from_str(&bench.rest().concat()).expect("the bench succeeds");
     assert_eq!([&summary["records"], &summary["requests"], &summary["failed"]], [600, 600, 0]);
     producers.make_progress().await;
@@ -102,8 +135,13 @@ async fn kill_9_under_load_loses_and_doubles_nothing_and_the_node_returns_to_the
     nodes
         .until("node 1 is missing", |it| !it.nodes[0].alive && it.partitions.under_replicated == it.partitions.total)
         .await;
-    let metrics = http_client().get(format!("{}/metrics", nodes.at(2).server.url)).send().await.expect("a response");
-    let metrics = metrics.text().await.expect("a page");
+    until("the metrics show the next controller and the dead node", async || {
+        let metrics = nodes.metrics(2).await;
+        [2, 3].iter().any(|node| metrics.contains(&format!("\nlevada_controller {node}\n")))
+            && metrics.contains("\nlevada_nodes_dead 1\n")
+    })
+    .await;
+    let metrics = nodes.metrics(2).await;
     let named = r#"levada_partition_condition{topic="orders",partition="5",condition="under_replicated"} 1"#;
     assert!(metrics.contains(named), "{metrics}");
 

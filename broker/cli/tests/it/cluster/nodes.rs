@@ -121,10 +121,9 @@ impl Nodes {
     /// Waits until the metrics of each running node name a partition with a condition, and count it.
     pub(super) async fn until_metrics_show(&self, topic: &str, partition: u32, condition: &str) {
         let labels = format!(r#"topic="{topic}",partition="{partition}",condition="{condition}""#);
-        for broker in self.running.values() {
+        for node in self.running.keys() {
             until(&labels, async || {
-                let response = http_client().get(format!("{}/metrics", broker.server.url)).send().await;
-                let metrics = response.expect("a response").text().await.expect("a page");
+                let metrics = self.metrics(*node).await;
                 let count = metrics.matches(&format!(r#"condition="{condition}""#)).count();
                 metrics.contains(&format!("levada_partition_condition{{{labels}}} 1\n"))
                     && metrics.contains(&format!("levada_partitions_{condition} {count}\n"))
@@ -138,6 +137,11 @@ impl Nodes {
         for node in self.running.keys() {
             self.levada(*node, &format!("cluster describe --wait {}", PATIENCE.as_secs())).ok();
         }
+    }
+
+    pub(super) async fn metrics(&self, node: u32) -> String {
+        let response = http_client().get(format!("{}/metrics", self.at(node).server.url)).send().await;
+        response.expect("a response").text().await.expect("a page")
     }
 
     pub(super) fn log(&self, node: u32) -> String {
