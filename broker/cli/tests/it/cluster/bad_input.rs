@@ -1,7 +1,8 @@
-//! Nodes that must not become members, and disks that have lost records, with the messages of the program.
+//! Nodes that must not become members, broken links, clocks and disks, with the messages of the program.
 
 use std::process::Command;
 
+use super::links::Links;
 use super::nodes::{Nodes, until};
 use crate::program::{run, write_file};
 
@@ -30,6 +31,39 @@ async fn a_joiner_that_cannot_be_reached_back_is_no_member_until_its_address_is_
     assert_eq!(nodes.at(1).client.cluster().await.expect("a cluster").nodes.len(), 1);
     nodes.flags.clear();
     nodes.start(2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_the_controller_cannot_call_says_so() {
+    let (links, mut nodes) = (Links::default(), Nodes::new());
+    let proxy = links.proxy(nodes.address(2)).await;
+    nodes.flags.insert(2, format!("--advertise={proxy}"));
+    nodes.start(1);
+    nodes.start(2);
+    let words = "the controller cannot call this node; check --advertise and the network";
+    // The node sends heartbeats only until it forgets the silent controller. On a busy machine it may miss that time.
+    until(words, async || {
+        links.cut(&[]);
+        nodes.until("node 2 is alive", |cluster| cluster.nodes[1].alive).await;
+        links.cut(&[(nodes.address(1), nodes.address(2))]);
+        until("a node notices the cut", async || {
+            nodes.log(2).contains(words) || nodes.at(1).client.cluster().await.is_ok_and(|it| !it.nodes[1].alive)
+        })
+        .await;
+        nodes.log(2).contains(words)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_node_whose_clock_has_jumped_since_its_last_run_says_so() {
+    let mut nodes = Nodes::new();
+    nodes.start(1);
+    nodes.stop(1);
+    let words = "the clock differs by more than a day";
+    assert!(!nodes.log(1).contains(words));
+    write_file(&nodes.path(1).join("clock"), r#"{"format":1,"time_ms":1000000000000,"doubted_for_ms":0}"#);
+    nodes.start_until_logged(1, words).await;
 }
 
 #[tokio::test]
