@@ -1,9 +1,11 @@
 //! Three nodes against one, all on this machine: `cargo bench -p levada-cli --bench cluster`.
 //!
-//! `-- NAME…` runs only the named ones of: start, produce, failover, idle, partitions. `LEVADA_BENCH_TURNS` (default 3) says how
+//! `-- NAME…` runs only the named ones of: alone, produce, failover, idle, partitions. `LEVADA_BENCH_TURNS` (default 3) says how
 //! often a figure is measured, `LEVADA_BENCH_PARTITIONS` (default 10,000) scales the last two, `LEVADA_BENCH_IN` is a folder on the
-//! disk under test, and `LEVADA_PROGRAM` another build of the program.
+//! disk under test, and `LEVADA_PROGRAM` another build of the program. `LEVADA_BENCH_BEFORE` is an earlier build, with which the
+//! first is compared.
 
+mod alone;
 #[path = "../modules/broker.rs"]
 #[expect(dead_code, reason = "the other benches use the rest")]
 mod broker;
@@ -19,20 +21,22 @@ mod table;
 
 use std::time::Instant;
 
-use reqwest::Method;
-use serde_json::json;
-
-use broker::Broker;
-use measuring::{is_wanted, median, number, temporary_dir};
+use measuring::{is_wanted, median, number};
 use nodes::Nodes;
+
+/// Descriptions and flags of `levada bench produce`.
+const LOADS: [(&str, &str); 3] = [
+    ("1 connection, linger 0", "--linger-ms 0"),
+    ("32 connections, linger 0", "--linger-ms 0 --connections 32"),
+    ("1 connection, linger 20 ms", "--linger-ms 20"),
+];
 
 fn main() {
     let turns = number("LEVADA_BENCH_TURNS", 3);
     let partitions = number("LEVADA_BENCH_PARTITIONS", 10_000);
     table::head();
-    if is_wanted("start") {
-        start_alone("empty", 0, turns);
-        start_alone("each with a record", 1_000, turns);
+    if is_wanted("alone") {
+        alone::measure(turns);
     }
     if is_wanted("produce") {
         produce(turns);
@@ -48,57 +52,22 @@ fn main() {
     }
 }
 
-/// One node after a clean stop, with 1,000 partitions of which `filled` have a record. An empty partition has no files.
-fn start_alone(what: &str, filled: u32, turns: u64) {
-    let dir = temporary_dir();
-    let broker = Broker::start(dir.path(), &[]);
-    broker.json(Method::POST, "/v1/topics", &json!({ "name": "bench", "partitions": 1_000 }));
-    (0..filled).for_each(|partition| produce_one(&broker, partition));
-    broker.server.stop();
-    let starts = (0..5 * turns).map(|_| {
-        let (broker, ready) = (Broker::start(dir.path(), &[]), Instant::now());
-        produce_one(&broker, 0);
-        let stored_s = broker.server.ready_seconds + ready.elapsed().as_secs_f64();
-        let seen = (broker.server.ready_seconds * 1e3, stored_s * 1e3, broker.server.resident_kib() as f64 / 1024.0);
-        broker.server.stop();
-        seen
-    });
-    let (ready_ms, stored_ms, resident_mib) = starts.collect();
-    table::figure(
-        &format!("one node, 1,000 partitions, {what}: start"),
-        &format!("{:.1} ms", median(ready_ms)),
-        "≤ 20 ms",
-    );
-    table::figure("… start until the first record is acknowledged", &format!("{:.1} ms", median(stored_ms)), "");
-    table::figure("… resident memory then", &format!("{:.1} MiB", median(resident_mib)), "");
-}
-
-fn produce_one(broker: &Broker, partition: u32) {
-    let records = json!({ "records": [{ "partition": partition, "value": "x" }] });
-    broker.json(Method::POST, "/v1/topics/bench/records", &records);
-}
-
 /// `levada bench produce` sends idempotent requests to one node, so two thirds of them are for a leader on another node.
 fn produce(turns: u64) {
     let both = [3, 1].map(|count| Nodes::start(count).with_topic(6));
-    let [single, _, batched] = [
-        ("1 connection, linger 0", "--linger-ms 0"),
-        ("32 connections, linger 0", "--linger-ms 0 --connections 32"),
-        ("1 connection, linger 20 ms", "--linger-ms 20"),
-    ]
-    .map(|(what, flags)| {
+    let [single, _, batched] = LOADS.map(|(what, flags)| {
         let line = format!("bench produce --acks all --seconds 2 {flags}");
         let speeds = compare(&both, turns, |nodes| nodes.levada(&line)["records_per_second"].as_f64().expect("a rate"));
         compare_rates(&format!("three nodes against one, `acks=all`, 1 KiB, {what}"), speeds, "");
         speeds
     });
     compare_rates("three nodes, linger 20 ms against linger 0", [batched[0], single[0]], "≥ 2");
-    for (what, is_at_leader, has_key, target) in [
-        ("at the leader", true, false, "≤ 3"),
-        ("at a follower", false, false, ""),
-        ("at the leader, with an idempotency key", true, true, ""),
+    for (what, is_at_leader, has_key) in [
+        ("at the leader", true, false),
+        ("at a follower", false, false),
+        ("at the leader, with an idempotency key", true, true),
     ] {
-        compare_p50(what, compare(&both, turns, |nodes| nodes.request_p50_ms(is_at_leader, has_key)), target);
+        compare_p50(what, compare(&both, turns, |nodes| nodes.request_p50_ms(is_at_leader, has_key)));
     }
 }
 
@@ -106,18 +75,25 @@ fn produce(turns: u64) {
 fn beside_idle(partitions: u64, turns: u64) {
     let both = [3, 1].map(|count| Nodes::start(count).with_topic(partitions));
     let times = compare(&both, turns, |nodes| nodes.request_p50_ms(true, false));
-    compare_p50(&format!("at the leader, to one of {partitions} partitions"), times, "≤ 3");
+    compare_p50(&format!("at the leader, to one of {partitions} partitions"), times);
 }
 
-/// The two take turns, so that a change of the machine's load affects both.
 fn compare(both: &[Nodes; 2], turns: u64, measure: impl Fn(&Nodes) -> f64) -> [f64; 2] {
-    let (first, second) = (0..turns).map(|_| (measure(&both[0]), measure(&both[1]))).unzip();
-    [first, second].map(median)
+    let [medians] = in_turns(both, turns, |nodes| [measure(nodes)]);
+    [medians[0], medians[1]]
 }
 
-fn compare_p50(what: &str, [three, one]: [f64; 2], target: &str) {
+/// For each figure, the median of each subject. They take turns, so that a change of the machine's load affects all.
+fn in_turns<T, const N: usize>(subjects: &[T], turns: u64, measure: impl Fn(&T) -> [f64; N]) -> [Vec<f64>; N] {
+    let seen: Vec<Vec<_>> = (0..turns).map(|_| subjects.iter().map(&measure).collect()).collect();
+    std::array::from_fn(|figure| {
+        (0..subjects.len()).map(|subject| median(seen.iter().map(|turn| turn[subject][figure]).collect())).collect()
+    })
+}
+
+fn compare_p50(what: &str, [three, one]: [f64; 2]) {
     let what = format!("three nodes against one, `acks=all`, 1 KiB, p50 of a request {what}");
-    table::row(&what, &format!("{three:.2} ms"), &format!("{one:.2} ms"), three / one, target);
+    table::row(&what, &format!("{three:.2} ms"), &format!("{one:.2} ms"), three / one, "≤ 3");
 }
 
 fn compare_rates(what: &str, [ours, theirs]: [f64; 2], target: &str) {

@@ -55,12 +55,8 @@ impl Nodes {
         self.running.values().next().expect("a node runs")
     }
 
-    /// Runs a command that must succeed, and returns its result.
     pub(crate) fn levada(&self, line: &str) -> Value {
-        let output = program().args(line.split(' ')).args(["--output", "json", "--url", &self.url()]).output();
-        let output = output.expect("the program starts");
-        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-        serde_json::from_slice(&output.stdout).expect("JSON")
+        run_command(self.any(), line)
     }
 
     /// The median time of requests with one record, sent one after the other. A single node is always the leader.
@@ -100,6 +96,18 @@ impl Nodes {
     }
 
     fn url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.any().server.port)
+        url_of(self.any())
     }
+}
+
+/// Runs a command that must succeed, and returns its result.
+pub(crate) fn run_command(broker: &Broker, line: &str) -> Value {
+    let output = program().args(line.split(' ')).args(["--output", "json", "--url", &url_of(broker)]).output();
+    let output = output.expect("the program starts");
+    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice(&output.stdout).expect("JSON")
+}
+
+fn url_of(broker: &Broker) -> String {
+    format!("http://127.0.0.1:{}", broker.server.port)
 }

@@ -24,10 +24,14 @@ pub(crate) struct Broker {
 impl Broker {
     /// Starts it over `dir` and waits until it is ready.
     pub(crate) fn start(dir: &Path, flags: &[&str]) -> Self {
+        Self::start_program(program(), dir, flags)
+    }
+
+    /// As [`start`](Self::start), with any build of the program.
+    pub(crate) fn start_program(mut command: Command, dir: &Path, flags: &[&str]) -> Self {
         // The client comes first, so that a request can follow the start at once.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let client = reqwest::Client::new();
-        let mut command = program();
         command.args(["serve", "--output", "json", "--log-level", "off"]).env("LEVADA_LISTEN", "127.0.0.1:0");
         let server = Server::spawn(command.arg("--data-dir").arg(dir).args(flags), |line: &str| {
             let ready: Value = serde_json::from_str(line).ok()?;
