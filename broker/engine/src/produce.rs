@@ -214,8 +214,16 @@ impl RecordWriter {
             if is_refused {
                 check_others(&state, &placed, &partitions, &stored, now)?;
             }
-            let validated = modules::validate(&self.context, topic, &state, placed, &partitions, &stored, now).await;
-            request = validated.map_err(|error| stored.wrap_error(error))?;
+            request = placed;
+            let validated = modules::validate(&self.context, topic, &state, &mut request, &partitions, &stored, now);
+            if let Err(error) = validated.await {
+                // The validator may have accepted an earlier attempt that is not committed yet.
+                match StoredParts::find(&state, &request.records, producer, true).await {
+                    Ok(later) if stored.lacks_part_of(&later) => continue,
+                    Err(SearchError::Cluster(error)) => return Err(error.into()),
+                    Ok(_) | Err(SearchError::KeyReused) => return Err(stored.wrap_error(error)),
+                }
+            }
             // If the topic changed, another attempt with this key would look for this one in other partitions.
             if !matches!(request.once, Idempotence::Key { .. }) || state.image.version == topic.state().image.version {
                 break (state, now, stored, partitions);

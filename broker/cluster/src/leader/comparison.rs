@@ -121,10 +121,9 @@ impl Leader {
             }
             self.followers[place].log = longer;
         } else if follower.log == ComparedLog::Unknown {
+            let has_more = may_count && continues_log && !self.is_given_up(fetch.last_epoch, log.end);
             // One in sync has a current high watermark, and the controller may just have taken the leadership from it.
-            let succeeds = !follower.is_in_sync
-                && !self.is_given_up(fetch.last_epoch, log.end)
-                && ((may_count && continues_log) || (is_ahead && follower.is_eligible));
+            let succeeds = !follower.is_in_sync && (has_more || (is_ahead && follower.is_eligible));
             self.followers[place].log =
                 if succeeds && self.comparison.is_some() { longer } else { ComparedLog::NoSuccessor };
         }

@@ -1,14 +1,14 @@
 //! A leader hands over to a longer log, and a second fault follows.
 
 use levada_cluster::{
-    ClusterTiming, Departure, Fetch, IsrProposal, Leader, LeaderLog, LogTrust, Nodes, PartitionImage, ReplicaChange,
-    RowView, TopicRules,
+    ClusterTiming, Departure, EpochStart, Fetch, IsrProposal, Leader, LeaderLog, LogTrust, Nodes, PartitionImage,
+    ReplicaChange, RowView, TopicRules,
 };
 use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, Tick};
 
 use crate::support::{ids, node_mut, nodes};
 
-/// The epoch of all records.
+/// The epoch of the leader's records.
 const WRITTEN_IN: LeaderEpoch = LeaderEpoch(1);
 /// The end of the leader's log.
 const END: Offset = Offset(10);
@@ -28,7 +28,11 @@ fn lead(view: RowView<'_>, end: Offset, trust: LogTrust) -> Leader {
 }
 
 fn fetch(leader: &mut Leader, node: u32, from: Offset, high_watermark: Offset) {
-    let (node, epoch, last_epoch) = (NodeId(node), leader.epoch(), Some(WRITTEN_IN));
+    fetch_after(leader, node, WRITTEN_IN, from, high_watermark);
+}
+
+fn fetch_after(leader: &mut Leader, node: u32, last_epoch: LeaderEpoch, from: Offset, high_watermark: Offset) {
+    let (node, epoch, last_epoch) = (NodeId(node), leader.epoch(), Some(last_epoch));
     let fetch = Fetch { node, incarnation: Incarnation(1), serial: 1, epoch, from, last_epoch, high_watermark };
     let log = LeaderLog { start: Offset(0), end: END, dropped: None, epoch_end: Some((WRITTEN_IN, END)) };
     leader.on_fetch(&fetch, &log, Tick(0));
@@ -90,5 +94,28 @@ fn after_an_election_for_broken_links_only_committed_records_count() {
         let mut leader = lead(view(&row, &nodes), END, LogTrust::Unchecked);
         fetch(&mut leader, 1, LONGER_END, high_watermark);
         assert_eq!((leader.is_comparing(), leader.lacks_committed()), (is_old, is_old));
+    }
+}
+
+#[test]
+fn the_start_of_an_epoch_keeps_only_records_beyond_it_from_returning() {
+    let (nodes, later) = (nodes(3), LeaderEpoch(2));
+    // The start's offset; whether node 2 is eligible, its last epoch and its end; whether it takes over.
+    for (offset, is_eligible, last_epoch, from, succeeds) in [
+        (END, false, WRITTEN_IN, LONGER_END, false),
+        // The leader's log is an old copy that ends too early.
+        (Offset(15), false, WRITTEN_IN, LONGER_END, true),
+        // It is an old copy with records that were cut later.
+        (Offset(8), true, later, Offset(8), true),
+    ] {
+        let row = PartitionImage {
+            eligible: ids(if is_eligible { &[2] } else { &[] }),
+            epoch_start: Some(EpochStart { epoch: LeaderEpoch(3), offset }),
+            ..row_after_restart()
+        };
+        let mut leader = lead(view(&row, &nodes), END, LogTrust::Unchecked);
+        fetch_after(&mut leader, 2, last_epoch, from, Offset(0));
+        fetch(&mut leader, 3, END, Offset(0));
+        assert_eq!(leader.is_comparing(), succeeds, "from {offset} on");
     }
 }

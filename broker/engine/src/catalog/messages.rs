@@ -144,6 +144,8 @@ pub(super) enum QueueKind {
     Appends,
     Files,
     Memory,
+    /// Searches that can wait for followers or the controller.
+    Searches,
 }
 
 impl Query {
@@ -152,9 +154,8 @@ impl Query {
             Self::Append(appends) if appends.iter().any(|append| append.acks == Acks::All) => QueueKind::Commits,
             Self::Committed => QueueKind::Commits,
             Self::Append(_) => QueueKind::Appends,
-            Self::Marks | Self::StartsAt(_) | Self::FinalRepeats(_) | Self::Log(LogQuery::FindRepeats(_)) => {
-                QueueKind::Memory
-            }
+            Self::Marks | Self::StartsAt(_) | Self::Log(LogQuery::FindRepeats(_)) => QueueKind::Memory,
+            Self::FinalRepeats(_) => QueueKind::Searches,
             Self::Read { .. } | Self::Log(_) => QueueKind::Files,
         }
     }
@@ -204,7 +205,7 @@ impl QueueKind {
             // Longer than a leader waits for a follower that hangs.
             Self::Commits | Self::Appends => 15,
             Self::Files => 8,
-            Self::Memory => 3,
+            Self::Memory | Self::Searches => 3,
         })
     }
 }

@@ -87,9 +87,9 @@ impl AppendedRequest {
             let result = match result {
                 Err(error) => {
                     let numbers = repeats::numbers(self.producer, indexes.len());
-                    match repeats::first_result(&partition, numbers, &error).await {
-                        Some(first) => Ok(Some(first)),
-                        None => Err(errors.explain(error).await),
+                    match repeats::first_result(&partition, numbers, error).await {
+                        Ok(first) => Ok(Some(first)),
+                        Err(error) => Err(errors.explain(error).await),
                     }
                 }
                 Ok(result) if may_be_split && !is_known => {

@@ -54,19 +54,24 @@ impl RecordWriter {
         let mut checked = self.parse(state, bytes, transaction).await?;
         let refusal = wrong_target.or(checked.refusal.take());
         let headers: Vec<_> = checked.batches.iter().map(|batch| *batch.header()).collect();
-        let stored = if refusal.is_some() || state.validator.is_some() {
-            repeats::first_results(&partition, headers.iter().filter_map(numbers).collect(), refusal.is_some()).await?
-        } else {
-            Vec::new()
+        let Checked { batches, keyless, timestamps, .. } = checked;
+        let mut stored = Vec::new();
+        if refusal.is_none() && state.validator.is_some() {
+            stored = repeats::first_results(&partition, headers.iter().filter_map(numbers).collect(), false).await?;
+        }
+        let valid = match refusal {
+            Some(error) => Err(error),
+            None if stored.len() == headers.len() => Ok(batches),
+            None => self.validate_batches(topic, state, partition.index(), batches).await,
         };
-        let timestamps = std::mem::take(&mut checked.timestamps);
+        if valid.is_err() {
+            stored = repeats::first_results(&partition, headers.iter().filter_map(numbers).collect(), true).await?;
+        }
         let results: Vec<Result<AppendResult, Arc<StoreError>>> = if stored.len() == headers.len() {
             stored.into_iter().map(Ok).collect()
-        } else if let Some(error) = refusal {
-            return Err(if stored.is_empty() { error } else { ProduceError::Incomplete(Box::new(error)) });
         } else {
-            let Checked { batches, keyless, .. } = checked;
-            let batches = self.validate_batches(topic, state, partition.index(), batches).await?;
+            let batches = valid
+                .map_err(|error| if stored.is_empty() { error } else { ProduceError::Incomplete(Box::new(error)) })?;
             let parts = match transaction {
                 Some(transaction) => {
                     let partitions = BTreeSet::from([partition.index()]);
@@ -91,9 +96,9 @@ impl RecordWriter {
             for (result, header) in results.into_iter().zip(&headers) {
                 explained.push(match result.map_err(|error| Arc::new(StoreError::from(error))) {
                     Ok(result) => Ok(result),
-                    Err(error) => match repeats::first_result(&partition, numbers(header), &error).await {
-                        Some(first) => Ok(first),
-                        None => Err(errors.explain(error).await),
+                    Err(error) => match repeats::first_result(&partition, numbers(header), error).await {
+                        Ok(first) => Ok(first),
+                        Err(error) => Err(errors.explain(error).await),
                     },
                 });
             }

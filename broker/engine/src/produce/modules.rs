@@ -53,20 +53,20 @@ pub(super) async fn validate(
     context: &Context,
     topic: &Topic,
     state: &TopicState,
-    request: ProduceRequest,
+    request: &mut ProduceRequest,
     partitions: &[PartitionIndex],
     stored: &StoredParts,
     now: Timestamp,
-) -> Result<ProduceRequest, ProduceError> {
-    let Some(validator) = &state.validator else { return Ok(request) };
+) -> Result<(), ProduceError> {
+    let Some(validator) = &state.validator else { return Ok(()) };
     let moment = context.modules.moment(replacement_key(&request.once));
     let mut parts = by_partition(partitions);
     parts.retain(|(partition, _)| !stored.is_stored_in(*partition));
     if parts.is_empty() {
-        return Ok(request);
+        return Ok(());
     }
     let order: Vec<_> = parts.iter().flat_map(|(_, indexes)| indexes).copied().collect();
-    let records = Arc::new(request.records);
+    let records = Arc::new(std::mem::take(&mut request.records));
     let (shared, name) = (records.clone(), topic.name().clone());
     let judged = validator.validate(&context.modules, move || {
         let sections = parts.into_iter().map(|(partition, indexes)| {
@@ -78,15 +78,16 @@ pub(super) async fn validate(
         });
         CallBatch { moment, sections: sections.collect() }
     });
-    let module = validator.module();
+    let (module, judged) = (validator.module(), judged.await);
+    request.records = Arc::unwrap_or_clone(records);
     let JudgedFront { verdicts, fault, .. } =
-        judged.await.map_err(|fault| ProduceError::Validator { module: module.clone(), record: None, fault })?;
+        judged.map_err(|fault| ProduceError::Validator { module: module.clone(), record: None, fault })?;
     if let Some(fault) = fault {
         let index = order[verdicts.len()];
         let ModuleCallError::TooLarge { bytes_max: limit_bytes, .. } = fault else {
             return Err(ProduceError::Validator { module: module.clone(), record: Some(index), fault });
         };
-        let size_bytes = records[index].record.size_bytes();
+        let size_bytes = request.records[index].record.size_bytes();
         let error = RecordFault::TooLargeForModule { module: module.clone(), size_bytes, limit_bytes };
         return Err(ProduceError::Records(vec![(index, error)]));
     }
@@ -97,9 +98,8 @@ pub(super) async fn validate(
             reason.map_err(|fault| ProduceError::Validator { module: module.clone(), record: Some(index), fault })?;
         rejected.extend(reason.map(|reason| (index, RecordFault::Rejected { module: module.clone(), reason })));
     }
-    let records = Arc::unwrap_or_clone(records);
     if rejected.is_empty() {
-        return Ok(ProduceRequest { records, ..request });
+        return Ok(());
     }
     context.counters.records_rejected.add(rejected.len() as u64);
     rejected.sort_by_key(|(index, _)| *index);

@@ -87,8 +87,8 @@ impl StoredParts {
         let depth = if is_refused || may_be_elsewhere {
             wait_for_queue(&asked).await;
             SearchDepth::Queued
-        } else if !is_optional && (state.validator.is_some() || state.partitioner.is_some()) {
-            // A module can decide differently at each attempt, without a change of the topic.
+        } else if state.partitioner.is_some() && !has_fixed_partitions(state, records) {
+            // A module can choose differently at each attempt, without a change of the topic.
             SearchDepth::Stored
         } else {
             SearchDepth::Committed
@@ -103,6 +103,11 @@ impl StoredParts {
     /// Whether no part of the request is known to be stored.
     pub(super) fn is_empty(&self) -> bool {
         self.parts.is_empty()
+    }
+
+    /// Whether a later search has found a part that this one has not.
+    pub(super) fn lacks_part_of(&self, later: &Self) -> bool {
+        later.parts.keys().any(|partition| !self.is_stored_in(*partition))
     }
 
     /// Names for each stored record the partition that has it.
@@ -282,29 +287,32 @@ async fn wait_for_queue(partitions: &[Arc<PartitionHandle>]) {
     }
 }
 
-/// The first result of an append that its partition refused now, if it was stored earlier. An append that the log
-/// itself rejected is not stored.
+/// The first result of an append that its partition refused now, if it was stored earlier. Else the error for the client.
 pub(super) async fn first_result(
     partition: &Arc<PartitionHandle>,
     numbers: Option<AppendNumbers>,
-    error: &StoreError,
-) -> Option<AppendResult> {
-    if matches!(
-        error,
-        StoreError::Partition(PartitionError::Rejected(_)) | StoreError::Transaction(_) | StoreError::Occupied(_)
-    ) {
-        return None;
+    error: Arc<StoreError>,
+) -> Result<AppendResult, Arc<StoreError>> {
+    let Some(numbers) = numbers else { return Err(error) };
+    let depth = match &*error {
+        // A former leader may have the append, after other records that this one lacks.
+        StoreError::Partition(PartitionError::Rejected(AppendError::OffsetMismatch { .. })) => SearchDepth::Stored,
+        StoreError::Partition(PartitionError::Rejected(_)) | StoreError::Transaction(_) | StoreError::Occupied(_) => {
+            return Err(error);
+        }
+        // The append has waited for a leader already.
+        StoreError::Partition(PartitionError::Cluster(it)) if it.cause != ClusterCause::NotEnoughReplicas => {
+            return Err(error);
+        }
+        _ => SearchDepth::Committed,
+    };
+    match partition.find_repeats(vec![numbers], depth).await {
+        Err(failure) if depth == SearchDepth::Stored => Err(Arc::new(PartitionError::from(failure).into())),
+        found => found.into_iter().flatten().flatten().flatten().next().ok_or(error),
     }
-    // The append has waited for a leader already.
-    if matches!(error, StoreError::Partition(PartitionError::Cluster(it)) if it.cause != ClusterCause::NotEnoughReplicas)
-    {
-        return None;
-    }
-    partition.find_repeats(vec![numbers?], SearchDepth::Committed).await.ok()?.pop()?.ok()?
 }
 
-/// The first results of those appends that are stored. `is_refused` is whether they are about to be refused; else a validator
-/// may still do that.
+/// The first results of those appends that are stored. `is_refused` is whether they are about to be refused.
 pub(super) async fn first_results(
     partition: &Arc<PartitionHandle>,
     numbers: Vec<AppendNumbers>,
@@ -317,7 +325,7 @@ pub(super) async fn first_results(
         wait_for_queue(std::slice::from_ref(partition)).await;
         SearchDepth::Queued
     } else {
-        SearchDepth::Stored
+        SearchDepth::Committed
     };
     Ok(partition.find_repeats(numbers, depth).await?.into_iter().flatten().flatten().collect())
 }

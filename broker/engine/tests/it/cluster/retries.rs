@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use levada_cluster::PlantedFault;
-use levada_engine::{AlterTopic, ClusterCause, ProduceError, ProduceRequest};
+use levada_engine::{AlterTopic, ClusterCause, PartitionError, ProduceError, ProduceRequest, StoreError};
 use levada_extension::partition_of_key;
-use levada_model::NodeId;
+use levada_model::{NodeId, Offset};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -25,6 +25,14 @@ pub(super) fn request() -> ProduceRequest {
 /// In a cluster of five, node 4 leads the only partition and stores the first attempt. `lacking` do not copy it. Then node 4 dies,
 /// node 5 leads, and the topic gets a second partition. Node 3 is the third replica, and cannot fetch from node 5 yet.
 pub(super) async fn fail_first_attempt(cluster: &Cluster, minimum: u32, lacking: &[u32]) {
+    fail_requests(cluster, minimum, lacking, vec![request()]).await;
+    let assignments = vec![[1, 2, 3].map(NodeId).into()];
+    let more = AlterTopic { partitions: Some(2), assignments, ..AlterTopic::default() };
+    cluster.node(1).alter_topic(&me(), &name("t"), more).await.expect("altered");
+}
+
+/// The same for any requests, and the topic stays as it is.
+async fn fail_requests(cluster: &Cluster, minimum: u32, lacking: &[u32], requests: Vec<ProduceRequest>) {
     create_on(cluster, &[&[4, 5, 3]], &[("min.insync.replicas", json!(minimum))]).await;
     write(cluster, 1, to(0, "a")).await;
     pass(Duration::from_secs(1)).await;
@@ -33,13 +41,12 @@ pub(super) async fn fail_first_attempt(cluster: &Cluster, minimum: u32, lacking:
     }
     cluster.block(Calls::all().from(3).to(5).named("fetch"), Effect::Hold);
     pass(Duration::from_secs(1)).await;
-    drop(cluster.node(4).begin_produce(&me(), &name("t"), request()).await.expect("accepted"));
+    for request in requests {
+        drop(cluster.node(4).begin_produce(&me(), &name("t"), request).await.expect("accepted"));
+    }
     pass(Duration::from_millis(100)).await;
     cluster.kill(4);
     eventually("the successor leads", async || cluster.replicas(1, "t", 0).leader == Some(NodeId(5))).await;
-    let assignments = vec![[1, 2, 3].map(NodeId).into()];
-    let more = AlterTopic { partitions: Some(2), assignments, ..AlterTopic::default() };
-    cluster.node(1).alter_topic(&me(), &name("t"), more).await.expect("altered");
 }
 
 /// Retries until the request is acknowledged.
@@ -49,6 +56,16 @@ pub(super) async fn retry(cluster: &Cluster) {
         produced.is_ok_and(|produced| produced.records[0].is_ok())
     })
     .await;
+}
+
+/// The live replicas lose power, and the former leader is the first to return.
+async fn restart_replicas(cluster: &Cluster) {
+    cluster.power_cut(3);
+    cluster.power_cut(5);
+    eventually("it has no leader", async || cluster.replicas(1, "t", 0).leader.is_none()).await;
+    for node in [4, 5, 3] {
+        cluster.restart(node).await;
+    }
 }
 
 /// The values of the topic when all replicas are in sync.
@@ -64,16 +81,26 @@ fn a_restarted_leader_does_not_hand_over_to_a_first_attempt_that_its_retry_has_r
         fail_first_attempt(&cluster, 2, &[3, 5]).await;
         cluster.heal();
         retry(&cluster).await;
-        cluster.power_cut(3);
-        cluster.power_cut(5);
-        eventually("it has no leader", async || cluster.replicas(1, "t", 0).leader.is_none()).await;
-        for node in [4, 5, 3] {
-            cluster.restart(node).await;
-        }
+        restart_replicas(&cluster).await;
         stored_in_the_end(&cluster).await
     });
     assert_eq!(sound, ["a", "once"]);
     assert_eq!(faulty, ["a", "once", "once"]);
+}
+
+#[test]
+fn a_first_attempt_does_not_return_after_its_retry_was_rejected_for_its_expected_offset() {
+    simulate(1, async {
+        let cluster = Cluster::start(5).await;
+        let second = ProduceRequest { expected_offset: Some(Offset(2)), ..request() };
+        fail_requests(&cluster, 2, &[3, 5], vec![keyed("other", vec![to(0, "b")]), second.clone()]).await;
+        cluster.heal();
+        let error = send(&cluster.node(1), second).await.records.remove(0).expect_err("the next offset is 1");
+        assert!(matches!(*error, StoreError::Partition(PartitionError::Rejected(_))), "{error}");
+        restart_replicas(&cluster).await;
+        cluster.in_sync().await;
+        assert_eq!(stored(&cluster.node(1), 1).await, ["a"]);
+    });
 }
 
 #[test]
