@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_partition::{WatchedValue, run_blocking};
-use openraft::LogIdOptionExt;
+use openraft::{EntryPayload, LogIdOptionExt};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::error::WriteError;
 use crate::host::{Host, Stored, Write};
-use crate::types::{Entry, LogHead, LogId, Machine, Progress, Raft, Vote, decode, encode, is_only_voter};
+use crate::types::{Entry, LogHead, LogId, Machine, Membership, Progress, Raft, Vote, decode, encode, is_only_voter};
 
 /// The settings of a node.
 #[derive(Clone, Copy, Debug)]
@@ -108,6 +108,20 @@ impl Contacts {
 impl Log {
     pub(crate) fn last(&self) -> Option<LogId> {
         self.entries.last_key_value().map(|(_, entry)| entry.log_id).or(self.head.purged)
+    }
+
+    /// The last change of the members after an entry, with its index.
+    pub(crate) fn members_after(&self, entry: Option<LogId>) -> Option<(u64, &Membership)> {
+        self.entries.range(entry.next_index()..).rev().find_map(|(index, entry)| match &entry.payload {
+            EntryPayload::Membership(members) => Some((*index, members)),
+            EntryPayload::Blank | EntryPayload::Normal(_) => None,
+        })
+    }
+
+    /// For a change of the members after `applied`: a committed entry that includes the members before it, and the first entry of its leader.
+    pub(crate) fn base_of_change(&self, index: u64, applied: Option<LogId>) -> Option<LogId> {
+        let mut before = self.entries.range(applied.next_index()..index).rev().map(|(_, entry)| entry);
+        before.find(|entry| !matches!(entry.payload, EntryPayload::Normal(_))).map(|entry| entry.log_id).or(applied)
     }
 }
 

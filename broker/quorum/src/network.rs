@@ -91,7 +91,8 @@ impl Member {
                 raft.append_entries(request).await.ok().map(Response::Append)
             }
             Request::Vote(request) => {
-                let response = raft.vote(request).await.ok()?;
+                let last_log_id = self.credited_last(request.last_log_id);
+                let response = raft.vote(VoteRequest { last_log_id, ..request }).await.ok()?;
                 self.note_leader_if(response.vote_granted);
                 Some(Response::Vote(response))
             }
@@ -104,7 +105,7 @@ impl Member {
             }
             Request::PreVote { candidate, last } => {
                 let follows = self.contacts.lock().leader.is_some_and(|at| at.elapsed() <= self.options.lease());
-                if leads || follows || last < self.log.lock().last() {
+                if leads || follows || self.credited_last(last) < self.log.lock().last() {
                     return None;
                 }
                 // A leader that this node cannot call would get none of its proposals.
@@ -123,6 +124,18 @@ impl Member {
             Request::ReadIndex if leads => Some(Response::ReadIndex(raft.get_read_log_id().await.ok()?.0)),
             Request::Propose(_) | Request::ReadIndex => None,
         }
+    }
+
+    /// The last entry of a candidate, as this node counts it for its vote.
+    ///
+    /// The new voters may lack the change that takes this node's vote away. Then they still need that vote, and `openraft` does not let
+    /// this node lead. So a candidate needs only the base of that change. Decision 104 says why this is safe.
+    fn credited_last(&self, last: Option<LogId>) -> Option<LogId> {
+        let (node, applied) = self.status.read(|status| (status.node, status.machine.progress.last));
+        let log = self.log.lock();
+        let removal = log.members_after(applied).filter(|(_, members)| members.voter_ids().all(|it| Some(it) != node));
+        let has_base = removal.is_some_and(|(index, _)| last >= log.base_of_change(index, applied));
+        if has_base { last.max(log.last()) } else { last }
     }
 
     fn note_leader_if(&self, is_leader: bool) {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use levada_model::NodeId;
 use levada_partition::run_to_completion;
-use openraft::{ChangeMembers, EmptyNode, EntryPayload, LogIdOptionExt, StoredMembership};
+use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, StoredMembership};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::driver;
@@ -70,12 +70,7 @@ impl Quorum {
     /// Raft uses the last members in the log, committed or not.
     fn newest_members(&self) -> Membership {
         let (machine, log) = (self.member.machine(), self.member.log.lock());
-        let mut entries = log.entries.range(machine.progress.last.next_index()..).rev();
-        let newest = entries.find_map(|(_, entry)| match &entry.payload {
-            EntryPayload::Membership(members) => Some(members),
-            EntryPayload::Blank | EntryPayload::Normal(_) => None,
-        });
-        newest.unwrap_or(machine.members()).clone()
+        log.members_after(machine.progress.last).map_or(machine.members(), |(_, members)| members).clone()
     }
 
     /// Before the start, makes `node` the only voter and the leader of a new term. It applies the whole log and then `change`.
@@ -246,7 +241,9 @@ impl Quorum {
     }
 
     fn change_members(&self, change: ChangeMembers<u32, EmptyNode>) -> Call<()> {
-        let raft = self.member.raft().ok_or(QuorumError::NoQuorum { possible: false });
+        // Only after an entry of its own term is committed. Else two leaders could continue one change in different ways.
+        let leads = self.member.status.read(|status| status.leader == status.node);
+        let raft = self.member.raft().filter(|_| leads).ok_or(QuorumError::NoQuorum { possible: false });
         Box::pin(async move {
             raft?.change_membership(change, true).await.map(drop).map_err(|_| QuorumError::NoQuorum { possible: true })
         })

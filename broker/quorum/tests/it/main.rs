@@ -88,6 +88,22 @@ fn an_unknown_command_stops_the_node_and_is_not_skipped() {
 }
 
 #[test]
+fn the_quorum_returns_with_its_links_if_they_fail_while_the_leader_gives_its_vote_away() {
+    for delay_ms in 0..20 {
+        simulate(0, async |world| {
+            world.node(1).set_voters(&[NodeId(1)].into()).await.expect("it votes alone");
+            world.node(1).propose("before".into(), None).await.expect("a quorum");
+            tokio::spawn(world.node(1).set_voters(&[NodeId(2)].into()));
+            pass(delay_ms).await;
+            world.isolate(2);
+            pass(10_000).await;
+            world.heal();
+            assert_eq!(world.agreed().await, ["before"], "after {delay_ms} ms");
+        });
+    }
+}
+
+#[test]
 fn over_random_faults_each_answered_command_is_applied_once_at_its_place() {
     let soak: u64 = std::env::var("LEVADA_SOAK").map_or(1, |factor| factor.parse().expect("a number"));
     for seed in 0..10 * soak {
@@ -127,6 +143,7 @@ async fn random_history(world: &Arc<World>) -> (Vec<Outcome>, Vec<String>) {
                 machine.writes_max = Some(machine.writes + u64::from(below(4)));
             }
             7..=9 => world.heal(),
+            10..=12 => interrupt_change_of_voters(world).await,
             _ => pass(below(1_000)).await,
         }
     }
@@ -138,6 +155,20 @@ async fn random_history(world: &Arc<World>) -> (Vec<Outcome>, Vec<String>) {
     }
     assert_eq!(NODES.map(|node| world.machine(node).failure.clone()), [None, None, None]);
     (outcomes, world.agreed().await)
+}
+
+/// The leader, if there is one, gives the vote to some nodes. Meanwhile one node restarts or is cut off.
+async fn interrupt_change_of_voters(world: &Arc<World>) {
+    let voters = [(); 3].map(|()| NodeId(1 + below(3)));
+    let voters = voters[..=below(3) as usize].iter().copied().collect();
+    for node in NODES {
+        tokio::spawn(world.node(node).set_voters(&voters));
+    }
+    pass(below(20)).await;
+    match below(2) {
+        0 => world.restart(1 + below(3)),
+        _ => world.isolate(1 + below(3)),
+    }
 }
 
 /// Proposes at one node, and checks that any node has the command after a barrier.

@@ -172,11 +172,13 @@ impl Host for Process {
         Box::pin(async move {
             let link = self.with(|machine| (machine.cut_to.contains(&to.0), machine.is_lossy));
             if let (Some((false, is_lossy)), Some(world)) = (link, self.world.upgrade()) {
-                if is_lossy && below(4) == 0 {
+                let is_repeated = is_lossy && below(4) == 0;
+                if is_repeated {
                     tokio::spawn(world.clone().deliver(to.0, request.clone(), 3_000));
                 }
                 let response = timeout_at(deadline, world.deliver(to.0, request, 5)).await;
-                if let Some(response) = response.ok().filter(|_| !is_lossy || below(8) != 0) {
+                // HTTP never repeats a request that got a response, so a sender may rely on a rejection.
+                if let Some(response) = response.ok().filter(|_| !is_repeated && (!is_lossy || below(8) != 0)) {
                     return Ok(response);
                 }
             }

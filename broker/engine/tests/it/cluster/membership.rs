@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use levada_engine::{ClusterCause, CreateTopic, Engine, NodeFailure, TopicDescription, TopicError};
 use levada_model::NodeId;
+use serde_json::json;
 use tokio::time::Instant;
 
 use super::network::address;
@@ -402,7 +403,7 @@ fn the_only_voter_keeps_its_vote_when_it_drains_just_after_the_other_node_has_fa
 }
 
 #[test]
-fn a_node_that_fails_while_it_gets_the_vote_is_named_as_needed() {
+fn a_node_that_fails_while_it_gets_the_vote_is_named_as_needed_and_its_return_restores_the_quorum() {
     let mut messages = Vec::new();
     for delay_ms in 0..8 {
         messages.extend(simulate(22, async {
@@ -412,7 +413,12 @@ fn a_node_that_fails_while_it_gets_the_vote_is_named_as_needed() {
             pass(Duration::from_millis(delay_ms)).await;
             cluster.kill(2);
             pass(Duration::from_secs(10)).await;
-            cluster.node(1).drain_node(&me(), NodeId(1), false).await.err().map(|error| error.to_string())
+            let rejected = cluster.node(1).drain_node(&me(), NodeId(1), false).await.err();
+            cluster.restart(2).await;
+            cluster.node(1).drain_node(&me(), NodeId(1), false).await.expect("it has a quorum");
+            create(&cluster.node(2), "t", 1, &[]).await;
+            assert_eq!(offsets(&produce(&cluster.node(1), "t", vec![to(0, "a")]).await), [0]);
+            rejected.map(|error| error.to_string())
         }));
     }
     assert!(messages.iter().all(|message| message.contains("voters (node 2 at")), "{messages:?}");
