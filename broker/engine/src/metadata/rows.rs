@@ -87,7 +87,7 @@ impl ClusterRow {
 
     /// Reads the stored value.
     pub(crate) fn decode(value: &[u8]) -> Result<Self, String> {
-        decode(format_of(value)?.clamp(FORMAT, CLUSTER_FORMAT), value)
+        decode(CLUSTER_FORMAT, value)
     }
 }
 
@@ -109,8 +109,7 @@ pub(crate) fn encode_topic(name: &TopicName, topic: &TopicImage) -> (Vec<u8>, Ve
 
 /// Reads a topic's row. The topic has partitions if the row is one of format 1.
 pub(crate) fn decode_topic(key: &[u8], value: &[u8]) -> Result<(TopicName, TopicImage), String> {
-    let format = if format_of(value)? == FORMAT { FORMAT } else { TOPIC_FORMAT };
-    let TopicRow { id, version, config, partitions } = decode(format, value)?;
+    let TopicRow { id, version, config, partitions } = decode(TOPIC_FORMAT, value)?;
     let partitions = partitions.into_iter().map(Arc::new).collect();
     Ok((name(key, TopicName::new)?, TopicImage { id, version, config, partitions }))
 }
@@ -135,8 +134,7 @@ pub(crate) fn encode_partition(
 pub(crate) fn decode_partition(key: &[u8], value: &[u8]) -> Result<(TopicId, PartitionIndex, PartitionImage), String> {
     let (topic, index) = key.split_last_chunk().ok_or("the key is short")?;
     let topic = Uuid::from_slice(topic).map_err(|error| error.to_string())?;
-    let partition = decode(format_of(value)?.clamp(FORMAT, PARTITION_FORMAT), value)?;
-    Ok((TopicId(topic), PartitionIndex(u32::from_be_bytes(*index)), partition))
+    Ok((TopicId(topic), PartitionIndex(u32::from_be_bytes(*index)), decode(PARTITION_FORMAT, value)?))
 }
 
 /// A deleted topic whose directories may still exist: topic id → name.
@@ -217,13 +215,15 @@ fn encode<T: Serialize>(format: u32, row: T) -> Vec<u8> {
     serde_json::to_vec(&Row { format, row }).expect("plain data has a JSON form")
 }
 
-fn decode<T: DeserializeOwned>(format: u32, value: &[u8]) -> Result<T, String> {
-    let found = format_of(value)?;
-    if found != format {
-        return Err(format!("this version does not read format {found}; a newer version of the broker wrote it"));
+/// Reads a row of any format up to `newest`.
+fn decode<T: DeserializeOwned>(newest: u32, value: &[u8]) -> Result<T, String> {
+    let row = serde_json::from_slice::<Row<T>>(value).map_err(|error| error.to_string());
+    // A row of another format may not parse at all.
+    let format = row.as_ref().map(|row| row.format).or_else(|_| format_of(value))?;
+    if !(FORMAT..=newest).contains(&format) {
+        return Err(format!("this version does not read format {format}; a newer version of the broker wrote it"));
     }
-    let row: Row<T> = serde_json::from_slice(value).map_err(|error| error.to_string())?;
-    Ok(row.row)
+    Ok(row?.row)
 }
 
 fn format_of(value: &[u8]) -> Result<u32, String> {
