@@ -118,10 +118,12 @@ impl Log {
         })
     }
 
-    /// For a change of the members after `applied`: a committed entry that includes the members before it, and the first entry of its leader.
+    /// The last entry between `applied` and an index that changes the members or begins a term; else the last applied one.
     pub(crate) fn base_of_change(&self, index: u64, applied: Option<LogId>) -> Option<LogId> {
         let mut before = self.entries.range(applied.next_index()..index).rev().map(|(_, entry)| entry);
-        before.find(|entry| !matches!(entry.payload, EntryPayload::Normal(_))).map(|entry| entry.log_id).or(applied)
+        let base = before.find(|entry| !matches!(entry.payload, EntryPayload::Normal(_)));
+        // A snapshot may have replaced entries since the caller read `applied`.
+        base.map_or(applied.max(self.head.purged), |entry| Some(entry.log_id))
     }
 }
 

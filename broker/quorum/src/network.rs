@@ -8,7 +8,7 @@ use levada_partition::run_blocking;
 use openraft::error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError};
 use openraft::network::RPCOption;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
-use openraft::{AnyError, EmptyNode, RaftNetwork, RaftNetworkFactory, Snapshot};
+use openraft::{AnyError, EmptyNode, LogIdOptionExt, RaftNetwork, RaftNetworkFactory, Snapshot};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
 
@@ -128,14 +128,14 @@ impl Member {
 
     /// The last entry of a candidate, as this node counts it for its vote.
     ///
-    /// The new voters may lack the change that takes this node's vote away. Then they still need that vote, and `openraft` does not let
-    /// this node lead. So a candidate needs only the base of that change. Decision 104 says why this is safe.
+    /// A node that is no voter in its own log cannot lead, but others can need its vote during a change of the voters. So it must not
+    /// reject them only because it has more uncommitted entries. Decision 104 says why this is safe.
     fn credited_last(&self, last: Option<LogId>) -> Option<LogId> {
-        let (node, applied) = self.status.read(|status| (status.node, status.machine.progress.last));
-        let log = self.log.lock();
-        let removal = log.members_after(applied).filter(|(_, members)| members.voter_ids().all(|it| Some(it) != node));
-        let has_base = removal.is_some_and(|(index, _)| last >= log.base_of_change(index, applied));
-        if has_base { last.max(log.last()) } else { last }
+        let (node, machine, log) = (self.status.read(|status| status.node), self.machine(), self.log.lock());
+        let applied = machine.progress.last;
+        let (index, members) = log.members_after(applied).unwrap_or((applied.next_index(), machine.members()));
+        let is_voter = members.voter_ids().any(|voter| Some(voter) == node);
+        if !is_voter && last >= log.base_of_change(index, applied) { last.max(log.last()) } else { last }
     }
 
     fn note_leader_if(&self, is_leader: bool) {

@@ -104,6 +104,32 @@ fn the_quorum_returns_with_its_links_if_they_fail_while_the_leader_gives_its_vot
 }
 
 #[test]
+fn a_learner_with_the_newest_log_gives_the_vote_that_an_unfinished_change_needs() {
+    simulate(0, async |world| {
+        world.restart(4);
+        world.node(1).set_nodes(&[1, 2, 3, 4].map(NodeId).into()).await.expect("added");
+        pass(500).await;
+        world.isolate(1);
+        world.machine(1).cut_to.insert(4);
+        tokio::spawn(world.node(1).set_voters(&[1, 4].map(NodeId).into()));
+        let before = [2, 3].map(|node| world.machine(node).writes);
+        while [2, 3].map(|node| world.machine(node).writes) == before {
+            pass(1).await;
+        }
+        let (candidate, voter) = if world.machine(2).writes > before[0] { (2, 3) } else { (3, 2) };
+        // The voter can only store its vote. So the first entry of the next leader reaches only node 4.
+        let (writes, entries) = (before[voter as usize - 2], world.machine(4).entries.clone());
+        world.machine(voter).writes_max = Some(writes + 1);
+        pass(100).await;
+        assert_ne!(world.machine(4).entries, entries);
+        world.node(candidate).stop();
+        world.heal();
+        pass(3_000).await;
+        world.node(voter).propose("a".into(), None).await.expect("a majority of the old and of the new voters runs");
+    });
+}
+
+#[test]
 fn over_random_faults_each_answered_command_is_applied_once_at_its_place() {
     let soak: u64 = std::env::var("LEVADA_SOAK").map_or(1, |factor| factor.parse().expect("a number"));
     for seed in 0..10 * soak {
