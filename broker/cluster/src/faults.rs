@@ -48,7 +48,7 @@ pub enum PlantedFault {
     NewerEpochSucceeds,
     /// A leader stores the start of its epoch before all replicas that can be elected have cut their logs.
     EpochStartBeforeCuts,
-    /// A leader hands over to a follower whose further records the start of a later epoch has given up.
+    /// A leader hands over to a follower for records that `epoch_start` excludes.
     EpochStartIgnored,
 }
 

@@ -308,7 +308,7 @@ impl Leader {
             && (follower.from >= Some(self.election_end) || PlantedFault::AddedBelowElectionEnd.is_planted())
     }
 
-    /// The row keeps only other replicas from taking over. Those that can be elected must have cut their logs.
+    /// `epoch_start` only prevents a hand-over. In-sync and eligible replicas can still be elected, so they must have cut their logs.
     fn can_store_epoch_start(&self) -> bool {
         let mut electable = self.followers.iter().filter(|follower| follower.is_in_sync || follower.is_eligible);
         self.is_final_requested

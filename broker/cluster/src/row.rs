@@ -43,7 +43,7 @@ pub struct PartitionImage {
     /// The epoch that the last unclean election began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unclean: Option<LeaderEpoch>,
-    /// The last one that a leader has stored since that election.
+    /// The newest start of an epoch that a leader has stored. An unclean election removes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch_start: Option<EpochStart>,
 }

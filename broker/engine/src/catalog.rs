@@ -90,7 +90,7 @@ pub(crate) struct TopicState {
     /// Its validator, if it has one.
     pub(crate) validator: Option<Arc<Extension<dyn Transform>>>,
     /// Whether the partitions have committed or given up what they accepted before this was the state.
-    pub(crate) is_settled: AtomicBool,
+    pub(crate) are_earlier_appends_decided: AtomicBool,
 }
 
 /// How often murmur2 stood in for a topic's partitioner.
@@ -281,7 +281,9 @@ impl Topic {
         state.update_partitions(&self.readers);
         // New leaders and replicas do not change where records are placed.
         let is_same = before.image.version == state.image.version;
-        state.is_settled.store(is_same && before.is_settled.load(Ordering::Acquire), Ordering::Release);
+        state
+            .are_earlier_appends_decided
+            .store(is_same && before.are_earlier_appends_decided.load(Ordering::Acquire), Ordering::Release);
         let state = Arc::new(state);
         self.state.store(state.clone());
         let dropped = before.partitions().filter(|partition| state.partition(partition.index()).is_none());
@@ -356,9 +358,18 @@ impl TopicState {
     ) -> Self {
         let partitioner = config.partitioner.as_ref().map(extension);
         let validator = config.validator.as_ref().map(extension);
-        let (active_count, is_settled) = (image.active_count(), AtomicBool::new(false));
+        let (active_count, are_earlier_appends_decided) = (image.active_count(), AtomicBool::new(false));
         let min_insync_replicas = image.rules().min_insync_replicas;
-        Self { active_count, min_insync_replicas, image, config, partitions, partitioner, validator, is_settled }
+        Self {
+            active_count,
+            min_insync_replicas,
+            image,
+            config,
+            partitions,
+            partitioner,
+            validator,
+            are_earlier_appends_decided,
+        }
     }
 
     /// Those that there are, by number.

@@ -220,7 +220,7 @@ impl RecordWriter {
                 // The validator may have accepted an earlier attempt that is not committed yet.
                 match StoredParts::find(&state, &request.records, producer, true).await {
                     Ok(later) if stored.lacks_part_of(&later) => continue,
-                    Err(SearchError::Cluster(error)) => return Err(error.into()),
+                    Err(SearchError::Cluster(error)) => return Err(stored.wrap_error(error.into())),
                     Ok(_) | Err(SearchError::KeyReused) => return Err(stored.wrap_error(error)),
                 }
             }

@@ -12,8 +12,10 @@ use crate::{Applied, Command, Refusal};
 
 /// Formats 1 and 2 were never stored or sent.
 const FIRST_FORMAT: u32 = 3;
-/// The newest format. It adds the start of an epoch to the proposals of leaders.
-const FORMAT: u32 = 4;
+/// It adds the start of an epoch to the proposals of leaders.
+const EPOCH_START_FORMAT: u32 = 4;
+/// The newest format.
+const FORMAT: u32 = EPOCH_START_FORMAT;
 
 /// Bytes that are no command or result that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -61,7 +63,9 @@ impl Command {
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let format = match self {
-            Self::AlterIsr(entries) if entries.iter().any(|entry| entry.change.epoch_start.is_some()) => FORMAT,
+            Self::AlterIsr(entries) if entries.iter().any(|entry| entry.change.epoch_start.is_some()) => {
+                EPOCH_START_FORMAT
+            }
             _ => FIRST_FORMAT,
         };
         serde_json::to_vec(&CommandForm { format, command: self }).expect("plain data has a JSON form")

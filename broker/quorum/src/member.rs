@@ -128,6 +128,11 @@ impl Log {
 }
 
 impl Status {
+    /// Whether this node is the leader, and has applied an entry of its own term.
+    pub(crate) fn leads(&self) -> bool {
+        self.leader == self.node
+    }
+
     /// Whether this node commits without any other.
     pub(crate) fn leads_alone(&self) -> bool {
         self.node.is_some_and(|node| self.leader == Some(node) && is_only_voter(self.machine.members(), node))

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
 
 use crate::host::SendError;
-use crate::member::Member;
+use crate::member::{Member, Status};
 use crate::types::{LogId, Machine, Progress, Proposal, Types, Vote, decode, encode};
 
 /// A request waits for one more election timeout for each of these.
@@ -82,7 +82,7 @@ impl Member {
     /// The response to a request; none if it is rejected.
     pub(crate) async fn respond(&self, request: Request, state: Option<Bytes>) -> Option<Response> {
         let raft = self.raft()?;
-        let leads = self.status.read(|status| status.leader == status.node);
+        let leads = self.status.read(Status::leads);
         match request {
             Request::Append(request) => {
                 // Before the write: a slow disk here is no reason for an election.

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::driver;
 use crate::error::{QuorumError, WriteError};
 use crate::host::{Host, State, Stored};
-use crate::member::{LogChange, Member, QuorumOptions};
+use crate::member::{LogChange, Member, QuorumOptions, Status};
 use crate::network::{Request, Response};
 use crate::proposals::Proposer;
 use crate::types::{LogHead, LogId, Membership, Vote, decode, encode, is_only_voter};
@@ -241,8 +241,8 @@ impl Quorum {
     }
 
     fn change_members(&self, change: ChangeMembers<u32, EmptyNode>) -> Call<()> {
-        // Only after an entry of its own term is committed. Else two leaders could continue one change in different ways.
-        let leads = self.member.status.read(|status| status.leader == status.node);
+        // A new leader first commits an entry of its own term. Otherwise two leaders could continue one change differently.
+        let leads = self.member.status.read(Status::leads);
         let raft = self.member.raft().filter(|_| leads).ok_or(QuorumError::NoQuorum { possible: false });
         Box::pin(async move {
             raft?.change_membership(change, true).await.map(drop).map_err(|_| QuorumError::NoQuorum { possible: true })

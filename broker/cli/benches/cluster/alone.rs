@@ -1,5 +1,6 @@
 //! A single node, in turns with an earlier build if `LEVADA_BENCH_BEFORE` names one.
 
+use std::ffi::OsString;
 use std::process::Command;
 use std::time::Instant;
 
@@ -14,13 +15,13 @@ use crate::{LOADS, in_turns, table};
 
 /// A build of the program, with its own data directory.
 struct Build {
-    program: Command,
+    program: OsString,
     dir: TempDir,
 }
 
 impl Build {
     fn start(&self) -> Broker {
-        Broker::start_program(Command::new(self.program.get_program()), self.dir.path(), &[])
+        Broker::start_program(Command::new(&self.program), self.dir.path(), &[])
     }
 }
 
@@ -75,8 +76,12 @@ fn produce_one(broker: &Broker, partition: u32) {
 }
 
 fn builds() -> Vec<Build> {
-    let before = std::env::var_os("LEVADA_BENCH_BEFORE").map(Command::new);
-    [program()].into_iter().chain(before).map(|program| Build { program, dir: temporary_dir() }).collect()
+    let before = std::env::var_os("LEVADA_BENCH_BEFORE");
+    [program().get_program().to_owned()]
+        .into_iter()
+        .chain(before)
+        .map(|program| Build { program, dir: temporary_dir() })
+        .collect()
 }
 
 fn print(what: &str, medians: &[f64], unit: &str, target: &str) {

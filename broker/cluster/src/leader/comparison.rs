@@ -2,7 +2,7 @@
 //!
 //! Meanwhile it stores and commits nothing. It hands over only to a log that has all committed records if its own has. So
 //! the comparison is harmless with sound disks, where a longer log only has records that were never acknowledged. But it must
-//! not bring back records that a final leader has denied.
+//! not bring back records that a final leader has reported as missing.
 
 use levada_model::{LeaderEpoch, NodeId, Offset, Tick};
 

@@ -235,9 +235,9 @@ impl PartitionHandle {
         if depth == SearchDepth::Queued {
             drop(self.ask_leader(&Query::Committed, QUERY_WAIT).await?);
         }
-        let is_final =
+        let needs_final_leader =
             depth != SearchDepth::Committed && self.routes.metadata.image().nodes.feature_level() >= EPOCH_START_LEVEL;
-        let answer = if is_final {
+        let answer = if needs_final_leader {
             let answered = self.ask_leader(&Query::FinalRepeats(numbers), QUERY_WAIT).await;
             answered.map_err(QueryError::from).and_then(|(answer, _)| answer)
         } else {

@@ -59,13 +59,16 @@ impl RecordWriter {
         if refusal.is_none() && state.validator.is_some() {
             stored = repeats::first_results(&partition, headers.iter().filter_map(numbers).collect(), false).await?;
         }
-        let valid = match refusal {
+        let mut valid = match refusal {
             Some(error) => Err(error),
             None if stored.len() == headers.len() => Ok(batches),
             None => self.validate_batches(topic, state, partition.index(), batches).await,
         };
         if valid.is_err() {
-            stored = repeats::first_results(&partition, headers.iter().filter_map(numbers).collect(), true).await?;
+            match repeats::first_results(&partition, headers.iter().filter_map(numbers).collect(), true).await {
+                Ok(all) => stored = all,
+                Err(error) => valid = Err(error.into()),
+            }
         }
         let results: Vec<Result<AppendResult, Arc<StoreError>>> = if stored.len() == headers.len() {
             stored.into_iter().map(Ok).collect()

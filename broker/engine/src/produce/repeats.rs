@@ -75,19 +75,19 @@ impl StoredParts {
             _ => return Ok(Self::default()),
         };
         let mut asked: Vec<_> = state.partitions.get(asked).unwrap_or_default().iter().flatten().cloned().collect();
+        let is_fixed = has_fixed_partitions(state, records);
         // Each partition then recognizes its own part. The search only finds a reused key, which is not worth an outage.
-        let is_optional = !is_checked_before && has_fixed_partitions(state, records);
-        if is_optional {
+        if is_fixed && !is_checked_before {
             let rules = state.image.rules();
             asked.retain(|partition| partition.can_commit(rules));
         }
         // Records that were placed before the topic changed may be in another partition than this attempt would choose.
         let may_be_elsewhere =
-            producer.1 == SequenceCheck::Key && !is_optional && !state.is_settled.load(Ordering::Acquire);
+            producer.1 == SequenceCheck::Key && !is_fixed && !state.are_earlier_appends_decided.load(Ordering::Acquire);
         let depth = if is_refused || may_be_elsewhere {
             wait_for_queue(&asked).await;
             SearchDepth::Queued
-        } else if state.partitioner.is_some() && !has_fixed_partitions(state, records) {
+        } else if state.partitioner.is_some() && !is_fixed {
             // A module can choose differently at each attempt, without a change of the topic.
             SearchDepth::Stored
         } else {
@@ -95,7 +95,7 @@ impl StoredParts {
         };
         let parts = search(&asked, numbers, depth).await?;
         if may_be_elsewhere {
-            state.is_settled.store(true, Ordering::Release);
+            state.are_earlier_appends_decided.store(true, Ordering::Release);
         }
         Ok(Self { parts, ..Self::default() })
     }
@@ -308,7 +308,7 @@ pub(super) async fn first_result(
     };
     match partition.find_repeats(vec![numbers], depth).await {
         Err(failure) if depth == SearchDepth::Stored => Err(Arc::new(PartitionError::from(failure).into())),
-        found => found.into_iter().flatten().flatten().flatten().next().ok_or(error),
+        found => found.ok().and_then(|mut all| all.pop()?.ok()?).ok_or(error),
     }
 }
 

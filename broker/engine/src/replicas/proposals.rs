@@ -1,5 +1,5 @@
-//! What replicas propose to the metadata: leaders their in-sync sets, and damaged copies their resignation. One command has the
-//! changes of all partitions. A change is proposed again until its row has a higher version.
+//! What replicas propose to the metadata: leaders their in-sync sets and the starts of their epochs, and damaged copies their
+//! resignation. One command has the changes of all partitions. A change is proposed again until its row has a higher version.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

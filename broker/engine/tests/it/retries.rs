@@ -139,7 +139,7 @@ async fn a_numbered_request_of_a_transaction_gets_its_first_response_after_its_t
     assert_repeats(in_transaction, records).await;
 }
 
-fn batch(producer: (ProducerId, ProducerEpoch, Sequence), records: &[ProduceRecord]) -> BytesMut {
+pub(crate) fn batch(producer: (ProducerId, ProducerEpoch, Sequence), records: &[ProduceRecord]) -> BytesMut {
     let mut builder = BatchBuilder::new(NewBatch { producer: Some(producer), ..NewBatch::default() }, 0);
     for record in records {
         builder.push(record.timestamp.expect("it has one"), &record.record);

@@ -62,8 +62,8 @@ pub(super) fn pair(id: i64, epoch: i16) -> Producer {
     Producer { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
 }
 
-/// The topic that a request names, for [`find_partition`]. After this, those of the partitions that this node does not
-/// know do not exist.
+/// The topic that a request names, for [`find_partition`]. If this node lacks the topic or one of the partitions, it asks
+/// the controller first.
 pub(super) async fn learn_topic<T>(
     call: &Call<'_>,
     operation: Operation,

@@ -21,8 +21,8 @@ impl Partition {
         Ok(stored.filter(|first| first.base_offset < self.high_watermark()))
     }
 
-    /// As [`find_repeat`](Self::find_repeat) for each append, but none is reported as missing that this log or a former leader
-    /// has stored and that can still be committed. It waits for a second at most.
+    /// As [`find_repeat`](Self::find_repeat) for each append. It also finds uncommitted appends, and waits for their commit.
+    /// An append that it does not find cannot be committed from an earlier epoch. It waits for a second at most.
     ///
     /// # Errors
     /// When this replica does not lead, or needs replicas or a controller that do not answer in time.

@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
-use levada_engine::{Acks, Idempotence, ModuleError, ModuleUse, ProduceError, ProduceRequest};
+use levada_engine::{
+    Acks, BatchesRequest, Idempotence, ModuleError, ModuleUse, ProduceError, ProduceRecord, ProduceRequest, Produced,
+};
 use levada_extension::ModuleWorld;
 use levada_log::Storage;
-use serde_json::json;
+use levada_model::{ProducerEpoch, ProducerId, Sequence};
+use serde_json::{Value, json};
 
 use super::assigning::{group, joining};
 use super::dry_runs::{dry_run, given};
 use super::*;
 use crate::cluster::{Calls, Cluster, Effect, eventually, pass, simulate};
-use crate::support::{create, name, produce, record, request};
+use crate::retries::batch;
+use crate::support::{START, create, name, p, produce, record, request};
 
 const TOPIC: &str = "__modules";
 
@@ -52,30 +56,55 @@ fn a_module_works_at_every_node_right_after_its_upload() {
     });
 }
 
+/// The first attempt is stored and not committed. Then another version of the topic's module becomes active, and the client retries.
+async fn retry_with_other_version(
+    (setting, world): (&str, &str),
+    second_version: Value,
+    send: impl AsyncFn(&Engine, (ProducerId, ProducerEpoch)) -> Result<Produced, ProduceError>,
+) {
+    let cluster = start_cluster(3).await;
+    let engine = cluster.node(1);
+    put(&engine, "m", module(&[world], json!({ "to": 1 }))).await;
+    engine.put_module(&me(), &named("m"), module(&[world], second_version), false).await.expect("stored");
+    create(&engine, "t", 2, &[(setting, json!("module:m"))]).await;
+    let producer = engine.init_producer(&me()).await.expect("a producer");
+    cluster.block(Calls::all().named("fetch"), Effect::Hold);
+    let first = send(&engine, producer).await.expect("accepted");
+    engine.activate_module(&me(), &named("m"), 2).await.expect("activated");
+    let (again, ()) = tokio::join!(send(&engine, producer), async {
+        pass(Duration::from_millis(300)).await;
+        cluster.heal();
+    });
+    let again = again.expect("a stored request is not refused");
+    assert!(again.duplicate && again.records.iter().flatten().eq(first.records.iter().flatten()), "{again:?}");
+}
+
+async fn send_keyed(engine: &Engine, _: (ProducerId, ProducerEpoch)) -> Result<Produced, ProduceError> {
+    let once = Idempotence::Key { key: "key".to_owned(), body_digest: [1; 32] };
+    let keyed = ProduceRequest { once, acks: Acks::Leader, ..request(vec![record("k", "v")]) };
+    engine.produce(&me(), &name("t"), keyed).await
+}
+
+async fn send_batch(engine: &Engine, (id, epoch): (ProducerId, ProducerEpoch)) -> Result<Produced, ProduceError> {
+    let bytes = batch((id, epoch, Sequence(0)), &[ProduceRecord { timestamp: Some(START), ..record("k", "v") }]);
+    let request =
+        BatchesRequest { partition: p(0), bytes, acks: Acks::Leader, expected_offset: None, transaction: None };
+    engine.produce_batches(&me(), &name("t"), request).await
+}
+
 #[test]
-fn a_retry_finds_an_uncommitted_first_attempt_although_its_module_now_decides_differently() {
-    for (setting, world, second_version) in
-        [("partitioner", "partitioner", json!({ "to": 0 })), ("validator", "transform", json!({ "records_max": 0 }))]
-    {
-        simulate(1, async {
-            let cluster = start_cluster(3).await;
-            let (engine, who, topic) = (cluster.node(1), me(), name("t"));
-            put(&engine, "m", module(&[world], json!({ "to": 1 }))).await;
-            engine.put_module(&who, &named("m"), module(&[world], second_version), false).await.expect("stored");
-            create(&engine, "t", 2, &[(setting, json!("module:m"))]).await;
-            let once = Idempotence::Key { key: "key".to_owned(), body_digest: [1; 32] };
-            let keyed = ProduceRequest { once, acks: Acks::Leader, ..request(vec![record("k", "v")]) };
-            cluster.block(Calls::all().named("fetch"), Effect::Hold);
-            let first = engine.produce(&who, &topic, keyed.clone()).await.expect("accepted");
-            engine.activate_module(&who, &named("m"), 2).await.expect("activated");
-            let (again, ()) = tokio::join!(engine.produce(&who, &topic, keyed), async {
-                pass(Duration::from_millis(300)).await;
-                cluster.heal();
-            });
-            let again = again.expect("a stored request is not refused");
-            assert!(again.duplicate && again.records.iter().flatten().eq(first.records.iter().flatten()), "{again:?}");
-        });
-    }
+fn a_retry_finds_an_uncommitted_first_attempt_although_the_partitioner_now_chooses_another_partition() {
+    simulate(1, retry_with_other_version(("partitioner", "partitioner"), json!({ "to": 0 }), send_keyed));
+}
+
+#[test]
+fn a_retry_finds_an_uncommitted_first_attempt_although_the_validator_now_fails() {
+    simulate(1, retry_with_other_version(("validator", "transform"), json!({ "records_max": 0 }), send_keyed));
+}
+
+#[test]
+fn a_repeated_batch_finds_its_uncommitted_first_attempt_although_the_validator_now_fails() {
+    simulate(1, retry_with_other_version(("validator", "transform"), json!({ "records_max": 0 }), send_batch));
 }
 
 #[test]
