@@ -2,7 +2,7 @@
 
 mod local;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -101,13 +101,22 @@ pub(crate) async fn run(
             let changed = connection.client()?.elect(&ElectLeaders { topic, partition, unclean }).await?;
             printer.result(&changed, partition_table(&changed.partitions, "no leader has changed"))?;
         }
-        ClusterCommand::Recover { data_dir, .. } => {
-            let id = levada_node::recover(&data_dir)?.to_string();
-            let text = format!("founded cluster {id}; start this node, and join others with empty data directories");
-            printer.result(&json!({ "cluster_id": id }), text)?;
-        }
+        ClusterCommand::Recover { data_dir, .. } => recover(&data_dir, printer)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn recover(data_dir: &Path, mut printer: Printer) -> anyhow::Result<()> {
+    let recovered = levada_node::recover(data_dir)?;
+    let (id, incomplete) = (recovered.id.to_string(), recovered.incomplete);
+    let mut text = format!("founded cluster {id}; start this node, and join others with empty data directories");
+    if !incomplete.is_empty() {
+        let rows = incomplete.iter().map(|(topic, partition)| [topic.to_string(), partition.to_string()]);
+        text += "\n\nthis node was no in-sync replica of these partitions, so they can lack some or all records:\n";
+        text += &table(["TOPIC", "PARTITION"], rows);
+    }
+    let incomplete = incomplete.iter().map(|(topic, partition)| json!({ "topic": topic, "partition": partition }));
+    Ok(printer.result(&json!({ "cluster_id": id, "incomplete": incomplete.collect::<Vec<_>>() }), text)?)
 }
 
 async fn describe(client: &Client, wait_s: Option<u32>, mut printer: Printer) -> anyhow::Result<ExitCode> {
@@ -151,7 +160,7 @@ fn cluster_text(cluster: &Cluster) -> String {
     let Cluster { cluster_id, node, version, .. } = cluster;
     let PartitionCounts { total, under_replicated, below_minimum, leaderless, catching_up } = cluster.partitions;
     let warning = cluster.warning.as_ref().map(|warning| format!("\nwarning: {warning}")).unwrap_or_default();
-    let rows = cluster.nodes.iter().map(|node| node_row(node, cluster.controller));
+    let rows = cluster.nodes.iter().map(|node| node_row(node, cluster));
     let nodes = table(["NODE", "ADDRESS", "RACK", "STATE", "ROLE", "LEADERS", "REPLICAS"], rows);
     let in_sync = if warning.is_empty() { "all replicas are in sync" } else { "these numbers may be out of date" };
     let partitions = partition_table(&cluster.out_of_sync, in_sync);
@@ -162,8 +171,14 @@ fn cluster_text(cluster: &Cluster) -> String {
     )
 }
 
-fn node_row(node: &Node, controller: Option<u32>) -> [String; 7] {
-    let role = match (controller == Some(node.id), node.voter) {
+fn node_row(node: &Node, cluster: &Cluster) -> [String; 7] {
+    // Only a controller finds out that a node has died or returned.
+    let state = match (cluster.warning.is_some() && node.id != cluster.node, node.alive) {
+        (true, _) => "unknown",
+        (false, true) => "alive",
+        (false, false) => "dead",
+    };
+    let role = match (cluster.controller == Some(node.id), node.voter) {
         (true, _) => "controller",
         (false, true) => "voter",
         (false, false) => "learner",
@@ -172,7 +187,7 @@ fn node_row(node: &Node, controller: Option<u32>) -> [String; 7] {
         node.id.to_string(),
         node.address.clone(),
         node.rack.as_deref().unwrap_or("-").to_owned(),
-        [if node.alive { "alive" } else { "dead" }, if node.draining { ", draining" } else { "" }].concat(),
+        [state, if node.draining { ", draining" } else { "" }].concat(),
         role.to_owned(),
         node.leaders.to_string(),
         node.replicas.to_string(),

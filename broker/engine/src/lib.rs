@@ -88,7 +88,7 @@ pub use levada_partition::{CpuWork as Work, Isolation, PartitionError, Partition
 pub use levada_streams::{StateEntry, StateQuery};
 pub use metadata::{
     AggregateSpec, AggregationSpec, EmitSpec, FieldSource, Guarantee, KeyPointers, ModuleUse, OnError, ProcessorSpec,
-    ProcessorStep, SinkKey, SourceSpec, StartPosition, Then, WindowShape, WindowSpec,
+    ProcessorStep, RecoveredCluster, SinkKey, SourceSpec, StartPosition, Then, WindowShape, WindowSpec,
 };
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
 pub use options::ClusterOptions;

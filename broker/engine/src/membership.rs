@@ -26,6 +26,8 @@ pub(crate) use lost::resignation_of_lost;
 
 /// A stopping node waits for this number of election timeouts: enough for an election and a proposal.
 const STOP_TIMEOUTS: u32 = 5;
+/// A missing controller is reported after this number of election timeouts, so that a usual election raises no alarm.
+const ELECTION_TIMEOUTS: u32 = 2;
 /// Enough for the other node to call back and to give up a proposal.
 const JOIN_TIMEOUTS: u32 = 15;
 
@@ -269,7 +271,7 @@ impl Membership {
         while self.metadata.node() == NodeId(0) {
             self.pause().await;
         }
-        let node = self.metadata.node();
+        let (node, mut warn_at) = (self.metadata.node(), None);
         while !self.context.is_closing() {
             let next_round = self.after(1);
             self.greet_all().await;
@@ -280,9 +282,10 @@ impl Membership {
                 if !self.context.metadata.wait_until(|| self.metadata.controller() != Some(controller)).await {
                     return;
                 }
-                if self.metadata.controller().is_none() {
-                    tracing::warn!(%node, reason = %self.metadata.no_quorum(), "the node has lost its controller");
-                }
+                warn_at = Some(self.after(ELECTION_TIMEOUTS));
+            }
+            if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
+                tracing::warn!(%node, reason = %self.metadata.no_quorum(), "the node has lost its controller");
             }
             sleep_until(next_round).await;
         }

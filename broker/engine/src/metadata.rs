@@ -32,6 +32,7 @@ pub(crate) use levada_metadata::{
     Applied, Command, Image, ModuleImage, ModuleSetting, ModuleVersionImage, PartitionImage, ProcessorImage, Refusal,
     ResetImage, SourcePosition, Stage, StateImage, StateLayout, TopicImage, find_cycle, module_uses, topic_modules,
 };
+pub use replicated::RecoveredCluster;
 pub(crate) use replicated::ReplicatedMetadata;
 
 /// The wait before a part that does not match the image tries again.

@@ -7,10 +7,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{CloseError, ClusterOptions, Engine, EngineOptions, GroupOptions, NodeFailure, OpenError};
+use levada_engine::{
+    CloseError, ClusterOptions, Engine, EngineOptions, GroupOptions, NodeFailure, OpenError, RecoveredCluster,
+};
 use levada_extension::ModuleHost;
 use levada_kafka::{KafkaListener, KafkaOptions};
-use levada_model::{AllowAll, ClusterId, SystemClock};
+use levada_model::{AllowAll, SystemClock};
 use levada_server::{OptionError, Server, ServerOptions};
 use thiserror::Error;
 use tokio::sync::{SetOnce, oneshot};
@@ -169,7 +171,7 @@ pub async fn start_with(
 ///
 /// # Errors
 /// When a broker uses the directory, or it is not that of a node.
-pub fn recover(data_dir: &Path) -> Result<ClusterId, StartError> {
+pub fn recover(data_dir: &Path) -> Result<RecoveredCluster, StartError> {
     // The lock would create a directory whose name is mistyped.
     data_dir.metadata().map_err(|source| StartError::DataDir { path: data_dir.display().to_string(), source })?;
     let lock = DirectoryLock::acquire(data_dir)?;

@@ -78,11 +78,12 @@ impl LocalCommand {
         let mut starting = JoinSet::new();
         for (dir, address) in dirs.iter().zip(self.listen.iter().copied()) {
             let mut flags = vec![format!("--data-dir={}", dir.display()), format!("--listen={address}")];
-            if !(is_new && nodes.is_empty()) {
-                let others: Vec<_> = self.listen.iter().filter(|it| **it != address).map(ToString::to_string).collect();
-                flags.push(format!("--join={}", others.join(",")));
-            }
-            let mut node = NodeProcess::start(address, &flags)?;
+            let others: Vec<_> = self.listen.iter().filter(|it| **it != address).map(ToString::to_string).collect();
+            let join = (!others.is_empty()).then(|| format!("--join={}", others.join(",")));
+            // The printed command is for later starts, which must never found a cluster.
+            let command = format!("levada serve {}", [&flags[..], join.as_slice()].concat().join(" "));
+            flags.extend(join.filter(|_| !(is_new && nodes.is_empty())));
+            let mut node = NodeProcess::start(address, &flags, command)?;
             let output = BufReader::new(node.child.stdout.take().expect("it is piped"));
             starting.spawn_blocking(move || (address, output.lines().next().is_some()));
             nodes.push(node);
@@ -98,13 +99,13 @@ impl LocalCommand {
 }
 
 impl NodeProcess {
-    fn start(address: SocketAddr, flags: &[String]) -> anyhow::Result<Self> {
+    fn start(address: SocketAddr, flags: &[String], command: String) -> anyhow::Result<Self> {
         let mut serve = Command::new(std::env::current_exe()?);
         serve.arg("serve").args(flags).stdin(Stdio::null()).stdout(Stdio::piped());
         serve.env("LEVADA_LOG_LEVEL", std::env::var_os("LEVADA_LOG_LEVEL").unwrap_or_else(|| "warn".into()));
         // In the terminal's process group it would get Ctrl-C twice, and stop at once.
         let child = serve.process_group(0).spawn().context("cannot start a node")?;
-        Ok(Self { child, url: format!("http://{address}"), command: format!("levada serve {}", flags.join(" ")) })
+        Ok(Self { child, url: format!("http://{address}"), command })
     }
 }
 

@@ -7,7 +7,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_log::Storage;
-use levada_model::ClusterId;
 use levada_partition::{LogDirectory, WatchedValue, run_blocking};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -24,7 +23,7 @@ use crate::execute::Executor;
 use crate::groups::{GroupKind, Groups};
 use crate::maintenance;
 use crate::membership::{Membership, resignation_of_lost};
-use crate::metadata::{ReplicatedMetadata, follow_image, follow_image_async};
+use crate::metadata::{RecoveredCluster, ReplicatedMetadata, follow_image, follow_image_async};
 use crate::module_changes::ModuleChanges;
 use crate::module_topic::ModuleTopic;
 use crate::modules::Modules;
@@ -65,12 +64,11 @@ impl Engine {
         Self::open_in(&options, Arc::new(directory))
     }
 
-    /// Makes the directory of a stopped node the only node of a new cluster, whose id it returns. What only other nodes had is
-    /// lost. Blocks.
+    /// Makes the directory of a stopped node the only node of a new cluster. What only other nodes had is lost. Blocks.
     ///
     /// # Errors
     /// When the directory has no metadata of a cluster, or they cannot be written.
-    pub fn recover(storage: &dyn Storage, data_dir: &Path) -> Result<ClusterId, OpenError> {
+    pub fn recover(storage: &dyn Storage, data_dir: &Path) -> Result<RecoveredCluster, OpenError> {
         ReplicatedMetadata::load(storage, data_dir, false, ClusterOptions::default(), Box::new(|_| ()))?
             .recover(data_dir)
     }

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use levada_cluster::FIRST_NODE;
 use levada_log::Storage;
 use levada_metadata::{NodeRefusal, Registration, decode_result};
-use levada_model::{ClusterCause, ClusterError, ClusterId, Incarnation, NodeId};
+use levada_model::{ClusterCause, ClusterError, ClusterId, Incarnation, NodeId, PartitionIndex, TopicName};
 use levada_partition::{WatchedValue, random_id, run_blocking};
 use levada_quorum::{Quorum, QuorumError, QuorumOptions, Stored};
 use parking_lot::Mutex;
@@ -22,6 +22,15 @@ use super::store::{Store, open_error};
 use super::{Applied, Change, Command, Condition, Image, Metadata, MetadataError, Proposal, Refusal};
 use crate::error::{NodeFailure, OpenError};
 use crate::options::ClusterOptions;
+
+/// A cluster that was founded again from one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecoveredCluster {
+    /// Its new id.
+    pub id: ClusterId,
+    /// The partitions for which the node was neither in sync nor eligible, as far as it knew.
+    pub incomplete: Vec<(TopicName, PartitionIndex)>,
+}
 
 /// The metadata of a node. A single node is a quorum of one.
 pub(crate) struct ReplicatedMetadata {
@@ -113,13 +122,17 @@ impl ReplicatedMetadata {
     }
 
     /// Founds a new cluster with what this node has. Blocks.
-    pub(crate) fn recover(&self, data_dir: &Path) -> Result<ClusterId, OpenError> {
+    pub(crate) fn recover(&self, data_dir: &Path) -> Result<RecoveredCluster, OpenError> {
         let member = self.host.identity.lock().member;
         let Some((_, node)) = member.filter(|(_, node)| self.image().nodes.get(*node).is_some()) else {
             return Err(open_error(data_dir, "this node has never been in a cluster; recover from another node"));
         };
-        let cluster = ClusterId(random_id());
+        let (cluster, mut incomplete) = (ClusterId(random_id()), Vec::new());
         let led = self.lead_alone(node, |image| {
+            for (name, topic) in &image.topics {
+                let rows = topic.rows().filter(|(_, row)| !row.has_committed(node));
+                incomplete.extend(rows.map(|(index, _)| (name.clone(), index)));
+            }
             image.recover(node, cluster);
             Ok(())
         });
@@ -129,7 +142,7 @@ impl ReplicatedMetadata {
             (identity.member, identity.is_old_copy) = (Some((cluster, node)), false);
         }
         self.quorum.flush().map_err(|error| open_error(data_dir, &error.reason))?;
-        Ok(cluster)
+        Ok(RecoveredCluster { id: cluster, incomplete })
     }
 
     /// Changes the image without the log: see [`Quorum::lead_alone`].

@@ -221,7 +221,9 @@ fn decode<T: DeserializeOwned>(newest: u32, value: &[u8]) -> Result<T, String> {
     // A row of another format may not parse at all.
     let format = row.as_ref().map(|row| row.format).or_else(|_| format_of(value))?;
     if !(FORMAT..=newest).contains(&format) {
-        return Err(format!("this version does not read format {format}; a newer version of the broker wrote it"));
+        return Err(format!(
+            "this version does not read format {format}; start the newer version of the broker that wrote it"
+        ));
     }
     Ok(row?.row)
 }

@@ -40,7 +40,10 @@ async fn a_single_node_grows_to_a_cluster_and_is_then_replaced_and_cannot_return
 async fn a_node_without_a_quorum_says_so_and_can_found_a_new_cluster_with_its_records() {
     let mut nodes = Nodes::new().with_three().await;
     nodes.at(1).server.pipe(&["produce", "t"], "1\n2\n").ok();
+    nodes.levada(1, "topic create lost --replication-factor 1").ok();
+    nodes.levada(1, "cluster reassign lost --partition 0 --replicas 1").ok();
     nodes.wait_until_in_sync();
+    nodes.levada(3, "cluster describe --wait 600").ok();
     let dir = format!("--data-dir={}", nodes.path(3).display());
     let recover = ["cluster", "recover", &dir, "--accept-loss"];
     assert!(levada(&recover).failed(1).contains("is in use by another broker"));
@@ -48,10 +51,14 @@ async fn a_node_without_a_quorum_says_so_and_can_found_a_new_cluster_with_its_re
     nodes.kill(2);
     let described = nodes.levada(3, "cluster describe --wait 0");
     assert!(described.code == Some(1) && described.out.contains("quorum"), "{described:?}");
+    assert_eq!(described.out.matches("unknown").count(), 2, "{described:?}");
+    until("node 3 names the voters", async || nodes.log(3).contains("needs 2 of the voters")).await;
     nodes.kill(3);
 
     assert!(levada(&recover[..3]).failed(2).contains("--accept-loss"));
-    levada(&recover).ok();
+    let recovered = levada(&[&recover[..], &["--output=json"]].concat()).json();
+    let incomplete = recovered["incomplete"].as_array().expect("a list");
+    assert!(incomplete.contains(&json!({ "topic": "lost", "partition": 0 })), "{recovered}");
     nodes.start(3);
     nodes.start(4);
     nodes.at(4).server.pipe(&["produce", "t"], "3\n").ok();
@@ -154,7 +161,10 @@ async fn one_command_starts_three_nodes_and_starts_them_again_with_their_records
         command.args(["cluster", "local", "--output=ndjson", "--listen", &addresses.join(",")]);
         command.arg("--data-dir").arg(nodes.path("all")).env("LEVADA_LOG_LEVEL", "error");
         let cluster = LocalCluster(Running::start(&mut command));
-        assert!(addresses.iter().all(|address| cluster.0.line().contains(&format!("http://{address}"))));
+        for address in &addresses {
+            let line = cluster.0.line();
+            assert!(line.contains(&format!("http://{address}")) && line.contains("--join"), "{line}");
+        }
         run(program().args(["produce", "t", &urls[1]]), b"1\n").ok();
         assert_eq!(levada(&["consume", "t", &urls[2]]).ok(), stored);
     }

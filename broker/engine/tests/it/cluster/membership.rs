@@ -153,7 +153,7 @@ fn a_recovered_node_is_a_new_cluster_that_rejects_the_old_nodes_and_grows_again(
         let cluster = with_record(3).await;
         let old = cluster.node(2).cluster_id();
         (1..=3).for_each(|node| cluster.kill(node));
-        let new = Engine::recover(&cluster.disk(2), "data".as_ref()).expect("recovered");
+        let new = Engine::recover(&cluster.disk(2), "data".as_ref()).expect("recovered").id;
         cluster.restart(2).await;
         assert!(new != old && cluster.node(2).cluster_id() == new);
         assert!(cluster.replicas(2, "t", 0).row.leader_epoch.0 >= 1_000);
