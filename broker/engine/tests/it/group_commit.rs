@@ -6,7 +6,9 @@ use levada_engine::{Engine, EngineOptions, FetchRequest, StartPosition};
 use levada_model::{Offset, limits};
 use serde_json::json;
 use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::Instant;
 
+use crate::cluster::simulate;
 use crate::gate::Gate;
 use crate::support::{
     Bench, LONG, all, create, fetch, me, name, offsets, p, produce, read_from, record, request, until, values,
@@ -95,14 +97,18 @@ async fn a_reader_wakes_without_a_timer_when_a_record_comes() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_wait_without_records_returns_an_empty_result_in_time() {
-    let (bench, _) = Bench::sim();
-    let engine = bench.open();
-    create(&engine, "t", 1, &[]).await;
-    let request = FetchRequest { wait: LONG, ..read_from(StartPosition::Latest) };
-    let fetched = engine.fetch(&me(), &name("t"), p(0), request).await.expect("a read");
-    assert_eq!((fetched.batches.len(), fetched.next_offset), (0, Offset(0)));
+#[test]
+fn a_wait_without_records_returns_an_empty_result_in_time() {
+    simulate(1, async {
+        let (bench, _) = Bench::sim();
+        let engine = bench.open();
+        create(&engine, "t", 1, &[]).await;
+        let request = FetchRequest { wait: LONG, ..read_from(StartPosition::Latest) };
+        let asked = Instant::now();
+        let fetched = engine.fetch(&me(), &name("t"), p(0), request).await.expect("a read");
+        assert_eq!((fetched.batches.len(), fetched.next_offset), (0, Offset(0)));
+        assert_eq!(asked.elapsed(), LONG);
+    });
 }
 
 #[tokio::test]

@@ -10,9 +10,8 @@ use levada_engine::{
 use levada_model::{Compression, ConfigKey, Offset, ProducerEpoch, Sequence, Timestamp, TimestampType};
 use serde_json::{Value, json};
 
-use crate::support::{
-    Bench, START, all, create, fetch, me, name, offsets, p, produce, record, request, spin_until, to,
-};
+use crate::cluster::{pass, simulate};
+use crate::support::{Bench, START, all, create, fetch, me, name, offsets, p, produce, record, request, to};
 
 /// Tests by the setting whose effect they show.
 const SHOWN: [(&str, &str); 21] = [
@@ -315,22 +314,20 @@ async fn is_duplicate(engine: &Engine, request: ProduceRequest) -> bool {
     engine.produce(&me(), &name("t"), request).await.expect("taken").duplicate
 }
 
-#[tokio::test(start_paused = true)]
-async fn maintenance_runs_at_its_interval() {
-    let (bench, _) = Bench::sim();
-    let options = EngineOptions { maintenance_interval: Duration::from_secs(10), ..bench.options() };
-    let engine = Engine::open(options).expect("opens");
-    create(&engine, "t", 1, &[("retention.ms", json!(1)), ("segment.ms", json!(1))]).await;
-    produce(&engine, "t", vec![record("", "x")]).await;
-    tokio::task::yield_now().await;
-    bench.clock.advance(10);
-    for _ in 0..2 {
+#[test]
+fn maintenance_runs_at_its_interval() {
+    simulate(1, async {
+        let (bench, _) = Bench::sim();
+        let options = EngineOptions { maintenance_interval: Duration::from_secs(10), ..bench.options() };
+        let engine = Engine::open(options).expect("opens");
+        create(&engine, "t", 1, &[("retention.ms", json!(1)), ("segment.ms", json!(1))]).await;
+        produce(&engine, "t", vec![record("", "x")]).await;
+        bench.clock.advance(10);
+        pass(Duration::from_secs(9)).await;
         assert_eq!(engine.stats().segments_removed, 0);
-        tokio::time::advance(Duration::from_secs(4)).await;
-        tokio::task::yield_now().await;
-    }
-    tokio::time::advance(Duration::from_secs(4)).await;
-    spin_until("retention has removed the segment", async || engine.stats().segments_removed == 1).await;
-    assert!(engine.describe_topic(&me(), &name("t")).expect("there").partitions[0].log_start_offset == Offset(1));
-    assert!(fetch(&engine, "t", 0, StartPosition::Earliest).await.expect("a read").batches.is_empty());
+        pass(Duration::from_secs(2)).await;
+        assert_eq!(engine.stats().segments_removed, 1);
+        assert!(engine.describe_topic(&me(), &name("t")).expect("there").partitions[0].log_start_offset == Offset(1));
+        assert!(fetch(&engine, "t", 0, StartPosition::Earliest).await.expect("a read").batches.is_empty());
+    });
 }

@@ -81,7 +81,7 @@ pub(crate) async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// Like [`until`], without pauses: for a state that passes quickly, and for a paused clock, which a pause would move.
+/// Like [`until`], without pauses: for a state that passes quickly.
 pub(crate) async fn spin_until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
     let start = Instant::now();
     while !is_true().await {

@@ -8,8 +8,9 @@ use levada_model::Offset;
 use serde_json::{Value, json};
 
 use super::{compact, compacted_topic, state, store};
+use crate::cluster::{eventually, simulate};
 use crate::gate::Gate;
-use crate::support::{Bench, all, create, me, name, p, produce, record, spin_until};
+use crate::support::{Bench, all, create, me, name, p, produce, record};
 
 /// Segments roll after a few records.
 fn small() -> (&'static str, Value) {
@@ -183,16 +184,14 @@ async fn the_dirtiest_log_comes_first() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_cleaner_runs_at_every_interval() {
-    let (bench, _) = Bench::sim();
-    let interval = Duration::from_millis(1);
-    let engine = Engine::open(EngineOptions { maintenance_interval: interval, ..bench.options() }).expect("opens");
-    compacted_topic(&engine, "t", 1, &[small()]).await;
-    updates(&engine, "t", 12).await;
-    spin_until("the cleaner has cleaned", async || {
-        tokio::time::advance(interval).await;
-        engine.stats().compaction_passes > 0
-    })
-    .await;
+#[test]
+fn the_cleaner_runs_at_every_interval() {
+    simulate(1, async {
+        let (bench, _) = Bench::sim();
+        let interval = Duration::from_millis(1);
+        let engine = Engine::open(EngineOptions { maintenance_interval: interval, ..bench.options() }).expect("opens");
+        compacted_topic(&engine, "t", 1, &[small()]).await;
+        updates(&engine, "t", 12).await;
+        eventually("the cleaner has cleaned", async || engine.stats().compaction_passes > 0).await;
+    });
 }

@@ -10,6 +10,7 @@ use levada_model::{Authorizer, Denied, InstanceId, MemberId, Offset, Operation, 
 use tokio::task::JoinSet;
 
 use super::{Member, SESSION_MS, committed, fill, filled, flat, group, joining, names, open, pass, refused};
+use crate::cluster::{self, simulate};
 use crate::support::{Bench, LONG, START, create, me, name, p, until};
 
 #[tokio::test]
@@ -123,27 +124,29 @@ async fn a_waiting_fetch_ends_with_the_first_record_of_any_partition() {
     assert_eq!(waiting.await.expect("it ends"), [("t".to_owned(), 2, 0, "x".to_owned())]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_fetch_without_records_returns_in_time_and_keeps_the_member_alive() {
-    let (bench, _) = Bench::sim();
-    let engine = open(&bench);
-    create(&engine, "t", 1, &[]).await;
-    let mut member = Member::join(&engine, "g", &["t"]).await;
-    member.settled().await;
-    let asked = tokio::time::Instant::now();
-    let waiting = tokio::spawn(async move {
-        let fetched = member.fetch_for(Duration::from_secs(60)).await;
-        (fetched, member)
+#[test]
+fn a_fetch_without_records_returns_in_time_and_keeps_the_member_alive() {
+    simulate(1, async {
+        let (bench, _) = Bench::sim();
+        let engine = open(&bench);
+        create(&engine, "t", 1, &[]).await;
+        let mut member = Member::join(&engine, "g", &["t"]).await;
+        member.settled().await;
+        let asked = tokio::time::Instant::now();
+        let waiting = tokio::spawn(async move {
+            let fetched = member.fetch_for(Duration::from_secs(60)).await;
+            (fetched, asked.elapsed(), member)
+        });
+        // Longer than a session, on the clock of the group and on the runtime's.
+        while !waiting.is_finished() {
+            cluster::pass(Duration::from_secs(5)).await;
+            pass(&bench, &engine, 5_000).await;
+        }
+        let (fetched, waited, member) = waiting.await.expect("it ends");
+        assert!(fetched.parts.is_empty());
+        assert_eq!(waited, Duration::from_secs(60));
+        member.heartbeat().await.expect("it is a member still");
     });
-    // Longer than a session, on the clock of the group and on the runtime's.
-    while !waiting.is_finished() {
-        tokio::time::advance(Duration::from_secs(5)).await;
-        pass(&bench, &engine, 5_000).await;
-    }
-    let (fetched, member) = waiting.await.expect("it ends");
-    assert!(fetched.parts.is_empty());
-    assert!((60..=65).contains(&asked.elapsed().as_secs()), "on the runtime's paused clock");
-    member.heartbeat().await.expect("it is a member still");
 }
 
 #[tokio::test]
