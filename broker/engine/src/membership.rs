@@ -271,11 +271,15 @@ impl Membership {
         while self.metadata.node() == NodeId(0) {
             self.pause().await;
         }
-        let (node, mut warn_at) = (self.metadata.node(), None);
+        let (node, mut warn_at, mut has_warned) = (self.metadata.node(), None, false);
         while !self.context.is_closing() {
             let next_round = self.after(1);
-            self.greet_all().await;
-            while let Some(controller) = self.metadata.controller() {
+            // A single node is its own controller. Only a response shows whether `--join` names another cluster.
+            let is_unchecked = !self.greet_all().await && self.metadata.image().nodes.0.len() == 1;
+            if is_unchecked && !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(%node, "no address of --join responds; the node is a cluster of its own, and asks again");
+            }
+            while !is_unchecked && let Some(controller) = self.metadata.controller() {
                 if !self.metadata.image().was_always_alone() {
                     tracing::info!(%node, %controller, "the node has a controller");
                 }
@@ -291,8 +295,9 @@ impl Membership {
         }
     }
 
-    /// Gives this node's address to all others. Their responses say if it no longer belongs to the cluster.
-    async fn greet_all(&self) {
+    /// Gives this node's address to all others. Their responses say if it no longer belongs to the cluster. Returns false
+    /// if there are others and none of them responds.
+    async fn greet_all(&self) -> bool {
         let (image, options) = (self.metadata.image(), &self.metadata.host.options);
         let members = image.nodes.members().filter(|(node, _)| *node != self.metadata.node());
         let mut addresses: BTreeMap<_, _> = members.map(|(_, node)| (&node.details.address, false)).collect();
@@ -302,6 +307,9 @@ impl Membership {
         // A node of a working cluster must not stop because another cluster has taken an address.
         let may_be_lost =
             !responses.iter().any(Result::is_ok) && (!self.context.is_ready() || image.nodes.0.len() == 1);
+        let has_response = responses
+            .iter()
+            .any(|response| matches!(response, Ok(_) | Err(PeerError::Rejected(PeerRejection::OtherCluster { .. }))));
         for ((address, is_join), response) in addresses.iter().zip(responses) {
             match response {
                 Ok(Some(controller)) if !addresses.contains_key(&controller) => drop(self.greet(&controller).await),
@@ -317,6 +325,7 @@ impl Membership {
                 Ok(_) | Err(_) => (),
             }
         }
+        has_response || addresses.is_empty()
     }
 
     /// Returns the address of the other node's controller.

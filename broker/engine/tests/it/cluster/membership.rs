@@ -183,6 +183,22 @@ fn a_single_node_that_is_told_to_join_another_cluster_stops() {
 }
 
 #[test]
+fn a_single_node_that_is_told_to_join_another_cluster_stops_when_that_responds() {
+    simulate(8, async {
+        let (cluster, other) = (with_record(1).await, with_record(1).await);
+        other.stop(1).await;
+        let node = cluster.add_machine();
+        cluster.set_disk(node, other.disk(1));
+        cluster.cut(1, node);
+        cluster.restart(node).await;
+        pass(Duration::from_secs(10)).await;
+        assert_works(&cluster, node).await;
+        cluster.heal();
+        assert!(matches!(cluster.node(node).failed().await, NodeFailure::OtherCluster { .. }));
+    });
+}
+
+#[test]
 fn a_node_that_returns_after_its_removal_stops() {
     simulate(9, async {
         let cluster = with_record(3).await;
