@@ -5,8 +5,9 @@ use std::process::{Command, Stdio};
 
 use levada_client::NewRecord;
 use rustix::process::Signal;
+use tempfile::TempDir;
 
-use crate::program::{FEED, Running, Server, program, run, terminal};
+use crate::program::{FEED, ReservedPort, Running, Server, program, run, terminal};
 
 fn numbers(server: &Server, topic: &str, from: u32, to: u32) {
     let lines: String = (from..to).map(|n| format!("{n}\n")).collect();
@@ -127,7 +128,8 @@ fn follow_starts_with_the_next_record_by_default() {
 
 #[test]
 fn follow_continues_after_a_restart_of_the_broker() {
-    let server = Server::new(&[]);
+    let (dir, port) = (TempDir::new().expect("a temporary directory"), ReservedPort::new());
+    let server = Server::on_port(dir.path(), &port, &[]);
     numbers(&server, "t", 0, 2);
     let reader = Running::start(&mut server.command(&["consume", "t", "--follow", "--from", "earliest"]));
     let by_partition =
@@ -135,11 +137,8 @@ fn follow_continues_after_a_restart_of_the_broker() {
     for reader in [&reader, &by_partition] {
         assert_eq!((reader.line(), reader.line()), ("0".to_owned(), "1".to_owned()));
     }
-    let port = server.port();
-    let (status, dir) = server.terminate();
-    assert!(status.success());
-    let dir = dir.expect("it is its own");
-    let server = Server::on_port(dir.path(), port, &[]);
+    assert!(server.terminate().0.success());
+    let server = Server::on_port(dir.path(), &port, &[]);
     numbers(&server, "t", 2, 4);
     for reader in [&reader, &by_partition] {
         assert_eq!((reader.line(), reader.line()), ("2".to_owned(), "3".to_owned()));

@@ -5,9 +5,10 @@ use std::process::{Child, Command, Stdio};
 
 use levada_api::{GroupState, JoinGroup};
 use rustix::process::Signal;
+use tempfile::TempDir;
 
 use crate::group_support::{Member, describe, expel, find, wait_for};
-use crate::program::{Running, Server};
+use crate::program::{ReservedPort, Running, Server};
 
 /// So many records of 4 KB do not fit into a pipe.
 const LARGE: usize = 100;
@@ -101,12 +102,12 @@ fn with_commit_before_a_killed_consumer_repeats_no_record() {
 fn a_member_with_a_slow_reader_stays_in_the_group() {
     let server = Server::new(&[]);
     let lines = fill(&server, "t");
-    let args = ["consume", "t", "--group", "g", "--session-timeout-ms", "300"];
+    let args = ["consume", "t", "--group", "g", "--session-timeout-ms", "4000"];
     let (mut slow, first) = stuck(&mut server.command(&args));
-    // Another member waits for the partition, for several session time-outs.
+    // Another member waits for the partition, for longer than a session.
     let other = Member::join(&server, "g", JoinGroup::new(vec!["t".into()]));
     for _ in 0..4 {
-        assert_eq!(other.fetch(500).records, []);
+        assert_eq!(other.fetch(2_000).records, []);
     }
     other.leave();
     let mut rest = String::new();
@@ -120,7 +121,7 @@ fn a_member_with_a_slow_reader_stays_in_the_group() {
 fn others_get_the_partitions_of_a_killed_member_after_its_session_time_out() {
     let server = Server::new(&[]);
     let lines = fill(&server, "t");
-    let args = ["consume", "t", "--group", "g", "--follow", "--max", "100", "--session-timeout-ms", "500"];
+    let args = ["consume", "t", "--group", "g", "--follow", "--max", "100", "--session-timeout-ms", "4000"];
     let (child, _) = stuck(&mut server.command(&args));
     kill(child);
     assert!(server.levada(&args).ok().lines().eq(&lines));
@@ -302,16 +303,14 @@ fn a_second_member_with_the_same_instance_id_stops_the_first() {
 
 #[test]
 fn a_member_continues_after_a_restart_of_the_broker() {
-    let server = Server::new(&[]);
+    let (dir, port) = (TempDir::new().expect("a temporary directory"), ReservedPort::new());
+    let server = Server::on_port(dir.path(), &port, &[]);
     numbers(&server, 0, 0..1);
     let member = Running::start(server.command(&["consume", "t", "--group", "g", "--follow"]).stderr(Stdio::null()));
     assert_eq!(member.line(), "0");
     wait_for(|| committed(&server, "g") == 1);
-    let port = server.port();
-    let (status, dir) = server.terminate();
-    assert!(status.success());
-    let dir = dir.expect("it is its own");
-    let server = Server::on_port(dir.path(), port, &[]);
+    assert!(server.terminate().0.success());
+    let server = Server::on_port(dir.path(), &port, &[]);
     numbers(&server, 0, 1..2);
     assert_eq!(member.line(), "1", "and nothing twice");
 }

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 
-use crate::program::{PATIENCE, Server, pause_between_checks, soak};
+use crate::program::{PATIENCE, ReservedPort, Server, pause_between_checks, soak};
 
 const KILLS: u64 = 10;
 const MEMBERS: usize = 3;
@@ -209,8 +209,8 @@ impl Members {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_record_is_missed_and_no_committed_offset_goes_back_under_kill_9() {
     let dir = TempDir::new().expect("a temporary directory");
-    let mut server = Server::on(dir.path(), FLAGS);
-    let port = server.port();
+    let port = ReservedPort::new();
+    let mut server = Server::on_port(dir.path(), &port, FLAGS);
     server.levada(&["topic", "create", "t", "--partitions", "4", "--config", "segment.bytes=8192"]).ok();
     let client = Client::new(&server.url).expect("a valid address");
     let shared = Shared { client, history: Arc::default(), responses: Arc::new(Semaphore::new(0)) };
@@ -236,7 +236,7 @@ async fn no_record_is_missed_and_no_committed_offset_goes_back_under_kill_9() {
         shared.read_offsets().await;
         server.running.signal(rustix::process::Signal::KILL);
         drop(server);
-        server = Server::on_port(dir.path(), port, FLAGS);
+        server = Server::on_port(dir.path(), &port, FLAGS);
         shared.read_offsets().await;
         for index in 0..MEMBERS {
             if members.running[index].is_none() {

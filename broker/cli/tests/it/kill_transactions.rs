@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 
 pub(crate) use self::http_broker::HttpBroker;
-use crate::program::{PATIENCE, Server, pause_between_checks, soak};
+use crate::program::{PATIENCE, ReservedPort, Server, pause_between_checks, soak};
 
 const PRODUCERS: u32 = 6;
 const KILLS: u64 = 5;
@@ -121,8 +121,8 @@ pub(crate) async fn judge(load: &Workload<HttpBroker>, tasks: JoinSet<()>, seed:
 async fn transactions_keep_all_guarantees_under_kill_9() {
     let seed = u64::from(std::process::id());
     let dir = TempDir::new().expect("a temporary directory");
-    let mut server = Server::on(dir.path(), FLAGS);
-    let port = server.port();
+    let port = ReservedPort::new();
+    let mut server = Server::on_port(dir.path(), &port, FLAGS);
     let load = Arc::new(Workload::new(HttpBroker::new(1), prepare(&server).await));
     load.broker().up(&server.url);
     let (tasks, mut dice, begun) = (start(&load, seed), Dice::new(seed), Instant::now());
@@ -140,7 +140,7 @@ async fn transactions_keep_all_guarantees_under_kill_9() {
         load.history().note(Event::Down("killed"));
         server.running.signal(rustix::process::Signal::KILL);
         drop(server);
-        server = Server::on_port(dir.path(), port, FLAGS);
+        server = Server::on_port(dir.path(), &port, FLAGS);
         load.history().note(Event::Up);
         load.broker().up(&server.url);
     }

@@ -1,17 +1,11 @@
 //! Error messages, hints and exit codes, and the completion scripts.
 
-use std::net::TcpListener;
-
-use crate::program::{Server, levada, program, run};
-
-fn closed_port_url() -> String {
-    let free = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    format!("http://{}", free.local_addr().expect("it is bound"))
-}
+use crate::program::{ReservedPort, Server, levada, program, run};
 
 #[test]
 fn without_a_broker_every_command_has_a_hint() {
-    let url = closed_port_url();
+    let port = ReservedPort::new();
+    let url = format!("http://{}", port.address());
     for args in [
         &["topic", "list"][..],
         &["consume", "t"],
@@ -32,7 +26,8 @@ fn without_a_broker_every_command_has_a_hint() {
 
 #[test]
 fn a_flag_overrides_the_address_of_the_environment() {
-    let url = closed_port_url();
+    let port = ReservedPort::new();
+    let url = format!("http://{}", port.address());
     let error = run(program().args(["topic", "list"]).env("LEVADA_URL", &url), b"").failed(1);
     assert!(error.contains(&url), "{error}");
     let server = Server::new(&[]);

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, Receiver};
@@ -13,6 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::Value;
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
 /// The feed that the demo and many tests use.
 pub(crate) const FEED: &str = include_str!("../../data/earthquakes.ndjson");
@@ -141,6 +143,21 @@ impl Drop for Running {
     }
 }
 
+/// A port that no other test gets. It is bound but does not listen: connections are refused until a broker listens there.
+pub(crate) struct ReservedPort(TcpSocket);
+
+impl ReservedPort {
+    pub(crate) fn new() -> Self {
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.bind(([127, 0, 0, 1], 0).into()).and_then(|()| socket.set_reuseaddr(true)).expect("a free port");
+        Self(socket)
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.0.local_addr().expect("it is bound")
+    }
+}
+
 /// A broker on a free port.
 pub(crate) struct Server {
     pub(crate) running: Running,
@@ -159,11 +176,12 @@ impl Server {
 
     /// A broker with this data directory.
     pub(crate) fn on(dir: &Path, flags: &[&str]) -> Self {
-        Self::on_port(dir, 0, flags)
+        Self::by(&mut program(), dir, 0, flags)
     }
 
-    pub(crate) fn on_port(dir: &Path, port: u16, flags: &[&str]) -> Self {
-        Self::by(&mut program(), dir, port, flags)
+    /// A broker that can start again at the same address.
+    pub(crate) fn on_port(dir: &Path, port: &ReservedPort, flags: &[&str]) -> Self {
+        Self::by(&mut program(), dir, port.address().port(), flags)
     }
 
     /// A broker that this command starts. The arguments of the program follow those of the command.

@@ -17,9 +17,10 @@ async fn client(replies: Vec<Reply>) -> (Script, Client) {
 
 #[tokio::test]
 async fn an_unreachable_server_is_a_retryable_error() {
-    let free = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let url = format!("http://{}", free.local_addr().expect("it is bound"));
-    drop(free);
+    // It does not listen, and no other test gets its port.
+    let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
+    closed.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+    let url = format!("http://{}", closed.local_addr().expect("it is bound"));
     let error = Client::new(&url).expect("a valid address").cluster().await.expect_err("the port is closed");
     assert!(error.to_string().starts_with(&format!("cannot connect to {url}: Connection refused")), "{error}");
     assert!(error.is_retryable());

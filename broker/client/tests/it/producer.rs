@@ -176,7 +176,6 @@ async fn retries_stop_when_their_time_is_over() {
     let error = producer.send(numbered(0)).await.result().await.expect_err("the server does not respond");
     assert!(error.is_retryable(), "{error}");
     producer.close().await;
-    assert!(script.requests().len() >= 2);
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use levada_engine::{
 };
 use levada_model::{GroupName, MemberId, Offset};
 
-use crate::support::{Bench, LONG, me, name, spin_until, until, values};
+use crate::support::{Bench, LONG, me, name, until, values};
 
 /// Session time-out of the members of the tests, in milliseconds.
 pub(crate) const SESSION_MS: i64 = 45_000;
@@ -136,7 +136,7 @@ impl Member {
 
     /// Returns when the member has its partitions.
     async fn settled(&self) {
-        spin_until("the member is settled", async || {
+        until("the member is settled", async || {
             matches!(self.heartbeat().await.expect("it is a member").state, MemberState::Stable | MemberState::Idle)
         })
         .await;

@@ -11,6 +11,7 @@ use levada_log::{SimStorage, Storage};
 use levada_model::{Authorizer, ConfigError, Denied, LeaderEpoch, Offset, Operation, Principal, Resource};
 use serde_json::json;
 
+use crate::cluster::simulate;
 use crate::support::{Bench, all, create, fetch, me, name, offsets, p, produce, record, request, set, to, until};
 
 async fn alter(engine: &Engine, partitions: u32) -> levada_engine::TopicDescription {
@@ -169,21 +170,23 @@ async fn surplus_partitions_retire_are_dropped_when_empty_and_come_back_at_their
     ));
 }
 
-#[tokio::test]
-async fn appends_accepted_before_a_partition_retires_are_stored() {
-    let (bench, _) = Bench::sim();
-    let linger = std::time::Duration::from_millis(20);
-    let engine = Engine::open(EngineOptions { linger, ..bench.options() }).expect("the engine opens");
-    create(&engine, "t", 2, &[]).await;
-    let accepted = tokio::spawn({
-        let engine = engine.clone();
-        async move { produce(&engine, "t", vec![to(1, "accepted")]).await }
+#[test]
+fn appends_accepted_before_a_partition_retires_are_stored() {
+    simulate(1, async {
+        let (bench, _) = Bench::sim();
+        let linger = std::time::Duration::from_millis(20);
+        let engine = Engine::open(EngineOptions { linger, ..bench.options() }).expect("the engine opens");
+        create(&engine, "t", 2, &[]).await;
+        let accepted = tokio::spawn({
+            let engine = engine.clone();
+            async move { produce(&engine, "t", vec![to(1, "accepted")]).await }
+        });
+        until("it waits for its owner", async || engine.stats().waiting_appends == 1).await;
+        let altered = alter(&engine, 1).await;
+        assert_eq!(states(&altered), [(0, PartitionState::Active), (1, PartitionState::Retiring)], "it is not empty");
+        assert_eq!(offsets(&accepted.await.expect("answered")), [0]);
+        assert_eq!(all(&engine, "t", 1, 0).await, [(0, "accepted".to_owned())]);
     });
-    until("it waits for its owner", async || engine.stats().waiting_appends == 1).await;
-    let altered = alter(&engine, 1).await;
-    assert_eq!(states(&altered), [(0, PartitionState::Active), (1, PartitionState::Retiring)], "it is not empty");
-    assert_eq!(offsets(&accepted.await.expect("answered")), [0]);
-    assert_eq!(all(&engine, "t", 1, 0).await, [(0, "accepted".to_owned())]);
 }
 
 #[tokio::test]

@@ -10,10 +10,9 @@ use std::time::{Duration, Instant};
 use levada_api::Cluster;
 use rustix::process::Signal;
 use tempfile::TempDir;
-use tokio::net::TcpSocket;
 
 use crate::module_proofs::broker::Broker;
-use crate::program::{PATIENCE, Printed, Running, Server, http_client, program};
+use crate::program::{PATIENCE, Printed, ReservedPort, Running, Server, http_client, program};
 
 const NODES_MAX: usize = 4;
 /// The time between two checks of a condition, which leaves the CPU to the nodes.
@@ -26,19 +25,14 @@ pub(super) struct Nodes {
     running: BTreeMap<u32, Broker>,
     /// Further flags for each start of a node.
     pub(super) flags: BTreeMap<u32, String>,
-    /// Bound, but not listening: while a node is down, connections are refused, and no other test gets its port.
-    ports: [TcpSocket; NODES_MAX],
+    ports: [ReservedPort; NODES_MAX],
     root: TempDir,
 }
 
 impl Nodes {
     /// No node runs yet.
     pub(super) fn new() -> Self {
-        let ports = std::array::from_fn(|_| {
-            let socket = TcpSocket::new_v4().expect("a socket");
-            socket.bind(([127, 0, 0, 1], 0).into()).and_then(|()| socket.set_reuseaddr(true)).expect("a free port");
-            socket
-        });
+        let ports = std::array::from_fn(|_| ReservedPort::new());
         Self { running: BTreeMap::new(), flags: BTreeMap::new(), ports, root: TempDir::new().expect("a directory") }
     }
 
@@ -50,7 +44,7 @@ impl Nodes {
     }
 
     pub(super) fn address(&self, node: u32) -> SocketAddr {
-        self.ports[node as usize - 1].local_addr().expect("it is bound")
+        self.ports[node as usize - 1].address()
     }
 
     /// A path in the test's directory. The number of a node is the name of its data directory.

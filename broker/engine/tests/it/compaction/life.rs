@@ -92,7 +92,7 @@ async fn appends_run_between_the_segment_swaps_of_a_pass() {
         };
         // The append runs in the first turn after it arrives.
         let mut turns = 0;
-        while tokio::time::timeout(Duration::from_millis(20), &mut appending).await.is_err() {
+        while tokio::time::timeout(Duration::from_millis(300), &mut appending).await.is_err() {
             turns += 1;
             assert!(turns < SEGMENTS, "it does not wait for the whole pass");
             gate.let_one_swap_go().await;

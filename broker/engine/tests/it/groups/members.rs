@@ -10,7 +10,7 @@ use levada_model::{Authorizer, Denied, InstanceId, MemberId, Offset, Operation, 
 use tokio::task::JoinSet;
 
 use super::{Member, SESSION_MS, committed, fill, filled, flat, group, joining, names, open, pass, refused};
-use crate::cluster::{self, simulate};
+use crate::cluster::simulate;
 use crate::support::{Bench, LONG, START, create, me, name, p, until};
 
 #[tokio::test]
@@ -137,9 +137,10 @@ fn a_fetch_without_records_returns_in_time_and_keeps_the_member_alive() {
             let fetched = member.fetch_for(Duration::from_secs(60)).await;
             (fetched, asked.elapsed(), member)
         });
+        let mut ticks = tokio::time::interval(Duration::from_secs(5));
         // Longer than a session, on the clock of the group and on the runtime's.
         while !waiting.is_finished() {
-            cluster::pass(Duration::from_secs(5)).await;
+            ticks.tick().await;
             pass(&bench, &engine, 5_000).await;
         }
         let (fetched, waited, member) = waiting.await.expect("it ends");

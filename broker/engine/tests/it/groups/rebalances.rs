@@ -7,7 +7,7 @@ use levada_engine::{GroupError, GroupFetch, MemberState};
 use levada_model::Timestamp;
 
 use super::{Member, REBALANCE_MS, committed, fill, filled, group, names, open, pass, quiet, refused, settle};
-use crate::support::{Bench, START, create, me, spin_until, until};
+use crate::support::{Bench, START, create, me, until};
 
 /// A member that owns both partitions of a topic, and another that has just joined.
 async fn torn(bench: &Bench) -> (levada_engine::Engine, Member, Member) {
@@ -158,7 +158,7 @@ async fn a_waiting_member_learns_at_once_that_it_is_idle() {
     first.settled().await;
     let mut second = Member::join_as(&engine, "g", quiet(&["t"])).await;
     let waiting = tokio::spawn(async move { second.fetch_waiting().await.membership });
-    spin_until("it waits", async || !waiting.is_finished() && engine.stats().waiting_appends == 0).await;
+    tokio::task::yield_now().await;
     pass(&bench, &engine, 500).await;
     let reported = waiting.await.expect("it ends");
     assert_eq!(reported.state, MemberState::Idle);

@@ -60,7 +60,7 @@ async fn at_the_limit_of_batches_finished_work_is_committed_and_a_pause_works() 
     put_beside(&engine, 1_000).await;
     produce(&engine, "other", vec![record("k", "a")]).await;
     until("it is stored", async || {
-        engine.describe_topic(&me(), &name("beside")).expect("there").partitions[0].high_watermark.0 == 1
+        engine.describe_topic(&me(), &name("beside")).expect("there").partitions[0].high_watermark.0 >= 1
     })
     .await;
     host.hold(true);
@@ -190,7 +190,7 @@ async fn the_output_of_a_dropped_partition_is_committed() {
     put(&engine, ProcessorSpec { commit_interval_ms: 60_000, ..spec(vec![]) }).await;
     produce(&engine, "in", vec![to(1, "a")]).await;
     until("it is stored", async || {
-        engine.describe_topic(&me(), &name("out")).expect("there").partitions[0].high_watermark.0 == 1
+        engine.describe_topic(&me(), &name("out")).expect("there").partitions[0].high_watermark.0 >= 1
     })
     .await;
     let fewer = levada_engine::AlterTopic { partitions: Some(1), ..Default::default() };

@@ -4,6 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::member::{Member, ReadCounts, places, settle, store, work};
+use super::timed::Timed;
 use crate::harness::Harness;
 use crate::produce::topic;
 
@@ -56,9 +57,10 @@ async fn two_to_five_members_share_four_partitions_and_no_record_is_lost_or_repe
 
 #[tokio::test]
 async fn the_first_poll_waits_for_the_assignment_and_the_subscription_is_readable_at_once() {
-    let harness = Harness::start(|_| {}).await;
+    let timed = Timed::start(|_| {}).await;
+    let harness = &timed.harness;
     harness.topic("t").await;
-    store(&harness, "t", 3).await;
+    store(harness, "t", 3).await;
     let join = json!({ "topics": ["t"], "start": "earliest" });
     let request = harness.request(Method::POST, "/v1/groups/g/members").header("user-agent", "poller/1.0").json(&join);
     let joined = harness.send(request).await.expect(201).json();
@@ -75,7 +77,9 @@ async fn the_first_poll_waits_for_the_assignment_and_the_subscription_is_readabl
         (&json!([]), &json!("assigning")),
         "it says what it waits for"
     );
-    let answer = harness.get(&format!("{path}?wait_ms=5000")).await.expect(200).json();
+    let path = format!("{path}?wait_ms=60000");
+    let (answer, ()) = tokio::join!(harness.get(&path), timed.advance(500));
+    let answer = answer.expect(200).json();
     let records = answer["records"].as_array().expect("records");
     assert_eq!(places(records), [(0, 0), (0, 1), (0, 2)]);
     assert!(records.iter().all(|record| record["topic"] == "t"));

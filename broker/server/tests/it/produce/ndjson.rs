@@ -200,8 +200,8 @@ async fn a_stream_that_ends_early_has_the_reason_in_its_last_line() {
     harness.topic("t").await;
     let (send, pieces) = mpsc::channel(1);
     let request = harness.request(Method::POST, PATH).header("content-type", MEDIA).body(body(pieces));
-    let response = harness.stream(request).await;
     send.send(Bytes::from("{\"value\":1}\n{\"value\":")).await.expect("taken");
+    let response = harness.stream(request).await;
     let mut answers = ResponseLines { response, read: Vec::new() };
     assert_eq!(answers.next().await, Some(json!({ "line": 1, "partition": 0, "offset": 0 })));
     let last = answers.next().await.expect("the sum");

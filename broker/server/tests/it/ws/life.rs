@@ -50,8 +50,9 @@ async fn pings_keep_a_subscription_open_until_a_record_arrives() {
         let message = timeout(PATIENCE, client.inner.next()).await.expect("a ping in time");
         assert!(matches!(message, Some(Ok(Message::Ping(_)))), "{message:?}");
     }
-    store(&harness, "t", &["1"]).await;
-    assert_eq!(offsets(&client.records(1).await), [0]);
+    // The client answers pings only while it reads.
+    let (_, records) = tokio::join!(store(&harness, "t", &["1"]), client.records(1));
+    assert_eq!(offsets(&records), [0]);
 }
 
 #[tokio::test]
