@@ -30,6 +30,8 @@ const STOP_TIMEOUTS: u32 = 5;
 const ELECTION_TIMEOUTS: u32 = 2;
 /// Enough for the other node to call back and to give up a proposal.
 const JOIN_TIMEOUTS: u32 = 15;
+/// For so long after its start, a single node stops if `--join` names another cluster. Later it only warns: it has clients.
+const START_TIMEOUTS: u32 = 15;
 
 /// This node's place in the cluster.
 pub(crate) struct Membership {
@@ -272,14 +274,20 @@ impl Membership {
             self.pause().await;
         }
         let (node, mut warn_at, mut has_warned) = (self.metadata.node(), None, false);
+        let start_ends_at = self.after(START_TIMEOUTS);
         while !self.context.is_closing() {
             let next_round = self.after(1);
+            let greeted = self.greet_all(Instant::now() < start_ends_at).await;
             // A single node is its own controller. Only a response shows whether `--join` names another cluster.
-            let is_unchecked = !self.greet_all().await && self.metadata.image().nodes.0.len() == 1;
-            if is_unchecked && !std::mem::replace(&mut has_warned, true) {
-                tracing::warn!(%node, "no address of --join responds; the node is a cluster of its own, and asks again");
+            let failure = greeted.err().filter(|_| self.metadata.image().nodes.0.len() == 1);
+            if let Some(reason) = &failure
+                && !std::mem::replace(&mut has_warned, true)
+            {
+                tracing::warn!(%node, %reason, "the node cannot check --join; it serves alone, and retries");
             }
-            while !is_unchecked && let Some(controller) = self.metadata.controller() {
+            while failure.is_none()
+                && let Some(controller) = self.metadata.controller()
+            {
                 if !self.metadata.image().was_always_alone() {
                     tracing::info!(%node, %controller, "the node has a controller");
                 }
@@ -295,9 +303,9 @@ impl Membership {
         }
     }
 
-    /// Gives this node's address to all others. Their responses say if it no longer belongs to the cluster. Returns false
-    /// if there are others and none of them responds.
-    async fn greet_all(&self) -> bool {
+    /// Gives this node's address to all others. Their responses say if it no longer belongs to the cluster. Fails with the
+    /// reasons if all calls fail.
+    async fn greet_all(&self, has_just_started: bool) -> Result<(), String> {
         let (image, options) = (self.metadata.image(), &self.metadata.host.options);
         let members = image.nodes.members().filter(|(node, _)| *node != self.metadata.node());
         let mut addresses: BTreeMap<_, _> = members.map(|(_, node)| (&node.details.address, false)).collect();
@@ -305,11 +313,9 @@ impl Membership {
         addresses.remove(&options.advertise);
         let responses = join_all(addresses.keys().map(|address| self.greet(address))).await;
         // A node of a working cluster must not stop because another cluster has taken an address.
-        let may_be_lost =
-            !responses.iter().any(Result::is_ok) && (!self.context.is_ready() || image.nodes.0.len() == 1);
-        let has_response = responses
-            .iter()
-            .any(|response| matches!(response, Ok(_) | Err(PeerError::Rejected(PeerRejection::OtherCluster { .. }))));
+        let may_be_lost = !responses.iter().any(Result::is_ok)
+            && (!self.context.is_ready() || (has_just_started && image.nodes.0.len() == 1));
+        let mut reasons = Vec::new();
         for ((address, is_join), response) in addresses.iter().zip(responses) {
             match response {
                 Ok(Some(controller)) if !addresses.contains_key(&controller) => drop(self.greet(&controller).await),
@@ -322,10 +328,11 @@ impl Membership {
                         tracing::warn!(reason = %failure, "a node of another cluster is ignored");
                     }
                 }
-                Ok(_) | Err(_) => (),
+                Err(error) => reasons.push(format!("{address}: {error}")),
+                Ok(_) => (),
             }
         }
-        has_response || addresses.is_empty()
+        if reasons.is_empty() || reasons.len() < addresses.len() { Ok(()) } else { Err(reasons.join("; ")) }
     }
 
     /// Returns the address of the other node's controller.

@@ -41,7 +41,7 @@ struct Cluster {
 
 impl Peers for Engines {
     fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture {
-        // On a busy machine, node 3 misses its controller first. Then it sends a greeting, which has no parts.
+        // On a busy machine, node 3 may lose its controller before it asks. Then it sends a greeting, which has no parts.
         let asks = message.parts.is_empty() || message.parts.iter().any(|part| part.ends_with(br#""read_index""#));
         if name == "quorum-raft" && asks {
             self.has_lag.send_replace(false);

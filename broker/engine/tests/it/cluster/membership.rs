@@ -183,19 +183,25 @@ fn a_single_node_that_is_told_to_join_another_cluster_stops() {
 }
 
 #[test]
-fn a_single_node_that_is_told_to_join_another_cluster_stops_when_that_responds() {
-    simulate(8, async {
-        let (cluster, other) = (with_record(1).await, with_record(1).await);
-        other.stop(1).await;
-        let node = cluster.add_machine();
-        cluster.set_disk(node, other.disk(1));
-        cluster.cut(1, node);
-        cluster.restart(node).await;
-        pass(Duration::from_secs(10)).await;
-        assert_works(&cluster, node).await;
-        cluster.heal();
-        assert!(matches!(cluster.node(node).failed().await, NodeFailure::OtherCluster { .. }));
-    });
+fn a_late_response_of_another_cluster_stops_a_single_node_only_soon_after_its_start() {
+    for (delay_s, stops) in [(5, true), (60, false)] {
+        simulate(8, async {
+            let (cluster, other) = (with_record(1).await, with_record(1).await);
+            other.stop(1).await;
+            let node = cluster.add_machine();
+            cluster.set_disk(node, other.disk(1));
+            cluster.cut(1, node);
+            cluster.restart(node).await;
+            pass(Duration::from_secs(delay_s)).await;
+            cluster.heal();
+            pass(Duration::from_secs(5)).await;
+            if stops {
+                assert!(matches!(cluster.node(node).failed().await, NodeFailure::OtherCluster { .. }));
+            } else {
+                assert_works(&cluster, node).await;
+            }
+        });
+    }
 }
 
 #[test]

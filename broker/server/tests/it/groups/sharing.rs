@@ -1,7 +1,11 @@
 //! Members join and leave while they read. Each request uses a new connection.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use http::Method;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::member::{Member, ReadCounts, places, settle, store, work};
 use super::timed::Timed;
@@ -78,8 +82,10 @@ async fn the_first_poll_waits_for_the_assignment_and_the_subscription_is_readabl
         "it says what it waits for"
     );
     let path = format!("{path}?wait_ms=60000");
-    let (answer, ()) = tokio::join!(harness.get(&path), timed.advance(500));
-    let answer = answer.expect(200).json();
+    let mut poll = pin!(harness.get(&path));
+    assert!(timeout(Duration::from_millis(200), &mut poll).await.is_err(), "it waits for the assignment");
+    timed.advance(500).await;
+    let answer = poll.await.expect(200).json();
     let records = answer["records"].as_array().expect("records");
     assert_eq!(places(records), [(0, 0), (0, 1), (0, 2)]);
     assert!(records.iter().all(|record| record["topic"] == "t"));

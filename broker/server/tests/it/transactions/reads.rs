@@ -7,7 +7,7 @@ use super::{begin, committed, end, init, store_in, transaction, values};
 use crate::groups::member::Member;
 use crate::harness::Harness;
 use crate::produce::{read, store, topic};
-use crate::ws::client::{Client, eventually};
+use crate::ws::client::Client;
 
 const PARTITION: &str = "/v1/topics/t/partitions/0/records";
 const NDJSON: &str = "application/x-ndjson";
@@ -264,16 +264,18 @@ async fn a_waiting_read_ends_with_the_commit_and_after_an_abort_with_its_timeout
     store_in(&harness, &first, "t", &[json!("kept")]).await;
     let (page, next) = tokio::join!(read(&harness, "t", 0, "wait_ms=60000"), end(&harness, &first, "commit"));
     assert_eq!(values(&page), [json!("kept")]);
-    let (mut producer, mut offset) = (next.expect(200).json(), 2);
+    let mut producer = next.expect(200).json();
     // On a busy machine, the wait can end before the abort.
-    eventually(async || {
+    for offset in [2, 4, 6] {
         let aborted = begin(&harness, &producer).await;
         store_in(&harness, &aborted, "t", &[json!("gone")]).await;
         let query = format!("offset={offset}&wait_ms=500");
         let (page, ended) = tokio::join!(read(&harness, "t", 0, &query), end(&harness, &aborted, "abort"));
-        (producer, offset) = (ended.expect(200).json(), offset + 2);
+        producer = ended.expect(200).json();
         assert!(values(&page).is_empty());
-        page["next_offset"] == offset
-    })
-    .await;
+        if page["next_offset"] == offset + 2 {
+            return;
+        }
+    }
+    panic!("the next offset does not pass aborted records");
 }
