@@ -281,9 +281,8 @@ impl Topic {
         state.update_partitions(&self.readers);
         // New leaders and replicas do not change where records are placed.
         let is_same = before.image.version == state.image.version;
-        state
-            .are_earlier_appends_decided
-            .store(is_same && before.are_earlier_appends_decided.load(Ordering::Acquire), Ordering::Release);
+        let are_decided = is_same && before.are_earlier_appends_decided.load(Ordering::Acquire);
+        state.are_earlier_appends_decided.store(are_decided, Ordering::Release);
         let state = Arc::new(state);
         self.state.store(state.clone());
         let dropped = before.partitions().filter(|partition| state.partition(partition.index()).is_none());

@@ -30,7 +30,7 @@ const STOP_TIMEOUTS: u32 = 5;
 const ELECTION_TIMEOUTS: u32 = 2;
 /// Enough for the other node to call back and to give up a proposal.
 const JOIN_TIMEOUTS: u32 = 15;
-/// For so long after its start, a single node stops if `--join` names another cluster. Later it only warns: it has clients.
+/// A single node stops if `--join` leads to another cluster within this number of election timeouts. Later it only warns.
 const START_TIMEOUTS: u32 = 15;
 
 /// This node's place in the cluster.
@@ -273,21 +273,12 @@ impl Membership {
         while self.metadata.node() == NodeId(0) {
             self.pause().await;
         }
-        let (node, mut warn_at, mut has_warned) = (self.metadata.node(), None, false);
+        let (node, mut warn_at) = (self.metadata.node(), None);
         let start_ends_at = self.after(START_TIMEOUTS);
         while !self.context.is_closing() {
             let next_round = self.after(1);
-            let greeted = self.greet_all(Instant::now() < start_ends_at).await;
-            // A single node is its own controller. Only a response shows whether `--join` names another cluster.
-            let failure = greeted.err().filter(|_| self.metadata.image().nodes.0.len() == 1);
-            if let Some(reason) = &failure
-                && !std::mem::replace(&mut has_warned, true)
-            {
-                tracing::warn!(%node, %reason, "the node cannot check --join; it serves alone, and retries");
-            }
-            while failure.is_none()
-                && let Some(controller) = self.metadata.controller()
-            {
+            self.greet_with_retries(start_ends_at).await;
+            while let Some(controller) = self.metadata.controller() {
                 if !self.metadata.image().was_always_alone() {
                     tracing::info!(%node, %controller, "the node has a controller");
                 }
@@ -298,6 +289,24 @@ impl Membership {
             }
             if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
                 tracing::warn!(%node, reason = %self.metadata.no_quorum(), "the node has lost its controller");
+            }
+            sleep_until(next_round).await;
+        }
+    }
+
+    /// A single node retries until an address responds. It never lacks a controller, so it would not greet again, and only a
+    /// response shows whether `--join` names another cluster.
+    async fn greet_with_retries(&self, start_ends_at: Instant) {
+        let mut has_warned = false;
+        while !self.context.is_closing() {
+            let next_round = self.after(1);
+            let Err(reason) = self.greet_all(Instant::now() < start_ends_at).await else { return };
+            if self.metadata.image().nodes.0.len() != 1 {
+                return;
+            }
+            if !std::mem::replace(&mut has_warned, true) {
+                let node = self.metadata.node();
+                tracing::warn!(%node, %reason, "the node cannot check --join; it serves alone, and retries");
             }
             sleep_until(next_round).await;
         }
