@@ -172,10 +172,11 @@ async fn an_error_that_is_not_retryable_is_not_retried() {
 #[tokio::test]
 async fn retries_stop_when_their_time_is_over() {
     let script = Script::new(vec![], |_| Reply::HangUp).await;
-    let producer = producer(&script, ProducerOptions { retry_for: Duration::from_millis(60), ..patient(1) });
+    let producer = producer(&script, ProducerOptions { retry_for: Duration::from_secs(3), ..patient(1) });
     let error = producer.send(numbered(0)).await.result().await.expect_err("the server does not respond");
     assert!(error.is_retryable(), "{error}");
     producer.close().await;
+    assert!(script.requests().len() >= 2);
 }
 
 #[tokio::test]

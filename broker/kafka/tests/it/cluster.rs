@@ -31,7 +31,7 @@ use crate::records::{self, batch, fetch, outline, produce_request, store, waitin
 struct Engines {
     by_address: Mutex<BTreeMap<String, Engine>>,
     /// While this is set, node 3 gets no metadata. That ends when a node asks the controller for the newest ones.
-    has_lag: watch::Sender<bool>,
+    lag_start: watch::Sender<Option<Instant>>,
 }
 
 struct Cluster {
@@ -41,18 +41,20 @@ struct Cluster {
 
 impl Peers for Engines {
     fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture {
-        // On a busy machine, node 3 may lose its controller before it asks. Then it sends a greeting, which has no parts.
-        let asks = message.parts.is_empty() || message.parts.iter().any(|part| part.ends_with(br#""read_index""#));
-        if name == "quorum-raft" && asks {
-            self.has_lag.send_replace(false);
+        let lag = self.lag_start.borrow().map(|start| start.elapsed());
+        // On a busy machine, node 3 may lose its controller before it asks. Then it sends greetings, which have no parts.
+        let is_lost = message.parts.is_empty() && lag > Some(ClusterOptions::default().election_timeout);
+        let asks = message.parts.iter().any(|part| part.ends_with(br#""read_index""#));
+        if name == "quorum-raft" && (asks || is_lost) {
+            self.lag_start.send_replace(None);
         }
-        let mut has_lag = self.has_lag.subscribe();
+        let mut lag_start = self.lag_start.subscribe();
         // After a change, this call makes the other nodes ask the controller.
-        let is_refused = name == "catch-up" && *has_lag.borrow();
+        let is_refused = name == "catch-up" && lag.is_some();
         let is_held = name == "quorum-raft" && address == "node-3:8080";
         let engine = self.by_address.lock().get(address).filter(|_| !is_refused).cloned();
         Box::pin(async move {
-            has_lag.wait_for(|has_lag| !(is_held && *has_lag)).await.map_err(|_| PeerError::Refused)?;
+            lag_start.wait_for(|start| !is_held || start.is_none()).await.map_err(|_| PeerError::Refused)?;
             Ok(engine.ok_or(PeerError::Refused)?.serve_peer(name, message).await?)
         })
     }
@@ -100,7 +102,7 @@ impl Cluster {
 
     /// Creates a topic of which node 3 learns only when it asks the controller.
     async fn create_with_lag(&self, name: &str) -> Uuid {
-        self.engines.has_lag.send_replace(true);
+        self.engines.lag_start.send_replace(Some(Instant::now()));
         let topics = vec![CreatableTopic { name: name.into(), ..assigned(&[&[1]], &[]) }];
         let request = create_topics::Request { topics, ..Default::default() };
         self.client(1).await.call(&request).await.topics[0].topic_id

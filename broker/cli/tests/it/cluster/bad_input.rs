@@ -76,8 +76,11 @@ async fn a_node_of_another_cluster_stops_and_keeps_its_records() {
     assert_eq!(nodes.start_until_logged(2, "belongs to cluster").await.wait().code(), Some(1));
     assert_eq!(nodes.levada(1, "topic list").ok(), "no topics\n");
     nodes.stop(1);
+    let earlier = nodes.log(2).len();
+    nodes.flags.insert(2, format!("--join={}", nodes.address(1)));
     nodes.start(2);
     assert_eq!(nodes.levada(2, "consume t").ok(), "1\n");
+    until("it warns", async || nodes.log(2)[earlier..].contains("cannot check --join")).await;
 }
 
 #[tokio::test]

@@ -190,7 +190,7 @@ async fn the_output_of_a_dropped_partition_is_committed() {
     put(&engine, ProcessorSpec { commit_interval_ms: 60_000, ..spec(vec![]) }).await;
     produce(&engine, "in", vec![to(1, "a")]).await;
     until("it is stored", async || {
-        engine.describe_topic(&me(), &name("out")).expect("there").partitions[0].high_watermark.0 >= 1
+        engine.describe_topic(&me(), &name("out")).expect("there").partitions[0].high_watermark.0 == 1
     })
     .await;
     let fewer = levada_engine::AlterTopic { partitions: Some(1), ..Default::default() };
