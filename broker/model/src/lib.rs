@@ -17,6 +17,7 @@ mod module;
 mod names;
 mod principal;
 mod record;
+mod time;
 mod transaction;
 
 pub use backoff::Backoff;
@@ -38,4 +39,5 @@ pub use names::{
 };
 pub use principal::{AllowAll, Authorizer, Denied, Operation, Principal, Resource};
 pub use record::{Header, Record};
+pub use time::{TimeCause, TimeError, TimeUnit, parse_date, parse_time};
 pub use transaction::TransactionOutcome;
