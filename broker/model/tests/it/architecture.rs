@@ -25,6 +25,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levada-streams", &["levada-extension", "levada-model"]),
     ("levada-doubles", &["levada-extension", "levada-model"]),
     ("levada-api", &["levada-model"]),
+    ("levada-input", &["levada-api", "levada-model"]),
     (
         "levada-engine",
         &[
@@ -42,7 +43,15 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levada-client", &["levada-api", "levada-model"]),
     (
         "levada-server",
-        &["levada-api", "levada-engine", "levada-extension", "levada-log", "levada-model", "levada-templates"],
+        &[
+            "levada-api",
+            "levada-engine",
+            "levada-extension",
+            "levada-input",
+            "levada-log",
+            "levada-model",
+            "levada-templates",
+        ],
     ),
     ("levada-kafka", &["levada-engine", "levada-extension", "levada-log", "levada-model"]),
     (
@@ -57,6 +66,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-dashboard",
             "levada-examples",
             "levada-host",
+            "levada-input",
             "levada-log",
             "levada-model",
             "levada-node",
