@@ -10,6 +10,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use thiserror::Error;
 
+/// What some programs write at the start of UTF-8 text. It is no part of the JSON.
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
 /// The path to a value in a JSON document. The empty pointer is the whole document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -43,7 +46,7 @@ impl JsonPointer {
     /// members with the same name, the last one counts.
     #[must_use]
     pub fn find<'a>(&self, document: &'a [u8]) -> Option<&'a str> {
-        find_below(&self.tokens, document)
+        find_below(&self.tokens, without_byte_order_mark(document))
     }
 }
 
@@ -58,6 +61,12 @@ impl JsonPointers {
             self.0.push(pointer.clone());
             self.0.len() - 1
         })
+    }
+
+    /// The pointer with this index.
+    #[must_use]
+    pub fn get(&self, index: usize) -> &JsonPointer {
+        &self.0[index]
     }
 
     /// Replaces the contents of `found` by the result of [`JsonPointer::find`] for each pointer.
@@ -86,10 +95,10 @@ impl JsonPointers {
     }
 }
 
-/// Whether JSON text is a number that a sum can use: one within the range of doubles.
+/// Whether JSON text is a number that a sum can use: one within the range of doubles, also in quotes.
 #[must_use]
 pub fn is_json_number(text: &str) -> bool {
-    match JsonNumber::parse(text) {
+    match JsonNumber::parse_with_quotes(text) {
         Some(JsonNumber::Double(double)) => double.is_finite(),
         other => other.is_some(),
     }
@@ -136,6 +145,15 @@ impl From<JsonPointer> for String {
     fn from(pointer: JsonPointer) -> Self {
         pointer.to_string()
     }
+}
+
+pub(crate) fn without_byte_order_mark(document: &[u8]) -> &[u8] {
+    document.strip_prefix(BYTE_ORDER_MARK).unwrap_or(document)
+}
+
+/// The text between the quotes of a JSON string, without the spaces around it. Escapes stay.
+pub(crate) fn between_quotes(json: &str) -> Option<&str> {
+    Some(json.strip_prefix('"')?.strip_suffix('"')?.trim_ascii())
 }
 
 fn find_below<'a>(tokens: &[Token], document: &'a [u8]) -> Option<&'a str> {
@@ -288,6 +306,14 @@ impl JsonNumber {
         }
     }
 
+    /// The same, and a string with a decimal number too, as CSV converters and forms write it: `"19.5"`, `"+5"`, `"007"`.
+    pub(crate) fn parse_with_quotes(json: &str) -> Option<Self> {
+        let Some(text) = between_quotes(json) else { return Self::parse(json) };
+        let number = Self::parse(text.strip_prefix('+').unwrap_or(text))?;
+        // Rust also reads `-inf` and `-NaN`.
+        Some(number).filter(|number| !matches!(number, Self::Double(double) if !double.is_finite()))
+    }
+
     /// The same for a parsed number.
     pub(crate) fn of(number: &serde_json::Number) -> Self {
         let integer = number.as_i64().map(i128::from).or_else(|| number.as_u64().map(i128::from));
@@ -364,10 +390,27 @@ mod tests {
             br#"{"a":1,"c":"#,
             b"{\"a\":1,\"z\":\"\xff\"}",
             b"[7]",
+            b"\xef\xbb\xbf{\"a\":1}",
             b"",
         ] {
             all.find(document, &mut found);
             assert_eq!(indexes.map(|index| found[index]), each.each_ref().map(|pointer| pointer.find(document)));
+        }
+    }
+
+    #[test]
+    fn a_byte_order_mark_hides_no_field() {
+        assert_eq!("/a".parse::<JsonPointer>().expect("valid").find(b"\xef\xbb\xbf{\"a\":1}"), Some("1"));
+    }
+
+    #[test]
+    fn a_string_is_a_number_only_if_all_of_it_is_a_decimal_one() {
+        for (text, number) in [("19.5", "19.5"), (" 5 ", "5"), ("+5", "5"), ("-007", "-7"), ("1e3", "1000")] {
+            let read = JsonNumber::parse_with_quotes(&format!("\"{text}\"")).expect(text);
+            assert_eq!(read.compare(JsonNumber::parse(number).expect(number)), Ordering::Equal, "{text}");
+        }
+        for text in ["", "1,5", "1 000", "5 EUR", "0x10", "NaN", "-NaN", "-inf", "1e400"] {
+            assert!(!is_json_number(&format!("\"{text}\"")), "{text}");
         }
     }
 

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use super::{Aggregator, Group, Groups};
-use crate::json::JsonNumber;
+use crate::json::{JsonNumber, between_quotes};
 use crate::{CallBatch, CallRecord, JsonPointer, ModuleCallError};
 
 /// The version of their accumulators.
 const STATE_VERSION: u32 = 1;
 
-/// A built-in aggregator. Except for `Count`, they use the number at a pointer in the record's value, and ignore records
-/// without one.
+/// A built-in aggregator. Except for `Count`, they use the number at a pointer in the record's value, also one in quotes,
+/// and ignore records without one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NativeAggregator {
     /// The number of records, including tombstones.
@@ -241,7 +241,7 @@ impl Fold for Sum {
 
     /// A number beyond the range of doubles is ignored.
     fn of_record(&self, record: &CallRecord<'_>) -> Sums {
-        match record.value.and_then(|value| self.pointer.find(value)).and_then(JsonNumber::parse) {
+        match record.value.and_then(|value| self.pointer.find(value)).and_then(JsonNumber::parse_with_quotes) {
             Some(JsonNumber::Integer(integers)) => Sums { integers, integer_count: 1, ..Sums::default() },
             Some(JsonNumber::Double(doubles)) if doubles.is_finite() => {
                 Sums { doubles, double_count: 1, ..Sums::default() }
@@ -325,7 +325,8 @@ impl Fold for Extreme {
     type State = Option<Number>;
 
     fn of_record(&self, record: &CallRecord<'_>) -> Option<Number> {
-        Number::parse(self.pointer.find(record.value?)?)
+        let json = self.pointer.find(record.value?)?;
+        Number::parse(json).or_else(|| Number::parse_quoted(json))
     }
 
     fn read(&self, bytes: &[u8]) -> Option<Option<Number>> {
@@ -364,5 +365,16 @@ impl Fold for Extreme {
 impl Number {
     fn parse(text: &str) -> Option<Self> {
         Some(Self { text: text.to_owned(), number: JsonNumber::parse(text)? })
+    }
+
+    /// It keeps its digits, unless JSON forbids them, as in `007`.
+    fn parse_quoted(json: &str) -> Option<Self> {
+        let (digits, number) = (between_quotes(json)?, JsonNumber::parse_with_quotes(json)?);
+        let text = match number {
+            _ if serde_json::from_str::<&RawValue>(digits).is_ok() => digits.to_owned(),
+            JsonNumber::Integer(integer) => integer.to_string(),
+            JsonNumber::Double(double) => serde_json::Value::from(double).to_string(),
+        };
+        Some(Self { text, number })
     }
 }

@@ -6,7 +6,7 @@ use levada_model::JsonTest;
 use serde_json::Value;
 
 use super::{Transform, Verdicts};
-use crate::json::{JsonNumber, JsonPointer};
+use crate::json::{JsonNumber, JsonPointer, is_json_number};
 use crate::{CallBatch, ModuleCallError};
 
 /// Keeps records whose JSON value meets all conditions at one path.
@@ -43,6 +43,23 @@ impl JsonFilter {
     pub fn keeps_found(&self, found: Option<&str>) -> bool {
         self.tests.iter().all(|test| holds(test, found))
     }
+
+    /// Whether this JSON text at the path is of a kind that can meet the conditions. If no record has one, the filter is
+    /// probably mistyped.
+    #[must_use]
+    pub fn can_compare(&self, found: Option<&str>) -> bool {
+        let is_text = found.is_some_and(|found| found.starts_with('"'));
+        self.tests.iter().all(|test| match test {
+            JsonTest::Exists(_) | JsonTest::NotEquals(_) => true,
+            JsonTest::Less(Value::Number(_)) | JsonTest::Greater(Value::Number(_)) if is_text => {
+                found.is_some_and(is_json_number)
+            }
+            JsonTest::Equals(operand) | JsonTest::Less(operand) | JsonTest::Greater(operand) => {
+                found.is_some() && is_text == operand.is_string()
+            }
+            JsonTest::Contains(_) => found.is_some_and(|found| found.starts_with(['"', '['])),
+        })
+    }
 }
 
 impl Transform for JsonFilter {
@@ -71,6 +88,8 @@ fn holds(test: &JsonTest, found: Option<&str>) -> bool {
 
 fn equals(found: &str, operand: &Value) -> bool {
     match operand {
+        // An identifier such as "007" is not the number 7.
+        Value::Number(_) if found.starts_with('"') => false,
         Value::Number(_) | Value::String(_) => order(found, operand) == Some(Ordering::Equal),
         Value::Null => found == "null",
         Value::Bool(bool) => found == if *bool { "true" } else { "false" },
@@ -92,10 +111,10 @@ fn same(a: &Value, b: &Value) -> bool {
     }
 }
 
-/// The order of two numbers or two texts.
+/// The order of two numbers or two texts. Beside a number, a number in quotes is one too.
 fn order(found: &str, operand: &Value) -> Option<Ordering> {
     match operand {
-        Value::Number(operand) => JsonNumber::parse(found).map(|found| found.compare(JsonNumber::of(operand))),
+        Value::Number(operand) => Some(JsonNumber::parse_with_quotes(found)?.compare(JsonNumber::of(operand))),
         Value::String(operand) => Some(text(found)?.as_str().cmp(operand)),
         _ => None,
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use thiserror::Error;
 
-use crate::JsonPointer;
+use crate::json::{JsonPointer, without_byte_order_mark};
 
 /// Makes a new JSON value from each input.
 #[derive(Clone, Debug)]
@@ -64,6 +64,7 @@ impl JsonMap {
     /// # Errors
     /// See [`JsonMapError`]. It stops as soon as the new value exceeds `bytes_max`.
     pub fn apply(&self, value: &[u8], bytes_max: usize) -> Result<Vec<u8>, JsonMapError> {
+        let value = without_byte_order_mark(value);
         let input = serde_json::from_slice::<&RawValue>(value).map_err(|_| JsonMapError::NotJson)?;
         let mut root = Node::Text(if self.keeps_all { input.get() } else { "{}" });
         for (target, source) in &self.fields {

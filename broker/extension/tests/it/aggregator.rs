@@ -76,8 +76,14 @@ fn minimum_and_maximum_keep_the_form_of_a_number() {
 }
 
 #[test]
+fn numbers_in_quotes_count_and_the_value_is_valid_json() {
+    assert_eq!(worths(&[r#""19.50""#, r#""5""#, "10"]), ["34.5", "5", "19.50", "11.5"]);
+    assert_eq!(worths(&[r#""-007""#, r#""+9.""#]), ["2.0", "-7", "9.0", "1.0"]);
+}
+
+#[test]
 fn values_that_are_not_numbers_are_ignored() {
-    assert_eq!(worths(&["\"5\"", "null", "words", "[1]", "true"]), ["0", "null", "null", "null"]);
+    assert_eq!(worths(&["\"5 EUR\"", "null", "words", "[1]", "true"]), ["0", "null", "null", "null"]);
 }
 
 #[test]

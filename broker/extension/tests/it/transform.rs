@@ -64,7 +64,7 @@ fn equality_follows_json() {
 }
 
 #[test]
-fn less_and_greater_compare_numbers_and_strings_but_not_both() {
+fn less_and_greater_compare_numbers_also_in_quotes_and_strings() {
     for (less, greater) in [
         ("1", json!(2)),
         ("-1.5", json!(0)),
@@ -76,8 +76,10 @@ fn less_and_greater_compare_numbers_and_strings_but_not_both() {
         assert!(!keeps(JsonTest::Less, serde_json::from_str(less).expect(less), less), "{less} is not below itself");
     }
     assert!(keeps(JsonTest::Greater, json!(5), "1e400"));
+    assert!(keeps(JsonTest::Greater, json!(10), r#""20""#) && keeps(JsonTest::Less, json!(10), r#""007""#));
+    assert!(!keeps(JsonTest::Equals, json!(7), r#""007""#) && !keeps(JsonTest::Equals, json!(7), r#""7""#));
     for (operand, value) in
-        [(json!(1), r#""0""#), (json!("1"), "0"), (json!(1), "null"), (json!(null), "null"), (json!([2]), "[1]")]
+        [(json!(1), r#""0,5""#), (json!("1"), "0"), (json!(1), "null"), (json!(null), "null"), (json!([2]), "[1]")]
     {
         assert!(!keeps(JsonTest::Less, operand.clone(), value), "{operand} {value}");
         assert!(!keeps(JsonTest::Greater, operand.clone(), value), "{operand} {value}");
