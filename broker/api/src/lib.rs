@@ -45,8 +45,9 @@ pub use processors::{
     GuaranteeWord, HoppingWindow, JsonField, JsonKey, KeyWord, LateRecords, MapStep, OnError, Pointers, Processor,
     ProcessorAggregate, ProcessorDocument, ProcessorDryRun, ProcessorFailure, ProcessorList, ProcessorLog,
     ProcessorLogLine, ProcessorReset, ProcessorSink, ProcessorSource, ProcessorState, ProcessorStep, ProcessorTask,
-    ProcessorTime, ProcessorWindow, RecordWord, ResetProcessor, RowDifference, SessionWindow, SinkKeyWord,
-    SlidingWindow, StateEntry, StatePage, TaskWaiting, ThenWord, TransformStep, TumblingWindow, WindowExplanation,
+    ProcessorTime, ProcessorWindow, RecordPartWord, RecordWord, ResetProcessor, RowDifference, SessionWindow,
+    SinkKeyWord, SlidingWindow, StateEntry, StatePage, TaskWaiting, ThenWord, TransformStep, TumblingWindow,
+    WindowExplanation,
 };
 pub use record_answer::{
     LineAnswer, Offsets, PartitionOffset, Placed, Placement, ProduceAnswer, Producer, ProducerRequest, RawAnswer,

@@ -8,7 +8,7 @@ mod state;
 
 pub use aggregation::{
     CountAggregate, EmitWord, GroupBy, HoppingWindow, JsonField, JsonKey, KeyWord, LateRecords, Pointers,
-    ProcessorAggregate, ProcessorWindow, SessionWindow, SinkKeyWord, SlidingWindow, TumblingWindow,
+    ProcessorAggregate, ProcessorWindow, RecordPartWord, SessionWindow, SinkKeyWord, SlidingWindow, TumblingWindow,
 };
 pub use document::{
     FilterStep, GuaranteeWord, MapStep, OnError, ProcessorDocument, ProcessorSink, ProcessorSource, ProcessorStep,

@@ -20,7 +20,9 @@ pub use faults::PlantedFault;
 pub use follower::{Cut, Follower, FollowerLog};
 pub use leader::{Divergence, Fetch, FetchVerdict, Leader, LeaderLog, LogTrust};
 pub use links::BrokenLinks;
-pub use nodes::{EPOCH_START_LEVEL, FEATURE_LEVEL, FIRST_NODE, Membership, NodeDetails, NodeImage, Nodes};
+pub use nodes::{
+    EPOCH_START_LEVEL, FEATURE_LEVEL, FIRST_NODE, Membership, NodeDetails, NodeImage, Nodes, STREAM_TIME_LEVEL,
+};
 pub use placement::Placement;
 pub use row::{EpochStart, PartitionImage, RowView, Stage, TopicRules};
 pub use sessions::{DeathCause, Sessions};

@@ -14,6 +14,10 @@ pub const FEATURE_LEVEL: u32 = 3;
 /// From this feature level on, a node may ask a leader to become [final](crate::Leader::is_final).
 pub const EPOCH_START_LEVEL: u32 = 2;
 
+/// From this feature level on, processors hold stream time back, report the records that they do not use, and have the fields of
+/// documents that came with these.
+pub const STREAM_TIME_LEVEL: u32 = 3;
+
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]

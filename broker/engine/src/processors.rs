@@ -5,6 +5,7 @@
 
 // From stored records to the outputs of the steps.
 mod aggregation;
+mod findings;
 mod input;
 mod outcome;
 mod pipeline;
@@ -31,6 +32,7 @@ mod regroup_task;
 mod scratch;
 mod state_log;
 mod stores;
+mod time_hold;
 mod window_output;
 mod window_task;
 

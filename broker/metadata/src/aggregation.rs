@@ -23,14 +23,16 @@ pub struct AggregationSpec {
     pub sink_key: SinkKey,
 }
 
-/// JSON pointers to the parts of a value that make a key.
+/// JSON pointers to the parts of a record that make a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyPointers {
     /// The key is the text of a string, or the JSON text of another value.
     One(String),
-    /// The key is a JSON array of the values.
+    /// The key is a JSON array of the values. Without pointers, all records have the key `[]`.
     Several(Vec<String>),
+    /// The same, but they point into the record's key instead of its value.
+    OfKey(Box<KeyPointers>),
 }
 
 /// The windows of a processor.
@@ -41,6 +43,10 @@ pub struct WindowSpec {
     pub shape: WindowShape,
     /// How long a window accepts records after its end, in stream time.
     pub grace_ms: u64,
+    /// Tumbling and hopping windows begin this much after the multiples of their advance. It is less than the advance, and the
+    /// state depends on it.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub offset_ms: u64,
 }
 
 /// The kind of a window with its sizes.
@@ -123,7 +129,14 @@ impl KeyPointers {
         match self {
             Self::One(pointer) => std::slice::from_ref(pointer),
             Self::Several(pointers) => pointers,
+            Self::OfKey(pointers) => pointers.as_slice(),
         }
+    }
+
+    /// Whether they point into the record's key.
+    #[must_use]
+    pub fn is_of_key(&self) -> bool {
+        matches!(self, Self::OfKey(_))
     }
 }
 
@@ -162,4 +175,8 @@ impl AggregateSpec {
             Self::Count | Self::Module { .. } => None,
         }
     }
+}
+
+fn is_zero(ms: &u64) -> bool {
+    *ms == 0
 }

@@ -33,6 +33,7 @@ fn spec(module: ModuleName, goes_back: bool, counts: bool) -> Arc<ProcessorSpec>
     Arc::new(ProcessorSpec {
         sources: vec![SourceSpec { topic: source, start: StartPosition::Earliest }],
         timestamp: None,
+        time_unit: None,
         steps: vec![ProcessorStep::Transform { module, config: "{}".to_owned() }],
         aggregation: counts.then_some(AggregationSpec {
             group_by: None,

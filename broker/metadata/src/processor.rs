@@ -1,6 +1,6 @@
 //! A processor's document as the metadata store it. Not here: how documents are checked and run.
 
-use levada_model::{JsonTest, ModuleName, ModuleRef, Offset, Timestamp, TopicName};
+use levada_model::{JsonTest, ModuleName, ModuleRef, Offset, TimeUnit, Timestamp, TopicName};
 use serde::{Deserialize, Serialize};
 
 use crate::aggregation::{AggregateSpec, AggregationSpec, KeyPointers};
@@ -13,6 +13,9 @@ pub struct ProcessorSpec {
     pub sources: Vec<SourceSpec>,
     /// A JSON pointer to the time of a record; none: the record's own timestamp.
     pub timestamp: Option<String>,
+    /// The unit of the numbers there; none: milliseconds, with a warning for numbers that look like another unit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_unit: Option<TimeUnit>,
     /// In the order in which records pass them.
     pub steps: Vec<ProcessorStep>,
     /// None: the records of the last step go to the sink.
@@ -75,7 +78,7 @@ pub enum ProcessorStep {
         /// JSON pointers to the fields that are set after that, in order.
         set: Vec<(String, FieldSource)>,
     },
-    /// Built in: takes the key from the value. A record without these fields is skipped.
+    /// Built in: takes the key from the value, or from the key. A record without these fields is skipped.
     Rekey(KeyPointers),
     /// A module.
     Transform {
@@ -154,6 +157,22 @@ impl ProcessorSpec {
     pub fn configs_of<'a>(&'a self, name: &'a ModuleName) -> impl Iterator<Item = &'a str> {
         let following = self.transforms().filter(move |(module, _)| module.name == *name && module.version.is_none());
         following.map(|(_, config)| config)
+    }
+
+    /// A JSON pointer to the first field of the document that nodes below
+    /// [`STREAM_TIME_LEVEL`](levada_cluster::STREAM_TIME_LEVEL) do not know.
+    #[must_use]
+    pub fn newer_field(&self) -> Option<String> {
+        let rekeys = self.steps.iter().enumerate().filter_map(|(index, step)| match step {
+            ProcessorStep::Rekey(key) => Some((format!("/steps/{index}/rekey"), key)),
+            _ => None,
+        });
+        let aggregation = self.aggregation.as_ref();
+        let group_by = aggregation.and_then(|it| Some(("/group_by".to_owned(), it.group_by.as_ref()?)));
+        let key = rekeys.chain(group_by).find(|(_, key)| key.is_of_key() || key.as_slice().is_empty());
+        let window = aggregation.and_then(|it| it.window).filter(|window| window.offset_ms > 0);
+        let offset = window.map(|window| format!("/window/{}/offset_ms", window.shape.name()));
+        self.time_unit.map(|_| "/timestamp/unit".to_owned()).or(key.map(|(at, _)| at)).or(offset)
     }
 
     fn transforms(&self) -> impl Iterator<Item = (&ModuleRef, &str)> {

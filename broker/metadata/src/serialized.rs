@@ -14,8 +14,10 @@ use crate::{Applied, Command, Refusal};
 const FIRST_FORMAT: u32 = 3;
 /// It adds the start of an epoch to the proposals of leaders.
 const EPOCH_START_FORMAT: u32 = 4;
+/// It adds the [newer fields](crate::ProcessorSpec::newer_field) of a processor's document.
+const DOCUMENT_FORMAT: u32 = 5;
 /// The newest format.
-const FORMAT: u32 = EPOCH_START_FORMAT;
+const FORMAT: u32 = DOCUMENT_FORMAT;
 
 /// Bytes that are no command or result that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -62,13 +64,7 @@ impl Command {
     /// The serialized form.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let format = match self {
-            Self::AlterIsr(entries) if entries.iter().any(|entry| entry.change.epoch_start.is_some()) => {
-                EPOCH_START_FORMAT
-            }
-            _ => FIRST_FORMAT,
-        };
-        serde_json::to_vec(&CommandForm { format, command: self }).expect("plain data has a JSON form")
+        serde_json::to_vec(&CommandForm { format: self.format(), command: self }).expect("plain data has a JSON form")
     }
 
     /// Reads the serialized form.
@@ -77,6 +73,17 @@ impl Command {
     /// When this version does not know the format or the command.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, SerializedError> {
         read::<CommandForm<Self>>(bytes).map(|form| form.command)
+    }
+
+    fn format(&self) -> u32 {
+        match self {
+            Self::AlterIsr(entries) if entries.iter().any(|entry| entry.change.epoch_start.is_some()) => {
+                EPOCH_START_FORMAT
+            }
+            Self::PutProcessor { spec, .. } if spec.newer_field().is_some() => DOCUMENT_FORMAT,
+            Self::ResetPositions { with: Some(command), .. } => command.format(),
+            _ => FIRST_FORMAT,
+        }
     }
 }
 

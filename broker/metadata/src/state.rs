@@ -125,6 +125,7 @@ impl StateImage {
         let fields = [
             ("/sources", old_sources == new_sources),
             ("/timestamp", self.spec.timestamp == next.timestamp),
+            ("/timestamp/unit", self.spec.time_unit.unwrap_or_default() == next.time_unit.unwrap_or_default()),
             ("/group_by", old.group_by == new.group_by),
             ("/aggregate", is_same_aggregate),
         ];
@@ -287,6 +288,10 @@ fn is_same_json(a: &str, b: &str) -> bool {
 fn window_conflict(old: &AggregationSpec, new: &AggregationSpec) -> Option<&'static str> {
     use WindowShape::{Hopping, Session, Sliding, Tumbling};
     let [before, after] = [old, new].map(|aggregation| aggregation.window.map(|window| window.shape));
+    if before == after && old.window.zip(new.window).is_some_and(|(old, new)| old.offset_ms != new.offset_ms) {
+        let is_hopping = matches!(before, Some(Hopping { .. }));
+        return Some(if is_hopping { "/window/hopping/offset_ms" } else { "/window/tumbling/offset_ms" });
+    }
     if before == after {
         // Final rows of hopping windows come from panes, which cannot give a row for each change.
         return (matches!(before, Some(Hopping { .. })) && old.emit != new.emit).then_some("/emit");

@@ -34,8 +34,8 @@ const DATES: &[&str] = &[
 ];
 const TIMES: &[&str] = &["%I:%M:%S%.f %p", "%I:%M %p", "%H:%M:%S%.f", "%H:%M"];
 
-/// The unit of a number that counts from the start of 1970 (UTC).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+/// The unit of a number that counts from the start of 1970 (UTC). Finer units sort later.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum TimeUnit {
     /// `s`
     #[serde(rename = "s")]

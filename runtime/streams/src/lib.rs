@@ -26,5 +26,5 @@ pub use query::{Recomputation, Search, StateEntry, StateQuery};
 pub use scratch::{Scratch, ScratchError};
 pub use text::{group_key, sink_records};
 pub use types::{
-    Calls, Emit, KeyedRecord, LateRecord, Outcome, ProcessError, Row, TIME_MS_MAX, WindowOptions, Windows,
+    Calls, Emit, KeyedRecord, LateRecord, Outcome, ProcessError, Row, SkipCause, TIME_MS_MAX, WindowOptions, Windows,
 };

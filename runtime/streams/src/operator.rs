@@ -118,6 +118,23 @@ impl WindowOperator {
         self.progress.stream_time.map(Timestamp)
     }
 
+    /// Whether [held](KeyedRecord::is_held) records are ahead of stream time.
+    #[must_use]
+    pub fn holds_time(&self) -> bool {
+        self.progress.held_time.is_some()
+    }
+
+    /// Lets the held records advance stream time, up to a limit. This may leave a [backlog](Self::has_backlog). Before the next
+    /// record, a second call changes nothing.
+    pub fn release_time(&mut self, limit: Timestamp) {
+        let Some(held) = self.progress.held_time else { return };
+        let time = held.min(limit.0);
+        self.progress.advance(time, &self.options, &self.store);
+        if let Some(last) = &mut self.progress.last_record {
+            last.stream_time = last.stream_time.max(time);
+        }
+    }
+
     /// The wall-clock time at which the last record was processed.
     #[must_use]
     pub fn last_record_at(&self) -> Option<Timestamp> {

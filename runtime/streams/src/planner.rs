@@ -4,13 +4,13 @@
 
 use levada_extension::{GroupWindow, ModuleCallError};
 use levada_model::Timestamp;
-use levada_model::limits::{GROUP_KEY_BYTES_MAX, MODULE_CALL_RECORDS_MAX, WINDOWS_PER_RECORD_MAX};
+use levada_model::limits::{MODULE_CALL_RECORDS_MAX, WINDOWS_PER_RECORD_MAX};
 
 use crate::plan::Plan;
 use crate::scratch::ScratchError;
 use crate::state::{Arrival, Hops, Progress};
 use crate::store::{Bounds, Origin, Part, Slot, Store};
-use crate::types::{Emit, KeyedRecord, LateRecord, Outcome, TIME_MS_MAX, WindowOptions, Windows};
+use crate::types::{Emit, KeyedRecord, LateRecord, Outcome, WindowOptions, Windows};
 
 pub(crate) struct Planner<'a> {
     pub(crate) options: WindowOptions,
@@ -35,16 +35,6 @@ struct Input {
     origin: Origin,
 }
 
-impl WindowOptions {
-    /// Whether the operator uses a record. As in Kafka Streams, only some kinds of window count tombstones.
-    pub(crate) fn accepts(&self, record: &KeyedRecord<'_>) -> bool {
-        (0..=TIME_MS_MAX).contains(&record.time.0)
-            && self.windows.last_end(record.time.0) <= TIME_MS_MAX
-            && record.group.len() <= GROUP_KEY_BYTES_MAX
-            && (record.value.is_some() || matches!(self.windows, Windows::Hopping { .. } | Windows::Session { .. }))
-    }
-}
-
 impl Planner<'_> {
     /// Plans the first records. Windows close after each record, not at the end of the batch: the next record can be late
     /// for one window and on time for another one that shares its pane.
@@ -67,7 +57,7 @@ impl Planner<'_> {
     }
 
     fn add_record(&mut self, record: &KeyedRecord<'_>, batch: &[KeyedRecord<'_>]) -> Result<(), ModuleCallError> {
-        if !self.options.accepts(record) {
+        if self.options.skip_cause(record).is_some() {
             self.outcome.skipped += 1;
             return Ok(());
         }
@@ -85,7 +75,7 @@ impl Planner<'_> {
                 Vec::new()
             }
             Windows::Hopping { size_ms, advance_ms } => {
-                self.add_to_hops(input, Hops { size: size_ms, advance: advance_ms })
+                self.add_to_hops(input, Hops { size: size_ms, advance: advance_ms, offset: self.options.offset_ms })
             }
             Windows::Sliding { difference_ms } => self.add_to_sliding(input, difference_ms)?,
             Windows::Session { gap_ms } => self.add_to_session(input, gap_ms),
@@ -95,7 +85,10 @@ impl Planner<'_> {
             let stream_time = Timestamp(self.progress.stream_time.unwrap_or(0));
             self.outcome.late.push(LateRecord { index, windows, stream_time });
         }
-        let stream_time = self.progress.advance(record.advances_to.0.min(time), &self.options, self.store);
+        let stream_time = match record.is_held {
+            true => self.progress.hold(record.advances_to.0.min(time)),
+            false => self.progress.advance(record.advances_to.0.min(time), &self.options, self.store),
+        };
         self.progress.last_record = Some(Arrival { stream_time, wall_time: self.now.0 });
         Ok(())
     }

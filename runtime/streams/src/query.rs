@@ -235,12 +235,13 @@ impl Recomputation {
     #[must_use]
     pub fn new(options: WindowOptions, needs_merge: bool, entry: &StateEntry) -> Self {
         let all_time = Windows::Hopping { size_ms: TIME_MS_MAX, advance_ms: TIME_MS_MAX };
-        let windows = if needs_merge || options.windows == Windows::None { options.windows } else { all_time };
+        let keeps_windows = needs_merge || options.windows == Windows::None;
+        let (windows, offset_ms) = if keeps_windows { (options.windows, options.offset_ms) } else { (all_time, 0) };
         Self {
             options,
             key: entry.key.clone(),
             bounds: entry.window.map_or(Bounds::ENDLESS, |window| Bounds { start: window.start.0, end: window.end.0 }),
-            operator: WindowOperator::new(WindowOptions { windows, grace_ms: 0, emit: Emit::Final }, true),
+            operator: WindowOperator::new(WindowOptions { windows, grace_ms: 0, emit: Emit::Final, offset_ms }, true),
         }
     }
 
@@ -253,7 +254,7 @@ impl Recomputation {
         let times =
             self.bounds.start..=self.bounds.end - i64::from(matches!(self.options.windows, Windows::Hopping { .. }));
         let own = records.iter().filter(|record| {
-            *record.group == *self.key && times.contains(&record.time.0) && self.options.accepts(record)
+            *record.group == *self.key && times.contains(&record.time.0) && self.options.skip_cause(record).is_none()
         });
         let own: Vec<_> = own.map(|record| KeyedRecord { advances_to: Timestamp(0), ..*record }).collect();
         let (mut rest, mut offsets) = (&own[..], Vec::new());

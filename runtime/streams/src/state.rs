@@ -9,6 +9,9 @@ use crate::types::{Emit, WindowOptions, Windows};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Progress {
     pub(crate) stream_time: Option<i64>,
+    /// The time to which held records advance stream time when they are released; none if it is not later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) held_time: Option<i64>,
     /// Windows that end before this time are closed.
     pub(crate) open_from: i64,
     /// Windows that end before this time have given their final row.
@@ -36,6 +39,8 @@ pub(crate) struct Arrival {
 pub(crate) struct Hops {
     pub(crate) size: i64,
     pub(crate) advance: i64,
+    /// The start of the first window.
+    pub(crate) offset: i64,
 }
 
 impl WindowOptions {
@@ -64,11 +69,18 @@ impl Progress {
     pub(crate) fn advance(&mut self, time: i64, options: &WindowOptions, store: &Store) -> i64 {
         let had_backlog = self.has_backlog();
         let stream_time = *self.stream_time.insert(time.max(self.stream_time.unwrap_or(0)));
+        self.held_time = self.held_time.filter(|held| *held > stream_time);
         self.open_from = self.open_from.max(stream_time - options.close_delay() + 1);
         if !had_backlog && (options.emit == Emit::Changes || self.next_end(self.open_from, options, store).is_none()) {
             self.finish_before(self.open_from, options);
         }
         stream_time
+    }
+
+    /// Notes the time of a held record, and returns the stream time, which does not move.
+    pub(crate) fn hold(&mut self, time: i64) -> i64 {
+        self.held_time = self.held_time.max(Some(time)).filter(|held| Some(*held) > self.stream_time);
+        self.stream_time.unwrap_or(0)
     }
 
     /// Notes that all windows that end before a time have given their final row.
@@ -81,7 +93,7 @@ impl Progress {
     pub(crate) fn panes(&self, options: &WindowOptions) -> Option<Hops> {
         match options.windows {
             Windows::Hopping { size_ms, advance_ms } if self.has_panes => {
-                Some(Hops { size: size_ms, advance: advance_ms })
+                Some(Hops { size: size_ms, advance: advance_ms, offset: options.offset_ms })
             }
             _ => None,
         }
@@ -109,7 +121,8 @@ impl Progress {
 impl Hops {
     /// The first window that ends at or after a time. No window begins before 0.
     pub(crate) fn first_ending_from(self, end: i64) -> Bounds {
-        let start = (end - self.size + self.advance - 1).max(0) / self.advance * self.advance;
+        let hops = (end - self.size - self.offset + self.advance - 1).max(0) / self.advance;
+        let start = self.offset + hops * self.advance;
         Bounds { start, end: start + self.size }
     }
 
@@ -123,7 +136,7 @@ impl Hops {
 
     /// The pane that contains a time. Panes end wherever a window begins or ends.
     pub(crate) fn pane(self, time: i64) -> Bounds {
-        let start = time - time % self.advance;
+        let start = time - (time - self.offset) % self.advance;
         let cut = start + self.size % self.advance;
         if time < cut { Bounds { start, end: cut } } else { Bounds { start: cut, end: start + self.advance } }
     }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::types::Row;
 
 /// The group key for the JSON values at one or more pointers. One string gives its text, another value its JSON text, and
-/// several values a JSON array. None if a value is missing or null.
+/// several values, or none at all, a JSON array. None if a value is missing or null.
 #[must_use]
 pub fn group_key<'a>(found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
     if let [one] = found {
@@ -21,10 +21,10 @@ pub fn group_key<'a>(found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
             text => Some(text.unwrap_or(json).into()),
         };
     }
-    let mut key = String::new();
+    let mut key = String::from("[");
     for json in found {
         let json = json.filter(|json| *json != "null")?;
-        key.push(if key.is_empty() { '[' } else { ',' });
+        key.extend((key.len() > 1).then_some(','));
         // Producers escape different characters of the same string.
         match json.starts_with('"') && json.contains('\\') {
             true => key.push_str(&serde_json::from_str::<serde_json::Value>(json).ok()?.to_string()),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{Aggregator, GroupWindow, ModuleCallError, Moment};
+use levada_model::limits::GROUP_KEY_BYTES_MAX;
 use levada_model::{Header, Offset, PartitionIndex, Timestamp, TopicName};
 use thiserror::Error;
 
@@ -34,17 +35,6 @@ pub enum Windows {
     },
 }
 
-impl Windows {
-    /// The end of the last window that can have a row with a record of this time.
-    pub(crate) fn last_end(self, time: i64) -> i64 {
-        match self {
-            Self::None | Self::Session { .. } => time,
-            Self::Hopping { size_ms, advance_ms } => time - time % advance_ms + size_ms,
-            Self::Sliding { difference_ms } => time + difference_ms,
-        }
-    }
-}
-
 /// When a window gives a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Emit {
@@ -63,6 +53,43 @@ pub struct WindowOptions {
     pub grace_ms: i64,
     /// When a window gives a row.
     pub emit: Emit,
+    /// Hopping windows begin this much after the multiples of their advance. It is less than the advance; 0 for other windows.
+    pub offset_ms: i64,
+}
+
+/// Why the operator skips a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SkipCause {
+    /// Its time or one of its windows is outside 0 to [`TIME_MS_MAX`].
+    Time,
+    /// Its group key is too long.
+    LongGroup,
+    /// As in Kafka Streams, only hopping and session windows count tombstones.
+    Tombstone,
+}
+
+impl WindowOptions {
+    /// Why the operator skips a record; none if it uses it.
+    #[must_use]
+    pub fn skip_cause(&self, record: &KeyedRecord<'_>) -> Option<SkipCause> {
+        if !(self.offset_ms..=TIME_MS_MAX).contains(&record.time.0) || self.last_end(record.time.0) > TIME_MS_MAX {
+            return Some(SkipCause::Time);
+        }
+        if record.group.len() > GROUP_KEY_BYTES_MAX {
+            return Some(SkipCause::LongGroup);
+        }
+        let counts_tombstones = matches!(self.windows, Windows::Hopping { .. } | Windows::Session { .. });
+        (record.value.is_none() && !counts_tombstones).then_some(SkipCause::Tombstone)
+    }
+
+    /// The end of the last window that can have a row with a record of this time.
+    fn last_end(&self, time: i64) -> i64 {
+        match self.windows {
+            Windows::None | Windows::Session { .. } => time,
+            Windows::Hopping { size_ms, advance_ms } => time - (time - self.offset_ms) % advance_ms + size_ms,
+            Windows::Sliding { difference_ms } => time + difference_ms,
+        }
+    }
 }
 
 /// The aggregator for a call of the operator, and the context of the call.
@@ -89,6 +116,8 @@ pub struct KeyedRecord<'a> {
     pub time: Timestamp,
     /// The time to which the record advances stream time: its event time, or less if that is too far ahead.
     pub advances_to: Timestamp,
+    /// Whether stream time advances only with a later [release](crate::WindowOperator::release_time).
+    pub is_held: bool,
     /// The key for the aggregator.
     pub key: Option<&'a [u8]>,
     /// The value for the aggregator; none is a tombstone.
@@ -108,8 +137,7 @@ pub struct Outcome {
     pub failed: Vec<(Row, ModuleCallError)>,
     /// Records that came too late for at least one window.
     pub late: Vec<LateRecord>,
-    /// Records with a time or a window outside 0 to [`TIME_MS_MAX`] or too long a group key, and tombstones with sliding
-    /// windows or without windows.
+    /// Records with a [`SkipCause`].
     pub skipped: u64,
 }
 

@@ -28,14 +28,28 @@ pub enum KeyWord {
     Key,
 }
 
-/// A key from fields of the value. A record without one of them is skipped and counted.
+/// A key from fields of a record. A record without one of them is skipped and counted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JsonKey {
     /// A JSON pointer: the key is the text of a string, or the JSON text of another value. Or a list of pointers: the key
-    /// is a JSON array.
+    /// is a JSON array. With an empty list, all records have the key `[]`.
     #[schema(value_type = Value)]
     pub json: Pointers,
+    /// What the pointers point into; `value` if it is absent. Only with `key`, a tombstone gets a key too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub of: Option<RecordPartWord>,
+}
+
+/// A part of a record that is JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RecordPartWord {
+    /// Its value.
+    Value,
+    /// Its key.
+    Key,
 }
 
 /// One JSON pointer, or a list of them.
@@ -81,6 +95,10 @@ pub struct TumblingWindow {
     /// How much longer a window accepts records, in stream time; 0 if it is absent.
     #[serde(default, deserialize_with = "whole")]
     pub grace_ms: u64,
+    /// The windows start this much later, or earlier if it is negative. -3600000 gives the days of the time zone +01:00.
+    #[serde(default, deserialize_with = "offset", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub offset_ms: Option<i64>,
 }
 
 /// Windows that start at multiples of `advance_ms`. A window does not contain its end.
@@ -98,6 +116,10 @@ pub struct HoppingWindow {
     /// How much longer a window accepts records, in stream time; 0 if it is absent.
     #[serde(default, deserialize_with = "whole")]
     pub grace_ms: u64,
+    /// The windows start this much later, or earlier if it is negative. -3600000 gives the days of the time zone +01:00.
+    #[serde(default, deserialize_with = "offset", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub offset_ms: Option<i64>,
 }
 
 /// Windows whose bounds follow the records. A window contains its end.
@@ -229,4 +251,8 @@ impl<'de> Deserialize<'de> for Pointers {
 
 fn length<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     whole_within(deserializer, 1..=JSON_INTEGER_MAX)
+}
+
+fn offset<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i64>, D::Error> {
+    i64::deserialize(deserializer).map(Some)
 }

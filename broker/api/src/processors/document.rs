@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use levada_model::TimeUnit;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -9,9 +10,7 @@ use utoipa::openapi::schema::{AdditionalProperties, Type};
 use utoipa::openapi::{ObjectBuilder, Ref, RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
-use super::aggregation::{
-    EmitWord, GroupBy, JsonField, JsonKey, LateRecords, ProcessorAggregate, ProcessorWindow, SinkKeyWord,
-};
+use super::aggregation::{EmitWord, GroupBy, JsonKey, LateRecords, ProcessorAggregate, ProcessorWindow, SinkKeyWord};
 use crate::strict::{object, object_if_there, objects, unique_names, whole_if_there, word_or_object};
 
 /// A processor: it reads records of topics, applies steps, may aggregate them in windows, and writes the results to a topic.
@@ -91,8 +90,8 @@ pub struct ProcessorDocument {
 pub struct ProcessorSource {
     /// The topic.
     pub topic: String,
-    /// Where to begin in partitions that were not processed before: `earliest` (the default), `latest`, `time:MS` or
-    /// `tail:N`.
+    /// Where to begin in partitions that were not processed before: `earliest` (the default), `latest`, `time:MS`,
+    /// `time:DATE` or `tail:N`.
     #[serde(default = "earliest")]
     pub start: String,
 }
@@ -104,12 +103,27 @@ pub enum ProcessorTime {
     /// Its timestamp: the word `record`.
     #[schema(value_type = String)]
     Record(RecordWord),
-    /// The field of its value at this JSON pointer, in milliseconds since 1970.
+    /// The field of its value at this JSON pointer: a date, which is UTC without a zone, or a number that counts from 1970.
     #[schema(title = "JsonTime")]
     Json {
         /// The pointer.
         json: String,
+        /// The unit of a number. If it is absent: `ms`, with a warning for numbers that look like another unit.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[schema(nullable = false, value_type = Option<TimeUnitWord>)]
+        unit: Option<TimeUnit>,
     },
+}
+
+/// The unit of a time: seconds, milliseconds, microseconds or nanoseconds.
+#[derive(ToSchema)]
+#[schema(rename_all = "snake_case")]
+#[expect(dead_code, reason = "it describes `TimeUnit`, whose crate does not know OpenAPI")]
+enum TimeUnitWord {
+    S,
+    Ms,
+    Us,
+    Ns,
 }
 
 /// The word `record`.
@@ -130,7 +144,7 @@ pub enum ProcessorStep {
     /// Picks and sets fields.
     #[serde(deserialize_with = "object")]
     Map(MapStep),
-    /// Takes the key from the value.
+    /// Takes the key from the value, or from a JSON key.
     #[serde(deserialize_with = "object")]
     Rekey(JsonKey),
     /// A module of the world `transform`.
@@ -291,8 +305,14 @@ pub enum GuaranteeWord {
 
 impl<'de> Deserialize<'de> for ProcessorTime {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct JsonTime {
+            json: String,
+            unit: Option<TimeUnit>,
+        }
         let read = word_or_object(deserializer, "record", "{\"json\": a pointer}")?;
-        Ok(read.map_or(Self::Record(RecordWord::Record), |JsonField { json }| Self::Json { json }))
+        Ok(read.map_or(Self::Record(RecordWord::Record), |JsonTime { json, unit }| Self::Json { json, unit }))
     }
 }
 
@@ -326,7 +346,7 @@ mod tests {
             "sink":{"topic":"b"},"on_error":{"attempts":2,"then":"skip"},"guarantee":"at-least-once",
             "commit_interval_ms":50}"#;
         let read: ProcessorDocument = from_json(body).expect("valid");
-        assert_eq!(read.timestamp, Some(ProcessorTime::Json { json: "/at".to_owned() }));
+        assert_eq!(read.timestamp, Some(ProcessorTime::Json { json: "/at".to_owned(), unit: None }));
         let [ProcessorStep::Filter(filter), ProcessorStep::Transform(transform)] = &read.steps[..] else {
             panic!("{read:?}")
         };
@@ -353,6 +373,9 @@ mod tests {
             (r#","colour":1"#, "/colour"),
             (r#","timestamp":"now""#, "/timestamp"),
             (r#","timestamp":{"yaml":""}"#, "/timestamp/yaml"),
+            (r#","timestamp":{"json":"","unit":"seconds"}"#, "/timestamp/unit"),
+            (r#","group_by":{"json":"","of":"headers"}"#, "/group_by/of"),
+            (r#","window":{"tumbling":{"size_ms":1,"offset_ms":0.5}}"#, "/window/tumbling/offset_ms"),
             (r#","steps":[{"filter":{"json":"","like":1}}]"#, "/steps/0/filter/like"),
             (r#","steps":[{"filter":["",1]}]"#, "/steps/0/filter"),
             (r#","steps":[{"transform":{"config":{}}}]"#, "/steps/0/transform"),

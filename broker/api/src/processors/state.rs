@@ -35,7 +35,8 @@ pub struct Processor {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub failure: Option<ProcessorFailure>,
-    /// What needs attention although the processor runs, such as state near the memory limit; absent if nothing does.
+    /// What needs attention although the processor runs, such as skipped records with their cause, or state near the memory
+    /// limit; absent if nothing does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
@@ -88,7 +89,8 @@ pub struct ProcessorTask {
     pub partition: u32,
     /// The offset to process next.
     pub position: u64,
-    /// Number of offsets up to the end, without deleted ones.
+    /// Number of offsets up to the end, without deleted ones. One more while its stream time is held back, or closed windows
+    /// wait for their rows.
     pub lag: u64,
     /// The highest timestamp of its records so far, in milliseconds since 1970.
     #[schema(required = true)]

@@ -2,6 +2,7 @@
 
 mod commands;
 mod feeds;
+mod inputs;
 mod kills;
 mod orders;
 mod reported_cases;

@@ -5,9 +5,13 @@ use std::sync::Arc;
 use levada_extension::{Aggregator, ModuleDigest, ModuleVersion, ModuleWork, NativeAggregator, is_json_number};
 use levada_model::ModuleRef;
 use levada_partition::run_blocking;
-use levada_streams::{Emit, KeyedRecord, WindowOptions, Windows};
+use levada_streams::{Calls, Emit, KeyedRecord, Outcome, SkipCause, WindowOptions, Windows};
 
+use super::findings::WarningRule;
 use super::outcome::Output;
+use super::progress::Counts;
+use super::scan::describe_field;
+use super::window_output::source_location;
 use crate::context::Context;
 use crate::metadata::{AggregateSpec, AggregationSpec, EmitSpec, WindowShape};
 use crate::modules::{Extension, run_on_host};
@@ -47,6 +51,7 @@ impl Aggregation {
         let options = WindowOptions {
             windows: spec.window.map_or(Windows::None, |window| windows(window.shape)),
             grace_ms: spec.window.map_or(0, |window| window.grace_ms.cast_signed()),
+            offset_ms: spec.window.map_or(0, |window| window.offset_ms.cast_signed()),
             emit: if spec.emit == EmitSpec::Final { Emit::Final } else { Emit::Changes },
         };
         Self { spec: spec.clone(), options, kind }
@@ -90,19 +95,47 @@ impl Aggregation {
                 }
             };
             let group = str::from_utf8(&output.group).expect("the scan has checked it");
-            let advances_to = output.advances_to(ahead_ms);
-            KeyedRecord { group, offset: output.offset, time: output.timestamp, advances_to, key, value, headers }
+            let (offset, time) = (output.offset, output.timestamp);
+            let (advances_to, is_held) = (output.advances_to(ahead_ms), output.is_held());
+            KeyedRecord { group, offset, time, advances_to, is_held, key, value, headers }
         });
         records.collect()
     }
 
-    /// The records in which a built-in aggregate looks for a number and finds none.
-    pub(super) fn count_not_numbers(&self, outputs: &[Output]) -> u64 {
-        if self.spec.aggregate.pointer().is_none() {
-            return 0;
+    /// Counts what the operator did not use of the first outputs: skipped and late records, and those without a number.
+    pub(crate) fn count_unused(&self, outputs: &[Output], outcome: &Outcome, calls: Calls<'_>) -> Counts {
+        let outputs = &outputs[..outcome.used];
+        let mut counts = Counts { skipped: outcome.skipped, ..Counts::default() };
+        counts.dropped_late = outcome.late.iter().map(|late| late.windows.len() as u64).sum();
+        let cause = "late for a window: raise grace_ms, or sort the input by time";
+        counts.findings.count(cause, WarningRule::LargeShare, outcome.late.len() as u64, || {
+            let (output, stream_time) = (&outputs[outcome.late[0].index], outcome.late[0].stream_time);
+            let detail = format!("its time is {} ms before the stream time", stream_time.0 - output.timestamp.0);
+            (source_location(output, calls), detail)
+        });
+        let with_skipped = if outcome.skipped > 0 { outputs } else { &[] };
+        for (output, record) in with_skipped.iter().zip(self.keyed(with_skipped, i64::MAX)) {
+            let Some((cause, detail)) = self.options.skip_cause(&record).map(describe_skip) else { continue };
+            counts
+                .findings
+                .count(cause, WarningRule::Recent, 1, || (source_location(output, calls), detail.to_owned()));
         }
-        let texts = outputs.iter().map(|output| str::from_utf8(number(output)?).ok());
-        texts.filter(|text| !text.is_some_and(is_json_number)).count() as u64
+        self.count_not_numbers(outputs, calls, &mut counts);
+        counts
+    }
+
+    fn count_not_numbers(&self, outputs: &[Output], calls: Calls<'_>, counts: &mut Counts) {
+        let Some(pointer) = self.spec.aggregate.pointer() else { return };
+        let mut without = outputs
+            .iter()
+            .filter(|output| !number(output).and_then(|text| str::from_utf8(text).ok()).is_some_and(is_json_number));
+        let Some(first) = without.next() else { return };
+        counts.not_numbers = 1 + without.count() as u64;
+        let cause = format!("ignored, because {} finds no number at {pointer}", self.spec.aggregate.name());
+        counts.findings.count(&cause, WarningRule::Recent, counts.not_numbers, || {
+            let pointer = pointer.parse().expect("the document was checked");
+            (source_location(first, calls), describe_field(&pointer, first.record.value.as_deref()))
+        });
     }
 }
 
@@ -142,6 +175,15 @@ impl LoadedAggregator {
 /// The JSON text that a built-in aggregate reads; none for a tombstone.
 fn number(output: &Output) -> Option<&[u8]> {
     Some(&output.record.value.as_ref()?[output.number.clone()])
+}
+
+/// The cause for a finding, and what is wrong with one record.
+fn describe_skip(cause: SkipCause) -> (&'static str, &'static str) {
+    match cause {
+        SkipCause::Time => ("skipped, because a window would be before 1970 or end too late", "check its time"),
+        SkipCause::LongGroup => ("skipped, because the group key is too long", "it has more than 64 KiB"),
+        SkipCause::Tombstone => ("skipped, because this aggregate does not count tombstones", "it has no value"),
+    }
 }
 
 fn windows(shape: WindowShape) -> Windows {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use levada_cluster::STREAM_TIME_LEVEL;
 use levada_extension::{
     Aggregator, JsonPointer, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleWork, Transform,
 };
@@ -47,6 +48,11 @@ pub(crate) async fn check(
         context.catch_up().await?;
     }
     let mut wrong = check_values(spec);
+    if let Some(field) = spec.newer_field()
+        && context.metadata.image().nodes.feature_level() < STREAM_TIME_LEVEL
+    {
+        wrong.push((field, "a node of the cluster does not know this yet: upgrade all nodes first".to_owned()));
+    }
     check_topics(context, spec, &mut wrong);
     let checked = check_modules(context, who, spec, &mut wrong).await?;
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
@@ -262,7 +268,7 @@ fn check_aggregation(aggregation: &AggregationSpec, wrong: &mut WrongFields) {
     }
 }
 
-fn check_window(WindowSpec { shape, grace_ms }: WindowSpec, wrong: &mut WrongFields) {
+fn check_window(WindowSpec { shape, grace_ms, offset_ms }: WindowSpec, wrong: &mut WrongFields) {
     let at = format!("/window/{}", shape.name());
     let (field, length_ms) = match shape {
         WindowShape::Tumbling { size_ms } | WindowShape::Hopping { size_ms, .. } => ("size_ms", size_ms),
@@ -271,6 +277,13 @@ fn check_window(WindowSpec { shape, grace_ms }: WindowSpec, wrong: &mut WrongFie
     };
     check_ms(&format!("{at}/{field}"), length_ms, 1..=limits::JSON_INTEGER_MAX, wrong);
     check_ms(&format!("{at}/grace_ms"), grace_ms, 0..=limits::JSON_INTEGER_MAX, wrong);
+    let offset_max = match shape {
+        WindowShape::Tumbling { size_ms: advance_ms } | WindowShape::Hopping { advance_ms, .. } => {
+            advance_ms.max(1) - 1
+        }
+        WindowShape::Sliding { .. } | WindowShape::Session { .. } => 0,
+    };
+    check_ms(&format!("{at}/offset_ms"), offset_ms, 0..=offset_max, wrong);
     if let WindowShape::Hopping { size_ms, advance_ms } = shape {
         let windows_max = limits::WINDOWS_PER_RECORD_MAX as u64;
         let least = size_ms.div_ceil(windows_max);
@@ -290,7 +303,9 @@ fn check_ms(at: &str, ms: u64, allowed: RangeInclusive<u64>, wrong: &mut WrongFi
 fn check_key(at: &str, key: &KeyPointers, wrong: &mut WrongFields) {
     match key {
         KeyPointers::One(pointer) => check_pointer(at, pointer, wrong),
+        KeyPointers::Several(pointers) if pointers.is_empty() => (),
         KeyPointers::Several(pointers) => check_pointers(at, pointers, wrong),
+        KeyPointers::OfKey(key) => check_key(at, key, wrong),
     }
 }
 

@@ -8,6 +8,8 @@ use bytes::Bytes;
 use levada_extension::MalformedRecord;
 use levada_model::{ModuleRef, Offset, Record, Timestamp};
 
+use super::findings::WarningRule;
+
 /// The result for a batch. All lists are in the order of the offsets.
 #[derive(Default)]
 pub(crate) struct BatchOutcome {
@@ -17,10 +19,40 @@ pub(crate) struct BatchOutcome {
     pub(crate) rejected: BTreeMap<Offset, Rejection>,
     /// Records without a valid time, or without the key that the document names.
     pub(crate) skipped: Vec<Offset>,
+    /// Why records are skipped, or probably misread.
+    pub(super) flaws: BTreeMap<FlawKind, Flaw>,
     /// For each step, the records that it passed on.
     pub(super) passed: Vec<Vec<Offset>>,
     /// If the batch ends with a time record of the regroup task: when that task had read everything.
     pub(super) quiet_at: Option<Timestamp>,
+    /// The release records of the regroup task, each with the limit to which it releases stream time.
+    pub(super) releases: Vec<(Offset, Timestamp)>,
+}
+
+/// What a built-in step cannot use. Each kind has one text for a document.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FlawKind {
+    NoTime,
+    OtherUnit,
+    TimeRange,
+    /// With the index of the step.
+    Filter(usize),
+    /// For the rekey with this index, or for the group.
+    NoKey {
+        step: Option<usize>,
+        is_tombstone: bool,
+    },
+    NoGroup,
+}
+
+/// The records of a batch with one kind of flaw.
+pub(super) struct Flaw {
+    /// See [`Findings::count`](super::findings::Findings::count).
+    pub(super) cause: String,
+    pub(super) rule: WarningRule,
+    /// What is wrong with the first record.
+    pub(super) detail: String,
+    pub(super) offsets: Vec<Offset>,
 }
 
 /// A stored record that the steps have read.
@@ -82,7 +114,22 @@ impl BatchOutcome {
         self.outputs.extend(next.outputs);
         self.rejected.extend(next.rejected);
         self.skipped.extend(next.skipped);
+        for (kind, mut flaw) in next.flaws {
+            let offsets = std::mem::take(&mut flaw.offsets);
+            self.flaws.entry(kind).or_insert(flaw).offsets.extend(offsets);
+        }
         self.passed.iter_mut().zip(next.passed).for_each(|(passed, next)| passed.extend(next));
+    }
+
+    /// Notes a flaw of a record. Only the first record of a kind is described.
+    pub(super) fn note(&mut self, kind: FlawKind, offset: Offset, describe: impl FnOnce() -> Flaw) {
+        self.flaws.entry(kind).or_insert_with(describe).offsets.push(offset);
+    }
+
+    /// The same for a record that is skipped.
+    pub(super) fn skip(&mut self, kind: FlawKind, offset: Offset, describe: impl FnOnce() -> Flaw) {
+        self.skipped.push(offset);
+        self.note(kind, offset, describe);
     }
 
     /// Completes it with the outputs of the last step.
@@ -96,6 +143,12 @@ impl BatchOutcome {
         }
         self.skipped.sort_unstable();
         Self { outputs, ..self }
+    }
+}
+
+impl Flaw {
+    pub(super) fn new(cause: String, detail: impl Into<String>) -> Self {
+        Self { cause, rule: WarningRule::Recent, detail: detail.into(), offsets: Vec::new() }
     }
 }
 

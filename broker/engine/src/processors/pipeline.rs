@@ -55,7 +55,7 @@ impl Pipeline {
     /// # Errors
     /// When a pointer is invalid.
     pub(crate) fn new(spec: &ProcessorSpec) -> Result<Self, JsonPointerError> {
-        let (mut stages, mut scan) = (Vec::new(), Scan::first(spec.timestamp.as_deref())?);
+        let (mut stages, mut scan) = (Vec::new(), Scan::of_sources(spec)?);
         for (index, step) in spec.steps.iter().enumerate() {
             match step {
                 ProcessorStep::Filter { pointer, tests } => scan.add_filter(index, pointer, tests)?,
@@ -81,7 +81,7 @@ impl Pipeline {
     /// # Errors
     /// When a pointer is invalid.
     pub(crate) fn regrouped(spec: &AggregationSpec) -> Result<Self, JsonPointerError> {
-        Ok(Self { stages: vec![Stage::Scan(Scan::first(None)?.end_with_group(spec, true)?)], step_count: 0 })
+        Ok(Self { stages: vec![Stage::Scan(Scan::first().end_with_group(spec, true)?)], step_count: 0 })
     }
 
     /// The steps that are modules: index, module, and the digest of its version.

@@ -1,8 +1,13 @@
 //! What tasks report about each partition that they read. They report a commit only when its outputs can be read.
 
+use std::ops::Range;
+
+use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::findings::{Findings, Totals, join_warnings};
+use super::outcome::{BatchOutcome, Flaw};
 use super::positions::Position;
 use super::types::ProcessorWaiting;
 
@@ -16,8 +21,11 @@ pub(super) struct Report {
     pub(super) position: Option<Position>,
     /// For a window task since the last reset, for other tasks since the task came to this node, or the node started.
     pub(super) counts: Counts,
-    /// Whether closed windows still wait for their final rows.
+    /// Whether stream time is held back, or closed windows still wait for their final rows.
     pub(super) has_backlog: bool,
+    /// How far the partition is behind the others, if it holds stream time back by much.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) behind_ms: Option<i64>,
     pub(super) state_entries: u64,
     pub(super) state_bytes: u64,
     pub(super) evicted_bytes: u64,
@@ -26,7 +34,7 @@ pub(super) struct Report {
 
 /// The counts of [`ProcessorTask`](super::ProcessorTask). The names are part of the change log's format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Counts {
+pub(crate) struct Counts {
     pub(super) skipped: u64,
     pub(super) lost: u64,
     pub(super) errors: u64,
@@ -36,6 +44,8 @@ pub(super) struct Counts {
     pub(super) dropped_late: u64,
     pub(super) not_numbers: u64,
     pub(super) steps_out: Vec<u64>,
+    #[serde(default, skip_serializing_if = "Findings::is_empty")]
+    pub(crate) findings: Findings,
 }
 
 impl Counts {
@@ -49,10 +59,47 @@ impl Counts {
         self.dropped_late += new.dropped_late;
         self.not_numbers += new.not_numbers;
         self.add_steps(new.steps_out.iter().copied());
+        self.findings.add(&new.findings);
     }
 
-    pub(super) fn add_steps(&mut self, new: impl ExactSizeIterator<Item = u64>) {
+    /// Counts the records of a partition's batch that are in a range.
+    pub(crate) fn add_batch(
+        &mut self,
+        judged: &BatchOutcome,
+        (topic, partition): (&TopicName, PartitionIndex),
+        done: &Range<Offset>,
+    ) {
+        self.records_in += within(&judged.inputs, done, |input| input.offset).len() as u64;
+        self.skipped += count_within(&judged.skipped, done);
+        self.add_steps(judged.passed.iter().map(|passed| count_within(passed, done)));
+        for Flaw { cause, rule, detail, offsets } in judged.flaws.values() {
+            let count = count_within(offsets, done);
+            self.findings.count(cause, *rule, count, || ((topic.clone(), partition, offsets[0]), detail.clone()));
+        }
+    }
+
+    /// The findings that need attention: the cause of each, and its whole text.
+    pub(super) fn warnings(&self, now: Timestamp) -> impl Iterator<Item = (&str, String)> {
+        self.findings.warnings(Totals { records_in: self.records_in, steps_out: &self.steps_out, now })
+    }
+
+    /// The same as one text.
+    pub(crate) fn warning(&self, now: Timestamp) -> Option<String> {
+        join_warnings(self.warnings(now).map(|(_, text)| text))
+    }
+
+    fn add_steps(&mut self, new: impl ExactSizeIterator<Item = u64>) {
         self.steps_out.resize(self.steps_out.len().max(new.len()), 0);
         self.steps_out.iter_mut().zip(new).for_each(|(count, new)| *count += new);
     }
+}
+
+/// The items in a range, of a list in the order of the offsets.
+pub(super) fn within<'a, T>(items: &'a [T], range: &Range<Offset>, offset: impl Fn(&T) -> Offset) -> &'a [T] {
+    let items = &items[..items.partition_point(|item| offset(item) < range.end)];
+    &items[items.partition_point(|item| offset(item) < range.start)..]
+}
+
+fn count_within(offsets: &[Offset], range: &Range<Offset>) -> u64 {
+    within(offsets, range, |offset| *offset).len() as u64
 }

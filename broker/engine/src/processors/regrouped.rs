@@ -1,7 +1,7 @@
 //! The records of the topic `__processor.NAME.groups`, as `broker/docs/formats/processor-groups.md` describes them.
 
 use bytes::{Buf, BufMut, Bytes};
-use levada_extension::partition_of_key;
+use levada_extension::{CallRecord, partition_of_key};
 use levada_model::{Header, ModuleDigest, ModuleName, Offset, PartitionIndex, Record, Timestamp, TopicName};
 
 use super::outcome::Output;
@@ -15,6 +15,8 @@ const HAS_KEY: u8 = 1;
 const IS_AHEAD: u8 = 2;
 /// The flag for a record that names the versions of the steps' modules.
 const HAS_MODULES: u8 = 4;
+/// The flag for a record that advances stream time only with a later release record.
+const IS_HELD: u8 = 8;
 /// The bytes of the header before the name of the topic.
 const FIXED_BYTES: usize = 22;
 
@@ -58,6 +60,11 @@ impl Output {
         serde_json::from_slice(origin.modules).ok()
     }
 
+    /// Whether it is a regrouped record whose time is held back.
+    pub(super) fn is_held(&self) -> bool {
+        self.origin.as_ref().is_some_and(|origin| origin[0] & IS_HELD != 0)
+    }
+
     /// The time to which it advances stream time. If its event time is more than `ahead_ms` after its stored timestamp, it is the
     /// stored one, so that one wrong clock makes no other record late. For a regrouped record, this was decided before.
     pub(crate) fn advances_to(&self, ahead_ms: i64) -> Timestamp {
@@ -82,11 +89,13 @@ pub(super) fn wrap(
     partition: PartitionIndex,
     ahead_ms: i64,
     versions: &[StepVersion],
+    is_held: bool,
 ) -> Record {
     let (topic, key) = (topic.as_str(), output.record.key.as_deref());
     let is_ahead = output.advances_to(ahead_ms) != output.timestamp;
     let mut origin = Vec::with_capacity(FIXED_BYTES + topic.len() + key.map_or(0, <[u8]>::len));
-    origin.put_u8(if key.is_some() { HAS_KEY } else { 0 } | if is_ahead { IS_AHEAD } else { 0 });
+    origin
+        .put_u8((HAS_KEY * u8::from(key.is_some())) | (IS_AHEAD * u8::from(is_ahead)) | (IS_HELD * u8::from(is_held)));
     origin.put_i64(output.stored_at.0);
     origin.put_u32(partition.0);
     origin.put_u64(output.offset.0);
@@ -102,6 +111,16 @@ pub(super) fn wrap(
     let origin = Header { name: ORIGIN.to_owned(), value: Some(origin.into()) };
     let headers = output.record.headers.iter().cloned().chain([origin]).collect();
     Record { key: Some(output.group.clone()), value: output.record.value.clone(), headers }
+}
+
+/// The record that lets the held records before it advance stream time, up to a limit.
+pub(super) fn release_record(limit: Timestamp) -> Record {
+    Record { value: Some(Bytes::copy_from_slice(&limit.0.to_be_bytes())), ..Record::default() }
+}
+
+/// The limit of a record without a key; none if it is a time record.
+pub(super) fn released_time(record: &CallRecord<'_>) -> Option<Timestamp> {
+    Some(Timestamp(i64::from_be_bytes(record.value?.try_into().ok()?)))
 }
 
 /// Makes a regrouped record what it was after the steps. Returns its group key; none if it is malformed.

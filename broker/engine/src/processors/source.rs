@@ -4,19 +4,21 @@ use std::mem;
 use std::ops::Range;
 use std::sync::Arc;
 
-use levada_model::Offset;
+use levada_model::{Offset, Timestamp};
 use levada_partition::Isolation;
 
 use super::bisection::Bisection;
+use super::findings::WarningRule;
 use super::halt::Halt;
 use super::input::Input;
 use super::outcome::{BatchOutcome, Output};
 use super::pipeline::Versions;
 use super::positions::Position;
-use super::progress::{Counts, Progress, Report};
+use super::progress::{Counts, Progress, Report, within};
 use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
 use crate::counters::Counters;
+use crate::dead_letters::RecordLocation;
 use crate::read::PartitionReader;
 
 /// A partition that a task reads.
@@ -119,12 +121,24 @@ impl Source {
     pub(super) fn pass(&mut self, Batch { input, judged, .. }: &Batch, next: Offset) {
         let done = self.position.next..next;
         let inputs = within(&judged.inputs, &done, |input| input.offset);
-        self.counts.records_in += inputs.len() as u64;
-        self.counts.skipped += within(&judged.skipped, &done, |offset| *offset).len() as u64;
-        self.counts.lost += input.gaps.iter().map(|gap| overlap(gap, &done)).sum::<u64>();
-        self.counts.add_steps(judged.passed.iter().map(|passed| within(passed, &done, |offset| *offset).len() as u64));
+        self.counts.add_batch(judged, (self.topic.name(), self.partition.index()), &done);
+        for gap in &input.gaps {
+            self.count_lost(gap.start.max(done.start)..gap.end.min(done.end), "it is damaged");
+        }
         self.position.stream_time = inputs.iter().map(|input| input.time).fold(self.position.stream_time, Option::max);
         self.move_to(next);
+    }
+
+    /// Counts offsets that cannot be processed. The range may be empty.
+    pub(super) fn count_lost(&mut self, offsets: Range<Offset>, detail: &str) {
+        let (count, first) = (offsets.end.0.saturating_sub(offsets.start.0), self.location(offsets.start));
+        self.counts.lost += count;
+        let cause = "lost before the processor could read them";
+        self.counts.findings.count(cause, WarningRule::Recent, count, || (first, detail.to_owned()));
+    }
+
+    fn location(&self, offset: Offset) -> RecordLocation {
+        (self.topic.name().clone(), self.partition.index(), offset)
     }
 
     /// Reports position and counts, which are committed now. `add_more` changes the same report.
@@ -157,15 +171,12 @@ impl Batch {
     pub(super) fn offset_of(&self, index: usize) -> Offset {
         self.outputs.get(index).map_or(self.input.next, |output| output.offset)
     }
-}
 
-/// The items in a range, of a list in the order of the offsets.
-fn within<'a, T>(items: &'a [T], range: &Range<Offset>, offset: impl Fn(&T) -> Offset) -> &'a [T] {
-    let items = &items[..items.partition_point(|item| offset(item) < range.end)];
-    &items[items.partition_point(|item| offset(item) < range.start)..]
-}
-
-/// The number of offsets in both ranges.
-fn overlap(a: &Range<Offset>, b: &Range<Offset>) -> u64 {
-    a.end.min(b.end).0.saturating_sub(a.start.max(b.start).0)
+    /// For the next outputs of a window task: the limit of the release records before them, and the offset of the release
+    /// record that ends them.
+    pub(super) fn releases_around(&self, position: Offset) -> (Option<Timestamp>, Option<Offset>) {
+        let (releases, first) = (&self.judged.releases, self.offset_of(self.index_of(position)));
+        let before = within(releases, &(position..first), |(offset, _)| *offset).iter().map(|(_, limit)| *limit).max();
+        (before, releases.iter().map(|(offset, _)| *offset).find(|offset| *offset > first))
+    }
 }

@@ -14,8 +14,9 @@ use tokio::time::timeout;
 
 use super::Processors;
 use super::definition::{Definition, TaskId};
+use super::findings::join_warnings;
 use super::positions::Position;
-use super::progress::Report;
+use super::progress::{Counts, Report};
 use super::stores::RESTORING;
 use super::types::{ProcessorInfo, ProcessorState, ProcessorTask, ProcessorWaiting};
 use crate::broadcast::ANSWER_WAIT_MAX;
@@ -103,21 +104,42 @@ impl Processors {
             .filter(|now| now.is_same(definition))
             .unwrap_or_else(|| definition.clone());
         let ClusterReport { state, waiting, low_memory, reports } = self.gather(definition).await;
+        let about_records = self.record_warnings(definition, &reports);
         let (tasks, warning) = match self.tasks(definition, reports).await {
             Err(error @ (ProcessorError::Busy { .. } | ProcessorError::Cluster(_))) => {
                 (Vec::new(), (!matches!(state, ProcessorState::Failed { .. })).then(|| error.to_string()))
             }
             tasks => (tasks?, low_memory),
         };
+        let warning = waiting.or(warning).or_else(|| self.unclean_warning(&definition.name));
         Ok(ProcessorInfo {
             name: definition.name.clone(),
             owner: definition.image.owner.clone(),
             version: definition.image.version,
             document: definition.image.spec.document.clone(),
             state,
-            warning: waiting.or(warning).or_else(|| self.unclean_warning(&definition.name)),
+            warning: join_warnings(warning.into_iter().chain(about_records)),
             tasks,
         })
+    }
+
+    /// The warnings about records that the present document does not use, and about partitions that keep windows open.
+    fn record_warnings(&self, definition: &Definition, reports: &BTreeMap<PartitionKey, Report>) -> Vec<String> {
+        let (groups, topics) =
+            (definition.state.as_ref().and_then(|it| it.layout.groups), self.context.catalog.topics());
+        // A regrouped record is read twice, so the sources and the internal topic each have their totals.
+        let (mut totals, mut warnings) = ([Counts::default(), Counts::default()], Vec::new());
+        for ((topic, partition), report) in reports {
+            totals[usize::from(Some(*topic) == groups)].add(&report.counts);
+            warnings.extend(report.behind_ms.zip(topics.by_id(*topic)).map(|(ms, topic)| {
+                let topic = topic.name();
+                format!(
+                    "the times of {topic} partition {partition} are {ms} ms behind the others, and keep windows open"
+                )
+            }));
+        }
+        let current = totals.iter().filter(|counts| counts.findings.version() == definition.image.version);
+        current.filter_map(|counts| counts.warning(self.context.directory.now())).chain(warnings).collect()
     }
 
     /// The warning after an unclean election in an internal topic of a processor. No task can find out what it has lost.
@@ -237,7 +259,7 @@ pub(super) fn describe_task(
     partition: &PartitionHandle,
     report: Report,
 ) -> ProcessorTask {
-    let Report { position, mut counts, has_backlog, state_entries, state_bytes, evicted_bytes, waiting } = report;
+    let Report { position, mut counts, has_backlog, state_entries, state_bytes, evicted_bytes, waiting, .. } = report;
     let position = position.unwrap_or(Position::at(partition.log_start()));
     counts.steps_out.resize(if topic.name().is_internal() { 0 } else { spec.steps.len() }, 0);
     ProcessorTask {

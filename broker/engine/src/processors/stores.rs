@@ -199,7 +199,7 @@ impl Store {
     /// Reports windows that have no uncommitted changes.
     pub(super) fn report(&self, state: &WindowState, report: &mut Report) {
         report.position = Some(state.position());
-        report.has_backlog = state.operator.has_backlog();
+        report.has_backlog = state.operator.has_backlog() || state.operator.holds_time();
         report.state_entries = state.operator.part_count() as u64;
         self.report_size(state, report);
     }

@@ -4,18 +4,22 @@
 //! If no record is the cause (the host is busy, a module cannot be loaded, the disk is full), a task waits and reports the
 //! reason. While it waits, it keeps no engine alive.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use levada_cluster::STREAM_TIME_LEVEL;
 use levada_extension::LogLevel;
 use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
 use levada_partition::{Isolation, WatchedValue};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Processors;
 use super::control::Control;
 use super::definition::Definition;
+use super::findings::Findings;
 use super::halt::{Halt, TaskEnd};
 use super::pipeline::Pipeline;
 use super::positions::Position;
@@ -54,6 +58,8 @@ pub(super) struct Plan {
     pub(super) processors: Weak<Processors>,
     /// True when the tasks must stop after their current batch.
     pub(super) stop: Arc<WatchedValue<bool>>,
+    /// The causes of the findings that are in the log.
+    pub(super) logged: Mutex<BTreeSet<String>>,
 }
 
 /// What distinguishes the kinds of tasks.
@@ -81,6 +87,8 @@ pub(super) enum Turn {
     Commit,
     /// There were no records. With a duration, the next turn comes after it at the latest.
     Nothing(Option<Duration>),
+    /// The next turn comes after this time, also if there are records.
+    Pause(Duration),
     /// A record or a window of the source with this index failed, and is retried after a wait.
     Retry(usize, ProcessorWaiting),
 }
@@ -243,8 +251,10 @@ impl Task {
                 }
                 Ok(turn) => {
                     backoff.reset();
-                    if let Turn::Nothing(wait_max) = turn {
-                        self.wait(wait_max).await;
+                    match turn {
+                        Turn::Nothing(wait_max) => self.wait(wait_max).await,
+                        Turn::Pause(time) => _ = self.sleep(time).await,
+                        _ => (),
                     }
                 }
                 Err(halt) => return Err(halt),
@@ -262,7 +272,7 @@ impl Task {
             self.note_change();
         }
         let commits = match &turn {
-            Ok(turn @ (Turn::Done | Turn::Nothing(_) | Turn::Commit)) => {
+            Ok(turn @ (Turn::Done | Turn::Nothing(_) | Turn::Pause(_) | Turn::Commit)) => {
                 self.set_waiting(None);
                 let (now, running) =
                     (Instant::now(), limits::PROCESSOR_COMMITS_AT_ONCE_MAX - processors.commits.available_permits());
@@ -292,6 +302,7 @@ impl Task {
         }
         let began = Instant::now();
         let _permit = processors.commits.acquire().await.expect("it is never closed");
+        let has_findings = self.prepare_findings(processors);
         work.commit(self, processors).await.map_err(|halt| match halt {
             Halt::Backoff(reason) => Halt::Restart(reason),
             halt => halt,
@@ -299,7 +310,38 @@ impl Task {
         let duration = began.elapsed();
         processors.context.counters.processor_commits.observe(duration);
         self.pause_end = began + (duration * COMMIT_PAUSE_FACTOR).min(COMMIT_PAUSE_MAX);
+        if has_findings {
+            self.log_findings(processors);
+        }
         Ok(())
+    }
+
+    /// Completes the new findings for a commit. Returns whether there are any.
+    fn prepare_findings(&mut self, processors: &Processors) -> bool {
+        let (context, mut has_any) = (&processors.context, false);
+        for findings in self.sources.iter_mut().map(|it| &mut it.counts.findings).filter(|it| !it.is_empty()) {
+            // Reports and change logs go to other nodes.
+            match context.metadata.image().nodes.feature_level() >= STREAM_TIME_LEVEL {
+                true => findings.stamp(self.plan.definition.image.version, context.directory.now()),
+                false => *findings = Findings::default(),
+            }
+            has_any = true;
+        }
+        has_any
+    }
+
+    /// Logs each cause once for all tasks of the plan.
+    fn log_findings(&self, processors: &Processors) {
+        let definition = &self.plan.definition;
+        let all = self.sources.iter().map(|source| source.progress.lock().counts.clone());
+        for counts in all.filter(|counts| counts.findings.version() == definition.image.version) {
+            for (cause, warning) in counts.warnings(processors.context.directory.now()) {
+                if self.plan.logged.lock().insert(cause.to_owned()) {
+                    tracing::warn!(processor = %definition.name, warning, "a processor does not use some records");
+                    self.plan.log(LogLevel::Warn, &warning);
+                }
+            }
+        }
     }
 
     fn next_commit(&self) -> Option<Instant> {

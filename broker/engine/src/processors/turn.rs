@@ -16,6 +16,7 @@ use levada_partition::Isolation;
 use tokio::time::{Instant, sleep_until};
 
 use super::Processors;
+use super::findings::{WarningRule, excerpt};
 use super::halt::Halt;
 use super::input::Input;
 use super::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
@@ -155,7 +156,12 @@ impl Task {
     ) -> Result<(), Halt> {
         let spec = &self.plan.spec;
         let (named, (timestamp, record)) = match (&spec.on_error.then, record) {
-            (Then::Skip, _) => return Ok(()),
+            (Then::Skip, _) => {
+                let (findings, cause) = (&mut self.sources[source].counts.findings, "failed, and skipped by on_error");
+                let location = (topic.clone(), *partition, *offset);
+                findings.count(cause, WarningRule::Recent, 1, || (location, excerpt(reason)));
+                return Ok(());
+            }
             (Then::Pause, _) | (_, None) => return Err(Halt::failed(reason)),
             (Then::DeadLetter(named), Some(record)) => (named.clone(), record.clone()),
         };
@@ -218,7 +224,7 @@ impl Task {
                     LogLevel::Warn,
                     &format!("{message}: {topic} partition {partition}, offsets {from} to {next}"),
                 );
-                source.counts.lost += next.0.saturating_sub(from.0);
+                source.count_lost(from..next, "it was removed from its topic");
                 source.move_to(next);
                 return Ok(None);
             }
@@ -241,7 +247,7 @@ impl Task {
         }
         let source = &mut self.sources[source];
         source.counts.errors += 1;
-        source.counts.lost += broken.end.0 - broken.start.0;
+        source.count_lost(broken.clone(), "its stored batch cannot be read");
         source.move_to(broken.end);
         Ok(())
     }

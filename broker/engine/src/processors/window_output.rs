@@ -11,6 +11,7 @@ use super::Processors;
 use super::aggregation::Aggregation;
 use super::halt::Halt;
 use super::outcome::{Output, Rejection};
+use super::progress::Counts;
 use super::regrouped::partition_of;
 use super::session::{Stored, portion_len};
 use super::task::{Plan, Task};
@@ -40,7 +41,7 @@ pub(super) struct WindowOutput {
     sink: SinkRows,
     /// One for each late record, if the document names a topic for them.
     late: Vec<(RecordLocation, ProduceRecord)>,
-    not_numbers: u64,
+    unused: Counts,
 }
 
 /// How the rows of an outcome become records.
@@ -133,7 +134,7 @@ impl WindowOutput {
         Self {
             sink: SinkRows::new(&outcome.rows, &plan.sink.state(), aggregation.spec.sink_key, now),
             late: late.collect(),
-            not_numbers: aggregation.count_not_numbers(&outputs[..outcome.used]),
+            unused: aggregation.count_unused(outputs, &outcome, calls),
             outcome,
         }
     }
@@ -146,7 +147,7 @@ impl WindowOutput {
         change_log: TopicPartition,
         failed_windows: &mut FailedWindows,
     ) -> Result<(), Halt> {
-        let (plan, Self { outcome, sink, late, not_numbers }) = (task.plan.clone(), self);
+        let (plan, Self { outcome, sink, late, unused }) = (task.plan.clone(), self);
         let rows = &outcome.rows;
         let (locations, late): (Vec<_>, Vec<_>) = late.into_iter().unzip();
         if plan.spec.guarantee == Guarantee::ExactlyOnce && rows.len() + late.len() > 0 {
@@ -163,9 +164,7 @@ impl WindowOutput {
         let refused = store_all(task, processors, &plan.sink, rows, row_bytes, |part| sink.records(rows, part)).await?;
         let counts = &mut task.sources[0].counts;
         counts.records_out += (rows.len() - refused.len()) as u64;
-        counts.dropped_late += outcome.late.iter().map(|late| late.windows.len() as u64).sum::<u64>();
-        counts.skipped += outcome.skipped;
-        counts.not_numbers += not_numbers;
+        counts.add(&unused);
         for (index, rejection) in refused {
             failed_windows.reject(task, processors, &outcome.rows[index], rejection).await?;
         }

@@ -2,6 +2,7 @@
 //! (`levada_streams`), its commits (`state_log`), and its rows (`window_output`).
 
 use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -241,7 +242,7 @@ impl WindowTask {
         let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
         if has_backlog {
             let moment = processors.context.modules.moment(Some(&task.sources[0].position.next.0.to_be_bytes()));
-            let folded = self.fold(task, processors, moment, Arc::default(), 0).await?;
+            let folded = self.fold(task, processors, moment, Arc::default(), 0..0).await?;
             task.sources[0].is_whole = true;
             return match folded {
                 FoldOutcome::Outputs(_) => Ok(Turn::Done),
@@ -253,11 +254,16 @@ impl WindowTask {
             Continue(batch) => batch,
             Break(turn) => return Ok(turn),
         };
-        let first = batch.index_of(task.sources[0].position.next);
+        let (released, next_release) = batch.releases_around(task.sources[0].position.next);
+        if let Some(limit) = released {
+            self.state().await.operator.release_time(limit);
+        }
+        let end = next_release.unwrap_or(batch.input.next);
+        let (first, last) = (batch.index_of(task.sources[0].position.next), batch.index_of(end));
         let moment = Moment { time: processors.context.directory.now(), ..batch.input.batch.moment };
-        let turn = match self.fold(task, processors, moment, batch.outputs.clone(), first).await? {
+        let turn = match self.fold(task, processors, moment, batch.outputs.clone(), first..last).await? {
             FoldOutcome::Outputs(count) => {
-                let next = batch.offset_of(first + count);
+                let next = batch.offset_of(first + count).min(end);
                 task.settle(processors, &mut batch, next).await?;
                 Turn::Done
             }
@@ -297,19 +303,20 @@ impl WindowTask {
         Ok(next)
     }
 
-    /// Gives the outputs from index `first` on to the operator, and stores what it returns. Only [`FoldOutcome::Outputs`] has an effect.
+    /// Gives a range of the outputs to the operator, and stores what it returns. Only [`FoldOutcome::Outputs`] has an effect.
     async fn fold(
         &mut self,
         task: &mut Task,
         processors: &Processors,
         moment: Moment,
         outputs: Arc<Vec<Output>>,
-        first: usize,
+        range: Range<usize>,
     ) -> Result<FoldOutcome, Halt> {
         let (aggregation, plan, ahead_ms) = (self.aggregation.clone(), task.plan.clone(), task.sources[0].ahead_ms());
         let output = self.run(processors, moment, move |state, calls| {
-            let outcome = state.operator.process(calls, &aggregation.keyed(&outputs[first..], ahead_ms))?;
-            Ok(WindowOutput::new(&plan, &aggregation, calls, &outputs[first..], outcome))
+            let outputs = &outputs[range];
+            let outcome = state.operator.process(calls, &aggregation.keyed(outputs, ahead_ms))?;
+            Ok(WindowOutput::new(&plan, &aggregation, calls, outputs, outcome))
         });
         let module = self.aggregation.module().cloned();
         let output = match output.await? {

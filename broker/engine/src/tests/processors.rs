@@ -23,6 +23,7 @@ pub(super) fn between(source: &str, sink: &str) -> Arc<ProcessorImage> {
     let spec = ProcessorSpec {
         sources: vec![SourceSpec { topic: source, start: StartPosition::Earliest }],
         timestamp: None,
+        time_unit: None,
         steps: Vec::new(),
         aggregation: None,
         sink,

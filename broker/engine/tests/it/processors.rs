@@ -34,6 +34,7 @@ pub(crate) fn spec(steps: Vec<ProcessorStep>) -> ProcessorSpec {
     ProcessorSpec {
         sources: vec![from("in", StartPosition::Earliest)],
         timestamp: None,
+        time_unit: None,
         steps,
         aggregation: None,
         sink: name("out"),

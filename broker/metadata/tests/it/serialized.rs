@@ -38,6 +38,7 @@ fn spec() -> ProcessorSpec {
             start(topic("old"), StartPosition::Offset(Offset(7))),
         ],
         timestamp: Some("/at".to_owned()),
+        time_unit: None,
         steps: vec![filter, transform],
         aggregation: None,
         sink: topic("large"),
@@ -135,6 +136,28 @@ fn the_bytes_of_commands_about_state_stay_as_they_are() {
 }
 
 #[test]
+fn a_document_with_a_newer_field_has_the_newer_format_also_within_a_reset() {
+    let spec = r#"{"sources":[],"timestamp":"/t",UNIT"steps":[],"aggregation":{"group_by":KEY,"window":{"shape":{"tumbling":{"size_ms":10}},"grace_ms":1OFFSET},"aggregate":"count","emit":"final","idle_ms":null,"late":null,"sink_key":"group"},"sink":"b","on_error":{"attempts":3,"then":"pause"},"guarantee":"exactly_once","commit_interval_ms":100,"document":"{}"}"#;
+    for (unit, key, offset, format) in [
+        ("", "null", "", 3),
+        (r#""time_unit":"s","#, "null", "", 5),
+        ("", r#"{"of_key":{"one":"/id"}}"#, "", 5),
+        ("", r#"{"several":[]}"#, "", 5),
+        ("", "null", r#","offset_ms":3"#, 5),
+    ] {
+        let spec = spec.replace("UNIT", unit).replace("KEY", key).replace("OFFSET", offset);
+        let put = format!(r#"{{"put_processor":{{"name":"p","owner":"ann","spec":{spec}}}}}"#);
+        let reset =
+            format!(r#"{{"reset_positions":{{"name":"p","reset":{{"epoch":2,"positions":[]}},"with":{put}}}}}"#);
+        for command in [put, reset] {
+            let bytes = format!(r#"{{"format":{format},"command":{command}}}"#);
+            let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
+            assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+        }
+    }
+}
+
+#[test]
 fn the_bytes_of_commands_about_nodes_and_replicas_stay_as_they_are() {
     for command in [
         r#"{"add_node":{"directory":ID,DETAILS}}"#,
@@ -185,8 +208,8 @@ fn the_bytes_of_results_stay_as_they_are() {
 
 #[test]
 fn an_unknown_form_is_an_error() {
-    let newer = Command::from_bytes(br#"{"format":5,"anything":[]}"#);
-    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 5 }));
+    let newer = Command::from_bytes(br#"{"format":6,"anything":[]}"#);
+    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 6 }));
     for unknown in [
         r#"{"format":3,"command":{"rename_topic":{"name":"a"}}}"#,
         r#"{"format":3,"command":{"delete_topic":{"name":"a","force":true}}}"#,

@@ -123,7 +123,7 @@ fn options(example: &Value) -> WindowOptions {
         _ => Windows::Session { gap_ms: number(&sizes["gap_ms"]) },
     };
     let emit = if example["emit"] == "final" { Emit::Final } else { Emit::Changes };
-    WindowOptions { windows, grace_ms: number(&sizes["grace_ms"]), emit }
+    WindowOptions { windows, grace_ms: number(&sizes["grace_ms"]), emit, offset_ms: 0 }
 }
 
 fn list(value: &Value) -> &[Value] {

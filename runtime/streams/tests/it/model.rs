@@ -33,7 +33,7 @@ impl Model {
         };
         for (index, event) in events.iter().enumerate() {
             let counts_tombstones = matches!(options.windows, Windows::Hopping { .. } | Windows::Session { .. });
-            if event.1 >= 0 && event.2.as_ref().map_or(counts_tombstones, |value| value != "fold") {
+            if event.1 >= options.offset_ms && event.2.as_ref().map_or(counts_tombstones, |value| value != "fold") {
                 model.add(index, event);
             }
         }
@@ -64,7 +64,8 @@ impl Model {
         let is_late = match self.options.windows {
             Windows::None => self.add_to(event, 0, 0),
             Windows::Hopping { size_ms, advance_ms } => {
-                let starts = (0..=event.1).filter(|start| start % advance_ms == 0 && event.1 < start + size_ms);
+                let offset_ms = self.options.offset_ms;
+                let starts = (0..=event.1).filter(|start| start % advance_ms == offset_ms && event.1 < start + size_ms);
                 starts.filter(|start| self.add_to(event, *start, start + size_ms)).count() > 0
             }
             Windows::Sliding { difference_ms } => self.add_to_sliding(event, difference_ms),
@@ -130,7 +131,10 @@ impl Model {
             (self.options.windows, self.options.emit, self.merges)
         {
             // Panes are merged in the order of time, not of arrival.
-            records.sort_by_key(|(_, time, _)| (time / advance_ms, time % advance_ms >= size_ms % advance_ms));
+            records.sort_by_key(|(_, time, _)| {
+                let time = time - self.options.offset_ms;
+                (time / advance_ms, time % advance_ms >= size_ms % advance_ms)
+            });
         }
         let value: String = records.iter().map(|record| record.2.as_deref().unwrap_or("_")).collect();
         format!("{key} {start}..{end} {value}@{}", records.iter().map(|record| record.1).max().expect("a record"))

@@ -73,8 +73,8 @@ proptest! {
 }
 
 fn options() -> impl Strategy<Value = WindowOptions> {
-    (0..8, 1..14_i64, 1..14_i64, select(&[0, 0, 3, 12, 200][..]), any::<bool>()).prop_map(
-        |(kind, one, other, grace_ms, is_final)| {
+    (0..8, 1..14_i64, 1..14_i64, select(&[0, 0, 3, 12, 200][..]), any::<bool>(), 0..3_i64).prop_map(
+        |(kind, one, other, grace_ms, is_final, offset_ms)| {
             let windows = match kind {
                 0 => Windows::None,
                 1 => Windows::Hopping { size_ms: one, advance_ms: one },
@@ -82,7 +82,9 @@ fn options() -> impl Strategy<Value = WindowOptions> {
                 4 | 5 => Windows::Sliding { difference_ms: one },
                 _ => Windows::Session { gap_ms: one },
             };
-            WindowOptions { windows, grace_ms, emit: if is_final && kind > 0 { Emit::Final } else { Emit::Changes } }
+            let offset_ms = if let Windows::Hopping { advance_ms, .. } = windows { offset_ms % advance_ms } else { 0 };
+            let emit = if is_final && kind > 0 { Emit::Final } else { Emit::Changes };
+            WindowOptions { windows, grace_ms, emit, offset_ms }
         },
     )
 }

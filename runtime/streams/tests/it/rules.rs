@@ -25,6 +25,24 @@ fn idle_time_closes_a_window_also_after_a_restart() {
 }
 
 #[test]
+fn held_records_make_none_late_and_close_windows_up_to_a_release_also_after_a_restart() {
+    let mut task = Task::new(TUMBLING, Emit::Final);
+    let events = events("a@1 a@25 a@2 a@11");
+    let mut records = keyed(&events);
+    records.iter_mut().for_each(|record| record.is_held = true);
+    let outcome = task.process(&Concat(1), &records);
+    assert_eq!((outcome.rows.len(), outcome.late.len(), task.operator.stream_time()), (0, 0, None));
+    task.operator.release_time(Timestamp(10));
+    assert_eq!(task.rows(""), ["a 0..10 xx@2"]);
+    task.commit(b"");
+    task.restart().expect("a valid log");
+    assert!(task.operator.holds_time());
+    task.operator.release_time(Timestamp(TIME_MS_MAX));
+    assert_eq!(task.rows(""), ["a 10..20 x@11"]);
+    assert_eq!((task.operator.stream_time(), task.operator.holds_time()), (Some(Timestamp(25)), false));
+}
+
+#[test]
 fn idle_time_makes_records_late_even_if_the_clock_is_set_back() {
     let mut task = Task::new(TUMBLING, Emit::Changes);
     task.rows("a@2");
@@ -63,7 +81,7 @@ fn the_largest_times_and_lengths_do_not_overflow() {
         Windows::Sliding { difference_ms: length },
         Windows::Session { gap_ms: length },
     ] {
-        let mut task = Task::with(WindowOptions { windows, grace_ms: length, emit: Emit::Final }, true);
+        let mut task = Task::with(WindowOptions { windows, grace_ms: length, emit: Emit::Final, offset_ms: 0 }, true);
         task.rows(&format!("a@{length} a@0"));
         task.operator.advance_idle(Timestamp(i64::MAX));
         assert!(!task.operator.has_backlog() && task.operator.next_idle_close().is_none());
@@ -112,8 +130,10 @@ fn records_with_the_same_offset_fail_together() {
 
 #[test]
 fn a_failed_merge_of_sessions_fails_the_record_that_joins_them() {
-    let mut task =
-        Task::with(WindowOptions { windows: Windows::Session { gap_ms: 5 }, grace_ms: 20, emit: Emit::Final }, true);
+    let mut task = Task::with(
+        WindowOptions { windows: Windows::Session { gap_ms: 5 }, grace_ms: 20, emit: Emit::Final, offset_ms: 0 },
+        true,
+    );
     task.rows("a@0=merge a@8");
     assert!(matches!(task.operator.process(calls(&Concat(1)), &keyed(&events("a@4"))), Err(ProcessError::Record(_))));
     assert_eq!(task.rows("b@99"), ["a 0..0 merge@0", "a 8..8 x@8"]);

@@ -110,7 +110,7 @@ impl Aggregator for Concat {
 
 impl Task {
     pub(crate) fn new(windows: Windows, emit: Emit) -> Self {
-        Self::with(WindowOptions { windows, grace_ms: 0, emit }, true)
+        Self::with(WindowOptions { windows, grace_ms: 0, emit, offset_ms: 0 }, true)
     }
 
     pub(crate) fn with(options: WindowOptions, merges: bool) -> Self {
@@ -215,6 +215,7 @@ pub(crate) fn keyed(events: &[Event]) -> Vec<KeyedRecord<'_>> {
         offset: Offset(offset),
         time: Timestamp(*time),
         advances_to: Timestamp(*time),
+        is_held: false,
         key: None,
         value: value.as_deref().map(str::as_bytes),
         headers: &[],

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use levada_extension::{JsonPointerError, LogLevel};
 use levada_model::{GroupName, Offset, PartitionIndex, TopicId, TopicName, limits};
 use levada_partition::{Isolation, random_id};
+use parking_lot::Mutex;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::task::JoinSet;
 
@@ -232,6 +233,7 @@ impl Runner {
             control: self.control.clone(),
             processors: self.processors.clone(),
             stop: self.stop.clone(),
+            logged: Mutex::default(),
         }))
     }
 

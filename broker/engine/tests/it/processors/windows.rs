@@ -6,6 +6,7 @@ mod cluster;
 mod crashes;
 mod errors;
 mod failover;
+mod held_time;
 mod large_state;
 mod load;
 mod operation;
@@ -13,6 +14,7 @@ mod regrouping;
 mod resets;
 mod time;
 mod unclean;
+mod warnings;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -208,7 +210,7 @@ fn final_count() -> AggregationSpec {
 fn windowed(shape: WindowShape, grace_ms: u64, emit: EmitSpec) -> AggregationSpec {
     AggregationSpec {
         group_by: None,
-        window: Some(WindowSpec { shape, grace_ms }),
+        window: Some(WindowSpec { shape, grace_ms, offset_ms: 0 }),
         aggregate: AggregateSpec::Count,
         emit,
         idle_ms: None,

@@ -52,7 +52,16 @@ fn window(read: &ProcessorWindow, errors: &mut Errors) -> Option<WindowSpec> {
         read.session.map(|it| (WindowShape::Session { gap_ms: it.gap_ms }, it.grace_ms)),
     ]);
     let window = window.ok_or("expected exactly one of tumbling, hopping, sliding and session");
-    errors.value_of("/window", window).map(|(shape, grace_ms)| WindowSpec { shape, grace_ms })
+    errors.value_of("/window", window).map(|(shape, grace_ms)| WindowSpec { shape, grace_ms, offset_ms: offset(read) })
+}
+
+/// The start of the first window after the start of 1970.
+fn offset(read: &ProcessorWindow) -> u64 {
+    let tumbling = read.tumbling.map(|it| (it.offset_ms, it.size_ms));
+    match tumbling.or(read.hopping.map(|it| (it.offset_ms, it.advance_ms))) {
+        Some((Some(offset_ms), advance_ms)) => offset_ms.rem_euclid(advance_ms.cast_signed()).cast_unsigned(),
+        _ => 0,
+    }
 }
 
 fn aggregate(read: ProcessorAggregate, errors: &mut Errors) -> Option<AggregateSpec> {

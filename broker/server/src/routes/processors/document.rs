@@ -79,9 +79,11 @@ pub(super) fn read(body: &[u8]) -> Result<Document, Problem> {
     let document = document.get().to_owned();
     let mut errors = Errors::default();
     let aggregation = aggregation(&read, &mut errors);
-    let timestamp = match read.timestamp {
-        None | Some(ProcessorTime::Record(_)) => None,
-        Some(ProcessorTime::Json { json }) => errors.parse::<JsonPointer>("/timestamp/json", &json).map(|_| json),
+    let (timestamp, time_unit) = match read.timestamp {
+        None | Some(ProcessorTime::Record(_)) => (None, None),
+        Some(ProcessorTime::Json { json, unit }) => {
+            (errors.parse::<JsonPointer>("/timestamp/json", &json).map(|_| json), unit)
+        }
     };
     let mut sources = Vec::new();
     for (index, source) in read.sources.iter().enumerate() {
@@ -108,6 +110,7 @@ pub(super) fn read(body: &[u8]) -> Result<Document, Problem> {
             let spec = ProcessorSpec {
                 sources,
                 timestamp,
+                time_unit,
                 steps,
                 aggregation,
                 sink,

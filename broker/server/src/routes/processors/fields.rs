@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use levada_api::{FilterStep, JsonKey, MapStep, OnError, Pointers, ProcessorStep, ThenWord};
+use levada_api::{FilterStep, JsonKey, MapStep, OnError, Pointers, ProcessorStep, RecordPartWord, ThenWord};
 use levada_engine::{FieldSource, KeyPointers, Then};
 use levada_extension::{JsonPointer, JsonTest};
 use levada_model::limits::PROCESSOR_ATTEMPTS_DEFAULT;
@@ -90,10 +90,11 @@ impl Errors {
 }
 
 pub(super) fn key_pointers(key: JsonKey) -> KeyPointers {
-    match key.json {
+    let pointers = match key.json {
         Pointers::One(pointer) => KeyPointers::One(pointer),
         Pointers::Several(pointers) => KeyPointers::Several(pointers),
-    }
+    };
+    if key.of == Some(RecordPartWord::Key) { KeyPointers::OfKey(Box::new(pointers)) } else { pointers }
 }
 
 /// The config of a module as JSON text; an empty object if it is absent.

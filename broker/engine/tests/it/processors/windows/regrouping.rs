@@ -93,8 +93,10 @@ async fn a_regrouped_record_that_is_late_has_its_own_key_and_its_place_in_the_so
     put(&broker, aggregating(AggregationSpec { late: Some(name("late")), ..by_pointer(count()) })).await;
     let mut late = event("a", 1);
     late.record.key = Some("own".into());
-    produce(&broker, "in", in_partition(1, [event("a", 20), late.clone()])).await;
-    broker.catch_up().await;
+    for record in [event("a", 20), late.clone()] {
+        produce(&broker, "in", in_partition(1, [record])).await;
+        broker.catch_up().await;
+    }
     let (_, found) = broker.read("late").await.remove(0);
     assert_eq!((&found.key, &found.value, found.headers.len()), (&late.record.key, &late.record.value, 5));
     assert_eq!(

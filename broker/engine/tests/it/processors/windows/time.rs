@@ -97,7 +97,7 @@ async fn records_without_a_valid_time_key_or_number_are_counted_and_move_no_time
             "not JSON",
         ];
         let used =
-            [r#"{"k":"a","t":1,"n":9007199254740993}"#, r#"{"k":"a","t":2,"n":"7"}"#, r#"{"k":"a","t":3,"n":2}"#];
+            [r#"{"k":"a","t":1,"n":9007199254740993}"#, r#"{"k":"a","t":2,"n":"7,5"}"#, r#"{"k":"a","t":3,"n":2}"#];
         produce(&broker, "in", skipped.iter().chain(&used).map(|value| record("a", value)).collect()).await;
         broker.process("a@10").await;
         assert_eq!(broker.rows().await, ["a[0,10)=9007199254740995"]);

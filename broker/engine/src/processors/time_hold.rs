@@ -1,0 +1,177 @@
+//! When the records of a regroup task may advance stream time. Not here: the records that say so (`regrouped`).
+//!
+//! The shares of one request become readable in their partitions at different moments. If the first share advanced stream time
+//! at once, the others would be late. So new records are *held*: they count in their windows, but advance stream time only with
+//! a later *release*. A time is released when
+//!
+//! - its record was read at least [`HOLD`] ago, so that earlier records of other partitions have had the time to appear, and
+//! - no partition is behind it that has unread records, or that got one within [`HOLD`].
+//!
+//! The records that exist when the task starts are *history*. The task waits for [`HOLD`] once, and then merges them without a
+//! hold, so that the same history always gives the same rows.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use levada_model::{Offset, PartitionIndex, Timestamp};
+use levada_streams::TIME_MS_MAX;
+use tokio::time::Instant;
+
+/// How long a silent partition holds stream time back after another one got a record.
+const HOLD: Duration = Duration::from_secs(1);
+/// The time between two releases, and between two reads of the sources' ends while anything is held.
+pub(super) const STEP: Duration = Duration::from_millis(200);
+/// A partition that holds stream time back by more than this is reported.
+const BEHIND_MS_MIN: i64 = 60 * 60 * 1_000;
+
+/// The held times of one regroup task, since its start.
+pub(super) struct TimeHold {
+    /// The time during which the task has seen the ends of all sources. A pause of the process, or a source without a leader,
+    /// adds only about one step, because records cannot appear meanwhile.
+    age: Duration,
+    seen_at: Instant,
+    /// Whether the history is over.
+    is_live: bool,
+    sources: Vec<SourceTime>,
+    /// Times of held records, each with the age from which it may be released. Both rise.
+    waiting: VecDeque<(Duration, Timestamp)>,
+    /// The latest time that has waited long enough.
+    ripe: Timestamp,
+    /// For each window task, the latest time of its held records.
+    held: Vec<Option<Timestamp>>,
+    /// The age and the limit of the last release.
+    released: (Duration, Timestamp),
+}
+
+struct SourceTime {
+    history_end: Offset,
+    /// The latest time of its records that were taken.
+    latest: Option<Timestamp>,
+    /// Until this age, it is not silent.
+    active_until: Duration,
+}
+
+/// What a source has after the task's position.
+#[derive(Clone, Copy)]
+pub(super) enum Unread {
+    Nothing,
+    /// A record with this time is next.
+    From(Timestamp),
+    /// Records that are not read yet, or are in an open transaction.
+    Unknown,
+}
+
+/// A release that the task must write.
+pub(super) struct Release {
+    pub(super) limit: Timestamp,
+    /// The window tasks for which it changes anything.
+    pub(super) tasks: Vec<PartitionIndex>,
+    /// The source that sets the limit and by how much it is behind, if that is much.
+    pub(super) behind: Option<(usize, i64)>,
+}
+
+impl TimeHold {
+    /// `history_ends` has one offset for each source. Earlier tasks may have left held records, up to the time `processed`.
+    pub(super) fn new(history_ends: &[Offset], has_history: bool, tasks: usize, processed: Option<Timestamp>) -> Self {
+        let sources =
+            history_ends.iter().map(|end| SourceTime { history_end: *end, latest: None, active_until: Duration::ZERO });
+        Self {
+            age: Duration::ZERO,
+            seen_at: Instant::now(),
+            is_live: !has_history,
+            sources: sources.collect(),
+            waiting: VecDeque::from([(HOLD, Timestamp(0))]),
+            ripe: Timestamp(0),
+            held: vec![processed; tasks],
+            released: (Duration::ZERO, Timestamp(0)),
+        }
+    }
+
+    /// Notes that the task has just read the ends of all sources.
+    pub(super) fn note_ends(&mut self) {
+        let now = Instant::now();
+        self.age += (now - self.seen_at).min(STEP * 5 / 4);
+        self.seen_at = now;
+        while let Some((_, time)) = self.waiting.pop_front_if(|(age, _)| *age <= self.age) {
+            self.ripe = self.ripe.max(time);
+        }
+    }
+
+    /// Whether the task must still wait before it reads the history.
+    pub(super) fn is_starting(&self) -> bool {
+        !self.is_live && self.age < HOLD
+    }
+
+    /// Whether any window task waits for a release.
+    pub(super) fn holds_any(&self) -> bool {
+        self.held.iter().any(Option::is_some)
+    }
+
+    pub(super) fn holds(&self, task: PartitionIndex) -> bool {
+        self.held[task.0 as usize].is_some()
+    }
+
+    /// Ends the history, because a source has records that cannot be merged yet.
+    pub(super) fn end_history(&mut self) {
+        self.is_live = true;
+    }
+
+    /// Notes a record for a window task. Returns whether it is held.
+    pub(super) fn take(&mut self, source: usize, offset: Offset, time: Timestamp, task: PartitionIndex) -> bool {
+        let source = &mut self.sources[source];
+        source.latest = source.latest.max(Some(time));
+        self.is_live |= offset >= source.history_end;
+        if self.is_live {
+            let (held, ripe_at) = (&mut self.held[task.0 as usize], self.age + HOLD);
+            *held = (*held).max(Some(time));
+            match self.waiting.back_mut() {
+                Some((_, last)) if *last >= time => (),
+                Some((age, last)) if *age == ripe_at => *last = time,
+                _ => self.waiting.push_back((ripe_at, time)),
+            }
+        }
+        self.is_live
+    }
+
+    /// Notes that the position of a source has moved. If the steps passed none of these records, `dropped` is their latest time.
+    pub(super) fn note_position(&mut self, source: usize, next: Offset, dropped: Option<Timestamp>) {
+        let source = &mut self.sources[source];
+        source.latest = source.latest.max(dropped);
+        if next > source.history_end {
+            source.active_until = self.age + HOLD;
+        }
+    }
+
+    /// The release that is due, if any. `unread` has one item for each source.
+    pub(super) fn next_release(&self, unread: impl Iterator<Item = Unread>) -> Option<Release> {
+        if self.age < self.released.0 + STEP || !self.holds_any() {
+            return None;
+        }
+        let limits = self.sources.iter().zip(unread).enumerate().filter_map(|(index, (source, unread))| {
+            let limit = match unread {
+                Unread::Nothing => source.latest.filter(|_| self.age < source.active_until)?,
+                Unread::From(next) => source.latest.map_or(next, |latest| latest.max(next)),
+                Unread::Unknown => source.latest.unwrap_or(Timestamp(0)),
+            };
+            Some((limit, index))
+        });
+        let lowest = limits.min();
+        let limit = match lowest {
+            None if self.waiting.is_empty() => Timestamp(TIME_MS_MAX),
+            None => self.ripe,
+            Some((lowest, _)) => self.ripe.min(lowest),
+        };
+        let tasks = (0..).map(PartitionIndex).zip(&self.held);
+        let tasks = tasks.filter(|(_, held)| held.is_some_and(|held| held <= limit || limit > self.released.1));
+        let behind = lowest.filter(|(_, source)| self.sources[*source].latest.is_some());
+        let behind = behind.map(|(lowest, source)| (source, self.ripe.0.saturating_sub(lowest.0)));
+        let behind = behind.filter(|(_, ms)| *ms > BEHIND_MS_MIN);
+        Some(Release { limit, tasks: tasks.map(|(task, _)| task).collect(), behind })
+    }
+
+    /// Notes that a release is written.
+    pub(super) fn note_release(&mut self, limit: Timestamp) {
+        self.released = (self.age, limit.min(self.ripe));
+        self.held.iter_mut().for_each(|held| *held = held.filter(|held| *held > limit));
+    }
+}

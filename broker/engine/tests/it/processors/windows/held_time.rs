@@ -1,0 +1,152 @@
+//! A running processor that regroups holds stream time back, so that sorted input is never late. All in simulated time.
+
+use levada_engine::{Idempotence, ProduceRequest};
+use levada_model::TransactionalId;
+
+use super::cluster::{catch_up, process, start};
+use super::*;
+use crate::cluster::{Cluster, pass, simulate};
+
+/// A cluster whose processor counts by the key in the value, and has no history to read.
+async fn running(nodes: u32, partitions: u32, aggregation: AggregationSpec) -> Cluster {
+    let cluster = start(nodes, partitions).await;
+    put(&cluster.node(1), aggregating(by_pointer(aggregation))).await;
+    pass(Duration::from_secs(2)).await;
+    cluster
+}
+
+async fn send(engine: &Engine, partition: u32, text: &str) {
+    offsets(&produce(engine, "in", in_partition(partition, records(text))).await);
+}
+
+async fn late(engine: &Engine) -> u64 {
+    info(engine).await.tasks.iter().map(|task| task.dropped_late).sum()
+}
+
+async fn sorted_rows(engine: &Engine) -> Vec<String> {
+    let mut rows = rows(engine).await;
+    rows.sort();
+    rows
+}
+
+#[test]
+fn shares_of_sorted_requests_that_appear_one_by_one_give_the_rows_of_a_later_run() {
+    for (seed, nodes) in [(1, 1), (2, 3)] {
+        simulate(seed, async move {
+            let cluster = running(nodes, 6, final_count()).await;
+            let engine = cluster.node(1);
+            for request in 0..3 {
+                for partition in 0..6 {
+                    let times = (request * 100..(request + 1) * 100).filter(|time| time % 6 == partition);
+                    let share = times.map(|time| event(&format!("k{}", time % 5), time));
+                    offsets(&produce(&engine, "in", in_partition(partition as u32, share)).await);
+                    pass(Duration::from_millis(120)).await;
+                }
+                pass(Duration::from_secs(request as u64 * 3)).await;
+            }
+            catch_up(&engine).await;
+            let live = sorted_rows(&engine).await;
+            assert_eq!((late(&engine).await, live.len()), (0, 5 * 29));
+            assert!(live.iter().all(|row| row.ends_with("=2")), "{live:?}");
+
+            pause(&engine, true).await;
+            cluster::reset(&engine).await.expect("it is paused");
+            pause(&engine, false).await;
+            catch_up(&engine).await;
+            let mut afterwards = rows(&engine).await.split_off(live.len());
+            afterwards.sort();
+            assert_eq!(afterwards, live);
+        });
+    }
+}
+
+#[test]
+fn a_silent_partition_delays_final_rows_briefly_and_rows_of_changes_not_at_all() {
+    for (aggregation, at_once, later) in [(final_count(), 0, 1), (count(), 2, 2)] {
+        simulate(3, async move {
+            let cluster = running(1, 2, aggregation).await;
+            let engine = cluster.node(1);
+            send(&engine, 0, "a@1 a@11").await;
+            pass(Duration::from_millis(100)).await;
+            assert_eq!(rows(&engine).await.len(), at_once);
+            assert!(!has_caught_up(&engine).await, "the sink is not complete while time is held");
+            pass(Duration::from_millis(1_500)).await;
+            assert_eq!(rows(&engine).await.len(), later);
+            process(&engine, in_partition(1, records("a@2"))).await;
+            assert_eq!(late(&engine).await, 1);
+        });
+    }
+}
+
+#[test]
+fn a_partition_that_gets_records_holds_time_however_far_it_is_behind_and_is_named() {
+    simulate(4, async {
+        let cluster = running(1, 2, final_count()).await;
+        let engine = cluster.node(1);
+        send(&engine, 0, "a@10000000").await;
+        for time in (0..100).step_by(10) {
+            send(&engine, 1, &format!("a@{time}")).await;
+            pass(Duration::from_millis(600)).await;
+        }
+        assert_eq!((late(&engine).await, rows(&engine).await.len()), (0, 9));
+        let warning = "the times of in partition 1 are 9999910 ms behind the others, and keep windows open";
+        assert_eq!(info(&engine).await.warning.as_deref(), Some(warning));
+        catch_up(&engine).await;
+        assert_eq!((rows(&engine).await.len(), info(&engine).await.warning), (10, None));
+    });
+}
+
+#[test]
+fn an_open_transaction_holds_time_until_it_ends() {
+    simulate(5, async {
+        let cluster = running(1, 2, final_count()).await;
+        let engine = cluster.node(1);
+        let id = TransactionalId::new("slow").expect("an id");
+        let producer = engine.init_transactional_producer(&me(), &id, 60_000).await.expect("started");
+        let transaction = engine.begin_transaction(&me(), producer.id, producer.epoch).await.expect("begun");
+        let once = Idempotence::Transaction { transaction, sequence: None };
+        let request = ProduceRequest { records: in_partition(1, records("a@2")), once, ..ProduceRequest::default() };
+        engine.produce(&me(), &name("in"), request).await.expect("stored");
+        send(&engine, 0, "a@1 a@11").await;
+        pass(Duration::from_secs(10)).await;
+        engine.end_transaction(&me(), transaction, TransactionOutcome::Commit).await.expect("committed");
+        catch_up(&engine).await;
+        assert_eq!(rows(&engine).await, ["a[0,10)=2"]);
+    });
+}
+
+#[test]
+fn time_that_is_held_when_the_regroup_task_dies_is_released_by_the_next_one() {
+    simulate(6, async {
+        let cluster = running(3, 3, final_count()).await;
+        let worker = cluster.leader("in", 0).await;
+        let engine = cluster.node(cluster.other_than(&[worker]));
+        send(&engine, 1, "a@1 a@11").await;
+        pass(Duration::from_millis(300)).await;
+        cluster.kill(worker);
+        send(&engine, 0, "a@2").await;
+        catch_up(&engine).await;
+        assert_eq!(rows(&engine).await, ["a[0,10)=2"]);
+    });
+}
+
+#[test]
+fn a_cluster_with_an_older_node_gets_no_release_record_and_no_newer_field() {
+    simulate(7, async {
+        let cluster = Cluster::start_with(3, |node, options| options.cluster.feature_level = 2 + u32::from(node > 1));
+        let cluster = cluster.await;
+        let engine = cluster.node(2);
+        for (topic, partitions) in [("in", 2), ("out", 1)] {
+            create(&engine, topic, partitions, &[("retention.ms", json!(-1))]).await;
+        }
+        let spec = aggregating(by_pointer(final_count()));
+        let newer = ProcessorSpec { time_unit: Some(levada_model::TimeUnit::Seconds), ..spec.clone() };
+        let refused = engine.put_processor(&me(), &called(P), newer).await;
+        assert!(matches!(&refused, Err(ProcessorError::Document(at)) if at[0].0 == "/timestamp/unit"), "{refused:?}");
+        put(&engine, spec).await;
+        pass(Duration::from_secs(2)).await;
+        process(&engine, in_partition(0, records("a@1 a@11 a@2"))).await;
+        let read: u64 = info(&engine).await.tasks[2..].iter().map(|task| task.position.0).sum();
+        assert_eq!((read, late(&engine).await), (4, 1), "three records and the marker of their transaction");
+    });
+}
