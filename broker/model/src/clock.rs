@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Tick, Timestamp};
+use crate::{Tick, Timestamp, Vital};
 
 /// The time of day is for what is stored or shown. Sessions and other leases count ticks, so that a change of the time of day
 /// does not end them. The runtime measures the waits of single requests.
@@ -64,6 +64,7 @@ impl RunningTime {
         TIME.note(elapsed_ms());
         let builder = thread::Builder::new().name("clock".to_owned());
         let thread = builder.spawn(|| {
+            let _vital = Vital;
             loop {
                 thread::park_timeout(BEAT);
                 TIME.note(elapsed_ms());

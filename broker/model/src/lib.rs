@@ -19,6 +19,7 @@ mod principal;
 mod record;
 mod time;
 mod transaction;
+mod vital;
 
 pub use backoff::Backoff;
 pub use budget::{ByteBudget, HeldBytes};
@@ -41,3 +42,4 @@ pub use principal::{AllowAll, Authorizer, Denied, Operation, Principal, Resource
 pub use record::{Header, Record};
 pub use time::{TimeCause, TimeError, TimeUnit, parse_date, parse_time};
 pub use transaction::TransactionOutcome;
+pub use vital::Vital;
