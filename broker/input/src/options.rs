@@ -1,0 +1,138 @@
+//! What the user says about the input.
+
+use std::str::FromStr;
+
+use levada_model::TimeUnit;
+use levada_model::limits::MESSAGE_BYTES_CEILING;
+
+use crate::{Encoding, Pointer};
+
+/// How a [`Reader`](crate::Reader) reads.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// What the input contains.
+    pub format: Format,
+    /// The encoding of input without a byte order mark. Without one it is UTF-8, or UTF-16 if it looks so.
+    pub encoding: Option<Encoding>,
+    /// For [`Format::Csv`].
+    pub csv: CsvOptions,
+    /// Where the key is in each value. JSON's null is no key.
+    pub key_pointer: Option<Pointer>,
+    /// Where the timestamp is in each value: a date or a number.
+    pub time_pointer: Option<Pointer>,
+    /// The unit of such a number. Without one, it is the unit in which the number is a time from 1990 to 2099.
+    pub time_unit: Option<TimeUnit>,
+    /// Splits each line into a key and a value. For JSON and text; a JSON value then has one line.
+    pub key_separator: Option<Vec<u8>>,
+    /// What ends a line instead of a line break; not empty. For JSON and text.
+    pub terminator: Option<Vec<u8>>,
+    /// Whether a CR before a line break belongs to the text.
+    pub keeps_cr: bool,
+    /// Whether an empty value after a key is a tombstone.
+    pub has_tombstones: bool,
+    /// Most bytes of one line, row or value. It bounds the memory.
+    pub value_bytes_max: usize,
+    /// Most bytes that packed input has when it is unpacked.
+    pub unpacked_bytes_max: u64,
+}
+
+/// What the input contains.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Format {
+    /// JSON values: one in each line, indented, or several in a row. An array of objects that spans lines gives its elements.
+    #[default]
+    Json,
+    /// The same, but each array gives its elements, and can have any length.
+    Array,
+    /// A table with a header. Each row becomes a JSON object.
+    Csv,
+    /// Lines of any bytes.
+    Text,
+}
+
+/// What a table does not always show by itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CsvOptions {
+    /// What is between the cells.
+    pub delimiter: Option<Delimiter>,
+    /// What is before the fraction of a number.
+    pub decimal: Option<DecimalMark>,
+    /// The line with the names of the columns. Lines before it are skipped.
+    pub header_line: Option<u64>,
+    /// The names of the columns. The table then has no header, unless `header_line` names one.
+    pub columns: Vec<String>,
+    /// Columns whose cells stay text, also if they look like numbers.
+    pub text_columns: Vec<String>,
+}
+
+/// What is between the cells of a row: one ASCII character.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Delimiter(pub(crate) u8);
+
+/// What is before the fraction of a number. The other mark separates thousands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DecimalMark {
+    /// `1,234.5`
+    Point,
+    /// `1.234,5`
+    Comma,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            format: Format::default(),
+            encoding: None,
+            csv: CsvOptions::default(),
+            key_pointer: None,
+            time_pointer: None,
+            time_unit: None,
+            key_separator: None,
+            terminator: None,
+            keeps_cr: false,
+            has_tombstones: false,
+            value_bytes_max: MESSAGE_BYTES_CEILING,
+            unpacked_bytes_max: u64::MAX,
+        }
+    }
+}
+
+impl FromStr for Format {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "json" => Ok(Self::Json),
+            "array" => Ok(Self::Array),
+            "csv" => Ok(Self::Csv),
+            "text" => Ok(Self::Text),
+            _ => Err("expected json, array, csv or text".to_owned()),
+        }
+    }
+}
+
+impl FromStr for Delimiter {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.as_bytes() {
+            b"tab" | b"\\t" => Ok(Self(b'\t')),
+            b"comma" => Ok(Self(b',')),
+            b"semicolon" => Ok(Self(b';')),
+            &[byte] if !b"\"\r\n".contains(&byte) => Ok(Self(byte)),
+            _ => Err("expected comma, semicolon, tab, or one ASCII character".to_owned()),
+        }
+    }
+}
+
+impl FromStr for DecimalMark {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "point" | "." => Ok(Self::Point),
+            "comma" | "," => Ok(Self::Comma),
+            _ => Err("expected point or comma".to_owned()),
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Reads input as a sequence of values, each with its line, key and time.
+
+use std::borrow::Cow;
+use std::io::Read;
+
+use levada_model::Timestamp;
+use serde_json::value::RawValue;
+
+use crate::json::{self, JsonValues};
+use crate::source::Source;
+use crate::table::Table;
+use crate::{ErrorKind, Format, InputError, Options, encoding, packing};
+
+/// An iterator over the values of input. It blocks, and returns a line as soon as the line is complete. After an error of another
+/// kind than [`ErrorKind::Value`] it ends.
+///
+/// The form of a table is decided by its first rows. Live input can report a pause with `io::ErrorKind::Interrupted`: then the
+/// rows before the pause decide.
+///
+/// ```
+/// use levada_input::{Format, Options, Reader};
+///
+/// let options = Options { format: Format::Csv, ..Options::default() };
+/// let entry = Reader::new("id;amount\n007;19,5\n".as_bytes(), options)?.next().expect("a row")?;
+/// assert_eq!(entry.value.into_bytes().expect("no tombstone"), br#"{"id":"007","amount":19.5}"#);
+/// # Ok::<(), levada_input::InputError>(())
+/// ```
+pub struct Reader<'a> {
+    /// None after the end.
+    values: Option<Values<'a>>,
+    options: Options,
+    notes: Vec<String>,
+}
+
+/// A value of the input.
+#[derive(Clone, Debug)]
+pub struct Entry {
+    /// The line in which it begins, counted from 1.
+    pub line: u64,
+    /// By the separator or the pointer.
+    pub key: Option<Vec<u8>>,
+    /// The value itself.
+    pub value: Value,
+    /// By the pointer.
+    pub timestamp: Option<Timestamp>,
+}
+
+/// The value of an [`Entry`].
+#[derive(Clone, Debug)]
+pub enum Value {
+    /// As it was written. If it had several lines, it is without the white space between its tokens.
+    Json(Box<RawValue>),
+    /// A line that is UTF-8.
+    Text(String),
+    /// Another line.
+    Bytes(Vec<u8>),
+    /// See [`Options::has_tombstones`].
+    Tombstone,
+}
+
+enum Values<'a> {
+    Lines(Source<'a>),
+    Json(JsonValues<'a>),
+    Table(Box<Table<'a>>),
+}
+
+impl<'a> Reader<'a> {
+    /// Reads the start of the input, to learn its form.
+    ///
+    /// # Errors
+    /// If that fails, or the form is ambiguous.
+    pub fn new(input: impl Read + Send + 'a, options: Options) -> Result<Self, InputError> {
+        let source = packing::unpack(Source::new(input), options.unpacked_bytes_max)?;
+        let source = encoding::decode(source, options.encoding)?;
+        let mut notes = Vec::new();
+        let values = match options.format {
+            Format::Csv => Values::Table(Box::new(Table::new(source, &options, &mut notes)?)),
+            Format::Json if options.key_separator.is_some() || options.terminator.is_some() => Values::Lines(source),
+            Format::Json | Format::Array => Values::Json(JsonValues::new(source, &options)),
+            Format::Text => Values::Lines(source),
+        };
+        Ok(Self { values: Some(values), options, notes })
+    }
+
+    /// What the reader has decided so far and a user should know, such as that it skips a title. Each note is returned once.
+    pub fn take_notes(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.notes)
+    }
+
+    fn read_entry(&mut self) -> Result<Option<Entry>, InputError> {
+        let entry = match &mut self.values {
+            None => None,
+            Some(Values::Lines(source)) => read_line(source, &self.options)?,
+            Some(Values::Json(values)) => values.read(&mut self.notes)?.map(Entry::of_json),
+            Some(Values::Table(table)) => table.read()?.map(Entry::of_json),
+        };
+        let Some(mut entry) = entry else { return Ok(None) };
+        entry.follow_pointers(&self.options).map_err(|error| error.at(entry.line))?;
+        Ok(Some(entry))
+    }
+}
+
+impl Iterator for Reader<'_> {
+    type Item = Result<Entry, InputError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let entry = self.read_entry();
+        if entry.as_ref().map_or_else(|error| error.kind != ErrorKind::Value, Option::is_none) {
+            self.values = None;
+        }
+        entry.transpose()
+    }
+}
+
+impl Entry {
+    fn of_json((line, json): (u64, Box<RawValue>)) -> Self {
+        Self { line, key: None, value: Value::Json(json), timestamp: None }
+    }
+
+    fn follow_pointers(&mut self, options: &Options) -> Result<(), InputError> {
+        let Some(pointer) = options.key_pointer.as_ref().or(options.time_pointer.as_ref()) else { return Ok(()) };
+        let json = match &self.value {
+            Value::Json(json) => Some(&**json),
+            Value::Text(text) => serde_json::from_str(text).ok(),
+            Value::Bytes(_) => None,
+            Value::Tombstone => return Ok(()),
+        };
+        let json = json.ok_or_else(|| InputError::value(format!("the value is not JSON, so it has no {pointer}")))?;
+        if let Some(pointer) = &options.key_pointer {
+            self.key = pointer.text_in(json)?.map(Cow::into_owned).map(String::into_bytes);
+        }
+        if let Some(pointer) = &options.time_pointer {
+            self.timestamp = Some(pointer.time_in(json, options.time_unit)?);
+        }
+        Ok(())
+    }
+}
+
+impl Value {
+    /// Text if the bytes are UTF-8.
+    pub fn from_bytes(bytes: Vec<u8>) -> Self {
+        String::from_utf8(bytes).map_or_else(|error| Self::Bytes(error.into_bytes()), Self::Text)
+    }
+
+    /// None for a tombstone.
+    pub fn into_bytes(self) -> Option<Vec<u8>> {
+        match self {
+            Self::Json(json) => Some(Box::<str>::from(json).into_boxed_bytes().into_vec()),
+            Self::Text(text) => Some(text.into_bytes()),
+            Self::Bytes(bytes) => Some(bytes),
+            Self::Tombstone => None,
+        }
+    }
+}
+
+/// Reads input in which each line is one value.
+fn read_line(source: &mut Source<'_>, options: &Options) -> Result<Option<Entry>, InputError> {
+    let terminator = options.terminator.as_deref().unwrap_or(b"\n");
+    loop {
+        let line = source.line;
+        let Some(mut bytes) = source.read_line(terminator, options.value_bytes_max)? else { return Ok(None) };
+        if bytes.ends_with(terminator) {
+            bytes.truncate(bytes.len() - terminator.len());
+        }
+        if terminator == b"\n" && !options.keeps_cr {
+            bytes.pop_if(|last| *last == b'\r');
+        }
+        if options.format == Format::Text || !bytes.trim_ascii().is_empty() {
+            let (key, value) = split_line(bytes, options).map_err(|error| error.at(line))?;
+            return Ok(Some(Entry { line, key, value, timestamp: None }));
+        }
+    }
+}
+
+fn split_line(mut line: Vec<u8>, options: &Options) -> Result<(Option<Vec<u8>>, Value), InputError> {
+    let mut key = None;
+    if let Some(separator) = &options.key_separator {
+        let at = (0..line.len()).find(|&at| !separator.is_empty() && line[at..].starts_with(separator));
+        let at = at.ok_or_else(|| {
+            InputError::value(format!("no separator {:?} in this line", String::from_utf8_lossy(separator)))
+        })?;
+        key = Some(line[..at].to_vec());
+        line.drain(..at + separator.len());
+    }
+    let value = match options.format {
+        _ if options.has_tombstones && line.is_empty() => Value::Tombstone,
+        Format::Text => Value::from_bytes(line),
+        _ => Value::Json(json::parse_line(&line)?),
+    };
+    Ok((key, value))
+}

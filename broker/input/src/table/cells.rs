@@ -1,0 +1,125 @@
+//! Decides whether a cell is a number, a boolean or text. A number keeps its digits. What a reader of JSON would change stays
+//! text: `007`, `+49`, and integers that a double cannot hold.
+
+use std::net::Ipv4Addr;
+
+use levada_model::limits::JSON_INTEGER_MAX;
+
+use crate::error::{Remedy, quoted};
+use crate::{DecimalMark, InputError};
+
+/// Marks between thousands that no language uses as its decimal mark.
+const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
+
+/// How a table writes numbers.
+pub(super) struct Numbers {
+    /// None if the table does not show it.
+    mark: Option<DecimalMark>,
+    is_stated: bool,
+    delimiter: u8,
+}
+
+impl Numbers {
+    /// Unless the mark is stated, the cells show it that are a number with only one of the marks.
+    pub(super) fn detect<'a>(
+        stated: Option<DecimalMark>,
+        delimiter: u8,
+        cells: impl Iterator<Item = &'a String>,
+    ) -> Self {
+        let (mut has_point, mut has_comma) = (false, false);
+        for cell in cells {
+            match readings(cell) {
+                (Some(number), None) => has_point |= number.contains('.'),
+                (None, Some(number)) => has_comma |= number.contains('.'),
+                _ => {}
+            }
+        }
+        let shown = match (has_point, has_comma) {
+            (true, false) => Some(DecimalMark::Point),
+            // Between commas, "1,2" is as likely a list.
+            (true, true) if delimiter == b',' => Some(DecimalMark::Point),
+            (false, true) if delimiter != b',' => Some(DecimalMark::Comma),
+            _ => None,
+        };
+        Self { mark: stated.or(shown), is_stated: stated.is_some(), delimiter }
+    }
+
+    /// The cell as a JSON number or boolean. None if it is text.
+    pub(super) fn read(&self, cell: &str, column: &str) -> Result<Option<String>, InputError> {
+        if matches!(cell.trim(), "true" | "True" | "TRUE" | "false" | "False" | "FALSE") {
+            return Ok(Some(cell.trim().to_ascii_lowercase()));
+        }
+        let (point, comma) = readings(cell);
+        // A table with semicolons often has decimal commas, so there 1.234 can be a thousand.
+        let is_plain = self.delimiter != b';' && !cell.contains(',');
+        match self.mark {
+            _ if point == comma => Ok(point),
+            Some(DecimalMark::Point) if self.is_stated || self.delimiter == b',' => Ok(point),
+            Some(DecimalMark::Comma) if self.is_stated => Ok(comma),
+            Some(DecimalMark::Point) => Ok(point.or(comma)),
+            Some(DecimalMark::Comma) => Ok(comma.or(point)),
+            None if comma.is_none() || is_plain => Ok(point),
+            None if point.is_none() && self.delimiter != b',' => Ok(comma),
+            None => {
+                let cause = format!("{} in the column {} is ambiguous", quoted(cell), quoted(column));
+                let decimal = Remedy { option: "decimal", value: "point|comma", effect: "states the decimal mark" };
+                let text = Remedy { option: "text_columns", value: "NAME", effect: "keeps a column as text" };
+                Err(InputError::value(cause).with(decimal).with(text))
+            }
+        }
+    }
+}
+
+/// Whether a cell looks like a number with one of the marks, also with zeros before it.
+pub(super) fn is_number(cell: &str) -> bool {
+    cell.bytes().all(|byte| byte.is_ascii_digit()) || readings(cell) != (None, None)
+}
+
+/// The cell as a JSON number, with a decimal point and with a decimal comma.
+fn readings(cell: &str) -> (Option<String>, Option<String>) {
+    let cell = cell.trim();
+    if cell.parse::<Ipv4Addr>().is_ok() {
+        return (None, None);
+    }
+    (number(cell, '.', ','), number(cell, ',', '.'))
+}
+
+fn number(text: &str, decimal_mark: char, group_mark: char) -> Option<String> {
+    let (sign, text) = text.strip_prefix(['-', '−']).map_or(("", text), |rest| ("-", rest));
+    let (mantissa, exponent) = text.split_at(text.find(['e', 'E']).unwrap_or(text.len()));
+    let (whole, fraction) =
+        mantissa.split_once(decimal_mark).map_or((mantissa, None), |(whole, rest)| (whole, Some(rest)));
+    let whole = match whole {
+        "" if fraction.is_some() => "0".to_owned(),
+        // Without a fraction, digits with spaces are as likely a telephone number.
+        _ if fraction.is_none() && whole.contains(' ') => return None,
+        _ => without_groups(whole, group_mark)?,
+    };
+    if whole.len() > 1 && whole.starts_with('0') || !fraction.is_none_or(is_digits) {
+        return None;
+    }
+    let is_valid = match exponent.get(1..).map(|power| (power, power.strip_prefix(['+', '-']))) {
+        None => fraction.is_some() || whole.parse().is_ok_and(|integer: u64| integer <= JSON_INTEGER_MAX),
+        Some((_, Some(power))) => is_digits(power),
+        // `12E3` is as likely an id.
+        Some((power, None)) => fraction.is_some() && is_digits(power),
+    };
+    let point = if fraction.is_some() { "." } else { "" };
+    is_valid.then(|| format!("{sign}{whole}{point}{}{exponent}", fraction.unwrap_or_default()))
+}
+
+/// The digits of `1234` or `1,234`.
+fn without_groups(whole: &str, group_mark: char) -> Option<String> {
+    let Some(mark) = whole.chars().find(|char| !char.is_ascii_digit()) else {
+        return is_digits(whole).then(|| whole.to_owned());
+    };
+    let (first, others) = whole.split_once(mark)?;
+    let is_grouped = (mark == group_mark || GROUP_MARKS.contains(&mark))
+        && (1..=3).contains(&first.len())
+        && others.split(mark).all(|group| group.len() == 3 && is_digits(group));
+    is_grouped.then(|| whole.replace(mark, ""))
+}
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
