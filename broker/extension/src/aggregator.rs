@@ -1,6 +1,7 @@
 //! Aggregators: they compute values from the records of a group.
 
 mod native;
+mod ranges;
 
 use bytes::Bytes;
 use levada_model::Timestamp;
@@ -8,6 +9,7 @@ use levada_model::Timestamp;
 use crate::{CallBatch, ModuleCallError, Moment};
 
 pub use native::NativeAggregator;
+pub use ranges::{RangeFold, merge_into_ranges};
 
 /// Computes accumulators from the records of groups, and values from accumulators.
 ///
@@ -49,6 +51,11 @@ pub trait Aggregator: Send + Sync {
     /// # Errors
     /// If the call has no result.
     fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError>;
+
+    /// Its faster way to add each record to many accumulators. Modules have none.
+    fn as_range_fold(&self) -> Option<&dyn RangeFold> {
+        None
+    }
 }
 
 /// The groups of one call.

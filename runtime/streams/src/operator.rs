@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_extension::{Aggregator, ModuleCallError};
 use levada_model::Timestamp;
-use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
+use levada_model::limits::{WINDOW_PLAN_BYTES_MAX, WINDOW_PLAN_ROWS_MAX};
 
 use crate::calls::{BatchSize, Caller};
 use crate::change_log::{ChangeLog, Changes, CommitReader, RestoreError, StoredCommit};
 use crate::plan::{Plan, PlanRows};
-use crate::planner::Planner;
+use crate::planner::{DeferredFolds, Planner};
 use crate::scratch::{Scratch, ScratchError};
 use crate::state::Progress;
 use crate::store::{Bounds, Copies, Part, Slot, Store};
@@ -33,6 +33,7 @@ pub struct WindowOperator {
     before_run: Progress,
     closing: Vec<(Bounds, Slot)>,
     steps: BatchSize,
+    plan_rows_max: usize,
     log: ChangeLog,
 }
 
@@ -53,6 +54,7 @@ impl WindowOperator {
             progress,
             closing: Vec::new(),
             steps: BatchSize::default(),
+            plan_rows_max: WINDOW_PLAN_ROWS_MAX,
             log: ChangeLog::EMPTY,
         }
     }
@@ -65,6 +67,12 @@ impl WindowOperator {
     /// Sets the version of the input. It increases when the task reads another topic; older parts then have no offsets.
     pub fn set_input_version(&mut self, input_version: u32) {
         self.input_version = input_version;
+    }
+
+    /// Sets the number of rows or accumulators at which a call of [`process`](Self::process) ends, which limits its memory. The
+    /// records of one offset are never divided, so they can exceed it.
+    pub fn set_plan_rows_max(&mut self, rows: usize) {
+        self.plan_rows_max = rows.max(1);
     }
 
     /// Whether the state needs an aggregator that can merge.
@@ -166,6 +174,8 @@ impl WindowOperator {
     fn run_plan(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> (usize, Result<Outcome, ModuleCallError>) {
         self.begin_run();
         self.progress.state_version.get_or_insert(calls.aggregator.state_version());
+        let defers = matches!(self.options, WindowOptions { windows: Windows::Sliding { .. }, emit: Emit::Final, .. })
+            && calls.aggregator.as_range_fold().is_some();
         let mut planner = Planner {
             options: self.options,
             input_version: self.input_version,
@@ -174,6 +184,8 @@ impl WindowOperator {
             progress: &mut self.progress,
             closing: &mut self.closing,
             plan: Plan::default(),
+            rows_max: self.plan_rows_max,
+            deferred: defers.then(DeferredFolds::default),
             outcome: Outcome::default(),
             steps: 0,
         };

@@ -6,12 +6,13 @@
 
 use std::collections::BTreeMap;
 use std::mem;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{CallBatch, Group, GroupWindow, ModuleCallError, SectionWriter};
 use levada_model::Timestamp;
-use levada_model::limits::{WINDOW_PLAN_BYTES_MAX, WINDOW_PLAN_ROWS_MAX};
+use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
 
 use crate::calls::{CALL_GROUPS_MAX, Caller};
 use crate::types::{Calls, KeyedRecord, Row};
@@ -24,6 +25,8 @@ pub(crate) struct Handle(u32);
 pub(crate) struct Plan {
     nodes: Vec<Node>,
     levels: Vec<Level>,
+    /// They start from stored accumulators, and only rows use them.
+    range_folds: RangeFolds,
     /// They come after all levels, because only rows use them.
     pane_merges: Vec<Merge>,
     failed_merges: BTreeMap<Handle, ModuleCallError>,
@@ -73,9 +76,21 @@ struct Merge {
     into: Handle,
 }
 
+/// One call of a [`RangeFold`](levada_extension::RangeFold).
+#[derive(Default)]
+struct RangeFolds {
+    /// Each accumulator before and after the call.
+    accumulators: Vec<(Option<Handle>, Handle)>,
+    /// The index of each record, ascending.
+    records: Vec<u32>,
+    /// The accumulators of each record.
+    ranges: Vec<Range<usize>>,
+}
+
 impl Plan {
-    pub(crate) fn is_full(&self) -> bool {
-        self.nodes.len().max(self.rows.len()) >= WINDOW_PLAN_ROWS_MAX || self.bytes >= WINDOW_PLAN_BYTES_MAX
+    /// Whether it has so many rows or accumulators, or enough bytes.
+    pub(crate) fn is_full(&self, rows_max: usize) -> bool {
+        self.nodes.len().max(self.rows.len()) >= rows_max || self.bytes >= WINDOW_PLAN_BYTES_MAX
     }
 
     /// A handle for a stored accumulator.
@@ -104,6 +119,19 @@ impl Plan {
         into
     }
 
+    /// The stored accumulator `from` with the records of [`fold_range`](Self::fold_range). Such accumulators are numbered from 0.
+    pub(crate) fn join_ranges(&mut self, from: Option<Handle>) -> Handle {
+        let into = self.push(Node::default());
+        self.range_folds.accumulators.push((from, into));
+        into
+    }
+
+    /// Adds a record to the accumulators with these numbers. The aggregator must support this.
+    pub(crate) fn fold_range(&mut self, record: usize, accumulators: Range<usize>) {
+        self.range_folds.records.push(index_u32(record));
+        self.range_folds.ranges.push(accumulators);
+    }
+
     /// One accumulator for any number of them, in order of time. If the merge fails, the plan fails.
     pub(crate) fn merge_sessions(&mut self, key: &Arc<str>, from: Vec<Handle>) -> Option<Handle> {
         if from.len() < 2 {
@@ -120,6 +148,8 @@ impl Plan {
             return from.first().copied();
         }
         let (_, into) = self.push_merge(&from);
+        // Thousands of windows may share the panes of this plan, which `load` has not counted.
+        self.bytes += size_of_val(&from[..]);
         self.pane_merges.push(Merge { key: key.clone(), from, into });
         Some(into)
     }
@@ -162,6 +192,7 @@ impl Plan {
             self.execute_folds(&mut caller, calls, &level.chains, records)?;
             self.execute_merges(&mut caller, calls, &level.merges, 0)?;
         }
+        self.execute_range_folds(calls, records)?;
         let pane_merges = mem::take(&mut self.pane_merges);
         self.execute_merges(&mut caller, calls, &pane_merges, failures_max)?;
         self.compute_rows(&mut caller, calls, failures_max)
@@ -197,6 +228,16 @@ impl Plan {
                 all.iter().flat_map(|chain| &chain.folds[if each_record { 0 } else { chain.folds.len() - 1 }..]);
             folds.zip(answers.items).for_each(|((_, into), value)| self.node_mut(*into).value = value);
         }
+        Ok(())
+    }
+
+    fn execute_range_folds(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> Result<(), ModuleCallError> {
+        let RangeFolds { accumulators, records: indexes, ranges } = mem::take(&mut self.range_folds);
+        let Some(aggregator) = calls.aggregator.as_range_fold().filter(|_| !ranges.is_empty()) else { return Ok(()) };
+        let batch = select_records(calls, &mut [Group { records: indexes, ..Group::default() }], records);
+        let before: Vec<_> = accumulators.iter().map(|(from, _)| from.map(|from| &*self.node(from).value)).collect();
+        let after = aggregator.fold_ranges(&before, &batch, &ranges)?;
+        accumulators.iter().zip(after).for_each(|((_, into), value)| self.node_mut(*into).value = value);
         Ok(())
     }
 

@@ -2,15 +2,19 @@
 //!
 //! The planner changes the store and writes a plan. It uses only keys and times, and calls no aggregator.
 
+mod sliding;
+
 use levada_extension::{GroupWindow, ModuleCallError};
 use levada_model::Timestamp;
-use levada_model::limits::{MODULE_CALL_RECORDS_MAX, WINDOWS_PER_RECORD_MAX};
+use levada_model::limits::MODULE_CALL_RECORDS_MAX;
 
 use crate::plan::Plan;
 use crate::scratch::ScratchError;
 use crate::state::{Arrival, Hops, Progress};
 use crate::store::{Bounds, Origin, Part, Slot, Store};
 use crate::types::{Emit, KeyedRecord, LateRecord, Outcome, WindowOptions, Windows};
+
+pub(crate) use sliding::DeferredFolds;
 
 pub(crate) struct Planner<'a> {
     pub(crate) options: WindowOptions,
@@ -21,6 +25,10 @@ pub(crate) struct Planner<'a> {
     /// The remaining windows with the end `emitted_before`, the next one last. It is computed again when it is empty.
     pub(crate) closing: &'a mut Vec<(Bounds, Slot)>,
     pub(crate) plan: Plan,
+    /// The rows or accumulators at which the plan ends.
+    pub(crate) rows_max: usize,
+    /// Only for final rows of sliding windows, with an aggregator that can fold ranges.
+    pub(crate) deferred: Option<DeferredFolds>,
     pub(crate) outcome: Outcome,
     /// A step is what cannot be divided: the records of one offset, or one final row.
     pub(crate) steps: usize,
@@ -40,7 +48,7 @@ impl Planner<'_> {
     /// for one window and on time for another one that shares its pane.
     pub(crate) fn plan(&mut self, records: &[KeyedRecord<'_>], steps_max: usize) -> Result<(), ModuleCallError> {
         let mut offsets = records.chunk_by(|one, next| one.offset == next.offset);
-        while self.steps < steps_max && !self.plan.is_full() {
+        while self.steps < steps_max && !self.is_full() {
             if self.progress.has_backlog() && self.close_next_window()? {
                 self.steps += 1;
                 continue;
@@ -53,7 +61,12 @@ impl Planner<'_> {
                 self.outcome.used += 1;
             }
         }
+        self.plan_deferred();
         Ok(())
+    }
+
+    fn is_full(&self) -> bool {
+        self.plan.is_full(self.rows_max.saturating_sub(self.deferred.as_ref().map_or(0, DeferredFolds::size)))
     }
 
     fn add_record(&mut self, record: &KeyedRecord<'_>, batch: &[KeyedRecord<'_>]) -> Result<(), ModuleCallError> {
@@ -137,54 +150,6 @@ impl Planner<'_> {
         Vec::new()
     }
 
-    /// As a window slides, its records change only where one enters or leaves it. A group has a part for each of these ends,
-    /// also where the window becomes empty. So a new window has the same records as the part before it.
-    fn add_to_sliding(&mut self, input: Input, difference: i64) -> Result<Vec<GroupWindow>, ModuleCallError> {
-        let (slot, open_from) = (input.slot, self.progress.open_from);
-        let (enters, leaves) = (input.time.max(difference), input.time + difference + 1);
-        let mut late = Vec::new();
-        if enters < open_from {
-            late.extend(Bounds { start: enters - difference, end: enters }.window());
-            if leaves <= open_from {
-                return Ok(late);
-            }
-            let closed = self.store.group(slot).ending_in(enters + 1..open_from);
-            late.extend(closed.filter(|part| part.is_window).filter_map(|part| part.bounds.window()));
-        }
-        // Closed windows never change. A late record enters a part without a row, from which later windows get it.
-        let first = enters.max(open_from);
-        self.split_sliding(slot, Bounds { start: first - difference, end: first }, first == enters);
-        let after = Bounds { start: leaves - difference, end: leaves };
-        let is_new = self.split_sliding(slot, after, true);
-        let covering = self.store.group(slot).ending_in(first..leaves);
-        if covering.len() > WINDOWS_PER_RECORD_MAX {
-            let reason = format!(
-                "the record would change {} sliding windows: at most {WINDOWS_PER_RECORD_MAX} are allowed; use a smaller \
-                 difference_ms or hopping windows",
-                covering.len()
-            );
-            return Err(ModuleCallError::Failed { reason });
-        }
-        for bounds in covering.map(|part| part.bounds).collect::<Vec<_>>() {
-            self.fold(input, bounds);
-        }
-        if is_new && self.options.emit == Emit::Changes {
-            self.add_row(slot, after);
-        }
-        Ok(late)
-    }
-
-    /// Creates a part of sliding windows if it is missing. Returns whether there is a new window.
-    fn split_sliding(&mut self, slot: Slot, bounds: Bounds, is_window: bool) -> bool {
-        let part = match self.store.group(slot).ending_in(bounds.start..bounds.end + 1).next_back() {
-            Some(same) if same.bounds == bounds && (same.is_window || !is_window) => return false,
-            Some(before) => before.clone(),
-            None => Part::empty(bounds),
-        };
-        self.store.insert(slot, Part { bounds, is_window, ..part });
-        is_window
-    }
-
     fn fold(&mut self, input: Input, bounds: Bounds) -> &mut Part {
         let (key, part) = self.store.edit(input.slot, bounds);
         let from = part.handle(&mut self.plan);
@@ -220,7 +185,10 @@ impl Planner<'_> {
             let window = Part::merge(&mut self.plan, &group.key, bounds, panes);
             self.store.insert(slot, window);
         }
-        self.add_row(slot, bounds);
+        match &mut self.deferred {
+            Some(deferred) => deferred.close(slot, bounds),
+            None => self.add_row(slot, bounds),
+        }
         match self.closing.is_empty() {
             true => self.progress.finish_before(bounds.end + 1, &self.options),
             false => (*self.store.group(slot).key).clone_into(self.progress.emitted_key.get_or_insert_default()),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{GroupWindow, ModuleCallError};
+use levada_model::limits::WINDOW_PLAN_ROWS_MAX;
 use levada_model::{Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -196,7 +197,7 @@ impl Search {
                 };
                 window.add_row(&mut plan, key);
                 planned.push(window);
-                if plan.is_full() {
+                if plan.is_full(WINDOW_PLAN_ROWS_MAX) {
                     self.add_entries(operator, calls, std::mem::take(&mut plan), std::mem::take(&mut planned))?;
                 }
             }

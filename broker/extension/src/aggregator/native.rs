@@ -1,12 +1,13 @@
 //! The built-in aggregators. The documentation of each one describes its accumulator.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
-use super::{Aggregator, Group, Groups};
+use super::{Aggregator, Group, Groups, RangeFold, merge_into_ranges};
 use crate::json::{JsonNumber, between_quotes};
 use crate::{CallBatch, CallRecord, JsonPointer, ModuleCallError};
 
@@ -46,7 +47,7 @@ impl NativeAggregator {
 /// The operations of one aggregator on its accumulators.
 trait Fold: Send + Sync {
     /// A decoded accumulator. The default has no records.
-    type State: Default;
+    type State: Clone + Default;
 
     /// What the aggregator uses of a record. It is read once, however many windows contain the record.
     fn of_record(&self, record: &CallRecord<'_>) -> Self::State;
@@ -56,6 +57,10 @@ trait Fold: Send + Sync {
     fn write(&self, state: &Self::State, out: &mut Vec<u8>);
     /// Adds an accumulator of a later time.
     fn merge(&self, state: &mut Self::State, later: &Self::State);
+    /// Whether the result stays the same if this accumulator is merged with its neighbours first.
+    fn is_associative(&self, _: &Self::State) -> bool {
+        true
+    }
     /// Reverts a merge; none if this is not possible.
     fn remove(&self, state: &mut Self::State, added: &Self::State) -> Option<()>;
     /// Writes the value, as JSON text.
@@ -170,6 +175,37 @@ impl<F: Fold> Aggregator for Native<F> {
         }
         groups.groups.iter().map(|group| self.only(group).map(|_| group.accumulators[0].clone())).collect()
     }
+
+    fn as_range_fold(&self) -> Option<&dyn RangeFold> {
+        Some(self)
+    }
+}
+
+impl<F: Fold> RangeFold for Native<F> {
+    fn fold_ranges(
+        &self,
+        accumulators: &[Option<&[u8]>],
+        batch: &CallBatch,
+        ranges: &[Range<usize>],
+    ) -> Result<Vec<Bytes>, ModuleCallError> {
+        let states = accumulators.iter().map(|bytes| bytes.map_or(Some(F::State::default()), |it| self.0.read(it)));
+        let states: Option<Vec<_>> = states.collect();
+        let mut states =
+            states.ok_or_else(|| failed("a window has an accumulator of another aggregator".to_owned()))?;
+        let records = self.of_records(batch)?;
+        if records.iter().all(|record| self.0.is_associative(record)) {
+            merge_into_ranges(&mut states, ranges.iter().cloned().zip(records), |state, later| {
+                self.0.merge(state, later)
+            });
+        } else {
+            for (range, record) in ranges.iter().zip(&records) {
+                states[range.clone()].iter_mut().for_each(|state| self.0.merge(state, record));
+            }
+        }
+        let mut folded = Answers::default();
+        states.iter().for_each(|state| self.0.write(state, folded.begin_item()));
+        Ok(folded.finish())
+    }
 }
 
 fn record_at<T>(records: &[T], place: u32) -> Result<&T, ModuleCallError> {
@@ -228,7 +264,7 @@ enum Worth {
     Mean,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Sums {
     integers: i128,
     integer_count: u64,
@@ -274,6 +310,11 @@ impl Fold for Sum {
         state.integer_count = state.integer_count.saturating_add(later.integer_count);
         state.doubles += later.doubles;
         state.double_count = state.double_count.saturating_add(later.double_count);
+    }
+
+    /// Each addition of doubles rounds. The last digits must not depend on where batches end.
+    fn is_associative(&self, state: &Sums) -> bool {
+        state.double_count == 0
     }
 
     fn remove(&self, state: &mut Sums, added: &Sums) -> Option<()> {

@@ -6,4 +6,5 @@ mod model;
 mod queries;
 mod random_runs;
 mod rules;
+mod sliding;
 mod support;

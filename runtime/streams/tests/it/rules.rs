@@ -102,10 +102,18 @@ fn windows_that_one_record_closes_come_in_several_plans_and_survive_a_kill_betwe
 }
 
 #[test]
+fn a_plan_ends_at_the_number_of_rows_that_was_set() {
+    let mut task = Task::new(Windows::Hopping { size_ms: 100, advance_ms: 1 }, Emit::Changes);
+    task.operator.set_plan_rows_max(250);
+    let outcome = task.operator.process(calls(&Concat(1)), &keyed(&events("a@500 b@500 c@500 d@500")));
+    assert_eq!(outcome.map(|outcome| (outcome.used, outcome.rows.len())), Ok((3, 300)));
+}
+
+#[test]
 fn a_record_in_too_many_sliding_windows_fails() {
     let (count, windows) = (NativeAggregator::Count.build(), Windows::Sliding { difference_ms: 20_000 });
     let mut task = Task::new(windows, Emit::Final);
-    // Records would need 50 million folds for this state. So the test appends empty windows to a commit.
+    // The test appends empty windows to a commit, which is quicker than records.
     task.commit(b"");
     let mut block = task.log.remove(0).to_vec();
     for start in (0_i64..).take(WINDOWS_PER_RECORD_MAX + 1) {
