@@ -93,6 +93,12 @@ impl Definition {
             && self.aggregator == other.aggregator
     }
 
+    /// Whether the processor was deleted or changed since. Its internal topics may be gone before its runner is notified, so
+    /// errors of its tasks are expected then.
+    pub(super) fn is_outdated(&self, context: &Context) -> bool {
+        Self::find(&context.metadata.image(), &self.name).is_none_or(|now| !now.is_same_except_positions(self))
+    }
+
     /// The epoch of its positions.
     pub(super) fn reset_epoch(&self) -> u64 {
         self.reset.as_ref().map_or(0, |reset| reset.epoch)

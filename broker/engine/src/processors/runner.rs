@@ -110,6 +110,7 @@ impl Runner {
                 // The metadata have changed.
                 Err(Halt::Regroup | Halt::Finished) => continue,
                 Err(Halt::Shutdown) => return,
+                Err(_) if definition.is_outdated(&processors.context) => continue,
                 Err(Halt::Failed(failure)) => self.fail(failure),
                 Err(Halt::Restart(reason) | Halt::Backoff(reason)) => {
                     tracing::warn!(processor = %self.name, %reason, "the tasks of a processor start later");

@@ -134,6 +134,7 @@ impl Task {
             match result {
                 Ok(()) | Err(Halt::Shutdown | Halt::Finished) => break TaskEnd::Stopped,
                 Err(Halt::Regroup) => break TaskEnd::Regroup,
+                Err(_) if self.plan.is_outdated() => break TaskEnd::Stopped,
                 Err(Halt::Failed(failure)) => break TaskEnd::Failed(failure),
                 Err(Halt::Restart(reason) | Halt::Backoff(reason)) => {
                     let (topic, partition) = (self.sources[0].topic.name(), self.sources[0].partition.index());
@@ -406,6 +407,10 @@ impl Plan {
         if let Some(processors) = self.processors.upgrade() {
             self.control.log.write(processors.context.directory.now(), level, message);
         }
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.processors.upgrade().is_some_and(|processors| self.definition.is_outdated(&processors.context))
     }
 
     fn is_stopped(&self) -> bool {

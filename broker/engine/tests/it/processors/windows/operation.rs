@@ -1,8 +1,11 @@
 //! Queries, new documents, new versions of modules, resets and deletions.
 
+use std::io::{Read, Seek};
+
 use levada_engine::ModuleError;
 
 use super::*;
+use crate::cluster::simulate;
 
 async fn conflict(broker: &Broker, spec: ProcessorSpec) -> String {
     match broker.put_processor(&me(), &called(P), spec).await {
@@ -177,4 +180,23 @@ async fn a_version_that_cannot_take_over_the_state_is_refused_and_the_old_one_co
     );
     broker.process("a@2 b@20").await;
     assert_eq!(broker.rows().await, ["a[1,2)=2"]);
+}
+
+#[test]
+fn deleting_a_processor_that_works_logs_no_warning() {
+    let mut log = Arc::new(tempfile::tempfile().expect("a file"));
+    simulate(0, async {
+        let subscriber = tracing_subscriber::fmt().with_env_filter("warn,openraft=off").with_writer(log.clone());
+        let _default = tracing::subscriber::set_default(subscriber.finish());
+        let broker = Broker::new(3).await;
+        for aggregation in [count(), by_pointer(count())] {
+            put(&broker, ProcessorSpec { commit_interval_ms: 60_000, ..aggregating(aggregation) }).await;
+            produce(&broker, "in", records("a@1 b@1 c@1")).await;
+            broker.delete_processor(&me(), &called(P), false).await.expect("deleted");
+        }
+        tracing::warn!("the log is captured");
+    });
+    let mut text = String::new();
+    log.rewind().and_then(|()| log.read_to_string(&mut text)).expect("text");
+    assert_eq!(text.lines().count(), 1, "{text}");
 }
