@@ -71,6 +71,7 @@ use runner::Runner;
 pub(crate) use aggregation::{Aggregation, LoadedAggregator};
 pub(crate) use input::Input;
 pub(crate) use log::LineLog;
+pub(crate) use memory::return_free_memory;
 pub(crate) use note::UsedModule;
 pub(crate) use notices::NotifyRunner;
 pub(crate) use outcome::{BatchOutcome, Output, StepError};

@@ -1,16 +1,33 @@
 //! The limit for the memory of all windows of a node.
 //!
 //! Near the limit, the processors that use more than their equal share evict groups to scratch files. Keys stay in memory. If they
-//! exceed the limit, these processors stop reading, and the others continue.
+//! exceed the limit, these processors stop reading, and the others continue. Turns and uncommitted changes cannot be evicted, so
+//! each has a small part of the limit.
+
+mod allocator;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use levada_model::limits::{self, PROCESSOR_BATCHES_EACH_MAX};
+use levada_streams::Windows;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+pub(crate) use allocator::return_free_memory;
 
 /// A stopped task cannot free memory, because only new records close windows.
 const REMEDY: &str = "raise --streams-memory-bytes, or reset a processor";
 /// Eviction begins above the first part of the limit, and ends at the second. The distance makes evictions few and large.
 const EVICT_ABOVE_PERCENT: u64 = 70;
 const EVICT_TO_PERCENT: u64 = 60;
+/// The turns of one processor together use about this part of the limit, and so do the uncommitted changes of one task.
+const WORK_DIVISOR: u64 = 8;
+/// The part for uncommitted changes while memory is low.
+const LOW_UNCOMMITTED_DIVISOR: u64 = 64;
+/// The memory of one changed window during a turn: its plan, its row, and its old values.
+const TURN_WINDOW_BYTES: u64 = 700;
+/// With fewer windows, a turn would spend most of its time on other things.
+const TURN_WINDOWS_MIN: usize = 1_000;
 
 /// The memory of the windows of all processors.
 pub(super) struct StateMemory {
@@ -23,6 +40,8 @@ pub(super) struct StateMemory {
 pub(super) struct MemoryShare {
     all: Arc<StateMemory>,
     used_bytes: AtomicU64,
+    /// One permit for each turn of the usual size.
+    turns: Semaphore,
 }
 
 impl StateMemory {
@@ -39,6 +58,17 @@ impl StateMemory {
         self.used_bytes() > self.limit_bytes / 5 * 4
     }
 
+    /// The number of changed windows at which a turn ends.
+    pub(super) fn turn_windows_max(&self) -> usize {
+        self.windows_per_permit().clamp(TURN_WINDOWS_MIN, limits::WINDOW_PLAN_ROWS_MAX)
+    }
+
+    /// The size of its changes at which a task commits at once. Only committed groups can be evicted.
+    pub(super) fn uncommitted_bytes_max(&self) -> u64 {
+        let divisor = if self.is_low() { LOW_UNCOMMITTED_DIVISOR } else { WORK_DIVISOR };
+        (self.limit_bytes / divisor).min(limits::PROCESSOR_UNCOMMITTED_BYTES_MAX)
+    }
+
     /// How much is used, and what to do.
     pub(super) fn describe(&self) -> String {
         format!(
@@ -47,12 +77,30 @@ impl StateMemory {
             self.limit_bytes
         )
     }
+
+    fn windows_per_permit(&self) -> usize {
+        let windows = self.limit_bytes / WORK_DIVISOR / TURN_WINDOW_BYTES;
+        (usize::try_from(windows).unwrap_or(usize::MAX) / PROCESSOR_BATCHES_EACH_MAX).max(1)
+    }
 }
 
 impl MemoryShare {
     pub(super) fn new(all: Arc<StateMemory>) -> Self {
         all.processors.fetch_add(1, Relaxed);
-        Self { all, used_bytes: AtomicU64::new(0) }
+        Self { all, used_bytes: AtomicU64::new(0), turns: Semaphore::new(PROCESSOR_BATCHES_EACH_MAX) }
+    }
+
+    /// Waits for the memory of a turn. A turn cannot be smaller than the windows of one record. If they need more than their
+    /// part, fewer tasks take turns at once.
+    pub(super) async fn reserve_turn(&self, windows: Windows) -> SemaphorePermit<'_> {
+        let of_record = match windows {
+            Windows::None | Windows::Session { .. } => 1,
+            Windows::Hopping { size_ms, advance_ms } => usize::try_from(size_ms / advance_ms).unwrap_or(usize::MAX),
+            Windows::Sliding { .. } => limits::WINDOWS_PER_RECORD_MAX,
+        };
+        let permits = of_record.max(self.all.turn_windows_max()).div_ceil(self.all.windows_per_permit());
+        let permits = u32::try_from(permits.min(PROCESSOR_BATCHES_EACH_MAX)).expect("it is small");
+        self.turns.acquire_many(permits).await.expect("it is never closed")
     }
 
     /// Notes that a task uses `new` bytes instead of `old`.
@@ -83,5 +131,6 @@ impl Drop for MemoryShare {
     fn drop(&mut self) {
         self.replace(self.used_bytes.load(Relaxed), 0);
         self.all.processors.fetch_sub(1, Relaxed);
+        return_free_memory();
     }
 }

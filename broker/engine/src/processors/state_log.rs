@@ -158,6 +158,7 @@ impl Store {
         self.drop_windows().await;
         let _permit = processors.restores.acquire().await.expect("it is never closed");
         let mut operator = WindowOperator::new(aggregation.options, can_merge(&processors.context, aggregation).await?);
+        operator.set_plan_rows_max(processors.memory.turn_windows_max());
         operator.set_scratch(Box::new(ScratchFile::new(&processors.context)));
         let empty =
             WindowState { operator, note: self.first_note(), sweep_start: None, swept: None, is_migrating: false };
@@ -249,7 +250,9 @@ pub(super) async fn delete_before(processors: &Processors, partition: Arc<Partit
     if processors.context.is_closing() || processors.context.directory.fenced().is_some() {
         return;
     }
-    if let Err(error) = partition.truncate_front(before).await {
+    if let Err(error) = partition.truncate_front(before).await
+        && processors.context.catalog.topics().by_id(partition.topic_id()).is_some()
+    {
         let (topic, partition) = (partition.topic_id(), partition.index());
         tracing::warn!(%topic, %partition, %error, "old records of a processor were not deleted");
     }

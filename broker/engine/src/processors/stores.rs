@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, OwnedMappedMutexGuard, OwnedMutexGuard};
 use tokio::time::timeout;
 
 use super::aggregation::{Aggregation, LoadedAggregator};
-use super::memory::{MemoryShare, StateMemory};
+use super::memory::{MemoryShare, StateMemory, return_free_memory};
 use super::note::Note;
 use super::positions::Position;
 use super::progress::{Progress, Report};
@@ -47,13 +47,14 @@ pub(super) struct SharedState {
 
 /// The state of one window task.
 pub(super) struct Store {
-    pub(super) shared: Arc<SharedState>,
     /// Its partition of the input and of the change log.
     pub(super) index: PartitionIndex,
     pub(super) progress: Arc<Progress>,
     /// None before the restore, and after a commit whose outcome is not known.
     pub(super) state: Arc<Mutex<Option<WindowState>>>,
     memory_bytes: AtomicU64,
+    /// The last field, so that the windows are dropped before their share of the memory.
+    pub(super) shared: Arc<SharedState>,
 }
 
 /// The windows of a task.
@@ -176,6 +177,7 @@ impl Store {
         let windows = self.state.lock().await.take();
         if windows.is_some() {
             run_blocking(move || drop(windows)).await;
+            return_free_memory();
         }
         self.release_memory();
     }
@@ -192,6 +194,7 @@ impl Store {
             0 => return Ok(()),
             bytes => state.operator.evict(usize::try_from(bytes).unwrap_or(usize::MAX)),
         };
+        return_free_memory();
         self.report_size(state, &mut self.progress.lock());
         result
     }

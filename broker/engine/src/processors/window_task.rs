@@ -107,8 +107,7 @@ impl Work for WindowTask {
         if state.operator.has_changes() {
             task.note_change();
         }
-        // Only committed groups can be evicted.
-        let is_much = state.operator.uncommitted_bytes() as u64 > limits::PROCESSOR_UNCOMMITTED_BYTES_MAX
+        let is_much = state.operator.uncommitted_bytes() as u64 > processors.memory.uncommitted_bytes_max()
             || self.store.shared.memory.is_exceeded();
         Ok(match turn {
             Turn::Done if is_much => Turn::Commit,
@@ -235,11 +234,14 @@ impl WindowTask {
 
     /// Writes final rows that wait, or else processes the next records.
     async fn process(&mut self, task: &mut Task, processors: &Processors, has_backlog: bool) -> Result<Turn, Halt> {
-        if !has_backlog && self.store.shared.memory.is_exceeded() {
+        let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
+        let shared = self.store.shared.clone();
+        let _memory = shared.memory.reserve_turn(self.aggregation.options.windows).await;
+        // After the waits, because the turns of other tasks have used memory meanwhile.
+        if !has_backlog && shared.memory.is_exceeded() {
             self.batch = None;
             return Err(Halt::Backoff(processors.memory.describe()));
         }
-        let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
         if has_backlog {
             let moment = processors.context.modules.moment(Some(&task.sources[0].position.next.0.to_be_bytes()));
             let folded = self.fold(task, processors, moment, Arc::default(), 0..0).await?;
@@ -338,6 +340,7 @@ impl WindowTask {
             }
         }
         self.attempts = 0;
+        self.store.count_memory(&*self.state().await);
         task.sources[0].is_whole = false;
         let used = output.outcome.used;
         output.store(task, processors, self.store.log_partition(), &mut self.failed_windows).await?;

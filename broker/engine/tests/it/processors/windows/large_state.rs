@@ -35,6 +35,22 @@ async fn a_state_of_five_times_the_limit_is_updated_queried_restored_and_closed(
     eventually("the files are removed", async || scratch_files(&broker).is_empty()).await;
 }
 
+/// Each commit is one block of the change log or more, and all changes of a commit were in memory at once.
+#[tokio::test]
+async fn records_with_many_windows_are_committed_in_parts_that_fit_into_the_limit() {
+    const WINDOWS: u64 = 1_000;
+    let broker = Broker::new(1).await;
+    let broker = broker.start_on(broker.disk.restart(), 1_000_000);
+    produce(&broker, "in", (0..20).map(|key| event(&format!("k{key}"), 5_000)).collect()).await;
+    let hopping = WindowShape::Hopping { size_ms: WINDOWS, advance_ms: 1 };
+    put(&broker, aggregating(windowed(hopping, 0, EmitSpec::Changes))).await;
+    broker.catch_up().await;
+    assert_eq!(broker.total(|task| task.state_entries).await, 20 * WINDOWS);
+    let blocks = broker.read(STATE).await.into_iter().map(|(_, block)| block.size_bytes());
+    // A window has about 60 bytes there, and five times as much in memory.
+    assert!(blocks.max().is_some_and(|bytes| bytes < 100_000));
+}
+
 #[tokio::test]
 async fn a_failing_scratch_disk_makes_the_task_wait_and_loses_nothing() {
     let broker = with_large_state(1, None).await;
