@@ -7,12 +7,14 @@ mod history;
 mod module;
 mod processor;
 mod report;
+mod slots;
 mod types;
 mod windows;
 
 pub(crate) use explain::explain_window;
 pub(crate) use module::dry_run_module;
 pub(crate) use processor::dry_run_processor;
+pub(crate) use slots::DryRunSlots;
 pub use types::{
     CompareWith, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,
     DryRunTopic, ExplainedRecord, Explanation, ProcessorDryRun,

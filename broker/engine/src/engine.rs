@@ -19,6 +19,7 @@ use crate::cluster::Heartbeats;
 use crate::compaction::Compaction;
 use crate::context::Context;
 use crate::dead_letters::DeadLetters;
+use crate::dry_runs::DryRunSlots;
 use crate::error::{CloseError, NodeFailure};
 use crate::execute::Executor;
 use crate::groups::{GroupOptions, Groups};
@@ -122,6 +123,7 @@ pub(crate) struct Parts {
     pub(crate) executor: Executor,
     pub(crate) module_changes: Arc<ModuleChanges>,
     pub(crate) processors: Arc<Processors>,
+    pub(crate) dry_runs: DryRunSlots,
     pub(crate) reports: NodeReports,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) heartbeats: Arc<Heartbeats>,

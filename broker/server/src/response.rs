@@ -9,6 +9,6 @@ mod memory;
 mod problem;
 
 pub(crate) use event_stream::{LAST_EVENT_ID, RETRY_MS, is_event_stream_request, problem_as_event, streamed};
-pub(crate) use json::{Json, raw_json};
+pub(crate) use json::{Json, raw_json, to_line};
 pub(crate) use memory::{HeldBody, IsCounted, ResponseMemory, count_memory};
 pub(crate) use problem::ProblemResponse;

@@ -152,7 +152,7 @@ impl Engine {
         request: DryRun,
     ) -> Result<DryRunReport, ModuleError> {
         self.parts.context.authorize(who, Operation::Read, Resource::Module(name))?;
-        dry_run_module(&self.parts.context, who, name, request).await
+        dry_run_module(&self.parts.context, &self.parts.dry_runs, who, name, request).await
     }
 
     /// A filter for reads. `config` is JSON text.

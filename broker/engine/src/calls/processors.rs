@@ -170,6 +170,7 @@ impl Engine {
                 error
             })?;
         }
+        let _slot = self.parts.dry_runs.acquire().await.map_err(ProcessorError::busy)?;
         dry_run_processor(&self.parts.context, who, &spec, from, max_records, compared.as_ref()).await
     }
 
@@ -185,7 +186,8 @@ impl Engine {
         window_start: Option<Timestamp>,
     ) -> Result<Explanation, ProcessorError> {
         self.authorize_processor(who, Operation::Read, name).await?;
-        explain_window(&self.parts.context, &self.parts.processors, who, name, key, window_start).await
+        explain_window(&self.parts.context, &self.parts.processors, &self.parts.dry_runs, who, name, key, window_start)
+            .await
     }
 
     /// Also gets the newest metadata for a change, and for a name that this node does not know.

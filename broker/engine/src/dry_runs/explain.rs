@@ -10,6 +10,7 @@ use levada_model::{
 use levada_streams::{Calls, ProcessError, Recomputation, StateQuery};
 
 use super::history::{History, MOMENT, Steps, load_aggregator};
+use super::slots::DryRunSlots;
 use super::types::{ExplainedRecord, Explanation};
 use crate::context::Context;
 use crate::error::ProcessorError;
@@ -29,6 +30,7 @@ struct Replay {
 pub(crate) async fn explain_window(
     context: &Context,
     processors: &Processors,
+    slots: &DryRunSlots,
     who: &Principal,
     name: &ProcessorName,
     key: String,
@@ -63,6 +65,7 @@ pub(crate) async fn explain_window(
     let partition = topic.as_ref().and_then(|topic| topic.state().partition(note.input().partition).cloned());
     let (Some(offsets), Some(topic), Some(partition)) = (offsets, topic, partition) else { return Ok(explanation) };
     partition.refresh().await?;
+    let _slot = slots.acquire().await.map_err(ProcessorError::busy)?;
     let until = offsets.end().advance(1);
     let mut history = History::new(topic, partition.index(), partition.log_start().clamp(*offsets.start(), until));
     history

@@ -15,6 +15,7 @@ use levada_partition::{Isolation, run_blocking};
 use tokio::time::Instant;
 
 use super::assignor::AssignorRun;
+use super::slots::{DryRunSlot, DryRunSlots};
 use super::types::{DryRun, DryRunInput, DryRunOutput, DryRunRecord, DryRunReport, DryRunSide};
 use crate::context::Context;
 use crate::error::ModuleError;
@@ -47,6 +48,8 @@ struct ModuleRun {
     records: Vec<DryRunRecord>,
     partition_count: u32,
     moment: Moment,
+    /// Here, because a job of the host continues after its request was dropped.
+    _slot: DryRunSlot,
 }
 
 /// Runs a version of a module on records or a group.
@@ -55,6 +58,7 @@ struct ModuleRun {
 /// See [`ModuleError`].
 pub(crate) async fn dry_run_module(
     context: &Context,
+    slots: &DryRunSlots,
     who: &Principal,
     name: &ModuleName,
     request: DryRun,
@@ -72,6 +76,7 @@ pub(crate) async fn dry_run_module(
         _ => None,
     };
     let members = if let DryRunInput::Group { members, .. } = &request.input { members.len() } else { 0 };
+    let slot = slots.acquire().await.map_err(|busy| ModuleError::Busy(busy.to_string()))?;
     let (topic, records, partitions) = read_input(context, who, request.input).await?;
     let inputs = members + records.len();
     let time = records.iter().map(|record| record.timestamp).max().unwrap_or(Timestamp(0));
@@ -81,7 +86,7 @@ pub(crate) async fn dry_run_module(
         return Err(ModuleError::DryRun(detail));
     }
     let (world, config, moment) = (request.world, request.config, Moment { time, seed: 0 });
-    let run = Arc::new(ModuleRun { world, config, group, topic, records, partition_count, moment });
+    let run = Arc::new(ModuleRun { world, config, group, topic, records, partition_count, moment, _slot: slot });
     let tried = run_version(context, name, request.version, &run).await?;
     let compared = match request.compare_with {
         Some(version) => Some(run_version(context, name, Some(version), &run).await?),

@@ -87,7 +87,8 @@ async fn run_document(
             // A record that makes a module trap is only among the rejected ones.
             report.result.records_in += judged.inputs.len().max(judged.rejected.len()) as u64;
             report.result.skipped += judged.skipped.len() as u64;
-            output_bytes += judged.outputs.iter().map(|output| output.record.size_bytes()).sum::<usize>();
+            output_bytes +=
+                judged.outputs.iter().map(|output| size_of_val(output) + output.record.size_bytes()).sum::<usize>();
             outputs.extend(judged.outputs);
             judged
                 .rejected

@@ -8,6 +8,9 @@ use levada_model::{Offset, PartitionIndex, limits};
 
 use super::types::{DryRunRow, ProcessorDryRun};
 
+/// The memory of a row or a failure without its bytes. Its other fields in a response are smaller.
+const ENTRY_BYTES: usize = size_of::<DryRunRow>() + size_of::<RowId>();
+
 /// The result of one document so far.
 #[derive(Default)]
 pub(super) struct Report {
@@ -59,7 +62,7 @@ impl Report {
     }
 
     fn fits(&mut self, bytes: usize) -> bool {
-        self.bytes += bytes;
+        self.bytes += ENTRY_BYTES + bytes;
         self.result.truncated |= self.bytes > limits::DRY_RUN_OUTPUT_BYTES_MAX;
         !self.result.truncated
     }

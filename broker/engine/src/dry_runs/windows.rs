@@ -103,6 +103,7 @@ impl WindowRun {
         let (mut records, partition, offset) = (&keyed[..], source.partition, keyed[0].offset);
         let operator = self.operators.entry(partition_of(keyed[0].group.as_bytes(), self.task_count));
         let operator = operator.or_insert_with(|| WindowOperator::new(self.aggregation.options, self.merges));
+        operator.set_plan_rows_max(limits::WINDOWS_PER_RECORD_MAX);
         let calls = Calls { aggregator, moment: MOMENT, topic: source.topic.name(), partition };
         while (!records.is_empty() || operator.has_backlog()) && !self.report.result.truncated {
             match operator.process(calls, records) {

@@ -18,6 +18,7 @@ use crate::compaction::Compaction;
 use crate::context::Context;
 use crate::counters::Counters;
 use crate::dead_letters::DeadLetters;
+use crate::dry_runs::DryRunSlots;
 use crate::error::{NodeFailure, OpenError};
 use crate::execute::Executor;
 use crate::groups::{GroupKind, Groups};
@@ -171,6 +172,7 @@ impl Parts {
             compaction: Compaction::start(&context, options.maintenance_interval),
             executor: Executor::new(groups.clone(), transactions.clone(), writer.clone()),
             module_changes: Arc::new(ModuleChanges::new(topics.clone(), groups.clone(), processors.clone())),
+            dry_runs: DryRunSlots::new(),
             reports: NodeReports::new(context.clone(), processors.clone()),
             heartbeats: Arc::new(Heartbeats::new(context.clone())),
             membership: Arc::new(Membership::new(context.clone(), metadata)),

@@ -1,8 +1,13 @@
 //! Dry runs of processors.
 
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
 use levada_engine::{ProcessorDryRun, StartPosition};
 use levada_model::Offset;
 use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::*;
 use crate::modules::{self, module};
@@ -64,4 +69,26 @@ async fn a_dry_run_with_too_much_output_stops_and_reports_it() {
         .await
         .expect("tried");
     assert_eq!((few.rows.len(), few.truncated), (4, false));
+}
+
+#[tokio::test]
+async fn two_dry_runs_work_at_once_while_many_wait_and_the_rest_are_rejected() {
+    let (engine, host) = modules::engine();
+    modules::put(&engine, "f", module(&["transform"], json!({"gated": true}))).await;
+    create(&engine, "in", 1, &[]).await;
+    create(&engine, "out", 1, &[]).await;
+    produce(&engine, "in", vec![to(0, "a")]).await;
+    host.hold(true);
+    let mut runs = JoinSet::new();
+    for _ in 0..2 + 64 + 1 {
+        let (engine, spec) = (engine.clone(), spec(vec![transform("f")]));
+        runs.spawn(async move { engine.dry_run_processor(&me(), spec, StartPosition::Earliest, 1, None).await });
+    }
+    until("dry runs call the module", async || host.0.waiting.load(Ordering::SeqCst) >= 2).await;
+    let rejected = timeout(Duration::from_secs(20), runs.join_next()).await;
+    let running = host.0.waiting.load(Ordering::SeqCst);
+    host.hold(false);
+    assert_eq!(running, 2);
+    assert!(matches!(rejected, Ok(Some(Ok(Err(ProcessorError::Busy { .. }))))), "{rejected:?}");
+    assert!(runs.join_all().await.iter().all(|tried| tried.as_ref().is_ok_and(|tried| tried.rows.len() == 1)));
 }

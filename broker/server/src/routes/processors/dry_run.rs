@@ -1,9 +1,12 @@
 //! `POST …/dry-run`: runs a document on stored records, and stores nothing.
 
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
 use levada_api::{DryRunFailure, DryRunProcessor, Problem, ProcessorDryRun, RowDifference};
 use levada_engine::{CompareWith, StartPosition, Work, compute};
-use levada_model::limits::DRY_RUN_RECORDS_MAX;
+use levada_model::limits::{DRY_RUN_OUTPUT_BYTES_MAX, DRY_RUN_RECORDS_MAX};
 use levada_model::{Offset, PartitionIndex, ProcessorName, Record, Timestamp};
+use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::conversion::record_out;
@@ -11,12 +14,14 @@ use super::document::{Document, DocumentBody, START_RULE, read, without_option_n
 use crate::problems::invalid_field;
 use crate::problems::processors::problem;
 use crate::request::{NoParams, ProcessorPath};
-use crate::response::{Json, ProblemResponse};
+use crate::response::{Json, ProblemResponse, ResponseMemory, to_line};
 use crate::routes::read::params::named_start;
-use crate::state::{Caller, OpenEngine};
+use crate::state::{AppState, Caller, OpenEngine};
 
 /// Records that a dry run reads if the request has no `max_records`.
 const RECORDS_DEFAULT: u64 = 1_000;
+/// Enough for a response without the entries of its lists.
+const ENVELOPE_BYTES: usize = 256;
 
 /// Try a document
 ///
@@ -34,12 +39,13 @@ const RECORDS_DEFAULT: u64 = 1_000;
         (status = 422, description = "`invalid-field`, with all errors of the document"),
     ))]
 pub(super) async fn dry_run(
+    State(state): State<AppState>,
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
     DocumentBody(document): DocumentBody,
-) -> Result<Json<ProcessorDryRun>, ProblemResponse> {
+) -> Result<Response, ProblemResponse> {
     let Document { spec, from, max_records, compare_with } = document;
     let compare_with = match compare_with {
         Some(json) => Some(compute(Work::Parse, json.get().len(), move || compared(&json, name)).await?),
@@ -52,8 +58,14 @@ pub(super) async fn dry_run(
     let max_records = usize::try_from(max_records).expect("it is clamped to a small number");
     let report = engine.dry_run_processor(&who, spec, from, max_records, compare_with).await.map_err(problem)?;
     let others = report.differences.iter().flatten().filter_map(|(_, other)| other.as_ref());
-    let size = report.rows.iter().chain(others).map(|(.., record)| record.size_bytes()).sum();
-    Ok(Json(compute(Work::Parse, size, move || Ok::<_, Problem>(response(report))).await?))
+    let size = report.rows.iter().chain(others).map(|row| size_of_val(row) + row.3.size_bytes()).sum();
+    // The engine has begun the next dry run, so the report counts as a response while it waits for a thread.
+    let memory = ResponseMemory::reserve(state.unread_responses(), size)?;
+    let response = compute(Work::Parse, size, move || {
+        let _memory = memory;
+        Json(response(report)).into_response()
+    });
+    Ok(response.await)
 }
 
 /// Reads `compare_with` of a dry run of processor `name`.
@@ -73,23 +85,48 @@ fn compared(json: &RawValue, name: ProcessorName) -> Result<CompareWith, Problem
     Ok(CompareWith::Document(Box::new(spec)))
 }
 
+/// The report, up to [`DRY_RUN_OUTPUT_BYTES_MAX`] of JSON. The engine limits the bytes of its records, but JSON can be much longer.
 fn response(report: levada_engine::ProcessorDryRun) -> ProcessorDryRun {
-    let failed = report.failed.into_iter();
+    let mut room = ResponseRoom { bytes: ENVELOPE_BYTES };
+    let failed = report.failed.into_iter().map(|(partition, offset, reason)| DryRunFailure {
+        partition: partition.0,
+        offset: offset.0,
+        reason,
+    });
+    let failed = failed.take_while(|failure| room.take(failure)).collect();
+    let differences = report.differences.map(|pairs| {
+        let pairs = pairs.into_iter().map(|(own, other)| RowDifference { row: own.map(row), compared: other.map(row) });
+        pairs.take_while(|pair| room.take(&(pair, &pair.row))).collect::<Vec<_>>()
+    });
+    let rows = match &differences {
+        Some(pairs) => pairs.iter().filter_map(|pair| pair.row.clone()).collect(),
+        None => report.rows.into_iter().map(row).take_while(|row| room.take(row)).collect(),
+    };
     ProcessorDryRun {
         records_in: report.records_in,
-        rows: report.rows.into_iter().map(row).collect(),
-        failed: failed
-            .map(|(partition, offset, reason)| DryRunFailure { partition: partition.0, offset: offset.0, reason })
-            .collect(),
+        rows,
+        failed,
         dropped_late: report.dropped_late,
         skipped: report.skipped,
-        differences: report.differences.map(|pairs| {
-            pairs
-                .into_iter()
-                .map(|(own, other)| RowDifference { row: own.map(row), compared: other.map(row) })
-                .collect()
-        }),
-        truncated: report.truncated,
+        differences,
+        truncated: report.truncated || room.is_exceeded(),
+    }
+}
+
+/// Counts the bytes of a response.
+struct ResponseRoom {
+    bytes: usize,
+}
+
+impl ResponseRoom {
+    /// Counts an entry of a list with its comma. Returns whether it fits.
+    fn take(&mut self, entry: &impl Serialize) -> bool {
+        self.bytes += to_line(entry).len();
+        !self.is_exceeded()
+    }
+
+    fn is_exceeded(&self) -> bool {
+        self.bytes > DRY_RUN_OUTPUT_BYTES_MAX
     }
 }
 

@@ -121,6 +121,23 @@ async fn a_comparison_at_the_limit_of_rows_has_no_false_differences() {
 }
 
 #[tokio::test]
+async fn the_response_of_a_dry_run_stays_within_the_limit_although_json_is_longer_than_its_records() {
+    let harness = start().await;
+    // JSON has six bytes for each of these characters.
+    let records = json!({ "records": [{ "value_text": "\u{1}".repeat(1_000_000) }] });
+    for _ in 0..6 {
+        harness.json(Method::POST, "/v1/topics/in/records", &records).await.expect(200);
+    }
+    let mut copying = document("in", "out", json!([]));
+    let dropping = document("in", "out", json!([{ "filter": { "json": "/a", "exists": true } }]));
+    for (compare_with, rows) in [(None, 5), (Some(dropping), 2)] {
+        copying.as_object_mut().expect("an object").extend(compare_with.map(|it| ("compare_with".to_owned(), it)));
+        let report = dry_run(&harness, &copying).await;
+        assert_eq!((report["rows"].as_array().map(Vec::len), &report["truncated"]), (Some(rows), &json!(true)));
+    }
+}
+
+#[tokio::test]
 async fn an_explanation_names_the_versions_of_the_steps_before_a_regrouping() {
     let harness = start().await;
     harness.topic("more").await;
