@@ -95,7 +95,11 @@ impl Routes {
 
     pub(super) fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
         let (routes, task): (_, futures_util::future::BoxFuture<'_, ()>) = (self.clone(), Box::pin(task));
-        self.runtime.spawn(async move { routes.until_closed(task).await });
+        self.runtime.spawn(async move {
+            // After a panic, an outbox would never send again.
+            let _vital = levada_model::Vital;
+            routes.until_closed(task).await
+        });
     }
 
     /// Sends a request once. It is not sent if this future is dropped before a call takes it.
