@@ -6,6 +6,7 @@
 mod handle;
 mod messages;
 mod outbox;
+mod passes;
 mod queries;
 mod queued;
 mod routes;
@@ -28,6 +29,7 @@ use crate::modules::{Extension, FromModule};
 use crate::peers::PeerClient;
 use handle::Watches;
 use levada_partition::{Counter, LogDirectory, Partition, WaitingReaders};
+use passes::PassQueue;
 use routes::Routes;
 
 pub(crate) use handle::{Leader, PartitionHandle, leader_deadline};
@@ -56,6 +58,7 @@ pub(crate) struct Catalog {
     version: AtomicU64,
     /// Notified of them.
     changed: Arc<Notify>,
+    pub(crate) passes: PassQueue,
 }
 
 /// A topic that runs.
@@ -110,6 +113,7 @@ impl Catalog {
             topics: ArcSwap::default(),
             version: AtomicU64::new(0),
             changed: Arc::default(),
+            passes: PassQueue::new(),
         }
     }
 

@@ -35,6 +35,9 @@ pub(crate) use modules::choose_partitions;
 pub(crate) use transaction::{TransactionErrors, add_partitions};
 pub use types::{Acks, BatchesRequest, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};
 
+/// An append counts as the work for so many more bytes. So thousands of small ones do not block a thread of the runtime.
+const PARTITION_WORK_BYTES: usize = 1 << 10;
+
 /// Stores records.
 pub(crate) struct RecordWriter {
     context: Arc<Context>,
@@ -243,7 +246,8 @@ impl RecordWriter {
             Idempotence::No | Idempotence::Key { .. } | Idempotence::Producer { .. } => None,
         };
         let work = if state.config.compression == Compression::None { CpuWork::Check } else { CpuWork::Parse };
-        let bytes = request.records.iter().map(|record| record.record.size_bytes()).sum();
+        let record_bytes: usize = request.records.iter().map(|record| record.record.size_bytes()).sum();
+        let bytes = record_bytes + partitions.len().min(state.partitions.len()) * PARTITION_WORK_BYTES;
         let mut appended =
             run_cpu_work(work, bytes, move || append(&state, request, &partitions, &stored, producer, now)).await;
         appended.transaction = transaction;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_log::Batch;
-use levada_model::{HeldBytes, LeaderEpoch, Offset, Principal};
+use levada_model::{Backoff, ByteBudget, HeldBytes, LeaderEpoch, Offset, Principal, limits};
 use levada_partition::{Isolation, WaitingReader};
 use tokio::sync::Notify;
 
@@ -86,12 +86,14 @@ pub(crate) async fn kafka_fetch(
     request: KafkaFetch,
 ) -> (Vec<Result<KafkaFetched, KafkaReadError>>, HeldBytes) {
     let KafkaFetch { partitions, min_bytes, max_bytes: bytes_left, wait, isolation } = request;
+    context.catalog.passes.wait_for_turn(partitions.len()).await;
     let mut reads: Vec<_> = partitions.iter().map(|wanted| PartitionRead::new(context, who, wanted)).collect();
     let held = context.directory.reads().join();
     let mut progress = Progress { context, isolation, held, bytes_left, is_complete: false, is_overloaded: false };
     let (deadline, woken, mut backoff) = (Deadline::new(wait, false), Arc::new(Notify::new()), BUSY_BACKOFF);
     let mut is_confirmed = false;
     loop {
+        context.catalog.passes.wait_for_turn(reads.len()).await;
         for result in &mut reads {
             if let Ok(read) = result
                 && let Err(error) = read.advance(&mut progress).await
@@ -103,7 +105,7 @@ pub(crate) async fn kafka_fetch(
         let continues = if progress.has_enough(min_bytes) || deadline.is_over() {
             false
         } else if std::mem::take(&mut progress.is_overloaded) {
-            progress.held.bytes() == 0 && deadline.wait_for_room(&mut backoff).await
+            progress.held.bytes() == 0 && wait_for_memory(progress.held.budget(), &deadline, &mut backoff).await
         } else {
             let _waiters: Vec<_> = reads.iter().flatten().map(|read| read.register(isolation, &woken)).collect();
             reads.iter().flatten().any(|read| read.has_changed(&progress)) || deadline.wait(&woken).await
@@ -112,6 +114,7 @@ pub(crate) async fn kafka_fetch(
             break;
         }
     }
+    context.catalog.passes.wait_for_turn(reads.len()).await;
     let mut results = Vec::with_capacity(reads.len());
     for read in reads {
         results.push(match read {
@@ -120,6 +123,17 @@ pub(crate) async fn kafka_fetch(
         });
     }
     (results, progress.held)
+}
+
+/// Waits until the memory for reads has room for a usual read. Returns false at the deadline. A read learns only from the file
+/// that its batch does not fit, so hundreds of fetches that only retried would keep all cores busy.
+async fn wait_for_memory(budget: &ByteBudget, deadline: &Deadline, backoff: &mut Backoff) -> bool {
+    while deadline.wait_for_room(backoff).await {
+        if budget.used_bytes() + limits::READ_BYTES_DEFAULT <= budget.bytes_max() {
+            return true;
+        }
+    }
+    false
 }
 
 /// Asks the leaders on other nodes before a response without batches, and those that did not answer a read. The client gets

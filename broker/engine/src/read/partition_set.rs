@@ -168,6 +168,7 @@ impl PartitionSet {
         max_records: usize,
         max_bytes: usize,
     ) -> Result<Vec<(PartitionKey, Fetched)>, RoundError> {
+        self.wait_for_turn().await;
         // Also while other partitions always have records, so that the reader never waits.
         self.watch();
         let room = Room { records: max_records, bytes: max_bytes };
@@ -188,6 +189,11 @@ impl PartitionSet {
         // Only now, so that a round that fails skips nothing.
         self.positions.extend(moved);
         Ok(parts)
+    }
+
+    /// Lets other requests go first, before a pass over very many partitions.
+    pub(super) async fn wait_for_turn(&self) {
+        self.context.catalog.passes.wait_for_turn(self.positions.len()).await;
     }
 
     fn count_dropped(&mut self, reads: &[(PartitionKey, Fetched)]) {
@@ -300,6 +306,7 @@ impl PartitionSet {
         if deadline.wait(woken).await {
             return Ok(true);
         }
+        self.wait_for_turn().await;
         let stalled = self.partitions().find(|(it, next)| it.is_stalled_at(*next, self.isolation) && !it.is_fresh());
         match stalled {
             None if deadline.is_confirmed => return Ok(false),

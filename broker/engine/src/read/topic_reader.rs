@@ -164,6 +164,8 @@ impl TopicsReader {
     ) -> Result<Self, FetchError> {
         let mut reader = Self::empty(context, isolation);
         for topic in topics {
+            let partition_count = topic.state().partitions.len();
+            context.catalog.passes.wait_for_turn(partition_count).await;
             if let TopicsStart::Places(places) = &start
                 && let Some(last) = places.iter().filter(|place| place.0 == *topic.name()).map(|place| place.1).max()
             {
@@ -206,6 +208,8 @@ impl TopicsReader {
     }
 
     async fn add(&mut self, context: &Context, topic: Arc<Topic>, start: TopicStart) -> Result<(), FetchError> {
+        let partition_count = topic.state().partitions.len();
+        context.catalog.passes.wait_for_turn(partition_count).await;
         let next = BTreeMap::from_iter(match start {
             TopicStart::From(from) => self.set.resolve_all(&topic, from).await?,
             TopicStart::Positions(positions) if positions.topic_id != topic.id() => {
@@ -235,6 +239,7 @@ impl TopicsReader {
             self.set.set_position((topic.id(), partition), requested);
         }
         self.topics.push(topic);
+        self.set.wait_for_turn().await;
         self.follow_partitions();
         Ok(())
     }

@@ -5,13 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use levada_engine::{
     BatchesRequest, Engine, FetchRequest, Fetched, Isolation, KafkaFetch, KafkaFetchPartition, PartitionAddress,
-    StartPosition,
+    StartPosition, TopicStart,
 };
 use levada_log::{BatchBuilder, NewBatch};
 use levada_model::limits::{READ_BYTES_FREE, READ_BYTES_MAX, READS_BYTES_MAX};
 use levada_model::{Compression, LeaderEpoch, Offset, Record};
 use serde_json::json;
+use tokio::task::{JoinSet, yield_now};
 
+use crate::cluster::simulate;
 use crate::support::{Bench, LONG, START, create, me, name, p, poll_times, produce, read_from, record, values};
 
 async fn read(engine: &Engine, request: FetchRequest) -> Fetched {
@@ -152,4 +154,47 @@ async fn a_kafka_fetch_with_batches_does_not_wait_for_more_while_half_of_the_mem
     assert!(others.set(READS_BYTES_MAX / 2));
     let (results, _) = tokio::time::timeout(LONG, engine.kafka_fetch(&me(), fetch)).await.expect("no wait");
     assert_eq!(results[0].as_ref().expect("a read").batches.len(), 1);
+}
+
+#[test]
+fn a_request_of_several_steps_does_not_wait_for_all_readers_of_a_wide_topic() {
+    const READERS: usize = 30;
+    simulate(0, async {
+        let engine = Bench::sim().0.open();
+        create(&engine, "wide", 1_000, &[]).await;
+        let mut readers = JoinSet::new();
+        for _ in 0..READERS {
+            let (engine, from) = (engine.clone(), TopicStart::From(StartPosition::Latest));
+            readers.spawn(async move {
+                let reader = engine.topic_reader(&me(), &name("wide"), from, Isolation::ReadCommitted).await;
+                reader.map(drop).expect("a reader");
+            });
+        }
+        for _ in 0..5 {
+            yield_now().await;
+        }
+        while readers.try_join_next().is_some() {}
+        assert!(readers.len() > READERS / 2, "{} wait", readers.len());
+        readers.join_all().await;
+    });
+}
+
+#[test]
+fn a_kafka_fetch_does_not_read_its_batch_again_while_the_memory_is_full() {
+    simulate(0, async {
+        let engine = Bench::sim().0.open();
+        create(&engine, "t", 1, &[]).await;
+        produce(&engine, "t", vec![record("", &"x".repeat(1_000_000))]).await;
+        let mut unread = Vec::new();
+        while let Ok(fetched) = engine.fetch(&me(), &name("t"), p(0), read_from(StartPosition::Earliest)).await {
+            unread.push(fetched);
+        }
+        let address = PartitionAddress { topic: name("t"), partition: p(0), leader_epoch: None };
+        let partitions = vec![KafkaFetchPartition { address, from: Offset(0), max_bytes: READ_BYTES_MAX }];
+        let (wait, isolation) = (Duration::from_secs(5), Isolation::ReadUncommitted);
+        let fetch = KafkaFetch { partitions, min_bytes: 1, max_bytes: READ_BYTES_MAX, wait, isolation };
+        let before = engine.stats().read_bytes;
+        let (_, held) = engine.kafka_fetch(&me(), fetch).await;
+        assert_eq!((held.bytes(), (engine.stats().read_bytes - before) / 1_000_000), (0, 1));
+    });
 }
