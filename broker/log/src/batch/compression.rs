@@ -1,17 +1,18 @@
 //! The four codecs of a batch's records, with Kafka's framing of snappy, each bounded when it unpacks.
 //!
 //! Nothing here allocates by a size that a stream declares: output grows with what truly comes out. The exceptions are
-//! bounded by constants: a zstd window (`limits::ZSTD_WINDOW_LOG_MAX`) and an LZ4 block (4 MiB by its format).
+//! bounded by constants: a zstd window, of which only the unpacked bytes are touched, and an LZ4 block (4 MiB by its format).
 
+mod lz4;
 mod snappy;
+mod zstd_window;
 
 use std::fmt;
 use std::io::{self, BufRead, Read, Write};
 
 use bytes::buf::Writer;
 use bytes::{BufMut, BytesMut};
-use levada_model::{Compression, limits};
-use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
+use levada_model::Compression;
 use thiserror::Error;
 
 /// Why records could not be packed or unpacked.
@@ -33,14 +34,15 @@ pub enum CompressionError {
         /// The limit in force.
         limit_bytes: usize,
     },
+    /// A client has sent an LZ4 frame whose blocks refer to earlier ones.
+    #[error("the lz4 frame has linked blocks, which Kafka's Java consumers cannot read; use independent blocks")]
+    LinkedBlocks,
 }
 
-/// What an LZ4 frame starts with. Kafka knows neither the legacy frames nor the skippable ones.
-const LZ4_MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 /// Room that unpacked records get at least.
 const ROOM_BYTES_MIN: usize = 1 << 10;
-/// zstd's message for a window above the limit; it has no error kind of its own.
-const ZSTD_WINDOW_ERROR: &str = "Frame requires too much memory for decoding";
+/// The largest block of LZ4, and of snappy as producers write it.
+const BLOCK_BYTES_MAX: usize = 4 << 20;
 
 /// How records are packed, where they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,10 +74,15 @@ impl Codec {
         let result = match self {
             Self::Gzip => pack_gzip(packed, records),
             Self::Snappy => snappy::pack(packed, records),
-            Self::Lz4 => pack_lz4(packed, records),
+            Self::Lz4 => lz4::pack(packed, records),
             Self::Zstd => pack_zstd(packed, records),
         };
         result.map(Writer::into_inner).map_err(|error| self.damaged(&error))
+    }
+
+    /// Rejects what this broker can unpack, but some of Kafka's consumers cannot. Stored batches are not checked again.
+    pub(super) fn check_portable(self, packed: &[u8]) -> Result<(), CompressionError> {
+        if self == Self::Lz4 { lz4::check_portable(packed) } else { Ok(()) }
     }
 
     /// Unpacks all, at most `limit_bytes`. No bytes may follow the stream.
@@ -94,35 +101,27 @@ impl Codec {
         mut packed: impl BufRead + Send + Sync + 'a,
         limit_bytes: usize,
     ) -> Result<Unpacker<'a>, CompressionError> {
-        let reader: Box<dyn Read + Send + Sync + 'a> = match self {
+        let start = packed.fill_buf().map_err(|error| self.error(error))?;
+        let (reader, window_bytes_max): (Box<dyn Read + Send + Sync + 'a>, usize) = match self {
             // RFC 1952 allows several members, and Java's reader accepts them.
-            Self::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(packed)),
-            Self::Snappy => Box::new(snappy::Blocks::new(packed, limit_bytes)?),
-            Self::Lz4 => {
-                if !packed.fill_buf().map_err(|error| self.error(error))?.starts_with(&LZ4_MAGIC) {
-                    return Err(self.damaged("it does not start as a frame"));
-                }
-                Box::new(Lz4Frame(FrameDecoder::new(packed)))
-            }
+            Self::Gzip => (Box::new(flate2::bufread::MultiGzDecoder::new(packed)), 32 << 10),
+            Self::Snappy => (Box::new(snappy::Blocks::new(packed, limit_bytes)?), BLOCK_BYTES_MAX),
+            Self::Lz4 if !start.starts_with(&lz4::MAGIC) => return Err(self.damaged("it does not start as a frame")),
+            Self::Lz4 => (Box::new(lz4::Frame::new(packed)), BLOCK_BYTES_MAX),
             Self::Zstd => {
+                let window_log = zstd_window::allowed_log(start);
                 let mut decoder =
                     zstd::stream::read::Decoder::with_buffer(packed).map_err(|error| self.error(error))?;
-                decoder.window_log_max(limits::ZSTD_WINDOW_LOG_MAX).map_err(|error| self.error(error))?;
-                Box::new(decoder)
+                decoder.window_log_max(window_log).map_err(|error| self.error(error))?;
+                (Box::new(decoder), 1 << window_log)
             }
         };
-        Ok(Unpacker { codec: self, reader, unpacked_bytes: 0, limit_bytes })
+        Ok(Unpacker { codec: self, reader, unpacked_bytes: 0, limit_bytes, window_bytes_max })
     }
 
     /// Converts an error of a codec's reader.
     fn error(self, error: io::Error) -> CompressionError {
-        match error.downcast::<CompressionError>() {
-            Ok(error) => error,
-            Err(error) if self == Self::Zstd && error.to_string() == ZSTD_WINDOW_ERROR => {
-                CompressionError::TooLarge { codec: self.name(), limit_bytes: 1 << limits::ZSTD_WINDOW_LOG_MAX }
-            }
-            Err(error) => self.damaged(&error),
-        }
+        error.downcast().unwrap_or_else(|error| self.damaged(&error))
     }
 
     fn damaged(self, detail: &(impl ToString + ?Sized)) -> CompressionError {
@@ -145,6 +144,7 @@ pub(super) struct Unpacker<'a> {
     reader: Box<dyn Read + Send + Sync + 'a>,
     unpacked_bytes: usize,
     limit_bytes: usize,
+    window_bytes_max: usize,
 }
 
 impl Unpacker<'_> {
@@ -155,13 +155,7 @@ impl Unpacker<'_> {
 
     /// Most that the codec keeps of what has come out, to unpack what follows.
     pub(super) fn window_bytes(&self) -> usize {
-        let window_bytes_max = match self.codec {
-            Codec::Gzip => 32 << 10,
-            // A block.
-            Codec::Snappy | Codec::Lz4 => 4 << 20,
-            Codec::Zstd => 1 << limits::ZSTD_WINDOW_LOG_MAX,
-        };
-        self.unpacked_bytes.min(window_bytes_max)
+        self.unpacked_bytes.min(self.window_bytes_max)
     }
 
     /// Bytes after which the stream has ended or exceeded the limit.
@@ -175,12 +169,19 @@ impl Unpacker<'_> {
     /// When the stream is damaged or exceeds the limit.
     pub(super) fn fill(&mut self, out: &mut Vec<u8>) -> Result<bool, CompressionError> {
         let room = out.capacity() - out.len();
-        let read = self.reader.by_ref().take(room as u64).read_to_end(out).map_err(|error| self.codec.error(error))?;
+        let read = self.reader.by_ref().take(room as u64).read_to_end(out).map_err(|error| self.error(error))?;
         self.unpacked_bytes += read;
         if self.unpacked_bytes > self.limit_bytes {
             return Err(CompressionError::TooLarge { codec: self.codec.name(), limit_bytes: self.limit_bytes });
         }
         Ok(read == room)
+    }
+
+    fn error(&self, error: io::Error) -> CompressionError {
+        if self.codec == Codec::Zstd && error.to_string() == zstd_window::TOO_LARGE {
+            return CompressionError::TooLarge { codec: self.codec.name(), limit_bytes: self.window_bytes_max };
+        }
+        self.codec.error(error)
     }
 }
 
@@ -188,22 +189,6 @@ impl fmt::Debug for Unpacker<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { codec, unpacked_bytes, .. } = self;
         f.debug_struct("Unpacker").field("codec", codec).field("unpacked_bytes", unpacked_bytes).finish_non_exhaustive()
-    }
-}
-
-/// An LZ4 frame; an error if any bytes follow it.
-struct Lz4Frame<R: Read>(FrameDecoder<R>);
-
-impl<R: BufRead> Read for Lz4Frame<R> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let read = self.0.read(out)?;
-        if read == 0 && !out.is_empty() {
-            let left = self.0.get_mut().fill_buf()?.len();
-            if left > 0 {
-                return Err(io::Error::other(format!("{left} bytes follow the frame")));
-            }
-        }
-        Ok(read)
     }
 }
 
@@ -215,14 +200,6 @@ fn pack_gzip(packed: Packed, records: &[u8]) -> io::Result<Packed> {
     encoder.finish()
 }
 
-fn pack_lz4(packed: Packed, records: &[u8]) -> io::Result<Packed> {
-    // Kafka's Java reader takes independent blocks only.
-    let info = FrameInfo::new().block_mode(BlockMode::Independent).block_size(BlockSize::Max64KB);
-    let mut encoder = FrameEncoder::with_frame_info(info, packed);
-    encoder.write_all(records)?;
-    Ok(encoder.finish()?)
-}
-
 fn pack_zstd(packed: Packed, records: &[u8]) -> io::Result<Packed> {
     let mut encoder = zstd::stream::write::Encoder::new(packed, zstd::DEFAULT_COMPRESSION_LEVEL)?;
     encoder.write_all(records)?;
@@ -231,6 +208,8 @@ fn pack_zstd(packed: Packed, records: &[u8]) -> io::Result<Packed> {
 
 #[cfg(test)]
 mod tests {
+    use levada_model::limits;
+
     use super::*;
 
     const ALL: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
@@ -306,7 +285,7 @@ mod tests {
     #[test]
     fn lz4_is_written_with_independent_blocks_of_64_kib_as_kafkas_java_reader_needs() {
         let framed = packed(Codec::Lz4, &sample(200_000));
-        assert_eq!(&framed[..4], &LZ4_MAGIC);
+        assert_eq!(&framed[..4], &lz4::MAGIC);
         let (flags, block) = (framed[4], framed[5]);
         assert_eq!(flags & 0b1110_0000, 0b0110_0000, "version 1, independent blocks");
         assert_eq!(block >> 4, 4, "64 KiB");
@@ -317,13 +296,18 @@ mod tests {
         // Frame head: magic, no single segment, window descriptor 2^(10 + 19) = 512 MiB.
         let frame = b"\x28\xb5\x2f\xfd\0\x98\x01\0\0";
         let error = Codec::Zstd.unpack(frame, limits::BATCH_BYTES_MAX).expect_err("too large a window");
-        assert!(matches!(error, CompressionError::TooLarge { limit_bytes: 0x80_0000, .. }), "{error}");
+        assert!(matches!(error, CompressionError::TooLarge { limit_bytes: 0x800_0000, .. }), "{error}");
     }
 
     #[test]
-    fn the_largest_allowed_zstd_window_is_read() {
-        // Window descriptor 2^(10 + 13) = 8 MiB, then one raw last block of one byte.
-        let frame = b"\x28\xb5\x2f\xfd\0\x68\x09\0\0x";
-        assert_eq!(Codec::Zstd.unpack(frame, 10).expect("8 MiB"), b"x");
+    fn a_stream_of_every_zstd_level_is_read_and_counts_as_much_memory_as_has_come_out() {
+        // The windows of the levels 3, 19, 20, 21 and 22. One raw last block of one byte follows the header.
+        for window_log in [21_u8, 23, 25, 26, 27] {
+            let frame = [b"\x28\xb5\x2f\xfd\0", &[(window_log - 10) << 3][..], b"\x09\0\0x"].concat();
+            let (mut unpacker, mut out) =
+                (Codec::Zstd.unpacker(&frame[..], 10).expect("a frame"), Vec::with_capacity(9));
+            assert!(!unpacker.fill(&mut out).expect("an allowed window"));
+            assert_eq!((&out[..], unpacker.window_bytes()), (&b"x"[..], 1));
+        }
     }
 }

@@ -129,7 +129,10 @@ impl BatchBuf {
     ) -> Result<(), E> {
         let packed = &self.bytes()[HEADER_BYTES..];
         let mut unpacking = Codec::of(self.header().compression())
-            .map(|codec| Unpacking::new(codec, packed.len(), packed, unpacked_bytes_max))
+            .map(|codec| {
+                codec.check_portable(packed)?;
+                Unpacking::new(codec, packed.len(), packed, unpacked_bytes_max)
+            })
             .transpose()
             .map_err(RecordsError::from)?;
         let mut walk = Walk::new(*self.header());
