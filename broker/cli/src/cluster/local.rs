@@ -35,23 +35,28 @@ pub(crate) struct LocalCommand {
         default_value = "127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083"
     )]
     listen: Vec<SocketAddr>,
+    /// An address for the Kafka clients of each node, separated by commas. Without a value: the ports 9092, 9093 and 9094 of
+    /// 127.0.0.1. Kafka clients are served only with this option.
+    #[arg(
+        long,
+        value_name = "ADDRESS:PORT",
+        value_delimiter = ',',
+        num_args = 0..=1,
+        default_missing_value = "127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094"
+    )]
+    kafka_listen: Vec<SocketAddr>,
 }
 
 /// A node that this command has started. It is killed when it is dropped.
 struct NodeProcess {
     child: Child,
     url: String,
+    kafka_address: Option<SocketAddr>,
     command: String,
 }
 
 pub(super) async fn run(command: &LocalCommand, mut printer: Printer) -> anyhow::Result<()> {
-    if let Some(address) = command.listen.iter().find(|address| address.port() == 0) {
-        return Err(Usage(format!("invalid value {address} for --listen: each node needs a fixed port")).into());
-    }
-    let mut seen = BTreeSet::new();
-    if let Some(address) = command.listen.iter().find(|address| !seen.insert(**address)) {
-        return Err(Usage(format!("invalid value {address} for --listen: each node needs its own address")).into());
-    }
+    command.check_addresses()?;
     let (mut signals, mut hangup) = (Signals::new()?, signal(SignalKind::hangup())?);
     let mut nodes = Vec::new();
     let serving = async {
@@ -71,6 +76,27 @@ pub(super) async fn run(command: &LocalCommand, mut printer: Printer) -> anyhow:
 }
 
 impl LocalCommand {
+    fn check_addresses(&self) -> Result<(), Usage> {
+        let (nodes, given) = (self.listen.len(), self.kafka_listen.len());
+        if given != 0 && given != nodes {
+            return Err(Usage(format!(
+                "--kafka-listen has {given} addresses: expected one for each of the {nodes} nodes"
+            )));
+        }
+        let mut seen = BTreeSet::new();
+        for (flag, addresses) in [("--listen", &self.listen), ("--kafka-listen", &self.kafka_listen)] {
+            for address in addresses {
+                if address.port() == 0 {
+                    return Err(Usage(format!("invalid value {address} for {flag}: each node needs a fixed port")));
+                }
+                if !seen.insert(address) {
+                    return Err(Usage(format!("invalid value {address} for {flag}: each node needs its own address")));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Starts all nodes, and waits until they are ready.
     async fn start(&self, nodes: &mut Vec<NodeProcess>) -> anyhow::Result<()> {
         let dirs: Vec<_> = (1..=self.listen.len()).map(|number| self.data_dir.join(format!("node-{number}"))).collect();
@@ -78,12 +104,14 @@ impl LocalCommand {
         let mut starting = JoinSet::new();
         for (dir, address) in dirs.iter().zip(self.listen.iter().copied()) {
             let mut flags = vec![format!("--data-dir={}", dir.display()), format!("--listen={address}")];
+            let kafka_address = self.kafka_listen.get(nodes.len()).copied();
+            flags.extend(kafka_address.map(|address| format!("--kafka-listen={address}")));
             let others: Vec<_> = self.listen.iter().filter(|it| **it != address).map(ToString::to_string).collect();
             let join = (!others.is_empty()).then(|| format!("--join={}", others.join(",")));
             // The printed command is for later starts, which must never found a cluster.
             let command = format!("levada serve {}", [&flags[..], join.as_slice()].concat().join(" "));
             flags.extend(join.filter(|_| !(is_new && nodes.is_empty())));
-            let mut node = NodeProcess::start(address, &flags, command)?;
+            let mut node = NodeProcess::start(address, kafka_address, &flags, command)?;
             let output = BufReader::new(node.child.stdout.take().expect("it is piped"));
             starting.spawn_blocking(move || (address, output.lines().next().is_some()));
             nodes.push(node);
@@ -99,13 +127,18 @@ impl LocalCommand {
 }
 
 impl NodeProcess {
-    fn start(address: SocketAddr, flags: &[String], command: String) -> anyhow::Result<Self> {
+    fn start(
+        address: SocketAddr,
+        kafka_address: Option<SocketAddr>,
+        flags: &[String],
+        command: String,
+    ) -> anyhow::Result<Self> {
         let mut serve = Command::new(std::env::current_exe()?);
         serve.arg("serve").args(flags).stdin(Stdio::null()).stdout(Stdio::piped());
         serve.env("LEVADA_LOG_LEVEL", std::env::var_os("LEVADA_LOG_LEVEL").unwrap_or_else(|| "warn".into()));
         // In the terminal's process group it would get Ctrl-C twice, and stop at once.
         let child = serve.process_group(0).spawn().context("cannot start a node")?;
-        Ok(Self { child, url: format!("http://{address}"), command })
+        Ok(Self { child, url: format!("http://{address}"), kafka_address, command })
     }
 }
 
@@ -118,9 +151,13 @@ impl Drop for NodeProcess {
 
 fn print(nodes: &[NodeProcess], printer: &mut Printer) -> std::io::Result<()> {
     let items: Vec<_> =
-        nodes.iter().map(|node| json!({ "url": node.url, "pid": node.child.id(), "command": node.command })).collect();
+        nodes.iter().map(|node| json!({ "url": node.url, "kafka_address": node.kafka_address, "pid": node.child.id(), "command": node.command })).collect();
     let rows = nodes.iter().map(|node| [node.url.clone(), node.child.id().to_string(), node.command.clone()]);
     printer.list(&items, table(["URL", "PROCESS", "COMMAND"], rows))?;
+    let bootstrap: Vec<_> = nodes.iter().filter_map(|node| Some(node.kafka_address?.to_string())).collect();
+    if !bootstrap.is_empty() {
+        note(format_args!("Kafka clients connect with bootstrap.servers={}", bootstrap.join(",")));
+    }
     note("the cluster is ready; Ctrl-C stops it");
     Ok(())
 }

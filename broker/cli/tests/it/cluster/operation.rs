@@ -141,6 +141,14 @@ fn a_local_cluster_rejects_a_repeated_address() {
     assert!(rejected.failed(2).contains("each node needs its own address"));
 }
 
+#[test]
+fn a_local_cluster_needs_one_kafka_address_for_each_node() {
+    let too_few = levada(&["cluster", "local", "--kafka-listen=127.0.0.1:1"]);
+    assert!(too_few.failed(2).contains("expected one for each of the 3 nodes"));
+    let shared = levada(&["cluster", "local", "--listen=127.0.0.1:1", "--kafka-listen=127.0.0.1:1"]);
+    assert!(shared.failed(2).contains("for --kafka-listen: each node needs its own address"));
+}
+
 /// `levada cluster local`. A kill would leave its nodes running, so it gets SIGTERM also if the test fails.
 struct LocalCluster(Running);
 
