@@ -137,6 +137,16 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_AUTO_CREATE_TOPICS", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
     auto_create_topics: Option<bool>,
+    /// Partitions of a topic that is created by producing to it, or by a Kafka client that names no number (`num.partitions`).
+    /// [default: 1]
+    #[arg(long, env = "LEVADA_NUM_PARTITIONS", value_name = "COUNT")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    num_partitions: Option<u32>,
+    /// Longest time-out that a producer may choose for its transactions, in milliseconds; at most a day
+    /// (`transaction.max.timeout.ms`). [default: 900000]
+    #[arg(long, env = "LEVADA_TRANSACTION_MAX_TIMEOUT_MS", value_name = "MS")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    transaction_max_timeout_ms: Option<u64>,
     /// Milliseconds after its last write until a partition forgets an idempotent producer (`producer.id.expiration.ms`).
     /// [default: 86400000]
     #[arg(long, env = "LEVADA_PRODUCER_ID_EXPIRATION_MS", value_name = "MS")]
@@ -257,6 +267,8 @@ pub(crate) struct ServeConfig {
     pub(crate) write_timeout_ms: u64,
     /// None until the listen address is known, which decides the default.
     pub(crate) auto_create_topics: Option<bool>,
+    pub(crate) num_partitions: u32,
+    pub(crate) transaction_max_timeout_ms: u64,
     pub(crate) producer_id_expiration_ms: u64,
     pub(crate) maintenance_interval_ms: u64,
     pub(crate) compaction_memory_bytes: usize,
@@ -307,6 +319,8 @@ impl Default for ServeConfig {
             idle_timeout_ms: ms(server.idle_timeout),
             write_timeout_ms: ms(server.write_timeout),
             auto_create_topics: engine.auto_create_topics,
+            num_partitions: engine.num_partitions,
+            transaction_max_timeout_ms: ms(engine.transaction_timeout_max),
             producer_id_expiration_ms: ms(engine.producer_expiration),
             maintenance_interval_ms: ms(engine.maintenance_interval),
             compaction_memory_bytes: engine.compaction_memory_bytes,

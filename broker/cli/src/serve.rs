@@ -146,6 +146,8 @@ impl ServeConfig {
             shutdown_timeout: Duration::from_millis(self.shutdown_timeout_ms),
             engine: EngineSettings {
                 auto_create_topics: self.auto_create_topics,
+                num_partitions: self.num_partitions,
+                transaction_timeout_max: Duration::from_millis(self.transaction_max_timeout_ms),
                 producer_expiration: Duration::from_millis(self.producer_id_expiration_ms),
                 maintenance_interval: Duration::from_millis(self.maintenance_interval_ms),
                 compaction_memory_bytes: self.compaction_memory_bytes,

@@ -3,6 +3,7 @@
 //! Requests of Kafka clients are in `kafka`. The file is long because all events share the groups, timers and producers.
 
 mod kafka;
+mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use levada_model::{GroupName, MemberId, Tick, TopicId, limits};
 
 use crate::group::{Context, Group};
 use crate::producers::{MarkerStatus, Producers};
-use crate::records::{ClassicMemberRecord, GroupRecord, Key, MemberRecord, OffsetRecord, StartRecord};
+use crate::records::{ClassicMemberRecord, GroupRecord, Key, MemberRecord, OffsetRecord, SettingsRecord, StartRecord};
 use crate::timers::{TICK_BYTES, Timers};
 use crate::{
     AddOffsetsError, CommitResults, Committed, CoordinatorOptions, CoordinatorRecord, DeleteError, GroupSummary,
@@ -20,11 +21,14 @@ use crate::{
     OwnedPartition, Producer, StandaloneError, Step, TopicsView, TransactionOutcome, TransactionalAppend,
 };
 
+pub use settings::CONFIGURED_GROUPS_MAX;
+
 /// The groups of one partition of `__consumer_offsets`: members, assignments, offsets, timers.
 #[derive(Clone, Debug)]
 pub struct Coordinator {
     options: CoordinatorOptions,
     groups: BTreeMap<GroupName, Group>,
+    settings: BTreeMap<GroupName, SettingsRecord>,
     /// The producers of transactions with offsets of these groups.
     producers: Producers,
     /// Offsets of all groups whose transactions are open.
@@ -45,6 +49,7 @@ impl Coordinator {
         Self {
             options,
             groups: BTreeMap::new(),
+            settings: BTreeMap::new(),
             producers: Producers::default(),
             pending: 0,
             due: Timers::default(),
@@ -80,6 +85,7 @@ impl Coordinator {
                 let start = value.map(StartRecord::decode).transpose()?;
                 self.load(key.group, |group| group.load_start(key.topic, start));
             }
+            Key::Settings(group) => self.load_settings(group, value.map(SettingsRecord::decode).transpose()?),
         }
         Ok(())
     }
@@ -417,7 +423,8 @@ impl Coordinator {
     /// Records with the whole state: what compaction leaves of the records of all steps.
     #[must_use]
     pub fn records(&self) -> Vec<CoordinatorRecord> {
-        self.groups.values().flat_map(Group::all_records).collect()
+        let settings = self.settings.keys().map(|group| self.settings_record(group));
+        self.groups.values().flat_map(Group::all_records).chain(settings).collect()
     }
 
     /// Applies a change from the log to a group.

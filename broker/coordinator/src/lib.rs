@@ -14,16 +14,16 @@ mod tracked;
 mod transactions;
 mod types;
 
-pub use coordinator::Coordinator;
+pub use coordinator::{CONFIGURED_GROUPS_MAX, Coordinator};
 pub use error::{
     AddOffsetsError, DeleteError, JoinError, KafkaMemberError, MarkerError, MemberError, Refusal, StandaloneError,
 };
 pub use levada_model::TransactionOutcome;
 pub use transactions::{
     AddError, BeginError, BodyDigest, EndError, ExecuteError, Executing, HandleError, InitError, KafkaTransaction,
-    Participants, Producer, Progress, ResolveError, TransactionCoordinator, TransactionCounts, TransactionError,
-    TransactionHandle, TransactionOptions, TransactionState, TransactionStep, TransactionUse, TransactionView,
-    TransactionalIdView, WriteMarkers,
+    Participants, Producer, Progress, ResolveError, TRANSACTION_TIMEOUT_MS_CEILING, TransactionCoordinator,
+    TransactionCounts, TransactionError, TransactionHandle, TransactionOptions, TransactionState, TransactionStep,
+    TransactionUse, TransactionView, TransactionalIdView, WriteMarkers,
 };
 pub use types::kafka::{
     ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol, ClassicResponse, ClassicResult, ConsumerAction,

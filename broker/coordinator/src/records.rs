@@ -4,6 +4,7 @@ mod classic_member;
 mod group;
 mod member;
 mod offset;
+mod settings;
 mod start;
 pub(crate) mod wire;
 
@@ -13,6 +14,7 @@ pub(crate) use classic_member::{ClassicMemberKey, ClassicMemberRecord};
 pub(crate) use group::{ClassicState, GroupRecord};
 pub(crate) use member::{ConsumerRecord, MemberKey, MemberPartition, MemberRecord, Ownership};
 pub(crate) use offset::{OffsetKey, OffsetRecord};
+pub(crate) use settings::SettingsRecord;
 pub(crate) use start::{StartKey, StartRecord};
 
 /// A key of any kind.
@@ -23,6 +25,7 @@ pub(crate) enum Key {
     Member(MemberKey),
     ClassicMember(ClassicMemberKey),
     Start(StartKey),
+    Settings(GroupName),
 }
 
 impl Key {
@@ -37,6 +40,7 @@ impl Key {
             Some(&member::KEY_VERSION) => MemberKey::decode(bytes).map(Self::Member),
             Some(&classic_member::KEY_VERSION) => ClassicMemberKey::decode(bytes).map(Self::ClassicMember),
             Some(&start::KEY_VERSION) => StartKey::decode(bytes).map(Self::Start),
+            Some(&settings::KEY_VERSION) => settings::decode_key(bytes).map(Self::Settings),
             Some(version) => Err(format!("unknown key version {version}")),
             None => Err("the key is empty".to_owned()),
         }

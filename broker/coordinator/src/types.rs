@@ -4,6 +4,7 @@
 
 pub(crate) mod kafka;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -328,6 +329,9 @@ pub struct MemberSummary {
     pub client: String,
     /// The subscription.
     pub topics: Vec<TopicName>,
+    /// The partitions of a classic consumer, as its leader has assigned them. They need not exist.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub classic_assignment: BTreeMap<TopicName, BTreeSet<PartitionIndex>>,
 }
 
 /// When a member last fetched. This is not stored, so a coordinator that is loaded counts from then.

@@ -39,9 +39,6 @@ pub(crate) use queries::{SearchDepth, refresh_marks};
 pub(crate) use serving::KEY_HOLD;
 pub(crate) use watch::WatchMarks;
 
-/// Partitions of a topic that is created by producing to it.
-pub(crate) const TO_BE_PARTITIONS: u32 = 1;
-
 /// All topics.
 #[derive(Clone, Default)]
 pub(crate) struct Topics {
@@ -346,11 +343,11 @@ fn extension<E: FromModule + ?Sized>(named: &TopicModule) -> Arc<Extension<E>> {
 
 impl TopicState {
     /// A topic as producing to it would create it, to check a request against before that is done.
-    pub(crate) fn to_be() -> Self {
+    pub(crate) fn to_be(partitions: u32) -> Self {
         let image =
             TopicImage { id: TopicId(Uuid::nil()), version: 0, config: BTreeMap::new(), partitions: Vec::new() };
         let config = TopicConfig::new(&image.config).expect("the defaults are settings that may be");
-        Self { active_count: TO_BE_PARTITIONS, ..Self::new(Arc::new(image), config, Vec::new()) }
+        Self { active_count: partitions, ..Self::new(Arc::new(image), config, Vec::new()) }
     }
 
     /// What metadata says, with the partitions that run.

@@ -49,6 +49,10 @@ pub struct EngineOptions {
     pub authorizer: Arc<dyn Authorizer>,
     /// Whether the first produce to a topic creates it.
     pub auto_create_topics: bool,
+    /// The partitions of a topic that a produce creates, or that a Kafka client creates without a number.
+    pub num_partitions: u32,
+    /// The longest time-out that a producer may choose for its transactions.
+    pub transaction_timeout_max: Duration,
     /// How long a partition remembers a producer after its last append.
     pub producer_expiration: Duration,
     /// The interval of retention, age rolls, checkpoints and compaction.

@@ -15,6 +15,7 @@ mod members;
 mod offsets;
 mod resets;
 mod responses;
+mod settings;
 mod transaction_offsets;
 mod types;
 
@@ -38,6 +39,7 @@ pub(crate) use kind::GroupKind;
 pub use members::new_member_id;
 pub(crate) use members::split;
 pub(crate) use resets::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
+pub use settings::GroupSettingError;
 pub(crate) use transaction_offsets::{EndTransactionError, PendingOffsets, PendingOffsetsError};
 pub use types::{
     AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember,

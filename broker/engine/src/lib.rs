@@ -70,8 +70,8 @@ pub use error::{
 pub use execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
 pub use groups::{
     AssignorName, CommitWhat, CommittedOffset, GroupActivity, GroupCursor, GroupDescription, GroupFetch, GroupFetched,
-    GroupMember, GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupStats, GroupTopic, JoinGroup,
-    KafkaGroupError, Membership, OffsetCommit, OffsetReset, RejectRecords, ResetCause, TransactionOffset,
+    GroupMember, GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupSettingError, GroupStats, GroupTopic,
+    JoinGroup, KafkaGroupError, Membership, OffsetCommit, OffsetReset, RejectRecords, ResetCause, TransactionOffset,
     TransactionOffsets, new_member_id,
 };
 pub use levada_cluster::ClusterTiming;
@@ -79,8 +79,8 @@ pub use levada_coordinator::{
     AssignmentEpoch, AssignorFallback, ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol, Committed,
     ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, GroupState, GroupSummary, KafkaCaller,
     KafkaCommit, KafkaGroup, KafkaMember, KafkaMemberError, KafkaOffsets, KafkaSubscription, KafkaTransaction,
-    MemberState, Producer, Start as GroupStart, TransactionHandle, TransactionOutcome, TransactionState,
-    TransactionView, TransactionalIdView,
+    MemberState, Producer, Start as GroupStart, TRANSACTION_TIMEOUT_MS_CEILING, TransactionHandle, TransactionOutcome,
+    TransactionState, TransactionView, TransactionalIdView,
 };
 pub use levada_extension::TopicPartition;
 pub use levada_metadata::NodeRefusal;
@@ -98,8 +98,8 @@ pub use processors::{
     FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting, ResetOutcome,
 };
 pub use produce::{
-    Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KafkaBatch, Placed, ProduceRecord, ProduceRequest,
-    Produced, StoredBatch,
+    Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, Placed,
+    ProduceRecord, ProduceRequest, Produced, StoredBatch,
 };
 pub use read::{
     FetchRequest, Fetched, FetchedRecords, Filtered, FoundOffset, KafkaFetch, KafkaFetchPartition, KafkaFetched,

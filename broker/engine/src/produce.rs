@@ -17,7 +17,7 @@ use std::sync::Arc;
 use levada_model::{Compression, Operation, Principal, Resource, Timestamp, TopicName, limits};
 use levada_partition::{CpuWork, run_cpu_work};
 
-use crate::catalog::{TO_BE_PARTITIONS, Topic, TopicState};
+use crate::catalog::{Topic, TopicState};
 use crate::context::Context;
 use crate::error::ProduceError;
 use crate::topics::{CreateTopic, TopicChanges};
@@ -29,7 +29,7 @@ use repeats::{SearchError, StoredParts};
 pub use append::Accepted;
 pub(crate) use append::keyed_producer;
 pub(crate) use checks::check_replicas;
-pub use kafka::{AcceptedBatch, KafkaBatch, StoredBatch};
+pub use kafka::{AcceptedBatch, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, StoredBatch};
 pub(crate) use modules::choose_partitions;
 #[cfg(test)]
 pub(crate) use transaction::{TransactionErrors, add_partitions};
@@ -45,11 +45,18 @@ pub(crate) struct RecordWriter {
     transactions: Arc<Transactions>,
     /// Whether the first produce to a topic creates it.
     pub(crate) auto_create_topics: bool,
+    /// The partitions of such a topic.
+    pub(crate) num_partitions: u32,
 }
 
 impl RecordWriter {
-    pub(crate) fn new(topics: Arc<TopicChanges>, transactions: Arc<Transactions>, auto_create_topics: bool) -> Self {
-        Self { context: topics.context().clone(), topics, transactions, auto_create_topics }
+    pub(crate) fn new(
+        topics: Arc<TopicChanges>,
+        transactions: Arc<Transactions>,
+        auto_create_topics: bool,
+        num_partitions: u32,
+    ) -> Self {
+        Self { context: topics.context().clone(), topics, transactions, auto_create_topics, num_partitions }
     }
 
     /// Adds records to the queues of their partitions. Does not wait until they are stored.
@@ -136,7 +143,7 @@ impl RecordWriter {
         let topic = match self.writable_topic(who, topic).await? {
             Some(topic) => topic,
             None => {
-                let count = self.check_batches(&Arc::new(TopicState::to_be()), &request).await?;
+                let count = self.check_batches(&Arc::new(TopicState::to_be(self.num_partitions)), &request).await?;
                 if let Some(error) = offset_mismatch(request.expected_offset) {
                     return Ok(Produced { records: vec![Err(error); count], duplicate: false });
                 }
@@ -157,7 +164,7 @@ impl RecordWriter {
         request: &ProduceRequest,
     ) -> Result<usize, ProduceError> {
         let topic = self.writable_topic(who, topic).await?;
-        let state = topic.map_or_else(|| Arc::new(TopicState::to_be()), |topic| topic.state_full());
+        let state = topic.map_or_else(|| Arc::new(TopicState::to_be(self.num_partitions)), |topic| topic.state_full());
         self.check(&state, request, self.context.directory.now())?;
         Ok(state.active_count as usize)
     }
@@ -175,7 +182,7 @@ impl RecordWriter {
         let topic = match self.writable_topic(who, topic).await? {
             Some(topic) => topic,
             None => {
-                self.check(&TopicState::to_be(), &request, self.context.directory.now())?;
+                self.check(&TopicState::to_be(self.num_partitions), &request, self.context.directory.now())?;
                 if let Idempotence::Transaction { transaction, .. } = &request.once {
                     transaction::check_open(&self.transactions, *transaction).await?;
                 }
@@ -291,7 +298,7 @@ impl RecordWriter {
     /// Creates the topic for a request that was checked against the topic's future settings, so that a refused request
     /// creates none.
     async fn create_topic(&self, name: &TopicName) -> Result<Arc<Topic>, ProduceError> {
-        let new = CreateTopic { name: name.clone(), partitions: TO_BE_PARTITIONS, config: BTreeMap::new() };
+        let new = CreateTopic { name: name.clone(), partitions: self.num_partitions, config: BTreeMap::new() };
         self.topics.ensure_topic(new).await.map_err(ProduceError::AutoCreate)
     }
 

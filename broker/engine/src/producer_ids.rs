@@ -1,8 +1,8 @@
 //! Producer ids: taken from the metadata in blocks and assigned one by one, never twice.
 //!
 //! An id says by itself what it is for. One of a transactional id has a bit set, and is taken in its transactions
-//! alone: a record outside of them could carry an epoch that fences the producer, or its repeat be stored twice. Ids
-//! that stand for idempotency keys are the log's.
+//! alone: a record outside of them could carry an epoch that fences the producer, or its repeat be stored twice. Another
+//! bit marks the id of a producer whose epoch never changes, so that no client can fence it. Ids that stand for idempotency keys are the log's.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,11 +15,15 @@ use crate::metadata::{Applied, Command, Metadata, MetadataError};
 
 /// Ids taken at once: each block costs a write of the metadata, and what is left of it at a stop is never used.
 const BLOCK: u32 = 1_000;
-/// The epoch of every id without transactions: a producer that needs another epoch gets another id.
+/// The epoch with which every id without transactions is assigned. Only Kafka's producers increase it.
 pub(crate) const FIRST_EPOCH: ProducerEpoch = ProducerEpoch(0);
 /// Set in ids of transactions. Ids count up from 0 and come nowhere near it, and with it they are still below 2^53,
 /// which JSON holds.
 const TRANSACTIONAL_BIT: i64 = 1 << 52;
+/// Set in ids whose epoch is always the first.
+const FIXED_EPOCH_BIT: i64 = 1 << 51;
+/// The feature level from which nodes accept ids with that bit.
+const FIXED_EPOCH_LEVEL: u32 = 3;
 
 /// Gives out producer ids. Each node has its own blocks.
 pub(crate) struct ProducerIds {
@@ -45,6 +49,12 @@ impl ProducerIds {
         self.next().await.map(ProducerId)
     }
 
+    /// As [`give`](Self::give), for a producer that never increases its epoch.
+    pub(crate) async fn give_with_fixed_epoch(&self) -> Result<ProducerId, MetadataError> {
+        let is_known = self.metadata.image().nodes.feature_level() >= FIXED_EPOCH_LEVEL;
+        self.next().await.map(|number| ProducerId(if is_known { number | FIXED_EPOCH_BIT } else { number }))
+    }
+
     /// Assigns an id to the transactions of a transactional id.
     ///
     /// # Errors
@@ -63,7 +73,7 @@ impl ProducerIds {
             *block = first.0..first.0 + i64::from(BLOCK);
         }
         let number = block.next().expect("a block is not empty");
-        assert!(number < TRANSACTIONAL_BIT, "{number} looks like the id of a transactional producer");
+        assert!(number < FIXED_EPOCH_BIT, "{number} looks like an id of another kind");
         self.given_end.store(number + 1, Ordering::Release);
         self.block_end.store(block.end, Ordering::Release);
         Ok(number)
@@ -75,9 +85,16 @@ impl ProducerIds {
     pub(crate) fn was_given(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         // Read first: a new block raises `given_end` before it.
         let block_end = self.block_end.load(Ordering::Acquire);
+        let number = id.0 & !FIXED_EPOCH_BIT;
         epoch == FIRST_EPOCH
-            && ((0..self.given_end.load(Ordering::Acquire)).contains(&id.0)
-                || (block_end..self.metadata.image().next_producer_id.0).contains(&id.0))
+            && ((0..self.given_end.load(Ordering::Acquire)).contains(&number)
+                || (block_end..self.metadata.image().next_producer_id.0).contains(&number))
+    }
+
+    /// As [`was_given`](Self::was_given), for a Kafka producer. After an error it increases its epoch without asking the
+    /// broker (KIP-360).
+    pub(crate) fn may_use(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
+        self.was_given(id, if id.0 & FIXED_EPOCH_BIT == 0 { FIRST_EPOCH } else { epoch })
     }
 
     /// After this, [`was_given`](Self::was_given) also knows an id that another node has just assigned.

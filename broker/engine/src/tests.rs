@@ -40,6 +40,8 @@ fn options(storage: Arc<dyn Storage>, clock: Arc<ManualClock>) -> EngineOptions 
         clock,
         authorizer: Arc::new(AllowAll),
         auto_create_topics: false,
+        num_partitions: 1,
+        transaction_timeout_max: Duration::from_mins(15),
         producer_expiration: Duration::from_secs(60),
         maintenance_interval: Duration::from_secs(60),
         compaction_memory_bytes: 1 << 20,

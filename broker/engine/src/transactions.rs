@@ -12,6 +12,7 @@ mod requests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use levada_coordinator::{
     Producer, Progress, TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionView,
@@ -61,14 +62,26 @@ pub(crate) struct Transactions {
     shards: Arc<ShardSet<TransactionKind>>,
     /// The coordinators of some producers, which are on other nodes. A producer id never gets another one.
     remote_producers: Mutex<BTreeMap<ProducerId, PartitionIndex>>,
+    /// The longest time-out that a user's producer may choose.
+    pub(crate) timeout_ms_max: u64,
 }
 
 impl Transactions {
-    pub(crate) fn new(topics: Arc<TopicChanges>, groups: Arc<Groups>) -> Self {
+    pub(crate) fn new(topics: Arc<TopicChanges>, groups: Arc<Groups>, timeout_max: Duration) -> Self {
         let context = topics.context().clone();
         let markers = LeaderMarkers::new(context.clone(), groups.clone());
         let shards = Arc::new(ShardSet::new(TransactionKind::new(Arc::new(markers)), topics));
-        Self { context, groups, shards, remote_producers: Mutex::default() }
+        let timeout_ms_max = timeout_max.as_millis().try_into().unwrap_or(u64::MAX);
+        Self { context, groups, shards, remote_producers: Mutex::default(), timeout_ms_max }
+    }
+
+    /// Checks the request of a user's producer to start, before anything is stored for it.
+    ///
+    /// # Errors
+    /// See [`TransactionError`].
+    pub(crate) fn check_producer(&self, id: &TransactionalId, timeout_ms: u64) -> Result<(), TransactionError> {
+        let checked = TransactionCoordinator::check_init(id, timeout_ms, self.timeout_ms_max);
+        init_reply(checked.map(Progress::Done), drop).map(drop)
     }
 
     /// The coordinators of all transactions.
@@ -275,14 +288,6 @@ impl Transactions {
             producers.insert(id, coordinator.index());
         }
     }
-}
-
-/// Checks a request to start a producer, before anything is stored for it.
-///
-/// # Errors
-/// See [`TransactionError`].
-pub(crate) fn check_producer(id: &TransactionalId, timeout_ms: u64) -> Result<(), TransactionError> {
-    init_reply(TransactionCoordinator::check_init(id, timeout_ms).map(Progress::Done), drop).map(drop)
 }
 
 fn producer_of(transaction: TransactionHandle) -> Producer {

@@ -220,6 +220,8 @@ fn engine_options(
         clock: Arc::new(SystemClock),
         authorizer: Arc::new(AllowAll),
         auto_create_topics: options.creates_topics(),
+        num_partitions: settings.num_partitions,
+        transaction_timeout_max: settings.transaction_timeout_max,
         producer_expiration: settings.producer_expiration,
         maintenance_interval: settings.maintenance_interval,
         compaction_memory_bytes: settings.compaction_memory_bytes,

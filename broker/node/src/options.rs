@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use levada_engine::GroupOptions;
+use levada_engine::{GroupOptions, TRANSACTION_TIMEOUT_MS_CEILING};
 use levada_kafka::{InvalidAddress, KafkaOptions};
-use levada_model::limits::{COMPACTION_MEMORY_BYTES, PRODUCER_EXPIRATION_MS};
+use levada_model::limits::{COMPACTION_MEMORY_BYTES, PARTITIONS_MAX, PRODUCER_EXPIRATION_MS, TRANSACTION_TIMEOUT_MS};
 use levada_server::{OptionError, ServerOptions};
 
 use crate::cluster_settings::ClusterSettings;
@@ -50,6 +50,10 @@ pub struct KafkaSettings {
 pub struct EngineSettings {
     /// Whether the first produce to a topic creates it; none: only if the node listens only on loopback.
     pub auto_create_topics: Option<bool>,
+    /// The partitions of a topic that a produce creates, or that a Kafka client creates without a number.
+    pub num_partitions: u32,
+    /// The longest time-out that a producer may choose for its transactions.
+    pub transaction_timeout_max: Duration,
     /// How long a partition remembers a producer after its last append.
     pub producer_expiration: Duration,
     /// How often maintenance runs: retention, rolling by age, checkpoints and compaction.
@@ -84,6 +88,8 @@ impl Default for EngineSettings {
         let groups = GroupOptions::default();
         Self {
             auto_create_topics: None,
+            num_partitions: 1,
+            transaction_timeout_max: Duration::from_millis(*TRANSACTION_TIMEOUT_MS.end()),
             producer_expiration: Duration::from_millis(PRODUCER_EXPIRATION_MS.unsigned_abs()),
             maintenance_interval: Duration::from_secs(30),
             compaction_memory_bytes: COMPACTION_MEMORY_BYTES,
@@ -137,6 +143,10 @@ impl NodeOptions {
 impl EngineSettings {
     fn check(&self) -> Result<(), OptionError> {
         let (memory_bytes, delay) = (self.compaction_memory_bytes, self.group_initial_rebalance_delay);
+        OptionError::check_number("--num-partitions", self.num_partitions as usize, 1..=PARTITIONS_MAX as usize)?;
+        let timeouts = Duration::from_millis(*TRANSACTION_TIMEOUT_MS.start())
+            ..=Duration::from_millis(TRANSACTION_TIMEOUT_MS_CEILING);
+        OptionError::check_time_in("--transaction-max-timeout-ms", self.transaction_timeout_max, timeouts)?;
         OptionError::check_time("--producer-id-expiration-ms", self.producer_expiration)?;
         OptionError::check_time("--maintenance-interval-ms", self.maintenance_interval)?;
         OptionError::check_number("--compaction-memory-bytes", memory_bytes, COMPACTION_BYTES_FLOOR..=usize::MAX)?;
@@ -184,7 +194,13 @@ mod tests {
 
     #[test]
     fn each_number_or_time_beyond_its_limits_is_rejected_by_name() {
-        let rejected: [(&str, Change, Change); 8] = [
+        let rejected: [(&str, Change, Change); 10] = [
+            ("--num-partitions", |o| o.engine.num_partitions = 0, |o| o.engine.num_partitions = PARTITIONS_MAX + 1),
+            (
+                "--transaction-max-timeout-ms",
+                |o| o.engine.transaction_timeout_max = 99 * MS,
+                |o| o.engine.transaction_timeout_max = Duration::from_hours(24) + MS,
+            ),
             (
                 "--compaction-memory-bytes",
                 |o| o.engine.compaction_memory_bytes = 0,

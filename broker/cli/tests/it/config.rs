@@ -30,6 +30,8 @@ const SETTINGS: &[(&str, &str, &str)] = &[
     ("idle-timeout-ms", "1", "2"),
     ("write-timeout-ms", "1", "2"),
     ("auto-create-topics", "false", "false"),
+    ("num-partitions", "2", "3"),
+    ("transaction-max-timeout-ms", "100", "3600000"),
     ("producer-id-expiration-ms", "1", "2"),
     ("maintenance-interval-ms", "1", "2"),
     ("compaction-memory-bytes", "1048576", "2097152"),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, InstanceId, MemberId, TopicName};
+use levada_model::{GroupName, InstanceId, MemberId, TopicName, limits};
 
 use super::Coordinator;
 use crate::group::{Context, Group};
@@ -90,7 +90,8 @@ impl Coordinator {
         heartbeat: ConsumerHeartbeat,
         matched: Option<MatchedTopics>,
     ) -> Step<Result<Option<ConsumerAssignment>, KafkaMemberError>> {
-        self.at_any(now, group, |group, ctx| group.consumer_heartbeat(ctx, topics, heartbeat, matched))
+        let timeout_ms = self.session_timeout(group).unwrap_or(limits::CONSUMER_SESSION_TIMEOUT_MS);
+        self.at_any(now, group, |group, ctx| group.consumer_heartbeat(ctx, topics, heartbeat, matched, timeout_ms))
     }
 
     /// A member, or (none) another client, commits offsets: all or none.
@@ -142,7 +143,7 @@ impl Coordinator {
     /// Deletes offsets, except those of topics that members read. Returns for each one whether it was deleted.
     ///
     /// # Errors
-    /// [`DeleteError::Active`] only for classic members, whose topics the coordinator does not know.
+    /// [`DeleteError::Active`] for classic members that are not consumers, whose topics the coordinator does not know.
     pub fn delete_offsets(
         &mut self,
         now: Now,

@@ -1,5 +1,5 @@
 //! Kafka's classic group protocol: members join, one of them (the leader) computes the assignment, and the coordinator sends it
-//! to the others. The members' metadata and assignments are opaque here.
+//! to the others. Rebalances never read the members' metadata and assignments.
 //!
 //! A rebalance waits until all members have joined again, at most for the longest rebalance time-out (in an empty group for the
 //! initial delay). Then the missing members are removed, except static members, whose session must end first (KIP-345). A
@@ -9,12 +9,13 @@
 //! Not here: the request for a member id before the first join (KIP-394). It needs no state, because the caller generates the
 //! ids.
 
+mod consumer_protocol;
 mod rebalance;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use levada_model::{InstanceId, MemberId, Tick, limits};
+use levada_model::{InstanceId, MemberId, Tick, TopicName, limits};
 
 use super::{Context, Group, Timer};
 use crate::records::ClassicMemberRecord;
@@ -145,7 +146,7 @@ impl Group {
         }
     }
 
-    /// The members, without their assignments, which are opaque.
+    /// The members. Only those of consumers have topics, and partitions while the group is stable.
     pub(super) fn classic_summaries(&self) -> impl Iterator<Item = MemberSummary> {
         let state = match self.classic.phase {
             Phase::Gathering | Phase::Preparing => MemberState::Assigning,
@@ -163,8 +164,31 @@ impl Group {
             },
             instance_id: member.instance_id.clone(),
             client: member.client.clone(),
-            topics: Vec::new(),
+            topics: self.topics_of(member).into_iter().flatten().collect(),
+            classic_assignment: (state == MemberState::Stable && self.has_classic_consumers())
+                .then(|| consumer_protocol::assigned_partitions(&member.assignment))
+                .flatten()
+                .unwrap_or_default(),
         })
+    }
+
+    /// The topics to which classic members subscribe; none if those of a member are not known.
+    pub(super) fn classic_topics(&self) -> Option<BTreeSet<TopicName>> {
+        let mut topics = BTreeSet::new();
+        for (_, member) in self.classic.members.iter() {
+            topics.extend(self.topics_of(member)?);
+        }
+        Some(topics)
+    }
+
+    /// A consumer names the same topics for each of its protocols.
+    fn topics_of(&self, member: &ClassicMemberRecord) -> Option<BTreeSet<TopicName>> {
+        let protocol = member.protocols.first().filter(|_| self.has_classic_consumers())?;
+        consumer_protocol::subscribed_topics(&protocol.metadata)
+    }
+
+    fn has_classic_consumers(&self) -> bool {
+        self.head.classic.as_ref().is_some_and(|classic| classic.protocol_type == consumer_protocol::PROTOCOL_TYPE)
     }
 
     /// Derives the rest of the state after the members' records were loaded.

@@ -34,13 +34,14 @@ pub(super) struct ConsumerActivity {
 }
 
 impl Group {
-    /// A member sends a heartbeat. Returns none if it leaves.
+    /// A member sends a heartbeat, which starts a session of `session_timeout_ms`. Returns none if it leaves.
     pub(crate) fn consumer_heartbeat(
         &mut self,
         ctx: &mut Context<'_>,
         topics: &dyn TopicsView,
         heartbeat: ConsumerHeartbeat,
         matched: Option<MatchedTopics>,
+        session_timeout_ms: u64,
     ) -> Result<Option<ConsumerAssignment>, KafkaMemberError> {
         if !self.classic.members.is_empty() {
             return Err(KafkaMemberError::InconsistentProtocol);
@@ -73,6 +74,10 @@ impl Group {
         // A client sends all fields again when it has not received a response.
         let is_retry = known_epoch != Some(consumer.epoch) || heartbeat.rebalance_timeout_ms.is_some();
         self.update_consumer(ctx, &heartbeat, subscription)?;
+        if self.consumer(id)?.0.session_timeout_ms != session_timeout_ms {
+            let member = self.member_mut(id);
+            (member.session_timeout_ms, member.max_poll_interval_ms) = (session_timeout_ms, session_timeout_ms);
+        }
         if let Some(matched) = matched {
             self.activity(id).consumer.matched_version = Some(matched.version);
         }
@@ -122,12 +127,13 @@ impl Group {
         {
             return Err(KafkaMemberError::UnreleasedInstance(instance.clone()));
         }
+        let assignor = heartbeat.assignor.clone().unwrap_or_else(|| DEFAULT_ASSIGNOR.into());
         let member = NewMember {
             member_id: heartbeat.member_id.clone(),
             instance_id: heartbeat.instance_id.clone(),
             client: heartbeat.client.clone(),
             topics: subscribed,
-            assignor: heartbeat.assignor.clone().unwrap_or_else(|| DEFAULT_ASSIGNOR.into()),
+            assignor: assignor.clone(),
             session_timeout_ms: limits::CONSUMER_SESSION_TIMEOUT_MS,
             rebalance_timeout_ms: heartbeat.rebalance_timeout_ms.unwrap_or(limits::CONSUMER_SESSION_TIMEOUT_MS),
             // The client checks its own poll interval, so each heartbeat counts as a fetch.
@@ -140,6 +146,8 @@ impl Group {
             JoinError::SubscriptionsFull { .. } => group_subscriptions_full(),
             JoinError::InconsistentProtocol | JoinError::UnknownTopics(_) => KafkaMemberError::InconsistentProtocol,
         })?;
+        // The group keeps its type also if the member leaves before the first assignment.
+        self.head.assignor.get_or_insert(assignor);
         // Epoch 0 means that a member joins.
         if self.head.generation == Generation::default() {
             self.head.generation = self.head.generation.next(ctx.now.time.latest);

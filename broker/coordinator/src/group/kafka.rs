@@ -65,13 +65,10 @@ impl Group {
         if !self.is_listed() {
             return Err(DeleteError::NotFound);
         }
-        // Their subscriptions are opaque.
-        if !self.classic.members.is_empty() {
-            return Err(DeleteError::Active(self.active()));
-        }
+        let classic_topics = self.classic_topics().ok_or(DeleteError::Active(self.active()))?;
         let mut deleted = Vec::with_capacity(partitions.len());
         for (topic, partition) in partitions {
-            let is_unread = !self.subscribed.contains_key(topic);
+            let is_unread = !self.subscribed.contains_key(topic) && !classic_topics.contains(topic);
             if is_unread {
                 self.delete_offset(*partition);
             }
@@ -100,7 +97,9 @@ impl Group {
     }
 
     pub(crate) fn kafka_group(&self) -> KafkaGroup {
-        let (state, generation, is_native) = (self.state(), self.head.generation, !self.members.is_empty());
+        let (state, generation) = (self.state(), self.head.generation);
+        // An empty group keeps the assignor of its last members, and classic members have none.
+        let is_native = !self.members.is_empty() || (self.active() == 0 && self.head.assignor.is_some());
         let (protocol_type, protocol) = match &self.head.classic {
             Some(classic) => {
                 (&*classic.protocol_type, classic.protocol.as_deref().filter(|_| state == GroupState::Stable))

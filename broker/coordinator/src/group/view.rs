@@ -1,5 +1,6 @@
 //! Descriptions of a group and of its members.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_model::MemberId;
@@ -35,6 +36,7 @@ impl Group {
                 instance_id: member.instance_id.clone(),
                 client: member.client.clone(),
                 topics: member.topics.clone(),
+                classic_assignment: BTreeMap::new(),
             });
         }
         members.extend(self.classic_summaries());

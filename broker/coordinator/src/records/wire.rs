@@ -17,6 +17,10 @@ macro_rules! number {
 const CUT: &str = "it is too short";
 
 impl<'a> Reader<'a> {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
+        Self(bytes)
+    }
+
     /// Opens `bytes`, which begin with `version`.
     pub(crate) fn open(bytes: &'a [u8], version: u8) -> Result<Self, String> {
         let mut reader = Self(bytes);

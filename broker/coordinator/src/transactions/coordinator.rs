@@ -15,8 +15,8 @@ use super::record::{StoredResponse, TransactionRecord, decode_key};
 use crate::timers::{TICK_BYTES, Timers};
 use crate::{
     AddError, BeginError, BodyDigest, CoordinatorRecord, EndError, ExecuteError, Executing, InitError, Now,
-    Participants, Producer, Progress, TransactionCounts, TransactionError, TransactionOptions, TransactionOutcome,
-    TransactionStep, TransactionView,
+    Participants, Producer, Progress, TRANSACTION_TIMEOUT_MS_CEILING, TransactionCounts, TransactionError,
+    TransactionOptions, TransactionOutcome, TransactionStep, TransactionView,
 };
 
 /// One coordinator's share of the memory for stored responses.
@@ -99,12 +99,12 @@ impl TransactionCoordinator {
         all
     }
 
-    /// Checks the request of a user's producer to start.
+    /// Checks the request of a user's producer to start. `max` is the longest time-out that the operator allows.
     ///
     /// # Errors
     /// [`InitError::InvalidTimeout`] and [`InitError::ReservedId`].
-    pub fn check_init(id: &TransactionalId, timeout_ms: u64) -> Result<(), InitError> {
-        let (min, max) = limits::TRANSACTION_TIMEOUT_MS.into_inner();
+    pub fn check_init(id: &TransactionalId, timeout_ms: u64, max: u64) -> Result<(), InitError> {
+        let min = *limits::TRANSACTION_TIMEOUT_MS.start();
         if timeout_ms < min || timeout_ms > max {
             return Err(InitError::InvalidTimeout { min, max });
         }
@@ -126,7 +126,7 @@ impl TransactionCoordinator {
         spare: Option<ProducerId>,
     ) -> TransactionStep<Result<Progress<Producer>, InitError>> {
         // The producers of processors start here, too, and their ids are reserved.
-        if let Err(error) = Self::check_init(id, timeout_ms)
+        if let Err(error) = Self::check_init(id, timeout_ms, TRANSACTION_TIMEOUT_MS_CEILING)
             && (error != InitError::ReservedId || id.is_of_requests())
         {
             return TransactionStep::empty(Err(error));

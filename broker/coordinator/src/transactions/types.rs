@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 use super::TransactionHandle;
 use crate::CoordinatorRecord;
 
+/// The longest time-out of a transaction that an operator can allow: a day. An open one stops all `read_committed` readers.
+pub const TRANSACTION_TIMEOUT_MS_CEILING: u64 = 24 * 60 * 60 * 1000;
+
 /// The settings of a coordinator of transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionOptions {

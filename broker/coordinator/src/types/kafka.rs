@@ -86,9 +86,11 @@ pub struct ClassicJoined {
     pub protocol: String,
     /// The member that computes the assignment.
     pub leader: MemberId,
-    /// For the leader: all members. Empty for the others, and for a leader that has restarted and need not compute the
-    /// assignment again (KIP-814).
+    /// For the leader: all members, whose topics it watches for new partitions. Empty for the others.
     pub members: Vec<ClassicPeer>,
+    /// Whether a static leader has restarted, and the assignment stays (KIP-814).
+    #[serde(default)]
+    pub skip_assignment: bool,
 }
 
 /// A member, as described to the leader.
@@ -190,7 +192,7 @@ pub struct KafkaGroup {
     pub state: GroupState,
     /// Its generation.
     pub generation: Generation,
-    /// Whether it has members whose partitions the coordinator assigns: over HTTP, or with KIP-848.
+    /// Whether the coordinator assigns the partitions of its members, or did so for the last ones: over HTTP, or with KIP-848.
     pub is_native: bool,
     /// Such as `consumer` or `connect`; empty for a group that only stores offsets.
     pub protocol_type: String,

@@ -239,7 +239,8 @@ fn a_returning_static_member_gets_its_assignment_and_fences_the_old_process() {
     world.classic_join(ClassicJoin { token: 3, new_id: member("A2"), ..named });
     let joined = world.joined(3).expect("joined");
     assert_eq!((joined.member_id, joined.generation, joined.leader), (member("A2"), Generation(1), member("A2")));
-    assert!(joined.members.is_empty(), "it need not compute the assignment");
+    assert!(joined.skip_assignment);
+    assert_eq!(joined.members.len(), 1, "it must know the topics of all members");
     world.sync(4, &caller("A2", 1), &[]);
     assert_eq!(world.synced(4), Ok(Bytes::from("for A")));
     let old = KafkaCaller { instance_id: Some(instance_id("i")), ..caller("A", 1) };

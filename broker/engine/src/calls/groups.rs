@@ -8,6 +8,7 @@ use levada_model::{
     GroupName, MemberId, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName,
 };
 
+use crate::context::Context;
 use crate::engine::Engine;
 use crate::error::{GroupCommitted, GroupError};
 use crate::groups::{
@@ -162,7 +163,10 @@ impl Engine {
             assignor: assignor.map(Arc::from),
             assignor_config: assignor_config.flatten().map(Arc::from),
             fallback,
-            members: members.into_iter().map(|member| group_member(member, &last_fetches)).collect(),
+            members: members
+                .into_iter()
+                .map(|member| group_member(&self.parts.context, member, &last_fetches))
+                .collect(),
             offsets: self.parts.groups.offsets_with_lag(offsets).await,
         })
     }
@@ -231,9 +235,14 @@ impl Engine {
     }
 }
 
-fn group_member(summary: MemberSummary, last_fetches: &LastFetches) -> GroupMember {
-    let MemberSummary { view, instance_id, client, topics, .. } = summary;
-    let (assignment, revoked) = split(view.owned_partitions);
+fn group_member(context: &Context, summary: MemberSummary, last_fetches: &LastFetches) -> GroupMember {
+    let MemberSummary { view, instance_id, client, topics, classic_assignment } = summary;
+    let (mut assignment, revoked) = split(view.owned_partitions);
+    for (name, partitions) in classic_assignment {
+        let Some(state) = context.catalog.get(&name).map(|topic| topic.state_full()) else { continue };
+        let existing = partitions.into_iter().filter(|index| state.partition(*index).is_some());
+        assignment.extend(existing.map(|index| (name.clone(), index)));
+    }
     let (last_fetch_ago_ms, max_poll_interval_ms) = last_fetches.get(&view.member_id).copied().unzip();
     GroupMember {
         member_id: view.member_id,

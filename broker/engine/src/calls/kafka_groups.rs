@@ -13,7 +13,7 @@ use levada_model::{
 
 use crate::engine::Engine;
 use crate::error::GroupError;
-use crate::groups::{KafkaGroupError, refuse_internal};
+use crate::groups::{GroupSettingError, KafkaGroupError, refuse_internal};
 
 impl Engine {
     /// A partition as groups and transactions name it; none if it does not exist.
@@ -187,6 +187,43 @@ impl Engine {
     ) -> Result<(KafkaGroup, Vec<KafkaMember>), GroupError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
         self.parts.groups.kafka_group(group).await
+    }
+
+    /// Sets or (none) resets the session time-out of a group's members with the protocol of KIP-848, durably. The group need
+    /// not exist. With `dry_run`, nothing changes.
+    ///
+    /// # Errors
+    /// See [`GroupSettingError`].
+    pub async fn set_group_session_timeout(
+        &self,
+        who: &Principal,
+        group: &GroupName,
+        timeout_ms: Option<u64>,
+        dry_run: bool,
+    ) -> Result<(), GroupSettingError> {
+        self.parts.context.authorize(who, Operation::Alter, Resource::Group(group)).map_err(GroupError::from)?;
+        refuse_internal(group)?;
+        self.parts.groups.set_session_timeout(group, timeout_ms, dry_run).await
+    }
+
+    /// What [`set_group_session_timeout`](Self::set_group_session_timeout) has set.
+    ///
+    /// # Errors
+    /// See [`GroupError`].
+    pub async fn group_session_timeout(&self, who: &Principal, group: &GroupName) -> Result<Option<u64>, GroupError> {
+        self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
+        self.parts.groups.session_timeout(group).await
+    }
+
+    /// The groups that have settings and that `who` may see, by name.
+    ///
+    /// # Errors
+    /// See [`GroupError`].
+    pub async fn list_configured_groups(&self, who: &Principal) -> Result<Vec<GroupName>, GroupError> {
+        let mut groups = self.parts.groups.configured_groups().await?;
+        groups.retain(|name| self.parts.context.authorize(who, Operation::Describe, Resource::Group(name)).is_ok());
+        groups.sort();
+        Ok(groups)
     }
 
     pub(super) fn authorize_member(&self, who: &Principal, group: &GroupName) -> Result<(), GroupError> {

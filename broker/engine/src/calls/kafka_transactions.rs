@@ -10,7 +10,6 @@ use levada_model::{GroupName, Operation, PartitionIndex, Principal, Resource, To
 use crate::engine::Engine;
 use crate::error::{FetchError, TransactionError};
 use crate::groups::KafkaGroupError;
-use crate::transactions::check_producer;
 
 impl Engine {
     /// As [`init_transactional_producer`](Self::init_transactional_producer). With `old`, a running producer wants a new epoch
@@ -26,7 +25,7 @@ impl Engine {
         old: Option<Producer>,
     ) -> Result<Producer, TransactionError> {
         self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
-        check_producer(id, timeout_ms)?;
+        self.parts.transactions.check_producer(id, timeout_ms)?;
         self.parts.transactions.start_kafka_producer(id, timeout_ms, old).await
     }
 

@@ -71,18 +71,35 @@ impl Engine {
         self.parts.writer.produce_batches(who, topic, request).await
     }
 
-    /// Assigns a producer id with epoch 0. Never returns the same id twice.
+    /// Assigns a producer id with epoch 0. Never returns the same id twice. A Kafka producer may increase the epoch.
     ///
     /// # Errors
     /// [`ProduceError::Closing`], [`ProduceError::Cluster`] without a quorum, or [`ProduceError::Fenced`] if the disk fails.
     pub async fn init_producer(&self, who: &Principal) -> Result<(ProducerId, ProducerEpoch), ProduceError> {
+        self.assign_producer_id(who, self.parts.context.producer_ids.give()).await
+    }
+
+    /// The same for a producer whose epoch stays 0. No client can fence it with a higher one.
+    ///
+    /// # Errors
+    /// As [`init_producer`](Self::init_producer).
+    pub async fn init_producer_with_fixed_epoch(
+        &self,
+        who: &Principal,
+    ) -> Result<(ProducerId, ProducerEpoch), ProduceError> {
+        self.assign_producer_id(who, self.parts.context.producer_ids.give_with_fixed_epoch()).await
+    }
+
+    async fn assign_producer_id(
+        &self,
+        who: &Principal,
+        give: impl Future<Output = Result<ProducerId, MetadataError>>,
+    ) -> Result<(ProducerId, ProducerEpoch), ProduceError> {
         self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
         if self.parts.context.is_closing() {
             return Err(ProduceError::Closing);
         }
-        let context = &self.parts.context;
-        let id = context.producer_ids.give().await;
-        let id = id.map_err(|error| match error {
+        let id = give.await.map_err(|error| match error {
             // An id that is taken and not used has no effect.
             MetadataError::Cluster(error) => ClusterError { possible: false, ..error }.into(),
             error => ProduceError::Fenced(error.to_string()),

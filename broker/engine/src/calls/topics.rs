@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use levada_model::{NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
 
 use crate::broadcast::CatchUp;
-use crate::catalog::{TO_BE_PARTITIONS, Topic};
+use crate::catalog::Topic;
 use crate::compaction::{CompactedTopic, PartitionCompaction};
 use crate::engine::Engine;
 use crate::error::TopicError;
@@ -63,7 +63,7 @@ impl Engine {
         match self.describe_topic(who, name) {
             Err(TopicError::NotFound(name)) if self.creates_topics() => {
                 self.authorize_creation(who, &name)?;
-                let new = CreateTopic { name, partitions: TO_BE_PARTITIONS, config: BTreeMap::new() };
+                let new = CreateTopic { name, partitions: self.num_partitions(), config: BTreeMap::new() };
                 Ok(describe(&self.parts.context, &*self.parts.topics.ensure_topic(new).await?))
             }
             described => described,
@@ -74,6 +74,12 @@ impl Engine {
     #[must_use]
     pub fn creates_topics(&self) -> bool {
         self.parts.writer.auto_create_topics
+    }
+
+    /// The number of partitions of such a topic.
+    #[must_use]
+    pub fn num_partitions(&self) -> u32 {
+        self.parts.writer.num_partitions
     }
 
     /// At most `limit` topics whose names come after `after`, including internal ones, without those that `who` may not

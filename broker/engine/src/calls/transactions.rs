@@ -7,7 +7,7 @@ use crate::engine::Engine;
 use crate::error::TransactionError;
 use crate::execute::{ExecuteRequest, Executed};
 use crate::groups::TransactionOffsets;
-use crate::transactions::{OpenTransactions, check_producer};
+use crate::transactions::OpenTransactions;
 
 impl Engine {
     /// Starts a producer under a transactional id. Earlier producers with this id are fenced, and their open
@@ -22,8 +22,14 @@ impl Engine {
         timeout_ms: u64,
     ) -> Result<Producer, TransactionError> {
         self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
-        check_producer(id, timeout_ms)?;
+        self.parts.transactions.check_producer(id, timeout_ms)?;
         self.parts.transactions.start_producer(id, timeout_ms).await
+    }
+
+    /// The longest time-out that a producer may choose for its transactions.
+    #[must_use]
+    pub fn transaction_timeout_ms_max(&self) -> u64 {
+        self.parts.transactions.timeout_ms_max
     }
 
     /// Begins a transaction. Repeated while the transaction is open, it returns the same one.

@@ -157,8 +157,13 @@ impl Parts {
             Reconciler::new(directory.clone(), metadata.clone(), context.catalog.clone(), replicas.clone());
         let topics = Arc::new(TopicChanges::new(context.clone(), reconciler, reserve));
         let groups = Arc::new(Groups::new(&options.groups, topics.clone()));
-        let transactions = Arc::new(Transactions::new(topics.clone(), groups.clone()));
-        let writer = Arc::new(RecordWriter::new(topics.clone(), transactions.clone(), options.auto_create_topics));
+        let transactions = Arc::new(Transactions::new(topics.clone(), groups.clone(), options.transaction_timeout_max));
+        let writer = Arc::new(RecordWriter::new(
+            topics.clone(),
+            transactions.clone(),
+            options.auto_create_topics,
+            options.num_partitions,
+        ));
         let dead_letters = Arc::new(DeadLetters::new(topics.clone(), groups.clone(), transactions.clone()));
         let processors = Arc::new(Processors::new(
             topics.clone(),

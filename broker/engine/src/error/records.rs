@@ -288,6 +288,8 @@ pub enum ProduceError {
         module: ModuleRef,
         /// The validator's reason.
         reason: String,
+        /// The later records of the batch that it rejects, each with its reason.
+        others: Vec<(u32, String)>,
     },
     /// The host has no room now for the module that is the topic's partitioner; try again.
     #[error("partitioner {module} has no room now: {busy}")]
@@ -360,16 +362,13 @@ pub enum KafkaProduceError {
     /// Its records cannot be read.
     #[error("invalid batch: {0}")]
     Records(#[from] RecordsError),
-    /// The topic refuses one of its records.
-    #[error("record {index}: {fault}")]
-    Record {
-        /// Index of the record in the batch.
-        index: u32,
-        /// What is wrong.
-        fault: RecordFault,
-    },
-    /// The cluster did not assign the producer id, or assigned it for transactions.
-    #[error("this cluster did not assign producer id {0} for records outside of transactions; restart the producer")]
+    /// The topic refuses some of its records: one or more, each with its index in the batch.
+    #[error("record {}: {}", .0[0].0, .0[0].1)]
+    InvalidRecords(Vec<(u32, RecordFault)>),
+    /// The cluster did not assign the producer id, or assigned it for transactions, or with a fixed epoch.
+    #[error(
+        "this cluster did not assign producer id {0} to a Kafka producer without transactions; restart the producer"
+    )]
     UnknownProducer(ProducerId),
     /// The partition rejected it, or failed.
     #[error(transparent)]

@@ -82,6 +82,10 @@ coordinator_calls! {
         -> Vec<bool>;
     Repeatable KafkaGroup = kafka_group(group: GroupName) -> Option<(KafkaGroup, Vec<KafkaMember>)>;
     Gathered KafkaGroups = kafka_groups() -> Vec<(GroupName, KafkaGroup)>;
+
+    OncePerEpoch SetSessionTimeout = set_session_timeout(group: GroupName, timeout_ms: Option<u64>) -> bool;
+    Repeatable SessionTimeout = session_timeout(group: GroupName) -> Option<u64>;
+    Gathered ConfiguredGroups = configured_groups() -> Vec<GroupName>;
 }
 
 impl GroupCoordinator {

@@ -141,6 +141,7 @@ impl RecordWriter {
         partition: PartitionIndex,
         batches: Vec<BatchBuf>,
     ) -> Result<Vec<BatchBuf>, ProduceError> {
+        self.check_windows(&batches)?;
         if state.validator.is_none() {
             return Ok(batches);
         }

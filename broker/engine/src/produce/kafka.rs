@@ -1,7 +1,7 @@
 //! The batch of a Kafka producer: checked, added to its partition's queue in order, and answered later with one result.
 //!
 //! The rules differ from those for HTTP (`batches`) where Kafka's clients need it. The broker corrects the largest
-//! timestamp, a producer may increase its own epoch, and a retiring partition accepts records.
+//! timestamp, a Kafka producer may increase its own epoch, and a retiring partition accepts records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +23,10 @@ use super::{RecordWriter, repeats, transaction};
 use crate::catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState};
 use crate::error::{KafkaProduceError, ProduceError, RecordFault};
 
+/// Most invalid records that the response to one Produce names (KIP-467), besides the first one of each batch.
+pub const KAFKA_RECORD_ERRORS_MAX: usize = 10_000;
+/// The feature level from which nodes read the windows of all zstd levels.
+const LARGE_WINDOWS_LEVEL: u32 = 3;
 /// The waits of a producer while its partition's queue is full.
 const FULL_QUEUE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(20));
 /// The timestamp of a record that has none.
@@ -117,6 +121,17 @@ impl RecordWriter {
         Ok(AcceptedBatch { append: partition.push_also_if_retiring(append)?, partition })
     }
 
+    /// Rejects batches that a node of an older version could not unpack.
+    pub(super) fn check_windows(&self, batches: &[BatchBuf]) -> Result<(), ProduceError> {
+        match batches.iter().position(BatchBuf::has_large_window) {
+            Some(index) if self.context.metadata.image().nodes.feature_level() < LARGE_WINDOWS_LEVEL => {
+                let detail = "a node cannot read its zstd window; upgrade all nodes, or use a level up to 19";
+                Err(ProduceError::Batch { index, detail: detail.to_owned() })
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn check_kafka_producer(
         &self,
         header: &BatchHeader,
@@ -128,8 +143,7 @@ impl RecordWriter {
                 Err(invalid("it must be transactional if, and only if, the request has a transactional id".to_owned()))
             }
             _ if has_transaction => Ok(transaction::check_acks(acks)?),
-            // After an error, a producer increases its epoch without asking the broker (KIP-360).
-            Some(id) if !self.context.producer_ids.was_given(id, crate::producer_ids::FIRST_EPOCH) => {
+            Some(id) if !self.context.producer_ids.may_use(id, header.producer_epoch) => {
                 Err(KafkaProduceError::UnknownProducer(id))
             }
             _ => Ok(()),
@@ -169,18 +183,27 @@ fn parse(config: &TopicConfig, mut bytes: BytesMut, now: Timestamp) -> Result<Ne
         return Err(invalid(format!("{} bytes follow it; send one batch for each partition", bytes.len())));
     }
     check_header(config, batch.header()).map_err(invalid)?;
-    let (mut largest, mut keyless) = (NO_TIMESTAMP, false);
-    batch.check_records(unpacked_bytes_max(config, batch.header()), |record| {
+    let (mut largest, mut keyless, mut faults) = (NO_TIMESTAMP, false, Vec::new());
+    let walked = batch.check_records(unpacked_bytes_max(config, batch.header()), |record| {
         largest = largest.max(record.timestamp);
         keyless |= !record.has_key;
         let time = if record.timestamp == NO_TIMESTAMP { now } else { record.timestamp };
-        let checked = if keyless && config.cleanup.compact {
+        let checked = if !record.has_key && config.cleanup.compact {
             Err(RecordFault::NoKey)
         } else {
             check_record(config, record.size_bytes, record.header_count, time, now)
         };
-        checked.map_err(|fault| KafkaProduceError::Record { index: record.index, fault })
-    })?;
+        if let Err(fault) = checked
+            && faults.len() < KAFKA_RECORD_ERRORS_MAX
+        {
+            faults.push((record.index, fault));
+        }
+        Ok::<_, KafkaProduceError>(())
+    });
+    if !faults.is_empty() {
+        return Err(KafkaProduceError::InvalidRecords(faults));
+    }
+    walked?;
     // Retention and lookups by time need it, and sarama before 1.45.1 always sends -1.
     if batch.header().max_timestamp != largest {
         batch.set_max_timestamp(largest);

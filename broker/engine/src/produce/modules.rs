@@ -123,17 +123,20 @@ pub(super) async fn validate_batches(
     let verdicts = judged.map_err(|fault| ProduceError::Validator { module: module.clone(), record: None, fault })?;
     let mut verdicts = verdicts.into_iter();
     for (batch, count) in counts.into_iter().enumerate() {
+        let mut rejected = Vec::new();
         for (record, verdict) in (0..count).zip(verdicts.by_ref()) {
             let reason = rejection(verdict).map_err(|fault| ProduceError::Validator {
                 module: module.clone(),
                 record: None,
                 fault,
             })?;
-            if let Some(reason) = reason {
-                context.counters.records_rejected.add(1);
-                tracing::debug!(topic = %topic.name(), %partition, batch, record, "a validator rejected a record");
-                return Err(ProduceError::Rejected { batch, record, module: module.clone(), reason });
-            }
+            rejected.extend(reason.map(|reason| (record, reason)));
+        }
+        if !rejected.is_empty() {
+            context.counters.records_rejected.add(rejected.len() as u64);
+            let (record, reason) = rejected.remove(0);
+            tracing::debug!(topic = %topic.name(), %partition, batch, record, "a validator rejected a record");
+            return Err(ProduceError::Rejected { batch, record, module: module.clone(), reason, others: rejected });
         }
     }
     Ok(())

@@ -54,6 +54,8 @@ impl Bench {
             clock: self.clock.clone(),
             authorizer: Arc::new(AllowAll),
             auto_create_topics: false,
+            num_partitions: 1,
+            transaction_timeout_max: Duration::from_mins(15),
             producer_expiration: Duration::from_secs(24 * 60 * 60),
             maintenance_interval: Duration::from_secs(60 * 60),
             compaction_memory_bytes: 1 << 20,

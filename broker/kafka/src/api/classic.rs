@@ -1,4 +1,4 @@
-//! The classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup. Metadata and assignments are never parsed.
+//! The classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
 use bytes::Bytes;
 use levada_engine::{ClassicJoin, ClassicJoined, ClassicProtocol, new_member_id};
@@ -86,10 +86,13 @@ async fn join(call: &Call<'_>, request: &join_group::Request) -> Result<join_gro
 }
 
 fn accepted_join(joined: ClassicJoined, protocol_type: String, version: i16) -> join_group::Response {
-    let ClassicJoined { member_id, generation, protocol, leader, members } = joined;
-    // A static leader has restarted, and the assignment stays. An older client skips it only if it is not the leader.
-    let skip_assignment = leader == member_id && members.is_empty();
-    let leader = if skip_assignment && version < SKIP_ASSIGNMENT_FROM { new_member_id() } else { leader };
+    let ClassicJoined { member_id, generation, protocol, mut leader, mut members, skip_assignment } = joined;
+    // A coordinator of an older version has no such field, and sends no members instead.
+    let skip_assignment = skip_assignment || (leader == member_id && members.is_empty());
+    // An older client skips the assignment only if it is not the leader.
+    if skip_assignment && version < SKIP_ASSIGNMENT_FROM {
+        (leader, members) = (new_member_id(), Vec::new());
+    }
     let members = members.into_iter().map(|peer| join_group::ResponseMember {
         member_id: peer.member_id.into(),
         group_instance_id: peer.instance_id.map(String::from),

@@ -1,4 +1,5 @@
-//! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources. Only the settings of topics can change.
+//! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources. Only the settings of topics and groups
+//! can change.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -6,7 +7,8 @@ use levada_engine::{AlterTopic, TopicDescription};
 use levada_model::{Operation, Resource};
 use serde_json::Value;
 
-use super::settings::{self, CLEANUP_POLICY, REPLICATION_FACTOR};
+use super::names::{code_of, group_name, once_each};
+use super::settings::{self, CLEANUP_POLICY, REPLICATION_FACTOR, SESSION_TIMEOUT};
 use super::topics::change_topic;
 use crate::call::{Call, topic_name};
 use crate::error_code::ErrorCode;
@@ -31,6 +33,16 @@ const SUBTRACT: i8 = 3;
 /// Settings to set, or (none) to reset.
 type Changes = BTreeMap<String, Option<Value>>;
 
+/// What a request does to one resource.
+struct Alteration<'a> {
+    resource_type: i8,
+    name: &'a str,
+    operations: &'a [incremental::AlterableConfig],
+    /// Whether the settings without an operation get their defaults.
+    resets_others: bool,
+    validate_only: bool,
+}
+
 pub(super) async fn describe_configs(
     call: &Call<'_>,
     request: describe_configs::Request,
@@ -40,7 +52,7 @@ pub(super) async fn describe_configs(
     for describe_configs::Resource { resource_type, resource_name, configuration_keys } in request.resources {
         // Otherwise a small request could ask for a response of any size.
         let result = if seen.insert((resource_type, resource_name.clone())) {
-            describe(call, resource_type, &resource_name)
+            describe(call, resource_type, &resource_name).await
         } else {
             Err(Failure::new(ErrorCode::INVALID_REQUEST, "the request names this resource twice"))
         };
@@ -64,17 +76,17 @@ pub(super) async fn describe_configs(
 
 /// Replaces all settings: those that the request does not name get their defaults.
 pub(super) async fn alter_configs(call: &Call<'_>, request: alter_configs::Request) -> alter_configs::Response {
-    let mut response = alter_configs::Response::default();
-    for alter_configs::Resource { resource_type, resource_name, configs } in request.resources {
-        let result = alter(call, resource_type, &resource_name, request.validate_only, |topic| {
-            let mut changes: Changes = topic.config.keys().map(|name| (name.clone(), None)).collect();
-            changes.remove(REPLICATION_FACTOR);
-            for config in configs.iter().filter(|config| config.value.is_some()) {
-                changes.insert(config.name.clone(), Some(settings::parse(&config.name, config.value.as_deref())?));
-            }
-            Ok(changes)
-        });
-        let (error_code, error_message) = code_and_message(&result.await);
+    let (mut response, validate_only) = (alter_configs::Response::default(), request.validate_only);
+    for (resource, is_once) in once_each(request.resources, |it| (it.resource_type, it.resource_name.clone())) {
+        let alter_configs::Resource { resource_type, resource_name, configs } = resource;
+        let set = configs.into_iter().filter(|config| config.value.is_some());
+        let operations: &Vec<_> = &set
+            .map(|it| incremental::AlterableConfig { name: it.name, config_operation: SET, value: it.value })
+            .collect();
+        let alteration =
+            Alteration { resource_type, name: &resource_name, operations, resets_others: true, validate_only };
+        let result = if is_once.is_ok() { alter(call, &alteration).await } else { is_once };
+        let (error_code, error_message) = code_and_message(&result);
         response.responses.push(alter_configs::ResourceResponse {
             error_code,
             error_message,
@@ -86,18 +98,18 @@ pub(super) async fn alter_configs(call: &Call<'_>, request: alter_configs::Reque
 }
 
 pub(super) async fn incremental_alter_configs(call: &Call<'_>, request: incremental::Request) -> incremental::Response {
-    let mut responses = Vec::new();
-    for incremental::AlterConfigsResource { resource_type, resource_name, configs } in request.resources {
-        let result = alter(call, resource_type, &resource_name, request.validate_only, |topic| {
-            let mut changes = Changes::new();
-            for config in &configs {
-                if changes.insert(config.name.clone(), new_value(topic, config)?).is_some() {
-                    return Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("{} is changed twice", config.name)));
-                }
-            }
-            Ok(changes)
-        });
-        let (error_code, error_message) = code_and_message(&result.await);
+    let (mut responses, validate_only) = (Vec::new(), request.validate_only);
+    for (resource, is_once) in once_each(request.resources, |it| (it.resource_type, it.resource_name.clone())) {
+        let incremental::AlterConfigsResource { resource_type, resource_name, configs } = resource;
+        let alteration = Alteration {
+            resource_type,
+            name: &resource_name,
+            operations: &configs,
+            resets_others: false,
+            validate_only,
+        };
+        let result = if is_once.is_ok() { alter(call, &alteration).await } else { is_once };
+        let (error_code, error_message) = code_and_message(&result);
         responses.push(incremental::AlterConfigsResourceResponse {
             error_code,
             error_message,
@@ -115,21 +127,33 @@ pub(super) async fn list_config_resources(
     // Version 0 lists only the subscriptions to client metrics. Later, an empty list means all types.
     let types = if call.version == 0 { vec![CLIENT_METRICS] } else { request.resource_types };
     let types: HashSet<_> = types.into_iter().collect();
+    let groups = if types.is_empty() || types.contains(&GROUP) {
+        call.engine.list_configured_groups(call.who).await.map_err(Failure::from)
+    } else {
+        Ok(Vec::new())
+    };
+    let error_code = code_of(&groups);
     let topics = call.all_topics().into_iter().map(|topic| (TOPIC, topic.name.into()));
     let resources = topics
         .chain([(BROKER, call.session.node_id.to_string())])
+        .chain(groups.into_iter().flatten().map(|group| (GROUP, group.into())))
         .filter(|(resource_type, _)| types.is_empty() || types.contains(resource_type))
         .map(|(resource_type, resource_name)| list_config_resources::ConfigResource { resource_name, resource_type });
-    list_config_resources::Response { config_resources: resources.collect(), ..Default::default() }
+    list_config_resources::Response { error_code, config_resources: resources.collect(), ..Default::default() }
 }
 
-fn describe(call: &Call<'_>, resource_type: i8, name: &str) -> Result<Vec<describe_configs::ResourceResult>, Failure> {
+async fn describe(
+    call: &Call<'_>,
+    resource_type: i8,
+    name: &str,
+) -> Result<Vec<describe_configs::ResourceResult>, Failure> {
     let node = call.session.node_id;
     match resource_type {
         TOPIC => {
             let topic = call.engine.describe_topic(call.who, &topic_name(name)?)?;
             Ok(settings::of_topic(&topic.config, &topic.effective_config))
         }
+        GROUP => Ok(settings::of_group(call.engine.group_session_timeout(call.who, &group_name(name)?).await?)),
         BROKER if !call.engine.allows(call.who, Operation::Describe, Resource::Cluster) => Err(Failure::new(
             ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
             format!("{} may not describe the cluster", call.who),
@@ -139,24 +163,64 @@ fn describe(call: &Call<'_>, resource_type: i8, name: &str) -> Result<Vec<descri
             Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("this is node {node}, not {name}")))
         }
         // These have no settings here. A broker without a name stands for what clients have set for all brokers.
-        BROKER | BROKER_LOGGER | CLIENT_METRICS | GROUP => Ok(Vec::new()),
+        BROKER | BROKER_LOGGER | CLIENT_METRICS => Ok(Vec::new()),
         _ => Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("unknown resource type {resource_type}"))),
     }
 }
 
-async fn alter(
-    call: &Call<'_>,
-    resource_type: i8,
-    name: &str,
-    validate_only: bool,
-    changes: impl Fn(&TopicDescription) -> Result<Changes, Failure>,
-) -> Result<(), Failure> {
-    if resource_type != TOPIC {
-        let message = "only the settings of topics can be changed; those of the broker are options of `levada serve`";
-        return Err(Failure::new(ErrorCode::INVALID_CONFIG, message));
+async fn alter(call: &Call<'_>, alteration: &Alteration<'_>) -> Result<(), Failure> {
+    let Alteration { resource_type, name, operations, validate_only, .. } = *alteration;
+    let mut names = HashSet::new();
+    if let Some(repeated) = operations.iter().find(|operation| !names.insert(&operation.name)) {
+        return Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("{} is changed twice", repeated.name)));
     }
-    change_topic(call, name, validate_only, |topic| Ok(AlterTopic { config: changes(topic)?, ..AlterTopic::default() }))
-        .await
+    match resource_type {
+        TOPIC => change_topic(call, name, validate_only, |topic| topic_change(topic, alteration)).await,
+        GROUP => alter_group(call, alteration).await,
+        BROKER if !call.engine.allows(call.who, Operation::Alter, Resource::Cluster) => Err(Failure::new(
+            ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+            format!("{} may not alter the cluster", call.who),
+        )),
+        // No client has set anything, so nothing is left to delete. After a reassignment, tools delete its throttles.
+        BROKER if operations.iter().all(|operation| operation.config_operation == DELETE) => Ok(()),
+        _ => Err(Failure::new(
+            ErrorCode::INVALID_CONFIG,
+            "only the settings of topics and groups can be changed; those of the broker are options of `levada serve`",
+        )),
+    }
+}
+
+fn topic_change(topic: &TopicDescription, alteration: &Alteration<'_>) -> Result<AlterTopic, Failure> {
+    let reset = topic.config.keys().filter(|name| alteration.resets_others && *name != REPLICATION_FACTOR);
+    let mut config: Changes = reset.map(|name| (name.clone(), None)).collect();
+    for operation in alteration.operations {
+        config.insert(operation.name.clone(), new_value(topic, operation)?);
+    }
+    Ok(AlterTopic { config, ..AlterTopic::default() })
+}
+
+async fn alter_group(call: &Call<'_>, alteration: &Alteration<'_>) -> Result<(), Failure> {
+    let mut change = alteration.resets_others.then_some(None);
+    for incremental::AlterableConfig { name, config_operation, value } in alteration.operations {
+        match (name.as_str(), *config_operation) {
+            (SESSION_TIMEOUT, SET) => change = Some(Some(parse_millis(name, value.as_deref().unwrap_or("null"))?)),
+            (SESSION_TIMEOUT, DELETE) => change = Some(None),
+            (_, DELETE) => {}
+            _ => {
+                let message = format!("cannot change {name} in this way: a group can only set {SESSION_TIMEOUT}");
+                return Err(Failure::new(ErrorCode::INVALID_CONFIG, message));
+            }
+        }
+    }
+    let Some(timeout_ms) = change else { return Ok(()) };
+    let group = group_name(alteration.name)?;
+    Ok(call.engine.set_group_session_timeout(call.who, &group, timeout_ms, alteration.validate_only).await?)
+}
+
+fn parse_millis(name: &str, text: &str) -> Result<u64, Failure> {
+    text.trim().parse().map_err(|_| {
+        Failure::new(ErrorCode::INVALID_CONFIG, format!("invalid value {text} for {name}: expected milliseconds"))
+    })
 }
 
 /// The value of a setting after an operation; none for its default.

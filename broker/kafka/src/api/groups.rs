@@ -1,6 +1,7 @@
 //! Groups for operators: ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups.
 //!
-//! A group whose members use HTTP or KIP-848 has Kafka's type `consumer`. All others have the type `classic`, also empty ones.
+//! A group whose members use HTTP or KIP-848 has Kafka's type `consumer`, and keeps it while it is empty. All others have the
+//! type `classic`.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
-//! The names and ids in requests to groups and transactions, as the engine's types.
+//! The names and ids in requests, as the engine's types.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::{Generation, KafkaCaller, KafkaTransaction, Producer, TopicPartition};
 use levada_model::{
@@ -105,6 +105,23 @@ pub(super) fn distinct(mut names: Vec<String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));
     names
+}
+
+/// The first change of each topic or resource, in order. It has an error if the request has further ones: the client may mean
+/// any of them, and expects one result.
+pub(super) fn once_each<T, K: Ord>(changes: Vec<T>, subject: fn(&T) -> K) -> Vec<(T, Result<(), Failure>)> {
+    let mut counts: BTreeMap<K, usize> = BTreeMap::new();
+    for change in &changes {
+        *counts.entry(subject(change)).or_default() += 1;
+    }
+    let first = changes.into_iter().filter_map(|change| {
+        let checked = match counts.remove(&subject(&change))? {
+            1 => Ok(()),
+            count => Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("the request names it {count} times"))),
+        };
+        Some((change, checked))
+    });
+    first.collect()
 }
 
 pub(super) fn code_of<T>(result: &Result<T, Failure>) -> ErrorCode {

@@ -1,7 +1,9 @@
 //! Produce: the batches go to the queues of their partitions at once, and the response follows when they are stored.
 
 use bytes::BytesMut;
-use levada_engine::{AcceptedBatch, Acks, KafkaBatch, KafkaProduceError, KafkaTransaction, ProduceError};
+use levada_engine::{
+    AcceptedBatch, Acks, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, KafkaProduceError, KafkaTransaction, ProduceError,
+};
 use levada_log::RecordsError;
 use levada_model::TransactionalId;
 use tokio::task::coop::consume_budget;
@@ -33,6 +35,7 @@ pub(crate) async fn produce(call: &Call<'_>, request: Request, frame_bytes: usiz
     let deadline = Instant::now() + wait_time(request.timeout_ms);
     let options = options(&request, call.version);
     let (mut response, mut accepted) = (Response::default(), Vec::new());
+    let mut errors_left = KAFKA_RECORD_ERRORS_MAX;
     for topic in request.topic_data {
         let name = call.topic(&topic.name, topic.topic_id);
         let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
@@ -51,7 +54,12 @@ pub(crate) async fn produce(call: &Call<'_>, request: Request, frame_bytes: usiz
                     let (partition, transaction) = (partition_index(data.index), transaction.as_ref());
                     let batch = KafkaBatch { partition, bytes, acks: *acks, transaction, deadline };
                     let begun = call.engine.begin_kafka_batch(call.who, name, batch).await;
-                    begun.inspect_err(|error| set_error(&mut entry, error, call.version)).ok()
+                    if let Err(error) = &begun {
+                        set_error(&mut entry, error, call.version);
+                        entry.record_errors = record_errors(error, errors_left.max(1));
+                        errors_left = errors_left.saturating_sub(entry.record_errors.len());
+                    }
+                    begun.ok()
                 }
             });
             partition_responses.push(entry);
@@ -107,12 +115,26 @@ fn options(request: &Request, version: i16) -> Result<(Acks, Option<KafkaTransac
 
 fn set_error(entry: &mut PartitionProduceResponse, error: &KafkaProduceError, version: i16) {
     (entry.error_code, entry.error_message) = (batch_code(error, version), Some(error.to_string()));
-    if let KafkaProduceError::Record { index, .. }
-    | KafkaProduceError::Records(RecordsError::Malformed { index, .. })
-    | KafkaProduceError::Refused(ProduceError::Rejected { record: index, .. }) = error
-    {
-        let batch_index_error_message = entry.error_message.clone();
-        entry.record_errors =
-            vec![BatchIndexAndErrorMessage { batch_index: index.cast_signed(), batch_index_error_message }];
+}
+
+/// The records for which a batch is refused (KIP-467), at most `count_max`.
+fn record_errors(error: &KafkaProduceError, count_max: usize) -> Vec<BatchIndexAndErrorMessage> {
+    match error {
+        KafkaProduceError::InvalidRecords(faults) => {
+            faults.iter().take(count_max).map(|(index, fault)| record_error(*index, fault)).collect()
+        }
+        KafkaProduceError::Refused(ProduceError::Rejected { record, module, reason, others, .. }) => {
+            let all = [(record, reason)].into_iter().chain(others.iter().map(|(index, reason)| (index, reason)));
+            let named = all.take(count_max);
+            named
+                .map(|(index, reason)| record_error(*index, &format!("validator {module} rejects it: {reason}")))
+                .collect()
+        }
+        KafkaProduceError::Records(RecordsError::Malformed { index, .. }) => vec![record_error(*index, error)],
+        _ => Vec::new(),
     }
+}
+
+fn record_error(index: u32, reason: &impl ToString) -> BatchIndexAndErrorMessage {
+    BatchIndexAndErrorMessage { batch_index: index.cast_signed(), batch_index_error_message: Some(reason.to_string()) }
 }

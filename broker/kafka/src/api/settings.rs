@@ -15,11 +15,14 @@ use crate::messages::describe_configs::{ResourceResult as Setting, Synonym};
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 /// Kafka has no such setting. So it is always shown as a default: tools copy, compare and reset all other settings.
 pub(super) const REPLICATION_FACTOR: &str = "replication.factor";
+/// The only setting of a group that can change.
+pub(super) const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
 
 // Where a value comes from.
 const FROM_TOPIC: i8 = 1;
 const FROM_BROKER: i8 = 4;
 const FROM_DEFAULT: i8 = 5;
+const FROM_GROUP: i8 = 8;
 
 // The types of values.
 const BOOLEAN: i8 = 1;
@@ -88,26 +91,39 @@ pub(super) fn of_topic(set: &BTreeMap<String, Value>, effective: &BTreeMap<Strin
 
 /// The settings of this node that tools ask for. Clients cannot change them.
 pub(super) fn of_broker(call: &Call<'_>) -> Vec<Setting> {
+    let cluster = call.engine.describe_cluster();
+    let rack = cluster.nodes.iter().find(|node| node.id == cluster.node).and_then(|own| own.details.rack.as_deref());
     let mut all: BTreeMap<_, (Value, _)> = BTreeMap::from([
         ("auto.create.topics.enable", (call.engine.creates_topics().into(), FROM_BROKER)),
         ("broker.id", (call.session.node_id.into(), FROM_BROKER)),
+        ("broker.rack", (rack.into(), if rack.is_some() { FROM_BROKER } else { FROM_DEFAULT })),
         ("connections.max.idle.ms", (limits::KAFKA_IDLE_MS_MAX.into(), FROM_DEFAULT)),
         ("default.replication.factor", (default_factor(call).into(), FROM_DEFAULT)),
         ("delete.topic.enable", (true.into(), FROM_DEFAULT)),
+        ("group.consumer.session.timeout.ms", (limits::CONSUMER_SESSION_TIMEOUT_MS.into(), FROM_DEFAULT)),
         ("group.max.session.timeout.ms", ((*limits::SESSION_TIMEOUT_MS.end()).into(), FROM_DEFAULT)),
         ("group.max.size", (limits::GROUP_MEMBERS_MAX.into(), FROM_DEFAULT)),
         ("group.min.session.timeout.ms", ((*limits::SESSION_TIMEOUT_MS.start()).into(), FROM_DEFAULT)),
         ("log.dirs", (log_dir(call).into(), FROM_BROKER)),
         ("node.id", (call.session.node_id.into(), FROM_BROKER)),
-        ("num.partitions", (1.into(), FROM_DEFAULT)),
+        ("num.partitions", (call.engine.num_partitions().into(), FROM_BROKER)),
         ("socket.request.max.bytes", (limits::KAFKA_PRODUCE_BYTES_MAX.into(), FROM_DEFAULT)),
-        ("transaction.max.timeout.ms", ((*limits::TRANSACTION_TIMEOUT_MS.end()).into(), FROM_DEFAULT)),
+        ("transaction.max.timeout.ms", (call.engine.transaction_timeout_ms_max().into(), FROM_BROKER)),
     ]);
     let defaults = levada_model::TopicConfig::effective(&BTreeMap::new());
     all.extend(BROKER_NAMES.map(|(of_topic, name)| (name, (defaults[of_topic].clone(), FROM_DEFAULT))));
     all.iter()
         .map(|(name, (value, source))| Setting { read_only: true, ..setting(name, &[(value, *source)]) })
         .collect()
+}
+
+/// The settings of a group, with the session time-out that is set for it.
+pub(super) fn of_group(session_timeout_ms: Option<u64>) -> Vec<Setting> {
+    let (set, default) = (session_timeout_ms.map(Value::from), Value::from(limits::CONSUMER_SESSION_TIMEOUT_MS));
+    let timeouts: Vec<_> = set.iter().map(|set| (set, FROM_GROUP)).chain([(&default, FROM_DEFAULT)]).collect();
+    let interval = Value::from(limits::CONSUMER_HEARTBEAT_INTERVAL_MS);
+    let interval = setting("consumer.heartbeat.interval.ms", &[(&interval, FROM_DEFAULT)]);
+    vec![Setting { read_only: true, ..interval }, setting(SESSION_TIMEOUT, &timeouts)]
 }
 
 /// How many replicas a new topic gets if it names no number.
@@ -125,26 +141,17 @@ fn setting(name: &str, values: &[(&Value, i8)]) -> Setting {
         _ if name.ends_with(CLEANUP_POLICY) => LIST,
         _ => STRING,
     };
-    let synonyms = values.iter().map(|(value, source)| Synonym {
-        name: name.to_owned(),
-        value: Some(text(value)),
-        source: *source,
-    });
+    let synonyms =
+        values.iter().map(|(value, source)| Synonym { name: name.to_owned(), value: text(value), source: *source });
     let synonyms = synonyms.collect();
-    Setting {
-        name: name.to_owned(),
-        value: Some(text(value)),
-        config_source,
-        synonyms,
-        config_type,
-        ..Setting::default()
-    }
+    Setting { name: name.to_owned(), value: text(value), config_source, synonyms, config_type, ..Setting::default() }
 }
 
-fn text(value: &Value) -> String {
+fn text(value: &Value) -> Option<String> {
     match value {
-        Value::String(text) => text.clone(),
-        _ if value.as_u64() == Some(limits::JSON_INTEGER_MAX) => i64::MAX.to_string(),
-        _ => value.to_string(),
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        _ if value.as_u64() == Some(limits::JSON_INTEGER_MAX) => Some(i64::MAX.to_string()),
+        _ => Some(value.to_string()),
     }
 }

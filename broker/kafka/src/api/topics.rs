@@ -9,7 +9,8 @@ use uuid::Uuid;
 
 use super::brokers::node_ids;
 use super::metadata::listed_count;
-use super::settings::REPLICATION_FACTOR;
+use super::names::once_each;
+use super::settings::{CLEANUP_POLICY, REPLICATION_FACTOR};
 use super::{lookups, settings};
 use crate::call::{Call, topic_name};
 use crate::error_code::ErrorCode;
@@ -33,9 +34,12 @@ pub(super) async fn create_topics(call: &Call<'_>, request: create_topics::Reque
     call.catch_up().await;
     let mut response = create_topics::Response::default();
     let is_too_many = request.topics.len() > levada_model::limits::KAFKA_NEW_TOPICS_MAX;
-    for topic in request.topics {
-        let result =
-            if is_too_many { Err(too_many_topics()) } else { create(call, &topic, request.validate_only).await };
+    for (topic, is_once) in once_each(request.topics, |topic| topic.name.clone()) {
+        let result = match is_once {
+            _ if is_too_many => Err(too_many_topics()),
+            Ok(()) => create(call, &topic, request.validate_only).await,
+            Err(failure) => Err(failure),
+        };
         let (error_code, error_message) = code_and_message(&result);
         response.topics.push(CreatableTopicResult {
             name: topic.name,
@@ -52,8 +56,12 @@ pub(super) async fn delete_topics(call: &Call<'_>, mut request: delete_topics::R
         request.topics.push(delete_topics::DeleteTopicState { name: Some(name), topic_id: Uuid::nil() });
     }
     let mut response = delete_topics::Response::default();
-    for delete_topics::DeleteTopicState { name, topic_id } in request.topics {
-        let result = delete(call, name.as_deref().unwrap_or_default(), topic_id).await;
+    for (topic, is_once) in once_each(request.topics, |topic| (topic.name.clone(), topic.topic_id)) {
+        let delete_topics::DeleteTopicState { name, topic_id } = topic;
+        let result = match is_once {
+            Ok(()) => delete(call, name.as_deref().unwrap_or_default(), topic_id).await,
+            Err(failure) => Err(failure),
+        };
         let (error_code, error_message) = code_and_message(&result);
         let (name, topic_id) = result.map_or((name, topic_id), |topic| (Some(topic.name.into()), topic.id.0));
         response.responses.push(delete_topics::DeletableTopicResult { name, topic_id, error_code, error_message });
@@ -66,9 +74,13 @@ pub(super) async fn create_partitions(
     request: create_partitions::Request,
 ) -> create_partitions::Response {
     let mut response = create_partitions::Response::default();
-    for wanted in request.topics {
-        let result =
-            change_topic(call, &wanted.name, request.validate_only, |topic| growth(call, topic, &wanted)).await;
+    for (wanted, is_once) in once_each(request.topics, |topic| topic.name.clone()) {
+        let result = match is_once {
+            Ok(()) => {
+                change_topic(call, &wanted.name, request.validate_only, |topic| growth(call, topic, &wanted)).await
+            }
+            Err(failure) => Err(failure),
+        };
         let (error_code, error_message) = code_and_message(&result);
         response.results.push(create_partitions::TopicResult { name: wanted.name, error_code, error_message });
     }
@@ -76,12 +88,18 @@ pub(super) async fn create_partitions(
 }
 
 pub(super) async fn delete_records(call: &Call<'_>, request: delete_records::Request) -> delete_records::Response {
+    call.catch_up().await;
     let mut response = delete_records::Response::default();
     for topic in request.topics {
+        let deletable = deletable_topic(call, &topic.name).await;
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
             consume_budget().await;
-            let (low_watermark, error_code) = match truncate(call, &topic.name, wanted).await {
+            let result = match &deletable {
+                Ok(name) => truncate(call, name, wanted).await,
+                Err(failure) => Err(failure.clone()),
+            };
+            let (low_watermark, error_code) = match result {
                 Ok(log_start) => (log_start.0.cast_signed(), ErrorCode::NONE),
                 Err(failure) => (-1, failure.code),
             };
@@ -158,7 +176,7 @@ fn layout(call: &Call<'_>, topic: &CreatableTopic) -> Result<Layout, Failure> {
             Err(Failure::new(ErrorCode::INVALID_PARTITIONS, message))
         }
         (count, factor, []) => Ok(Layout {
-            partitions: count.try_into().unwrap_or(1),
+            partitions: count.try_into().unwrap_or(call.engine.num_partitions()),
             factor: check_factor(call, factor)?,
             assignments: Vec::new(),
         }),
@@ -232,9 +250,19 @@ async fn delete(call: &Call<'_>, name: &str, id: Uuid) -> Result<TopicDescriptio
     Ok(topic)
 }
 
+/// A topic that is only compacted keeps the last record of each key for ever. Kafka's users rely on that when they delete the
+/// records of many topics at once.
+async fn deletable_topic(call: &Call<'_>, name: &str) -> Result<TopicName, Failure> {
+    let topic = call.describe_topic(name, Uuid::nil()).await?;
+    if topic.effective_config[CLEANUP_POLICY] == "compact" {
+        return Err(Failure::new(ErrorCode::POLICY_VIOLATION, "the topic's cleanup.policy does not contain delete"));
+    }
+    Ok(topic.name)
+}
+
 /// Returns the new log start.
-async fn truncate(call: &Call<'_>, topic: &str, wanted: &delete_records::Partition) -> Result<Offset, Failure> {
-    let address = lookups::address(&topic_name(topic)?, wanted.partition_index, -1);
+async fn truncate(call: &Call<'_>, topic: &TopicName, wanted: &delete_records::Partition) -> Result<Offset, Failure> {
+    let address = lookups::address(topic, wanted.partition_index, -1);
     let before = if wanted.offset == ALL_RECORDS {
         let end = call
             .engine

@@ -1,6 +1,6 @@
 //! The codes for errors of groups.
 
-use levada_engine::{GroupError, KafkaGroupError, KafkaMemberError};
+use levada_engine::{GroupError, GroupSettingError, KafkaGroupError, KafkaMemberError};
 
 use super::Failure;
 use crate::error_code::ErrorCode;
@@ -8,6 +8,17 @@ use crate::error_code::ErrorCode;
 impl From<GroupError> for Failure {
     fn from(error: GroupError) -> Self {
         Self::new(group_code(&error), error)
+    }
+}
+
+impl From<GroupSettingError> for Failure {
+    fn from(error: GroupSettingError) -> Self {
+        let code = match &error {
+            GroupSettingError::Group(error) => group_code(error),
+            GroupSettingError::SessionTimeout(_) | GroupSettingError::OlderNode => ErrorCode::INVALID_CONFIG,
+            GroupSettingError::TooManyGroups => ErrorCode::POLICY_VIOLATION,
+        };
+        Self::new(code, error)
     }
 }
 

@@ -14,12 +14,11 @@ pub(crate) fn batch_code(error: &KafkaProduceError, version: i16) -> ErrorCode {
         KafkaProduceError::Refused(error) => refusal_code(error, version),
         KafkaProduceError::NoPartition(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         KafkaProduceError::Format(BatchError::Crc { .. }) => ErrorCode::CORRUPT_MESSAGE,
-        KafkaProduceError::Records(RecordsError::Compression(CompressionError::TooLarge { .. }))
-        | KafkaProduceError::Record { fault: RecordFault::TooLarge { .. }, .. } => ErrorCode::MESSAGE_TOO_LARGE,
-        KafkaProduceError::Record { fault: RecordFault::Timestamp { .. }, .. } => ErrorCode::INVALID_TIMESTAMP,
-        KafkaProduceError::Format(_) | KafkaProduceError::Records(_) | KafkaProduceError::Record { .. } => {
-            ErrorCode::INVALID_RECORD
+        KafkaProduceError::Records(RecordsError::Compression(CompressionError::TooLarge { .. })) => {
+            ErrorCode::MESSAGE_TOO_LARGE
         }
+        KafkaProduceError::InvalidRecords(faults) => faults_code(faults),
+        KafkaProduceError::Format(_) | KafkaProduceError::Records(_) => ErrorCode::INVALID_RECORD,
         KafkaProduceError::UnknownProducer(_) => ErrorCode::UNKNOWN_PRODUCER_ID,
         KafkaProduceError::Partition(error) => match partition_code(error) {
             // Clients know this code only from version 4 on.
@@ -50,6 +49,17 @@ pub(crate) fn read_code(error: &KafkaReadError) -> ErrorCode {
                 ErrorCode::NOT_LEADER_OR_FOLLOWER
             }
         },
+    }
+}
+
+/// One code for all invalid records of a batch, in Kafka's order. After the first one, a producer may split the batch.
+fn faults_code(faults: &[(u32, RecordFault)]) -> ErrorCode {
+    if faults.iter().any(|(_, fault)| matches!(fault, RecordFault::TooLarge { .. })) {
+        ErrorCode::MESSAGE_TOO_LARGE
+    } else if faults.iter().any(|(_, fault)| matches!(fault, RecordFault::Timestamp { .. })) {
+        ErrorCode::INVALID_TIMESTAMP
+    } else {
+        ErrorCode::INVALID_RECORD
     }
 }
 

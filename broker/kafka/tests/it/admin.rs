@@ -11,10 +11,11 @@ use serde_json::json;
 
 use crate::harness::{Broker, me, name};
 use crate::metadata::topics;
-use crate::records::{batch, store};
+use crate::records::{batch, list_offset, store};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const GROUP: i8 = 32;
 
 pub(crate) fn new_topic(
     name: &str,
@@ -48,14 +49,23 @@ async fn describe(client: &mut TestClient, resource_type: i8, name: &str, keys: 
     result
         .configs
         .into_iter()
-        .map(|it| format!("{}={}/{}", it.name, it.value.expect("a value"), it.config_source))
+        .map(|it| format!("{}={}/{}", it.name, it.value.as_deref().unwrap_or("null"), it.config_source))
         .collect()
 }
 
-async fn alter(client: &mut TestClient, (config_operation, name, value): (i8, &str, &str), validate_only: bool) -> i16 {
+async fn alter(client: &mut TestClient, change: (i8, &str, &str), validate_only: bool) -> i16 {
+    alter_resource(client, (TOPIC, "t"), change, validate_only).await
+}
+
+async fn alter_resource(
+    client: &mut TestClient,
+    (resource_type, resource_name): (i8, &str),
+    (config_operation, name, value): (i8, &str, &str),
+    validate_only: bool,
+) -> i16 {
     let configs = vec![incremental::AlterableConfig { name: name.into(), config_operation, value: Some(value.into()) }];
     let resources =
-        vec![incremental::AlterConfigsResource { resource_type: TOPIC, resource_name: "t".into(), configs }];
+        vec![incremental::AlterConfigsResource { resource_type, resource_name: resource_name.into(), configs }];
     client.call(&incremental::Request { resources, validate_only }).await.responses[0].error_code.0
 }
 
@@ -194,4 +204,98 @@ async fn deleting_records_at_or_below_the_log_start_succeeds_and_changes_nothing
         let code = if low_watermark < 0 { ErrorCode::OFFSET_OUT_OF_RANGE } else { ErrorCode::NONE };
         assert_eq!((result.error_code, result.low_watermark), (code, low_watermark), "{offset}");
     }
+}
+
+#[tokio::test]
+async fn records_are_deleted_only_if_the_cleanup_policy_contains_delete() {
+    for (policy, expected) in [("compact", (ErrorCode::POLICY_VIOLATION, 0)), ("compact,delete", (ErrorCode::NONE, 1))]
+    {
+        let broker = Broker::start().await;
+        broker.create_topic_with("t", 1, json!({ "cleanup.policy": policy })).await;
+        let mut client = broker.client().await;
+        store(&mut client, 0, batch(&["a"])).await;
+        let partitions = vec![delete_records::Partition { partition_index: 0, offset: -1 }];
+        let topics = vec![delete_records::Topic { name: "t".into(), partitions }];
+        let response = client.call(&delete_records::Request { topics, timeout_ms: 0 }).await;
+        assert_eq!((response.topics[0].partitions[0].error_code, list_offset(&mut client, -2, 0).await.0), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_topic_that_a_request_names_twice_gets_one_error_and_does_not_change() {
+    let broker = Broker::start().await;
+    let mut client = broker.client().await;
+    let wanted = ["twice", "t", "twice"].map(|name| new_topic(name, 1, 1, &[])).into();
+    let created = client.call(&create_topics::Request { topics: wanted, ..Default::default() }).await.topics;
+    assert_eq!(Vec::from_iter(created.iter().map(|it| (it.name.as_str(), it.error_code.0))), [("twice", 42), ("t", 0)]);
+    assert_eq!(topics(&mut client, &["twice"], false).await[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+
+    let wanted = [2, 3].map(|count| create_partitions::Topic { name: "t".into(), count, assignments: None }).into();
+    let grown = client.call(&create_partitions::Request { topics: wanted, ..Default::default() }).await.results;
+    let configs = vec![alter_configs::AlterableConfig { name: "segment.ms".into(), value: Some("9".into()) }];
+    let resources = vec![alter_configs::Resource { resource_type: TOPIC, resource_name: "t".into(), configs }; 2];
+    let altered = client.call(&alter_configs::Request { resources, validate_only: false }).await.responses;
+    let request = delete_topics::Request { topic_names: vec!["t".into(); 2], ..Default::default() };
+    let deleted = client.call_in(5, &request).await.responses;
+    assert_eq!([grown.len(), altered.len(), deleted.len()], [1; 3]);
+    assert_eq!([grown[0].error_code, altered[0].error_code, deleted[0].error_code], [ErrorCode::INVALID_REQUEST; 3]);
+    assert_eq!(broker.engine.describe_topic(&me(), &name("t")).expect("it exists").partition_count, 1);
+}
+
+#[tokio::test]
+async fn a_setting_of_the_broker_can_be_deleted_but_not_set() {
+    let broker = Broker::start().await;
+    let mut client = broker.client().await;
+    for (operation, code) in [(1, 0), (0, 40)] {
+        let change = (operation, "leader.replication.throttled.rate", "1000");
+        assert_eq!(alter_resource(&mut client, (BROKER, "1"), change, false).await, code);
+    }
+}
+
+#[tokio::test]
+async fn the_broker_describes_its_rack() {
+    let in_rack = Broker::start_with(|options| options.cluster.rack = Some("west".into())).await;
+    for (broker, expected) in [(in_rack, "broker.rack=west/4"), (Broker::start().await, "broker.rack=null/5")] {
+        assert_eq!(describe(&mut broker.client().await, BROKER, "1", Some(&["broker.rack"])).await, [expected]);
+    }
+}
+
+#[tokio::test]
+async fn the_session_timeout_of_a_group_is_set_before_the_group_exists_and_survives_restarts() {
+    const KEY: &str = "consumer.session.timeout.ms";
+    let mut broker = Broker::start().await;
+    for (change, validate_only, code, value) in [
+        ((0, KEY, "50000"), true, 0, "45000/5"),
+        ((0, KEY, "50000"), false, 0, "50000/8"),
+        ((0, KEY, "5999"), false, 40, "50000/8"),
+        ((0, KEY, "soon"), false, 40, "50000/8"),
+        ((0, "share.isolation.level", "read_committed"), false, 40, "50000/8"),
+        ((1, KEY, ""), false, 0, "45000/5"),
+    ] {
+        assert_eq!(alter_resource(&mut broker.client().await, (GROUP, "g"), change, validate_only).await, code);
+        broker = broker.restart().await;
+        let mut client = broker.client().await;
+        assert_eq!(describe(&mut client, GROUP, "g", Some(&[KEY])).await, [format!("{KEY}={value}")]);
+        let listed = client.call(&list_config_resources::Request { resource_types: vec![GROUP] }).await;
+        assert_eq!(listed.config_resources.len(), usize::from(value.ends_with("/8")));
+    }
+}
+
+#[tokio::test]
+async fn a_group_has_no_settings_while_a_node_could_not_read_them() {
+    let broker = Broker::start_with(|options| options.cluster.feature_level = 2).await;
+    let change = (0, "consumer.session.timeout.ms", "50000");
+    assert_eq!(alter_resource(&mut broker.client().await, (GROUP, "g"), change, false).await, 40);
+}
+
+#[tokio::test]
+async fn a_topic_without_a_number_of_partitions_gets_that_of_the_broker() {
+    let broker = Broker::start_with(|options| (options.auto_create_topics, options.num_partitions) = (true, 3)).await;
+    let mut client = broker.client().await;
+    client
+        .call(&create_topics::Request { topics: vec![new_topic("created", -1, -1, &[])], ..Default::default() })
+        .await;
+    let found = topics(&mut client, &["created", "automatic"], true).await;
+    assert_eq!(Vec::from_iter(found.iter().map(|topic| topic.partitions.len())), [3, 3]);
+    assert_eq!(describe(&mut client, BROKER, "1", Some(&["num.partitions"])).await, ["num.partitions=3/4"]);
 }

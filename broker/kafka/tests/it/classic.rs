@@ -8,8 +8,11 @@ use levada_kafka::messages::{
     sync_group,
 };
 use levada_kafka::{ErrorCode, TestClient};
+use levada_model::PartitionIndex;
 
-use crate::harness::Broker;
+use crate::consumers::group;
+use crate::harness::{Broker, me, name};
+use crate::offsets;
 
 pub(crate) const GROUP: &str = "billing/eu west ü";
 
@@ -163,12 +166,14 @@ async fn a_static_member_returns_without_a_rebalance_and_with_its_new_timeouts()
     let first = join_alone(&mut client, 9, &request).await;
     (request.session_timeout_ms, request.protocols[0].metadata) = (60_000, "owns nothing".into());
     let older = client.call_in(5, &request).await;
-    assert_ne!(older.leader, older.member_id, "it must not assign partitions to an empty list of members");
+    assert!(older.leader != older.member_id && older.members.is_empty(), "only a follower skips the assignment");
     let newer = client.call(&request).await;
     assert_eq!(
         (newer.generation_id, newer.skip_assignment, &newer.leader),
         (first.generation_id, true, &newer.member_id)
     );
+    let members: Vec<_> = newer.members.iter().map(|member| (&member.member_id, &member.metadata[..])).collect();
+    assert_eq!(members, [(&newer.member_id, &b"owns nothing"[..])], "the leader watches the topics of all members");
     pass(&broker, 59_000).await;
     assert_eq!(client.call(&sync(&newer)).await.assignment, first.member_id);
     let replaced = heartbeat::Request { group_instance_id: Some("pod-0".into()), ..beat(&first) };
@@ -239,5 +244,36 @@ async fn a_group_is_described_after_a_restart_and_can_be_deleted_when_its_member
     for (version, expected) in [(5, ErrorCode::NONE), (6, ErrorCode::GROUP_ID_NOT_FOUND)] {
         let group = describe(&mut client, version).await;
         assert_eq!((group.error_code, group.group_state.as_str()), (expected, "Dead"));
+    }
+}
+
+#[tokio::test]
+async fn the_topics_and_partitions_of_a_consumer_are_known_and_only_its_topics_keep_their_offsets() {
+    // Version 1 of a subscription to `u`, and of an assignment of its partitions 1 and 7.
+    let subscription = &b"\0\x01\0\0\0\x01\0\x01u\xff\xff\xff\xff\0\0\0\0"[..];
+    let assignment = &b"\0\x01\0\0\0\x01\0\x01u\0\0\0\x02\0\0\0\x01\0\0\0\x07\xff\xff\xff\xff"[..];
+    let broker = start().await;
+    let (topic, _) = (broker.create_topic("t", 1).await, broker.create_topic("u", 2).await);
+    let mut client = broker.client().await;
+    client.call(&offsets::commit(topic, &[(0, 5)])).await;
+    let (unknown, kept) = (ErrorCode::NON_EMPTY_GROUP, ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC);
+    for (protocol_type, metadata, is_known) in
+        [("connect", subscription, false), ("consumer", &b"opaque"[..], false), ("consumer", subscription, true)]
+    {
+        let protocols = vec![join_group::RequestProtocol { name: "p".into(), metadata: metadata.into() }];
+        let request = join_group::Request { protocol_type: protocol_type.into(), protocols, ..join("") };
+        let joined = client.call_in(3, &request).await;
+        let mut request = sync(&joined);
+        request.assignments[0].assignment = assignment.into();
+        client.call(&request).await;
+
+        let member = broker.engine.describe_group(&me(), &group()).await.expect("a group").members.remove(0);
+        assert_eq!(member.topics, Vec::from_iter(is_known.then(|| name("u"))));
+        let assigned = (protocol_type == "consumer").then(|| (name("u"), PartitionIndex(1)));
+        assert_eq!(member.assignment, Vec::from_iter(assigned));
+        let codes = [offsets::delete(&mut client, "t").await, offsets::delete(&mut client, "u").await];
+        assert_eq!(codes, if is_known { [ErrorCode::NONE, kept] } else { [unknown; 2] });
+        assert_eq!(offsets::fetch(&mut client, false).await.1, if is_known { -1 } else { 5 });
+        client.call(&leave(&joined.member_id, None)).await;
     }
 }

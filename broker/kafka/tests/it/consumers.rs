@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use levada_engine::{AssignorName, GroupError, GroupStart, JoinGroup, Membership};
 use levada_kafka::messages::consumer_group_heartbeat::{Request, TopicPartitions};
-use levada_kafka::messages::{consumer_group_describe, offset_commit};
+use levada_kafka::messages::{consumer_group_describe, list_groups, offset_commit};
 use levada_kafka::{ErrorCode, TestClient};
 use levada_model::{GroupName, Principal, TopicName};
 
-use crate::classic::{self, GROUP, start};
-use crate::harness::Broker;
+use crate::classic::{self, GROUP, pass, start};
+use crate::harness::{Broker, me};
 use crate::offsets;
 
 /// An id as librdkafka chooses it.
@@ -162,5 +162,40 @@ async fn the_first_version_returns_an_id_that_a_client_may_cut_at_its_zero_byte(
     for id in [whole.as_str(), whole.strip_suffix('\0').expect("a zero byte")] {
         response = client.call_in(0, &Request { member_id: id.into(), ..stay(response.member_epoch) }).await;
         assert_eq!((response.error_code, response.member_id.as_ref()), (ErrorCode::NONE, Some(&whole)));
+    }
+}
+
+#[tokio::test]
+async fn an_empty_group_keeps_the_type_of_its_last_members() {
+    let broker = start().await;
+    broker.create_topic("t", 1).await;
+    let mut client = broker.client().await;
+    client.call(&join()).await;
+    client.call(&stay(-1)).await;
+    let broker = broker.restart().await;
+    let mut client = broker.client().await;
+    let listed = client.call(&list_groups::Request::default()).await.groups.remove(0);
+    assert_eq!([listed.group_type, listed.group_state], ["consumer", "Empty"]);
+    let request = consumer_group_describe::Request { group_ids: vec![GROUP.into()], ..Default::default() };
+    assert_eq!(client.call(&request).await.groups[0].group_state, "Empty");
+
+    let joined = classic::join_alone(&mut client, 3, &classic::join("")).await;
+    client.call(&classic::leave(&joined.member_id, None)).await;
+    assert_eq!(client.call(&list_groups::Request::default()).await.groups[0].group_type, "classic");
+}
+
+#[tokio::test]
+async fn a_running_member_gets_the_session_timeout_of_its_group_with_its_next_heartbeat() {
+    for timeout_ms in [6_000, 90_000] {
+        let broker = start().await;
+        broker.create_topic("t", 1).await;
+        let mut client = broker.client().await;
+        let heartbeat = until_assigned(&mut client, join(), 1).await;
+        broker.engine.set_group_session_timeout(&me(), &group(), Some(timeout_ms), false).await.expect("it is valid");
+        client.call(&heartbeat).await;
+        for (millis, members) in [(timeout_ms - 1, 1), (1, 0)] {
+            pass(&broker, millis.cast_signed()).await;
+            assert_eq!(classic::describe(&mut client, 6).await.members.len(), members);
+        }
     }
 }

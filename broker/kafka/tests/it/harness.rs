@@ -55,6 +55,8 @@ impl Broker {
             groups: GroupOptions { initial_rebalance_delay: Duration::ZERO, ..GroupOptions::default() },
             authorizer: Arc::new(AllowAll),
             auto_create_topics: false,
+            num_partitions: 1,
+            transaction_timeout_max: Duration::from_mins(15),
             producer_expiration: Duration::from_hours(24),
             maintenance_interval: Duration::from_hours(1),
             linger: Duration::ZERO,

@@ -39,6 +39,13 @@ pub(crate) async fn fetch(client: &mut TestClient, require_stable: bool) -> (Err
     (partition.error_code, partition.committed_offset)
 }
 
+/// Deletes the offset of partition 0.
+pub(crate) async fn delete(client: &mut TestClient, topic: &str) -> ErrorCode {
+    let partitions = vec![offset_delete::RequestPartition { partition_index: 0 }];
+    let topics = vec![offset_delete::RequestTopic { name: topic.into(), partitions }];
+    client.call(&offset_delete::Request { group_id: GROUP.into(), topics }).await.topics[0].partitions[0].error_code
+}
+
 #[tokio::test]
 async fn a_commit_returns_all_partitions_in_the_order_of_the_request_and_stores_the_valid_ones() {
     let broker = start().await;

@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use levada_doubles::{HostHandle, module};
+use levada_engine::{Acks, BatchesRequest, KAFKA_RECORD_ERRORS_MAX};
 use levada_kafka::ErrorCode;
 use levada_kafka::messages::produce::Request;
-use levada_log::{BatchBuf, NewBatch};
-use levada_model::{Compression, LeaderEpoch, ModuleName, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use levada_log::{BatchBuf, HEADER_BYTES, NewBatch};
+use levada_model::{
+    Compression, LeaderEpoch, ModuleName, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
+};
 use serde_json::json;
 
-use crate::harness::{Broker, START, me};
+use crate::harness::{Broker, START, me, name};
 use crate::records::{
     BY_NAME, batch, batch_with, batches, fetch, fetch_request, list_offset, outline, produce, produce_request, store,
 };
@@ -151,14 +154,15 @@ async fn a_retry_gets_its_first_offset_however_old_its_records_are() {
 }
 
 #[tokio::test]
-async fn the_validator_of_a_topic_names_the_record_that_it_rejects() {
+async fn the_validator_of_a_topic_names_the_records_that_it_rejects() {
     let broker = Broker::start_with(|options| options.modules = Some(Arc::new(HostHandle::default()))).await;
     let name = ModuleName::new("rules").expect("a valid name");
     broker.engine.put_module(&me(), &name, module(&["transform"], json!({})), true).await.expect("a module");
     broker.create_topic_with("t", 1, json!({ "validator": "module:rules" })).await;
     let mut client = broker.client().await;
-    let result = produce(&mut client, &produce_request(0, batch(&["a", "reject"]))).await;
-    assert_eq!((result.error_code, result.record_errors[0].batch_index), (ErrorCode::INVALID_RECORD, 1));
+    let result = produce(&mut client, &produce_request(0, batch(&["a", "reject", "b", "reject"]))).await;
+    let named: Vec<_> = result.record_errors.iter().map(|error| error.batch_index).collect();
+    assert_eq!((result.error_code, named), (ErrorCode::INVALID_RECORD, vec![1, 3]));
     assert_eq!(store(&mut client, 0, batch(&["a"])).await, 0);
 }
 
@@ -170,5 +174,84 @@ async fn a_failed_disk_has_a_code_that_the_version_of_the_client_retries() {
     for (version, code) in [(BY_NAME, ErrorCode::KAFKA_STORAGE_ERROR), (3, ErrorCode::NOT_LEADER_OR_FOLLOWER)] {
         let response = broker.client().await.call_in(version, &produce_request(0, batch(&["a"]))).await;
         assert_eq!(response.responses[0].partition_responses[0].error_code, code);
+    }
+}
+
+#[tokio::test]
+async fn all_invalid_records_of_a_batch_are_named_up_to_a_limit_for_the_request() {
+    let broker = Broker::start().await;
+    broker.create_topic_with("t", 2, json!({ "cleanup.policy": "compact" })).await;
+    let mut client = broker.client().await;
+    let records = [("", 1), ("a", 1), ("b", 2 * START.0), ("", 1), ("c", 1)];
+    let result = produce(&mut client, &produce_request(0, batch_with(NewBatch::default(), &records))).await;
+    let named: Vec<_> = result.record_errors.iter().map(|error| error.batch_index).collect();
+    assert_eq!((result.error_code, named), (ErrorCode::INVALID_TIMESTAMP, vec![0, 2, 3]));
+
+    let keyless = batch(&vec![""; KAFKA_RECORD_ERRORS_MAX + 1]);
+    let mut request = produce_request(0, keyless.clone());
+    request.topic_data.extend(produce_request(1, keyless).topic_data);
+    let topics = client.call_in(BY_NAME, &request).await.responses;
+    let counts: Vec<_> = topics.iter().map(|topic| topic.partition_responses[0].record_errors.len()).collect();
+    assert_eq!(counts, [KAFKA_RECORD_ERRORS_MAX, 1]);
+}
+
+#[tokio::test]
+async fn no_client_fences_a_producer_with_a_fixed_epoch() {
+    let broker = Broker::start().await;
+    broker.create_topic("t", 1).await;
+    let (id, _) = broker.engine.init_producer_with_fixed_epoch(&me()).await.expect("an id");
+    let mut client = broker.client().await;
+    store(&mut client, 0, idempotent(id, 0, 0)).await;
+    let fencing = produce(&mut client, &produce_request(0, idempotent(id, i16::MAX, 0))).await;
+    assert_eq!(fencing.error_code, ErrorCode::UNKNOWN_PRODUCER_ID);
+    assert_eq!(store(&mut client, 0, idempotent(id, 0, 2)).await, 2);
+}
+
+/// A batch of one record, whose packed bytes are `pack` of the plain ones.
+fn packed_by_hand(compression: Compression, pack: impl Fn(&[u8]) -> Vec<u8>) -> BytesMut {
+    let mut bytes = batch_with(NewBatch { compression, ..NewBatch::default() }, &[("a", START.0)]);
+    bytes.truncate(HEADER_BYTES);
+    bytes.extend(pack(&batch(&["a"])[HEADER_BYTES..]));
+    let length = bytes.len() as u32 - 12;
+    bytes[8..12].copy_from_slice(&length.to_be_bytes());
+    let crc = bytes[21..].iter().fold(!0_u32, |crc, byte| {
+        (0..8).fold(crc ^ u32::from(*byte), |crc, _| (crc >> 1) ^ (0x82f6_3b78 & (crc & 1).wrapping_neg()))
+    });
+    bytes[17..21].copy_from_slice(&(!crc).to_be_bytes());
+    bytes
+}
+
+#[tokio::test]
+async fn an_lz4_frame_with_linked_blocks_is_rejected_on_every_face() {
+    let broker = Broker::start().await;
+    broker.create_topic("t", 1).await;
+    let mut client = broker.client().await;
+    for (descriptor, is_stored) in [(b"\x40\x40\xc0", false), (b"\x60\x40\x82", true)] {
+        let bytes = packed_by_hand(Compression::Lz4, |plain| {
+            [&b"\x04\x22\x4d\x18"[..], descriptor, &[plain.len() as u8, 0, 0, 0x80], plain, &[0; 4]].concat()
+        });
+        let result = produce(&mut client, &produce_request(0, bytes.clone())).await;
+        assert_eq!(result.error_code, if is_stored { ErrorCode::NONE } else { ErrorCode::INVALID_RECORD });
+        let request = BatchesRequest {
+            partition: PartitionIndex(0),
+            bytes,
+            acks: Acks::All,
+            expected_offset: None,
+            transaction: None,
+        };
+        let error = broker.engine.produce_batches(&me(), &name("t"), request).await.err();
+        assert_eq!(error.map(|error| error.to_string().contains("linked blocks")), (!is_stored).then_some(true));
+    }
+}
+
+#[tokio::test]
+async fn the_window_of_the_highest_zstd_level_is_accepted_if_all_nodes_can_read_it() {
+    let bytes = packed_by_hand(Compression::Zstd, |plain| {
+        [&b"\x28\xb5\x2f\xfd\0\x88"[..], &[(plain.len() as u8) << 3 | 1, 0, 0], plain].concat()
+    });
+    let older = Broker::start_with(|options| options.cluster.feature_level = 2).await;
+    for (broker, code) in [(Broker::start().await, ErrorCode::NONE), (older, ErrorCode::INVALID_RECORD)] {
+        broker.create_topic("t", 1).await;
+        assert_eq!(produce(&mut broker.client().await, &produce_request(0, bytes.clone())).await.error_code, code);
     }
 }

@@ -1,5 +1,7 @@
 //! Transactions of clients that follow KIP-890, and of older ones.
 
+use std::time::Duration;
+
 use bytes::BytesMut;
 use levada_engine::TransactionOutcome;
 use levada_kafka::messages::{
@@ -214,13 +216,14 @@ async fn an_older_client_cannot_continue_after_a_timeout_or_an_abort_by_an_opera
 }
 
 #[tokio::test]
-async fn a_newer_client_aborts_after_a_timeout_and_continues() {
+async fn after_a_timeout_a_newer_client_gets_the_codes_of_an_old_epoch_and_can_abort_and_continue() {
     let broker = start().await;
     let mut producer = Producer::start(&broker, false).await;
     producer.send(1).await;
     pass(&broker, TIMEOUT_MS.into()).await;
     let codes = [producer.produce(1, 2).await, producer.commit_offset("", -1, 1).await, producer.end(true).await];
-    assert_eq!(codes, [ErrorCode::TRANSACTION_ABORTABLE; 3]);
+    let old_epoch = ErrorCode::INVALID_PRODUCER_EPOCH;
+    assert_eq!(codes, [old_epoch, old_epoch, ErrorCode::PRODUCER_FENCED]);
     assert_eq!(producer.end(false).await, NONE);
     producer.send(3).await;
     assert_eq!(producer.end(true).await, NONE);
@@ -328,6 +331,20 @@ async fn a_producer_starts_only_with_a_valid_id_and_timeout() {
     }
     let mut guessing = Producer { client, is_older: false, pair: (7, 0), sequence: 0 };
     assert_eq!(guessing.end(true).await, ErrorCode::INVALID_PRODUCER_ID_MAPPING);
+}
+
+#[tokio::test]
+async fn an_option_sets_the_longest_timeout() {
+    let broker = Broker::start_with(|options| options.transaction_timeout_max = Duration::from_hours(1)).await;
+    let mut client = broker.client().await;
+    for (transaction_timeout_ms, expected) in [(3_600_000, NONE), (3_600_001, ErrorCode::INVALID_TRANSACTION_TIMEOUT)] {
+        let request = init_producer_id::Request {
+            transactional_id: Some(ID.into()),
+            transaction_timeout_ms,
+            ..Default::default()
+        };
+        assert_eq!(client.call(&request).await.error_code, expected);
+    }
 }
 
 #[tokio::test]

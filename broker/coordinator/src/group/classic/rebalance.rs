@@ -46,6 +46,7 @@ impl Group {
         if first {
             self.head.empty_since = None;
             self.head.classic = Some(classic);
+            (self.head.assignor, self.head.fallback) = (None, None);
             self.timers.set(&Timer::Expiry, None);
             self.gather(ctx);
         } else {
@@ -98,7 +99,7 @@ impl Group {
             Phase::Stable => !changed && !self.is_classic_leader(&id),
         };
         if is_current {
-            let joined = self.classic_joined(&id, self.classic.phase == Phase::Completing);
+            let joined = self.classic_joined(&id);
             return respond_join(ctx, join.token, Ok(joined));
         }
         self.wait_to_join(ctx, id, join.token);
@@ -124,7 +125,7 @@ impl Group {
             classic.leader = Some(id.clone());
         }
         if self.classic.phase == Phase::Stable && same {
-            let joined = self.classic_joined(&id, false);
+            let joined = self.classic_joined(&id);
             return respond_join(ctx, join.token, Ok(joined));
         }
         self.wait_to_join(ctx, id, join.token);
@@ -219,11 +220,12 @@ impl Group {
     }
 
     /// The response to a member's join.
-    pub(super) fn classic_joined(&self, member: &MemberId, compute: bool) -> ClassicJoined {
+    pub(super) fn classic_joined(&self, member: &MemberId) -> ClassicJoined {
         let classic = self.head.classic.clone().unwrap_or_default();
         let (protocol, leader) = (classic.protocol.unwrap_or_default(), classic.leader);
+        let is_leader = leader.as_ref() == Some(member);
         let mut members = Vec::new();
-        if compute && leader.as_ref() == Some(member) {
+        if is_leader {
             for (id, peer) in self.classic.members.iter() {
                 members.push(ClassicPeer {
                     member_id: id.clone(),
@@ -233,7 +235,8 @@ impl Group {
             }
         }
         let leader = leader.unwrap_or_else(|| member.clone());
-        ClassicJoined { member_id: member.clone(), generation: self.head.generation, protocol, leader, members }
+        let (generation, skip_assignment) = (self.head.generation, is_leader && self.classic.phase == Phase::Stable);
+        ClassicJoined { member_id: member.clone(), generation, protocol, leader, members, skip_assignment }
     }
 
     /// Stores the leader's assignments and sends them to the members. Members that the leader left out get an empty one.
@@ -280,7 +283,7 @@ impl Group {
         self.classic.phase = Phase::Completing;
         self.start_phase_timer(ctx);
         for (member, token) in joins {
-            let joined = self.classic_joined(&member, true);
+            let joined = self.classic_joined(&member);
             respond_join(ctx, token, Ok(joined));
             self.note_classic_request(ctx, &member);
         }

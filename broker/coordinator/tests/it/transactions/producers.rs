@@ -165,12 +165,12 @@ fn a_producer_that_starts_near_the_last_epoch_gets_a_new_id() {
 fn time_outs_have_limits_and_the_ids_of_the_broker_are_reserved() {
     let mut world = World::new();
     let id = transactional_id("t");
-    for timeout_ms in [0, 99, 900_001, u64::MAX] {
+    for timeout_ms in [0, 99, 86_400_001, u64::MAX] {
         let step = world.coordinator.init(world.now(), &id, timeout_ms, Some(ProducerId(1)));
-        assert_eq!(world.take(step), Err(InitError::InvalidTimeout { min: 100, max: 900_000 }));
+        assert_eq!(world.take(step), Err(InitError::InvalidTimeout { min: 100, max: 86_400_000 }));
     }
     assert_eq!(world.init("__execute-1"), Err(InitError::ReservedId));
-    for timeout_ms in [100, 900_000] {
+    for timeout_ms in [100, 86_400_000] {
         let step = world.coordinator.init(world.now(), &id, timeout_ms, Some(ProducerId(1)));
         let Ok(Progress::Done(producer)) = world.take(step) else { panic!("it may start") };
         let transaction = world.begin(producer).expect("it may begin");

@@ -15,6 +15,9 @@ use crate::error::GroupError;
 use crate::pattern::{PatternError, select_by_pattern};
 use crate::shards::{LastChange, OrderedReply};
 
+/// The feature level from which nodes know [`ClassicJoined::skip_assignment`].
+const SKIP_ASSIGNMENT_LEVEL: u32 = 3;
+
 impl GroupCoordinator {
     pub(super) async fn classic_join(
         &self,
@@ -25,9 +28,17 @@ impl GroupCoordinator {
         let response = self.request_with_token(&group, &member, |machine, now, token| {
             machine.classic_join(now, &group, ClassicJoin { token, ..join })
         });
-        let ClassicResult::Join(joined) = response.await? else { unreachable!("the token belongs to a join") };
-        // Only the leader of a new generation gets the members.
-        self.context().counters.group_rebalances.add(joined.as_ref().is_ok_and(|it| !it.members.is_empty()).into());
+        let ClassicResult::Join(mut joined) = response.await? else { unreachable!("the token belongs to a join") };
+        match &mut joined {
+            // Older nodes conclude from an empty list that the leader skips the assignment.
+            Ok(joined) if joined.skip_assignment && !self.knows_skip_assignment() => {
+                joined.members.clear();
+            }
+            Ok(joined) if joined.leader == joined.member_id && !joined.skip_assignment => {
+                self.context().counters.group_rebalances.add(1);
+            }
+            _ => {}
+        }
         Ok(joined)
     }
 
@@ -150,6 +161,27 @@ impl GroupCoordinator {
 
     pub(super) async fn kafka_groups(&self) -> Result<Vec<(GroupName, KafkaGroup)>, GroupError> {
         Ok(self.read_durable(Coordinator::kafka_groups).await?)
+    }
+
+    /// Returns false if too many groups have a time-out of their own.
+    pub(super) async fn set_session_timeout(
+        &self,
+        group: GroupName,
+        timeout_ms: Option<u64>,
+    ) -> Result<bool, GroupError> {
+        Ok(self.step(|machine, _, _| machine.set_session_timeout(&group, timeout_ms)).await?)
+    }
+
+    pub(super) async fn session_timeout(&self, group: GroupName) -> Result<Option<u64>, GroupError> {
+        Ok(self.read_durable(|machine| machine.session_timeout(&group)).await?)
+    }
+
+    pub(super) async fn configured_groups(&self) -> Result<Vec<GroupName>, GroupError> {
+        Ok(self.read_durable(Coordinator::configured_groups).await?)
+    }
+
+    fn knows_skip_assignment(&self) -> bool {
+        self.context().metadata.image().nodes.feature_level() >= SKIP_ASSIGNMENT_LEVEL
     }
 
     /// The topics that match and that `who` may read, without the broker's own.

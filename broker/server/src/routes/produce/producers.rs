@@ -39,12 +39,13 @@ pub(super) async fn create_producer(
                 invalid_field("/timeout_ms", "it needs a transactional_id, since only transactions time out").into()
             );
         }
-        let producer = engine.init_producer(&who).await;
+        let producer = engine.init_producer_with_fixed_epoch(&who).await;
         let (id, epoch) = producer.map_err(|error| problems::produce::problem(error, problems::produce::no_pointer))?;
         return Ok(Json(Producer { producer_id: id.0, producer_epoch: epoch.0 }));
     };
     let id = TransactionalId::try_from(id).map_err(|error| invalid_field("/transactional_id", error.to_string()))?;
-    let timeout_ms = request.timeout_ms.unwrap_or(TRANSACTION_TIMEOUT_MS_DEFAULT);
+    let timeout_ms =
+        request.timeout_ms.unwrap_or(TRANSACTION_TIMEOUT_MS_DEFAULT.min(engine.transaction_timeout_ms_max()));
     let next = engine.init_transactional_producer(&who, &id, timeout_ms).await;
     Ok(Json(producer(next.map_err(problems::transactions::problem)?)))
 }

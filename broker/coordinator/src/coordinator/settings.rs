@@ -1,0 +1,47 @@
+//! The settings of groups. As in Kafka they belong to a name: they can be set before the group exists, and outlive it.
+
+use levada_model::GroupName;
+
+use super::Coordinator;
+use crate::records::SettingsRecord;
+use crate::{CoordinatorRecord, Step};
+
+/// Most groups with settings at one coordinator. Settings never expire.
+pub const CONFIGURED_GROUPS_MAX: usize = 1_000;
+
+impl Coordinator {
+    /// Sets or (none) resets the session time-out of a group's members with the protocol of KIP-848. Each member gets it with
+    /// its next heartbeat. The result is false, and nothing changes, if [`CONFIGURED_GROUPS_MAX`] other groups have one.
+    pub fn set_session_timeout(&mut self, group: &GroupName, timeout_ms: Option<u64>) -> Step<bool> {
+        let settings = timeout_ms.map(|session_timeout_ms| SettingsRecord { session_timeout_ms });
+        if settings.is_some() && !self.settings.contains_key(group) && self.settings.len() >= CONFIGURED_GROUPS_MAX {
+            return Step::empty(false);
+        }
+        self.load_settings(group.clone(), settings);
+        Step { records: vec![self.settings_record(group)], ..Step::empty(true) }
+    }
+
+    /// What [`set_session_timeout`](Self::set_session_timeout) has set.
+    #[must_use]
+    pub fn session_timeout(&self, group: &GroupName) -> Option<u64> {
+        self.settings.get(group).map(|settings| settings.session_timeout_ms)
+    }
+
+    /// The names that have settings, in order.
+    #[must_use]
+    pub fn configured_groups(&self) -> Vec<GroupName> {
+        self.settings.keys().cloned().collect()
+    }
+
+    pub(super) fn load_settings(&mut self, group: GroupName, settings: Option<SettingsRecord>) {
+        match settings {
+            Some(settings) => self.settings.insert(group, settings),
+            None => self.settings.remove(&group),
+        };
+    }
+
+    pub(super) fn settings_record(&self, group: &GroupName) -> CoordinatorRecord {
+        let value = self.settings.get(group).copied().map(SettingsRecord::encode);
+        CoordinatorRecord { key: SettingsRecord::key(group), value }
+    }
+}
