@@ -23,8 +23,10 @@ TOOLS = {
     "kafka-console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
     "kafka-consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
     "kafka-consumer-perf-test": "org.apache.kafka.tools.ConsumerPerformance",
+    "kafka-delete-records": "org.apache.kafka.tools.DeleteRecordsCommand",
     "kafka-log-dirs": "org.apache.kafka.tools.LogDirsCommand",
     "kafka-producer-perf-test": "org.apache.kafka.tools.ProducerPerformance",
+    "kafka-reassign-partitions": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
     "kafka-server-start": "kafka.Kafka",
     "kafka-storage": "kafka.tools.StorageTool",
     "kafka-topics": "org.apache.kafka.tools.TopicCommand",
@@ -71,7 +73,7 @@ def install_jars(release):
 def install_java(release):
     install_jars(release)
     options = [f"-J{option}" for option in QUICK_JVM]
-    run_in("java", "javac", *options, "-proc:none", "-cp", f"{jars(release)}/*", "-d", jars(release), "Orders.java", "WindowedCount.java")
+    run_in("java", "javac", *options, "-proc:none", "-cp", f"{jars(release)}/*", "-d", jars(release), *sorted((HERE / "java").glob("*.java")))
 
 
 def install_go(release, program="franz"):
