@@ -148,7 +148,7 @@ impl Engine {
         request: VolumeRequest,
     ) -> Result<Volume, FetchError> {
         let context = &self.parts.context;
-        context.read_topic(who, topic, |topic| async move { volume(&topic, request, self.now()).await }).await
+        context.read_topic(who, topic, |topic| async move { volume(context, &topic, request, self.now()).await }).await
     }
 
     /// A reader of all partitions.

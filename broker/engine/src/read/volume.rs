@@ -1,13 +1,23 @@
-//! The volume of a topic over time. It comes from searches in the time indexes, so its cost does not grow with the records.
+//! The volume of a topic over time. A search in the time index finds the batch in which a bucket begins, and one pass over that
+//! batch finds all further buckets in it. So the cost does not grow with the records, and no batch is unpacked for each bucket.
 
 use std::sync::Arc;
 
-use levada_model::{Timestamp, limits};
-use levada_partition::Isolation;
+use futures_util::future::try_join_all;
+use levada_log::Batch;
+use levada_model::{Offset, Timestamp, limits};
+use levada_partition::{CpuWork, Isolation, run_cpu_work};
 
-use super::partition_reader::offset_for_time;
+use super::counting::unpacking_bytes;
+use super::partition_reader::{PartitionReader, offset_for_time};
 use crate::catalog::{PartitionHandle, Topic, refresh_marks};
+use crate::context::Context;
 use crate::error::FetchError;
+
+/// Partitions that are searched at once, so that their calls to other nodes overlap.
+const PARTITIONS_AT_ONCE: usize = 8;
+/// Bytes of batches in one pass. A larger batch is read whole.
+const PASS_BYTES: usize = 16 << 10;
 
 /// Which time to divide into how many buckets.
 #[derive(Clone, Copy, Debug)]
@@ -33,52 +43,130 @@ pub struct Volume {
     pub counts: Vec<u64>,
 }
 
+/// The offset and the time of a record.
+type Found = (Offset, Timestamp);
+
 /// Counts the offsets of a topic below the last stable ones.
 ///
 /// # Errors
 /// See [`FetchError`].
-pub(crate) async fn volume(topic: &Topic, request: VolumeRequest, now: Timestamp) -> Result<Volume, FetchError> {
+pub(crate) async fn volume(
+    context: &Context,
+    topic: &Topic,
+    request: VolumeRequest,
+    now: Timestamp,
+) -> Result<Volume, FetchError> {
     refresh_marks(topic.state_full().partitions()).await?;
     let partitions: Vec<_> = topic.state().partitions().filter(|partition| partition.is_available()).cloned().collect();
-    let to = request.to.unwrap_or(Timestamp(now.0 + 1));
-    let from = match request.from {
-        Some(from) => from,
-        None => first_time(&partitions).await?.unwrap_or(to).min(Timestamp(to.0 - 1)),
-    };
-    let to = to.max(from);
-    let buckets = request.buckets.min(limits::VOLUME_SEARCHES_MAX / partitions.len().max(1) as u64).max(1);
-    let length_ms = to.0.abs_diff(from.0);
-    let bucket_ms = length_ms.div_ceil(buckets).max(1);
-    let mut volume = Volume { from, to, bucket_ms, counts: vec![0; length_ms.div_ceil(bucket_ms) as usize] };
-    for partition in &partitions {
-        volume.add(partition).await?;
+    let mut firsts = Vec::new();
+    for some in partitions.chunks(PARTITIONS_AT_ONCE) {
+        let found = try_join_all(some.iter().map(|partition| first_since(partition, request.from))).await?;
+        firsts.extend(some.iter().zip(found).filter_map(|(partition, first)| Some((partition, first?))));
     }
-    Ok(volume)
+    let to = request.to.unwrap_or(Timestamp(now.0 + 1));
+    let first_time = firsts.iter().map(|(_, (_, time))| *time).min();
+    let from = request.from.unwrap_or(first_time.unwrap_or(to).min(Timestamp(to.0 - 1)));
+    let to = to.max(from);
+    let count = request.buckets.min(limits::VOLUME_SEARCHES_MAX / partitions.len().max(1) as u64).max(1);
+    let length_ms = to.0.abs_diff(from.0);
+    let bucket_ms = length_ms.div_ceil(count).max(1);
+
+    let mut counts = vec![0; length_ms.div_ceil(bucket_ms) as usize];
+    for some in firsts.chunks(PARTITIONS_AT_ONCE) {
+        let tallies = some.iter().map(|&(partition, first)| {
+            let reader = PartitionReader { context, topic, partition, isolation: Isolation::ReadCommitted };
+            let end = partition.last_stable_offset();
+            count_partition(reader, Tally { from, to, bucket_ms, end, first, counts: Vec::new() })
+        });
+        for (bucket, count) in try_join_all(tallies).await?.into_iter().flat_map(|tally| tally.counts) {
+            counts[bucket] += count;
+        }
+    }
+    Ok(Volume { from, to, bucket_ms, counts })
 }
 
-impl Volume {
-    /// Adds the offsets of a partition, with one search for each bucket that has some.
-    async fn add(&mut self, partition: &Arc<PartitionHandle>) -> Result<(), FetchError> {
-        let end = partition.last_stable_offset();
-        let mut next = offset_for_time(partition, self.from, end, Isolation::ReadCommitted).await?;
-        let mut bucket_end = self.from;
-        for count in &mut self.counts {
-            bucket_end = Timestamp(bucket_end.0.saturating_add_unsigned(self.bucket_ms)).min(self.to);
-            if let Some((first, _)) = next.filter(|(_, time)| *time < bucket_end) {
-                next = offset_for_time(partition, bucket_end, end, Isolation::ReadCommitted).await?;
-                *count += next.map_or(end, |(offset, _)| offset).0.saturating_sub(first.0);
+/// The first record of a time or later; without a time, the first of all.
+async fn first_since(partition: &Arc<PartitionHandle>, time: Option<Timestamp>) -> Result<Option<Found>, FetchError> {
+    let end = partition.last_stable_offset();
+    if end <= partition.log_start() {
+        return Ok(None);
+    }
+    offset_for_time(partition, time.unwrap_or(Timestamp(0)), end, Isolation::ReadCommitted).await
+}
+
+/// Completes the tally of a partition, by passes and searches in turn.
+async fn count_partition(reader: PartitionReader<'_>, mut tally: Tally) -> Result<Tally, FetchError> {
+    while tally.bucket_end().is_some() {
+        let mut passed = tally.first.0.advance(1);
+        if passed < tally.end {
+            match reader.peek(passed, usize::MAX, PASS_BYTES).await {
+                Ok(fetched) => {
+                    passed = fetched.next_offset;
+                    let bytes = fetched.batches.iter().map(unpacking_bytes).fold(0, usize::saturating_add);
+                    tally = run_cpu_work(CpuWork::Unpack, bytes, move || {
+                        // The whole read moves here, with its share of the memory.
+                        let fetched = fetched;
+                        fetched.batches.iter().for_each(|batch| tally.pass(batch));
+                        tally
+                    })
+                    .await;
+                }
+                // Retention has removed these records since the search.
+                Err(FetchError::BelowStart { .. }) => {}
+                Err(error) => return Err(error),
             }
         }
-        Ok(())
+        let next = match tally.bucket_end() {
+            Some(time) if passed < tally.end => {
+                offset_for_time(reader.partition, time, tally.end, Isolation::ReadCommitted).await?
+            }
+            Some(_) => None,
+            None => break,
+        };
+        tally.begin_bucket(next.unwrap_or((tally.end, tally.to)));
     }
+    Ok(tally)
 }
 
-/// The lowest timestamp of the first records of the partitions.
-async fn first_time(partitions: &[Arc<PartitionHandle>]) -> Result<Option<Timestamp>, FetchError> {
-    let mut firsts = Vec::with_capacity(partitions.len());
-    for partition in partitions {
-        let end = partition.last_stable_offset();
-        firsts.extend(offset_for_time(partition, Timestamp(0), end, Isolation::ReadCommitted).await?);
+/// The offsets of one partition in the buckets that have some, counted up to the current bucket.
+struct Tally {
+    from: Timestamp,
+    to: Timestamp,
+    bucket_ms: u64,
+    /// The offset at which the count ends.
+    end: Offset,
+    /// The first record of the current bucket.
+    first: Found,
+    /// The index and the count of each earlier bucket.
+    counts: Vec<(usize, u64)>,
+}
+
+impl Tally {
+    fn bucket(&self) -> u64 {
+        self.first.1.0.abs_diff(self.from.0) / self.bucket_ms
     }
-    Ok(firsts.into_iter().map(|(_, time)| time).min())
+
+    /// The end of the current bucket; none after the last one.
+    fn bucket_end(&self) -> Option<Timestamp> {
+        let end = self.from.0.saturating_add_unsigned((self.bucket() + 1).saturating_mul(self.bucket_ms));
+        (self.first.1 < self.to).then_some(Timestamp(end).min(self.to))
+    }
+
+    /// Ends the current bucket at the first record of a later one.
+    fn begin_bucket(&mut self, next: Found) {
+        self.counts.push((self.bucket() as usize, next.0.0.saturating_sub(self.first.0.0)));
+        self.first = next;
+    }
+
+    /// Begins each bucket whose first record is in this batch. Records that cannot be read begin none, as in a search.
+    fn pass(&mut self, batch: &Batch) {
+        let header = batch.header();
+        let mut records = None;
+        while let Some(time) = self.bucket_end().filter(|time| *time <= header.max_timestamp && !header.is_control()) {
+            let records = records.get_or_insert_with(|| batch.records().into_iter().flatten().map_while(Result::ok));
+            let next = records.find(|record| record.timestamp >= time && record.offset > self.first.0);
+            let Some(next) = next.filter(|record| record.offset < self.end) else { return };
+            self.begin_bucket((next.offset, next.timestamp));
+        }
+    }
 }
