@@ -98,8 +98,10 @@ fn no_record(offset: Offset) -> Problem {
 fn raw(found: RecordRef) -> Response {
     let content_type = content_type(&found.record);
     let Some(value) = found.record.value else { return StatusCode::NO_CONTENT.into_response() };
-    let media = content_type.to_str().unwrap_or_default().split(';').next().unwrap_or_default().trim();
-    let is_shown = SHOWN.contains(&media.to_ascii_lowercase().as_str());
+    let text = content_type.to_str().unwrap_or_default();
+    let media = text.split(';').next().unwrap_or_default().trim();
+    // Browsers split the header at commas and use the last type (Fetch §3.5).
+    let is_shown = SHOWN.contains(&media.to_ascii_lowercase().as_str()) && !text.contains(',');
     let mut response = value.into_response();
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, content_type);

@@ -43,6 +43,7 @@ async fn a_raw_value_is_never_executed_by_a_browser() {
         (3, Some("image/png"), "image/png", ""),
         (4, Some("nonsense"), "application/octet-stream", ""),
         (5, None, "application/octet-stream", ""),
+        (6, Some("text/plain;,text/html"), "text/plain;,text/html", "attachment"),
     ] {
         let request = harness.request(Method::POST, "/v1/topics/t/raw").body("<script>");
         let request = sent.into_iter().fold(request, |request, media| request.header("content-type", media));
