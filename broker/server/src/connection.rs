@@ -28,6 +28,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use levada_engine::PeerRejection;
+use levada_model::Vital;
 use levada_model::limits::CURSOR_CHARS_MAX;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -85,6 +86,7 @@ impl Acceptor {
 
     /// Accepts until the server drains.
     pub(crate) async fn run(self, listener: TcpListener) {
+        let _vital = Vital;
         let this = Arc::new(self);
         let mut phase = this.phase.clone();
         let mut waiting = WaitingConnections::default();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use levada_api::{BrokerSample, GroupSample, OmittedSamples, ProcessorSample, ProcessorState, Sample, TopicSample};
 use levada_engine::{Activity, Engine, GroupActivity, ProcessorInfo};
 use levada_model::limits::{SAMPLE_ENTRIES_MAX, SAMPLE_INTERVAL_MS};
-use levada_model::{Principal, ProcessorName};
+use levada_model::{Principal, ProcessorName, Vital};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
 use crate::routes::groups::group_state;
@@ -28,6 +28,7 @@ struct Snapshot {
 
 /// Adds a sample to the ring in each interval, also without viewers: the first viewer wants to see the past. Never returns.
 pub(crate) async fn take_samples(state: AppState) {
+    let _vital = Vital;
     let engine = state.opened_engine().await;
     let mut before = Snapshot::take(engine, &ProcessorTotals::default()).await;
     let mut ticks = interval_at(before.at + INTERVAL, INTERVAL);
