@@ -5,7 +5,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use levada_engine::{Engine, Peers};
 use prometheus_client::registry::Registry;
@@ -32,6 +32,9 @@ pub enum StartError {
     /// An option has an invalid value.
     #[error(transparent)]
     Option(#[from] OptionError),
+    /// hyper panics on each connection if it cannot write the time as a `Date` header.
+    #[error("the clock of this system is before 1970; set it to the right time")]
+    Clock,
     /// The address cannot be listened on.
     #[error("cannot listen on {address}; choose another address with --listen, or port 0 for any free port")]
     Listen {
@@ -58,9 +61,10 @@ impl Server {
     /// Starts a server. It listens when this returns, and responds with 503 `starting` until `engine` is set.
     ///
     /// # Errors
-    /// When an option is invalid, or the address cannot be listened on.
+    /// When an option or the clock is invalid, or the address cannot be listened on.
     pub async fn start(options: &ServerOptions, engine: Arc<SetOnce<Engine>>) -> Result<Self, StartError> {
         options.check()?;
+        check_clock(SystemTime::now())?;
         let head_rules = HeadRules::new(options)?;
         let connections_max = u32::try_from(options.max_connections).expect("the options were checked");
         let listener =
@@ -126,10 +130,26 @@ impl Server {
     }
 }
 
+fn check_clock(now: SystemTime) -> Result<(), StartError> {
+    if now < SystemTime::UNIX_EPOCH { Err(StartError::Clock) } else { Ok(()) }
+}
+
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let listener = std::net::TcpListener::bind(address)?;
     listener.set_nonblocking(true)?;
     // A second call changes only the length of the queue.
     SockRef::from(&listener).listen(LISTEN_QUEUE)?;
     TcpListener::from_std(listener)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_before_1970_is_an_error() {
+        let error = check_clock(SystemTime::UNIX_EPOCH - Duration::from_secs(1)).expect_err("HTTP has no such date");
+        assert!(error.to_string().contains("before 1970"), "{error}");
+        check_clock(SystemTime::UNIX_EPOCH).expect("a device without a clock starts here");
+    }
 }
