@@ -6,7 +6,7 @@ use levada_partition::Counter;
 use parking_lot::Mutex;
 
 /// The upper bounds of the buckets of [`Durations`], in seconds.
-const BOUNDS: [f64; 14] = [0.001, 0.002, 0.005, 0.01, 0.02, 0.03, 0.05, 0.075, 0.1, 0.25, 0.5, 1.0, 5.0, f64::MAX];
+const BOUNDS: [f64; 14] = [0.001, 0.002, 0.005, 0.01, 0.02, 0.03, 0.05, 0.075, 0.1, 0.25, 0.5, 1.0, 5.0, f64::INFINITY];
 
 /// A histogram of durations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub(crate) struct Counters {
 }
 
 impl Durations {
-    /// The upper bound of each bucket in seconds, with the number of durations in it. The last bound is `f64::MAX`.
+    /// The upper bound of each bucket in seconds, with the number of durations in it. The last bound is infinite.
     #[must_use]
     pub fn buckets(&self) -> Vec<(f64, u64)> {
         BOUNDS.into_iter().zip(self.counts).collect()
