@@ -8,7 +8,8 @@ use levada_model::limits::{DETAIL_CHARS_MAX, ECHO_CHARS_MAX, PROBLEM_ERRORS_MAX}
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{ModuleUse, RefusedCommit};
+use crate::record_answer::results_schema;
+use crate::{ModuleUse, Placement, RefusedCommit};
 
 /// Whether the failed request changed anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -157,6 +158,7 @@ codes! {
     UpgradeRequired = "upgrade-required", 426, final, "This path is only for WebSockets.";
     HeadersTooLarge = "headers-too-large", 431, final, "The request has too many headers, or they are too large.";
     Internal = "internal", 500, broken, "The broker has a bug; its log has the details.";
+    UnsupportedTransferEncoding = "unsupported-transfer-encoding", 501, final, "The body has another Transfer-Encoding than chunked.";
     Starting = "starting", 503, retry, "The broker is starting.";
     ShuttingDown = "shutting-down", 503, retry, "The broker is shutting down.";
     LogFenced = "log-fenced", 503, retry, "The disk failed or is full: writes are rejected, reads continue. A full disk needs space, a failed disk a restart.";
@@ -297,6 +299,14 @@ pub struct Members {
     /// The accepted values (status 406 and 415).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<String>,
+    /// The line of the body with the first error, from 1 (a produce of values or of NDJSON).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub line: Option<u64>,
+    /// The result of each record, if a produce with an `Idempotency-Key` has stored only some of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(schema_with = results_schema)]
+    pub records: Vec<Placement>,
 }
 
 impl Problem {
@@ -347,6 +357,20 @@ impl Problem {
             self.detail.push_str(&format!(" ({count} errors; `errors` has the first {PROBLEM_ERRORS_MAX})"));
         }
         errors.take(PROBLEM_ERRORS_MAX).fold(self, |problem, (pointer, detail)| problem.at(pointer, detail))
+    }
+
+    /// Adds the line of the body with the error, also to the start of the detail.
+    #[must_use]
+    pub fn in_line(mut self, line: u64) -> Self {
+        self.detail = format!("line {line}: {}", self.detail);
+        self.with(|m| m.line = Some(line))
+    }
+
+    /// Adds a cause or a remedy to the end of the detail.
+    #[must_use]
+    pub fn hint(mut self, hint: &str) -> Self {
+        self.detail = cut(format!("{}; {hint}", self.detail), DETAIL_CHARS_MAX);
+        self
     }
 
     /// Adds the setting with the exceeded limit, and its value.

@@ -18,9 +18,11 @@ mod redrive;
 mod samples;
 mod settings;
 pub mod strict;
+mod time;
 mod topics;
 mod traffic;
 mod transactions;
+mod value_text;
 mod ws;
 
 pub use cluster::{
@@ -62,6 +64,7 @@ pub use record_schema::{
 pub use redrive::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
 pub use samples::{BrokerSample, GroupSample, OmittedSamples, ProcessorSample, Sample, SampleList, TopicSample};
 pub use settings::{TopicSetting, TopicSettingList};
+pub use time::read_time;
 pub use topics::{
     AlterTopic, CompactedPartition, CompactedTopic, Compaction, CompactionError, CreateTopic, LostOffsets, Partition,
     PartitionState, PartitionerFallbacks, Topic, TopicList, TruncateBefore, TruncateTopic, TruncatedPartition,

@@ -4,6 +4,9 @@
 pub const JSON: &str = "application/json";
 /// One JSON text in each line.
 pub const NDJSON: &str = "application/x-ndjson";
+/// The other names of [`NDJSON`] that clients send.
+pub const NDJSON_ALIASES: [&str; 4] =
+    ["application/ndjson", "application/jsonl", "application/jsonlines", "application/x-jsonlines"];
 /// Kafka record batches (v2), one after the other.
 pub const RECORD_BATCH: &str = "application/vnd.levada.record-batch";
 /// An event stream (WHATWG HTML section 9.2).

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::openapi::schema::{KnownFormat, Type};
-use utoipa::openapi::{ObjectBuilder, Ref, RefOr, Schema};
+use utoipa::openapi::{ArrayBuilder, ObjectBuilder, Ref, RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
 use crate::Problem;
@@ -28,7 +28,7 @@ pub struct Placed {
 pub enum Placement {
     /// The record was stored.
     Placed(Placed),
-    /// The record was not stored (status 207 only).
+    /// The record was not stored, while others of the request were.
     Failed {
         /// The error.
         problem: Box<Problem>,
@@ -45,15 +45,29 @@ impl ToSchema for Placement {
 /// One object and not a choice between two, so that generated clients have the offset as a property.
 impl PartialSchema for Placement {
     fn schema() -> RefOr<Schema> {
-        ObjectBuilder::new()
-            .schema_type(Type::Object)
-            .description(Some("The position of a stored record, or (status 207 only) why it was not stored"))
-            .property("partition", integer("Its partition", KnownFormat::Int32))
-            .property("offset", integer("Its offset; absent with `acks=none`", KnownFormat::Int64))
-            .property("timestamp", time("Its time as stored, in milliseconds since 1970"))
+        placed_schema("The position of a stored record, or (status 207 only) why it was not stored")
             .property("problem", Ref::from_schema_name(Problem::name()))
             .into()
     }
+}
+
+/// The schema of the placements in a problem. It does not refer to that of a problem, because generators fail on such a cycle.
+pub(crate) fn results_schema() -> ArrayBuilder {
+    let problem = ObjectBuilder::new().schema_type(Type::Object).description(Some("A `Problem`"));
+    let result = placed_schema("The position of a stored record, or why it was not stored")
+        .title(Some("RecordResult"))
+        .property("problem", problem);
+    let about = "The result of each record, if a produce with an `Idempotency-Key` has stored only some (`effect` is `partial`)";
+    ArrayBuilder::new().description(Some(about)).items(RefOr::<Schema>::from(result))
+}
+
+fn placed_schema(description: &str) -> ObjectBuilder {
+    ObjectBuilder::new()
+        .schema_type(Type::Object)
+        .description(Some(description))
+        .property("partition", integer("Its partition", KnownFormat::Int32))
+        .property("offset", integer("Its offset; absent with `acks=none`", KnownFormat::Int64))
+        .property("timestamp", time("Its time as stored, in milliseconds since 1970"))
 }
 
 /// The response to a produce request with several records.
@@ -140,9 +154,9 @@ pub struct ProducerRequest {
     #[schema(min_length = 1, max_length = 255)]
     pub transactional_id: Option<String>,
     /// The producer's transactions are aborted after this time; null: 60,000, as in Kafka. Only allowed with a
-    /// `transactional_id`.
+    /// `transactional_id`. The broker accepts at most its `--transaction-max-timeout-ms`, 900,000 by default.
     #[serde(default, deserialize_with = "timeout", skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 100, maximum = 900_000)]
+    #[schema(minimum = 100, maximum = 86_400_000)]
     pub timeout_ms: Option<u64>,
 }
 

@@ -5,6 +5,7 @@
 //! partitions, times), which the engine does.
 
 mod execute;
+mod fields;
 mod headers;
 mod scalars;
 
@@ -14,18 +15,19 @@ use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
-use levada_model::limits::{JSON_DEPTH_MAX, REQUEST_RECORDS_MAX};
+use levada_model::limits::REQUEST_RECORDS_MAX;
 use levada_model::{PartitionIndex, Record, Timestamp};
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde_json::value::RawValue;
 use thiserror::Error;
 
-use crate::depth::is_deeper_than;
 use crate::error::echo;
 use crate::strict::{pointer_token, without_place};
-use headers::HeadersSeed;
-use scalars::{Decoded, Integer, Text};
+use crate::value_text::BOM;
+use fields::RecordSeed;
+use scalars::Text;
+
+const UNKNOWN_FIELD: &str = "unknown field";
 
 /// A record of a produce request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,6 +66,14 @@ pub enum InvalidRecords {
     },
 }
 
+impl InvalidRecords {
+    /// Whether an object has an unknown field. Then it is often a value without a record around it.
+    #[must_use]
+    pub fn is_unknown_field(&self) -> bool {
+        matches!(self, Self::Field { detail, .. } if detail.starts_with(UNKNOWN_FIELD))
+    }
+}
+
 /// Reads the body of a produce request, `{"records":[…]}`.
 ///
 /// # Errors
@@ -88,7 +98,8 @@ pub fn parse_record_list(list: &Bytes) -> Result<Vec<RecordIn>, InvalidRecords> 
     })
 }
 
-/// Reads one record object, a line of NDJSON. JSON pointers begin at this object.
+/// Reads one record object, a line of NDJSON. It may be a record as a read returns it; then it has no partition. JSON pointers
+/// begin at this object.
 ///
 /// # Errors
 /// As [`parse_records`].
@@ -103,6 +114,7 @@ fn parse<'b, T>(
     read: impl FnOnce(&mut Path, &mut Parser<'b>) -> Result<T, serde_json::Error>,
 ) -> Result<T, InvalidRecords> {
     let text = std::str::from_utf8(body).map_err(|e| not_utf8(body, e.valid_up_to()))?;
+    let text = text.strip_prefix(BOM).unwrap_or(text);
     if text.trim_ascii().is_empty() {
         return Err(InvalidRecords::Malformed { detail: "the body is empty".to_owned(), line: 1, column: 1 });
     }
@@ -154,7 +166,7 @@ impl Path {
 
     fn unknown<E: serde::de::Error>(&mut self, name: &str, known: &str) -> E {
         self.0.push(Step::Member(Cow::Owned(echo(name).into_owned())));
-        E::custom(format_args!("unknown field; allowed: {known}"))
+        E::custom(format_args!("{UNKNOWN_FIELD}; allowed: {known}"))
     }
 
     fn leave(&mut self) {
@@ -256,171 +268,6 @@ fn read_list<'de, T, A: SeqAccess<'de>>(
             None => return Ok(records),
         }
     }
-}
-
-const RECORD_FIELDS: &str = "key, key_base64, value, value_text, value_base64, headers, timestamp, partition";
-
-seed!(RecordSeed: deserialize_map => RecordIn);
-
-impl<'de> Visitor<'de> for RecordSeed<'_, '_> {
-    type Value = RecordIn;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a record object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
-        read_record(map, self.path, self.body, None)
-    }
-}
-
-/// Reads the fields of a record, and the field `topic` if it is expected.
-fn read_record<'de, A: MapAccess<'de>>(
-    mut map: A,
-    path: &mut Path,
-    body: &Bytes,
-    mut topic: Option<&mut Option<String>>,
-) -> Result<RecordIn, A::Error> {
-    let mut record = RecordIn::default();
-    let mut seen = Seen::default();
-    while let Some(Text(name)) = map.next_key()? {
-        let field = Field::named(&name).filter(|field| *field != Field::Topic || topic.is_some());
-        let Some(field) = field else {
-            let before = if topic.is_some() { "topic, " } else { "" };
-            return Err(path.unknown(&name, &format!("{before}{RECORD_FIELDS}")));
-        };
-        path.member(field.name());
-        seen.note(field).map_err(A::Error::custom)?;
-        match field {
-            Field::Key => {
-                let key = map.next_value::<Option<Text>>()?.map(|text| text.share(body));
-                set_once(&mut record.record.key, key, ONE_KEY).map_err(A::Error::custom)?;
-            }
-            Field::KeyBase64 => {
-                let key = map.next_value::<Decoded>()?.0;
-                set_once(&mut record.record.key, Some(key), ONE_KEY).map_err(A::Error::custom)?;
-            }
-            Field::Value => {
-                let value = json_value(map.next_value()?, body).map_err(A::Error::custom)?;
-                set_once(&mut record.record.value, value, ONE_VALUE).map_err(A::Error::custom)?;
-            }
-            Field::ValueText => {
-                let value = map.next_value::<Text>()?.share(body);
-                set_once(&mut record.record.value, Some(value), ONE_VALUE).map_err(A::Error::custom)?;
-            }
-            Field::ValueBase64 => {
-                let value = map.next_value::<Decoded>()?.0;
-                set_once(&mut record.record.value, Some(value), ONE_VALUE).map_err(A::Error::custom)?;
-            }
-            Field::Headers => record.record.headers = map.next_value_seed(HeadersSeed { path, body })?,
-            Field::Timestamp => record.timestamp = map.next_value::<Option<Integer>>()?.map(Integer::timestamp),
-            Field::Partition => {
-                let partition = map.next_value::<Option<Integer>>()?.map(Integer::partition);
-                record.partition = partition.transpose().map_err(A::Error::custom)?;
-            }
-            Field::Topic => {
-                let name = map.next_value::<Text>()?.0.into_owned();
-                **topic.as_mut().expect("only then it is a field") = Some(name);
-            }
-        }
-        path.leave();
-    }
-    if seen.has_value() { Ok(record) } else { Err(A::Error::custom(NO_VALUE)) }
-}
-
-const ONE_KEY: &str = "expected only one of key and key_base64";
-const ONE_VALUE: &str = "expected only one of value, value_text and value_base64";
-const NO_VALUE: &str = "expected one of value, value_text and value_base64 (\"value\":null is a tombstone)";
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Field {
-    Key,
-    KeyBase64,
-    Value,
-    ValueText,
-    ValueBase64,
-    Headers,
-    Timestamp,
-    Partition,
-    Topic,
-}
-
-impl Field {
-    fn named(name: &str) -> Option<Self> {
-        Some(match name {
-            "key" => Self::Key,
-            "key_base64" => Self::KeyBase64,
-            "value" => Self::Value,
-            "value_text" => Self::ValueText,
-            "value_base64" => Self::ValueBase64,
-            "headers" => Self::Headers,
-            "timestamp" => Self::Timestamp,
-            "partition" => Self::Partition,
-            "topic" => Self::Topic,
-            _ => return None,
-        })
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Key => "key",
-            Self::KeyBase64 => "key_base64",
-            Self::Value => "value",
-            Self::ValueText => "value_text",
-            Self::ValueBase64 => "value_base64",
-            Self::Headers => "headers",
-            Self::Timestamp => "timestamp",
-            Self::Partition => "partition",
-            Self::Topic => "topic",
-        }
-    }
-
-    fn bit(self) -> u16 {
-        1 << (self as u16)
-    }
-}
-
-/// The fields that were already read.
-#[derive(Default)]
-struct Seen(u16);
-
-impl Seen {
-    fn note(&mut self, field: Field) -> Result<(), &'static str> {
-        if self.0 & field.bit() != 0 {
-            return Err("the field is repeated");
-        }
-        self.0 |= field.bit();
-        Ok(())
-    }
-
-    const VALUES: u16 = (1 << Field::Value as u16) | (1 << Field::ValueText as u16) | (1 << Field::ValueBase64 as u16);
-
-    fn has_value(&self) -> bool {
-        self.0 & Self::VALUES != 0
-    }
-}
-
-/// Sets a key or value that has several forms. A null in addition to another form counts as absent, because clients
-/// with objects of fixed types send null for each field that was not set.
-fn set_once(field: &mut Option<Bytes>, bytes: Option<Bytes>, rule: &'static str) -> Result<(), &'static str> {
-    if bytes.is_some() {
-        if field.is_some() {
-            return Err(rule);
-        }
-        *field = bytes;
-    }
-    Ok(())
-}
-
-fn json_value(value: &RawValue, body: &Bytes) -> Result<Option<Bytes>, String> {
-    let text = value.get();
-    if text == "null" {
-        return Ok(None);
-    }
-    if is_deeper_than(text.as_bytes(), JSON_DEPTH_MAX) {
-        return Err(format!("the value is nested deeper than {JSON_DEPTH_MAX}; send it as value_text"));
-    }
-    Ok(Some(body.slice_ref(text.as_bytes())))
 }
 
 #[cfg(test)]

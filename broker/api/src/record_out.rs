@@ -1,7 +1,7 @@
 //! Writes records as JSON directly into a buffer, without trees; values keep their text.
 //!
-//! If the result is sent in a produce request, the same bytes are stored: a value is written as `value` only if it can
-//! be read back from the JSON without changes. Not here: which records are read.
+//! If the result is sent in a produce request, the same bytes are stored: a JSON value that cannot be read back from `value`
+//! without changes has `value_text` too. Not here: which records are read.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,6 +10,7 @@ use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, TimestampT
 use serde::de::IgnoredAny;
 
 use crate::depth::is_deeper_than;
+use crate::value_text::{in_one_line, trim_json};
 
 /// How values are written (`format`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -124,9 +125,8 @@ fn write_value(out: &mut Vec<u8>, value: Option<&[u8]>, rendering: Rendering) {
         return;
     };
     match std::str::from_utf8(bytes) {
-        Ok(json) if rendering.form == ValueForm::Auto && can_be_spliced(json, rendering.one_line) => {
-            out.extend_from_slice(b"\"value\":");
-            out.extend_from_slice(bytes);
+        Ok(text) if rendering.form == ValueForm::Auto && is_json(trim_json(text)) => {
+            write_json_value(out, text, rendering.one_line);
         }
         Ok(text) if rendering.form != ValueForm::Base64 => {
             out.extend_from_slice(b"\"value_text\":");
@@ -139,19 +139,28 @@ fn write_value(out: &mut Vec<u8>, value: Option<&[u8]>, rendering: Rendering) {
     }
 }
 
-/// Whether the text is JSON that a reader gets back unchanged. This excludes `null`, which means a tombstone, and JSON
-/// with white space around it, which would be lost.
-fn can_be_spliced(text: &str, one_line: bool) -> bool {
-    let bytes = text.as_bytes();
-    let (Some(first), Some(last)) = (bytes.first(), bytes.last()) else {
-        return false;
-    };
+/// Writes `value`, and `value_text` if that loses white space around the JSON, a byte order mark or line breaks.
+fn write_json_value(out: &mut Vec<u8>, text: &str, one_line: bool) {
+    let json = trim_json(text).as_bytes();
+    let loses_line_breaks = one_line && json.iter().any(|byte| matches!(byte, b'\n' | b'\r'));
+    out.extend_from_slice(b"\"value\":");
+    if loses_line_breaks {
+        out.extend(in_one_line(json));
+    } else {
+        out.extend_from_slice(json);
+    }
+    if loses_line_breaks || json.len() < text.len() {
+        out.extend_from_slice(b",\"value_text\":");
+        write_json_string(out, text);
+    }
+}
+
+/// Whether the text is JSON that `value` can contain. This excludes `null`, which means a tombstone.
+fn is_json(text: &str) -> bool {
     // The first byte excludes nearly all text that is not JSON.
-    matches!(first, b'{' | b'[' | b'"' | b'-' | b'0'..=b'9' | b't' | b'f')
-        && !matches!(last, b' ' | b'\t' | b'\n' | b'\r')
-        && !(one_line && bytes.iter().any(|byte| matches!(byte, b'\n' | b'\r')))
+    matches!(text.as_bytes().first(), Some(b'{' | b'[' | b'"' | b'-' | b'0'..=b'9' | b't' | b'f'))
         && serde_json::from_str::<IgnoredAny>(text).is_ok()
-        && !is_deeper_than(bytes, JSON_DEPTH_MAX)
+        && !is_deeper_than(text.as_bytes(), JSON_DEPTH_MAX)
 }
 
 fn write_headers(out: &mut Vec<u8>, headers: &[Header]) {
@@ -205,12 +214,6 @@ mod tests {
         Record { value: Some(Bytes::copy_from_slice(value)), ..Record::default() }
     }
 
-    /// The part of the output that a produce request can contain.
-    fn as_produced(rendered: &str) -> String {
-        let (_, rest) = rendered.split_once("\"timestamp_type\":\"create\",").expect("it is there");
-        format!("{{{rest}")
-    }
-
     #[test]
     fn a_record_has_the_documented_shape() {
         let headers = vec![
@@ -248,7 +251,8 @@ mod tests {
             (b"true", Rendering::default(), "\"value\":true,"),
             (b"null", Rendering::default(), "\"value_text\":\"null\","),
             (b" null", Rendering::default(), "\"value_text\":\" null\","),
-            (b"{} ", Rendering::default(), "\"value_text\":\"{} \","),
+            (b"{}\n", Rendering::default(), "\"value\":{},\"value_text\":\"{}\\n\","),
+            ("\u{feff}1".as_bytes(), Rendering::default(), "\"value\":1,\"value_text\":\"\u{feff}1\","),
             (b"", Rendering::default(), "\"value_text\":\"\","),
             (b"plain", Rendering::default(), "\"value_text\":\"plain\","),
             (b"{}{}", Rendering::default(), "\"value_text\":\"{}{}\","),
@@ -256,8 +260,8 @@ mod tests {
             (b"\xff\x00", Rendering::default(), "\"value_base64\":\"/wA=\","),
             (b"\"\xff\"", Rendering::default(), "\"value_base64\":\"Iv8i\","),
             (b"[\n1]", Rendering::default(), "\"value\":[\n1],"),
-            (b"[\n1]", line, "\"value_text\":\"[\\n1]\","),
-            (b"[\r1]", line, "\"value_text\":\"[\\r1]\","),
+            (b"[\n1]", line, "\"value\":[ 1],\"value_text\":\"[\\n1]\","),
+            (b"[\r1]", line, "\"value\":[ 1],\"value_text\":\"[\\r1]\","),
             (b"{}", text, "\"value_text\":\"{}\","),
             (b"\xff", text, "\"value_base64\":\"/w==\","),
             (b"{}", base64, "\"value_base64\":\"e30=\","),
@@ -301,7 +305,7 @@ mod tests {
             let rendered = render(&record, Rendering { form, one_line });
             serde_json::from_str::<Value>(&rendered).expect("it is JSON");
             prop_assert!(!one_line || !rendered.contains(['\n', '\r']));
-            let again = parse_record(&Bytes::from(as_produced(&rendered))).expect("it can be produced");
+            let again = parse_record(&Bytes::from(rendered)).expect("it can be produced");
             prop_assert_eq!(again.record, record);
         }
     }

@@ -45,7 +45,8 @@ impl ToSchema for ProduceRecord {
 
 impl PartialSchema for ProduceRecord {
     fn schema() -> RefOr<Schema> {
-        record_to_store(closed(format!("A record to store: {ONE_VALUE}"))).into()
+        let copies = "A record as a read returns it is accepted too: its topic, partition and offset are ignored";
+        record_to_store(closed(format!("A record to store: {ONE_VALUE}. {copies}"))).into()
     }
 }
 
@@ -67,8 +68,8 @@ impl PartialSchema for ExecuteRecord {
 }
 
 /// The rule for keys and values in requests.
-const ONE_VALUE: &str = "exactly one of value, value_text and value_base64, and at most one of key and key_base64. \
-    A null in addition to another form counts as absent";
+const ONE_VALUE: &str = "one of value, value_text and value_base64, and at most one of key and key_base64. \
+    A null in addition to another form counts as absent. If value and value_text are the same JSON, value_text is stored";
 
 /// A header of a record: `[name, value]`.
 #[derive(Debug)]
@@ -131,7 +132,7 @@ impl ToSchema for ReadRecord {
 
 impl PartialSchema for ReadRecord {
     fn schema() -> RefOr<Schema> {
-        let about = "A record: one of key and key_base64, and one of value, value_text and value_base64";
+        let about = "A record: one of key and key_base64, and at least one of value, value_text and value_base64";
         read_record(open(about)).into()
     }
 }
@@ -148,7 +149,7 @@ impl ToSchema for GroupRecord {
 
 impl PartialSchema for GroupRecord {
     fn schema() -> RefOr<Schema> {
-        let about = "A record with its topic: one of key and key_base64, and one of value, value_text and value_base64";
+        let about = "A record with its topic: one of key and key_base64, and at least one of value, value_text and value_base64";
         read_record(open(about).property("topic", text("Its topic")).required("topic")).into()
     }
 }
@@ -220,7 +221,10 @@ pub struct TopicRecords {
 /// Adds the properties of a record to store.
 fn record_to_store(record: ObjectBuilder) -> ObjectBuilder {
     record
-        .property("key", text_or_null("Stored as UTF-8; null or absent is the null key"))
+        .property(
+            "key",
+            text_or_null("Stored as UTF-8; null or absent is the null key. An integer is stored as its digits"),
+        )
         .property("key_base64", base64("The key's bytes"))
         .property(
             "value",
@@ -231,7 +235,11 @@ fn record_to_store(record: ObjectBuilder) -> ObjectBuilder {
         .property("headers", headers())
         .property(
             "timestamp",
-            integer_or_null("Milliseconds since 1970; null is the current time", KnownFormat::Int64, JSON_INTEGER_MAX),
+            integer_or_null(
+                "Milliseconds since 1970; null is the current time. A date in a string is accepted too",
+                KnownFormat::Int64,
+                JSON_INTEGER_MAX,
+            ),
         )
         .property(
             "partition",
@@ -250,8 +258,14 @@ fn read_record(record: ObjectBuilder) -> ObjectBuilder {
         .property("timestamp_type", timestamp_type)
         .property("key", text_or_null("The key's text; null is the null key"))
         .property("key_base64", base64("A key that is not UTF-8"))
-        .property("value", json("A value that is JSON, unchanged; null is a tombstone"))
-        .property("value_text", text("A value that is other UTF-8"))
+        .property(
+            "value",
+            json("A value that is JSON; null is a tombstone. It is unchanged unless value_text is beside it"),
+        )
+        .property(
+            "value_text",
+            text("A value that is other UTF-8. Beside value: its exact text, with white space that value lacks"),
+        )
         .property("value_base64", base64("A value that is not UTF-8"))
         .property("headers", headers());
     for always in ["partition", "offset", "timestamp", "timestamp_type", "headers"] {

@@ -27,7 +27,7 @@ pub struct Redrive {
     /// Send all to this topic instead of their original topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
-    /// Where to start in partitions without committed progress: `earliest`, `latest` or `time:MS`. Required if such a partition
+    /// Where to start in partitions without committed progress: `earliest`, `latest`, `time:MS` or `time:DATE`. Required if such a partition
     /// has dead letters that are older than a day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]

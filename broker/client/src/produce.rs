@@ -55,7 +55,8 @@ impl Client {
         self.produce_with_key(topic, records, acks, None).await
     }
 
-    /// The same with an `Idempotency-Key`. A repeated request is stored once, and its response is a `duplicate`.
+    /// The same with an `Idempotency-Key`. A repeated request is stored once, and its response is a `duplicate`. If only some
+    /// partitions store their records, the response has the result of each record, as it has without a key.
     ///
     /// # Errors
     /// As [`produce`](Self::produce).
@@ -102,10 +103,17 @@ impl Client {
 
     /// Sends a request that stores `count` records.
     async fn send_records(&self, request: RequestBuilder, count: usize) -> Result<ProduceAnswer, ClientError> {
-        let response = self.send(request).await?;
-        let is_replayed = response.headers().contains_key(IDEMPOTENT_REPLAYED);
-        let mut produced: ProduceAnswer = self.read_json(response).await?;
-        produced.duplicate |= is_replayed;
+        let produced = match self.send(request).await {
+            Ok(response) => {
+                let is_replayed = response.headers().contains_key(IDEMPOTENT_REPLAYED);
+                let produced: ProduceAnswer = self.read_json(response).await?;
+                ProduceAnswer { duplicate: produced.duplicate || is_replayed, ..produced }
+            }
+            Err(ClientError::Refused { problem, .. }) if !problem.members.records.is_empty() => {
+                ProduceAnswer { records: problem.members.records, duplicate: false }
+            }
+            Err(error) => return Err(error),
+        };
         if produced.records.len() != count {
             let detail = format!("{} results for {count} records", produced.records.len());
             return Err(self.unexpected(200, detail));

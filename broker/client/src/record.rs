@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use serde::de::Error as _;
+use serde::de::{Error as _, IgnoredAny};
 use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
@@ -194,8 +194,9 @@ impl Record {
             (None, base64) => base64.map(decode).transpose()?,
         };
         let value = match (record.value, record.value_text, record.value_base64) {
-            (Some(json), _, _) => Some(Bytes::copy_from_slice(json.get().as_bytes())),
-            (None, Some(text), _) => Some(Bytes::from(text)),
+            // Where there are both, the text has the exact bytes.
+            (_, Some(text), _) => Some(Bytes::from(text)),
+            (Some(json), None, _) => Some(Bytes::copy_from_slice(json.get().as_bytes())),
             (None, None, base64) => base64.map(decode).transpose()?,
         };
         let mut headers = Vec::with_capacity(record.headers.len());
@@ -210,24 +211,25 @@ impl Record {
         Ok(Self { partition, offset, timestamp, timestamp_type, key, value, headers, wire: wire.to_owned() })
     }
 
-    /// The JSON object in one line. A JSON value with line breaks becomes `value_text`, which has the same bytes.
+    /// The JSON object in one line. A JSON value has spaces for its line breaks, and `value_text` has its exact bytes.
     #[must_use]
     pub fn to_line(&self) -> Cow<'_, str> {
         #[derive(Deserialize)]
         struct Value<'a> {
             #[serde(borrow)]
             value: Option<&'a RawValue>,
+            value_text: Option<IgnoredAny>,
         }
         let wire = self.wire.as_str();
         if !wire.contains(['\n', '\r']) {
             return Cow::Borrowed(wire);
         }
-        let Ok(Value { value: Some(value) }) = serde_json::from_str(wire) else { return Cow::Borrowed(wire) };
-        let start = value.get().as_ptr().addr() - wire.as_ptr().addr();
-        let Some(name) = wire[..start].rfind("\"value\"") else { return Cow::Borrowed(wire) };
-        let (before, after) = (&wire[..name], &wire[start + value.get().len()..]);
-        let text = serde_json::Value::from(value.get());
-        Cow::Owned(format!("{before}\"value_text\":{text}{after}"))
+        let mut line = wire.replace(['\n', '\r'], " ");
+        if let Ok(Value { value: Some(value), value_text: None }) = serde_json::from_str(wire) {
+            let end = value.get().as_ptr().addr() - wire.as_ptr().addr() + value.get().len();
+            line.insert_str(end, &format!(",\"value_text\":{}", serde_json::Value::from(value.get())));
+        }
+        Cow::Owned(line)
     }
 }
 
@@ -306,7 +308,7 @@ mod tests {
                     \"value\":{\n\"value\": 1},\"headers\":[]}";
         let record = Record::from_wire(wire).expect("it is a record");
         let line = record.to_line();
-        assert!(!line.contains('\n'), "{line}");
+        assert!(!line.contains('\n') && line.contains(r#""value":{ "value": 1},"value_text""#), "{line}");
         let again = Record::from_wire(&line).expect("it is a record");
         assert_eq!((again.value, again.key), (record.value.clone(), record.key.clone()));
     }

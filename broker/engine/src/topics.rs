@@ -342,18 +342,32 @@ impl TopicChanges {
     }
 
     /// Deletes a topic with all its records, even if the caller stops waiting.
-    pub(crate) async fn delete_topic(self: &Arc<Self>, name: &TopicName) -> Result<(), TopicError> {
+    pub(crate) async fn delete_topic(
+        self: &Arc<Self>,
+        name: &TopicName,
+        if_version: Option<(TopicId, u64)>,
+    ) -> Result<(), TopicError> {
         let (this, name) = (self.clone(), name.clone());
-        run_to_completion(async move { this.remove(|| this.delete_topic_files(&name)).await }).await
+        run_to_completion(async move { this.remove(|| this.delete_topic_files(&name, if_version)).await }).await
     }
 
-    async fn delete_topic_files(self: &Arc<Self>, name: &TopicName) -> Result<(), TopicError> {
+    async fn delete_topic_files(
+        self: &Arc<Self>,
+        name: &TopicName,
+        if_version: Option<(TopicId, u64)>,
+    ) -> Result<(), TopicError> {
         let _change = self.begin_removal().await?;
         if let Some(topic) = self.context.catalog.get(name) {
             run_blocking(move || topic.state().replicas().try_for_each(|replica| replica.check_removable(topic.id())))
                 .await?;
         }
-        self.propose(Command::DeleteTopic { name: name.clone() }, |_| true).await?;
+        let deleted = self.propose(Command::DeleteTopic { name: name.clone() }, |image| {
+            if_version.zip(image.topics.get(name)).is_none_or(|(wanted, topic)| wanted == (topic.id, topic.version))
+        });
+        if !deleted.await? {
+            let version = self.context.metadata.image().topics.get(name).map_or(0, |topic| topic.version);
+            return Err(TopicError::VersionMismatch { name: name.clone(), version });
+        }
         // An error would be that of a new topic of this name, and its creator handles it.
         drop(self.reconcile(name).await);
         Ok(())

@@ -60,7 +60,8 @@ fn skeleton() -> utoipa::openapi::OpenApi {
 }
 
 const DESCRIPTION: &str = "A durable partitioned log over HTTP.\n\nNames are snake_case, times are milliseconds since 1970 \
-    (UTC), integers are below 2^53. Unknown or repeated fields and query parameters are rejected, and the error names them.\n\n\
+    (UTC), integers are below 2^53. Requests may have a date instead of a time, like `2026-01-31T12:00:00Z`; without a zone it \
+    is UTC. Unknown or repeated fields and query parameters are rejected, and the error names them.\n\n\
     Every response with status 400 or above is `application/problem+json` (RFC 9457). All values of its `code` are listed at \
     the end, under *Errors*.\n\nIf a path has responses or bodies of several media types, `content` has only the usual one, \
     because generated clients expect one type. The description and `x-other-content` name the others.";
@@ -140,11 +141,11 @@ fn keep_usual_content(message: &mut Value) {
 fn complete_responses(path: &str, method: &str, operation: &mut Value) {
     let takes_body = operation.get("requestBody").is_some();
     let responses = operation["responses"].as_object_mut().expect("responses are an object");
-    let mut common = vec![
-        ("400", "A parameter, name, header or the body is malformed"),
-        ("421", "`misdirected-request`"),
-        ("431", "`headers-too-large`"),
-    ];
+    let mut common =
+        vec![("400", "A parameter, name, header or the body is malformed"), ("431", "`headers-too-large`")];
+    if !matches!(path, "/healthz" | "/readyz") {
+        common.push(("421", "`misdirected-request`"));
+    }
     if path.starts_with("/v1/") {
         common.push(("503", "`starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code"));
     }

@@ -13,9 +13,10 @@ use http::{HeaderMap, header};
 
 use crate::response::LAST_EVENT_ID;
 
-pub(crate) use body::{BodyBytes, BodyStream, ModuleBytes};
+pub(crate) use body::{BodyBytes, BodyStream, ModuleBytes, memory_full};
+pub(crate) use decompression::compression_of;
 pub(crate) use input::{InputMemory, running_now};
-pub(crate) use json::JsonBody;
+pub(crate) use json::{BOM, JsonBody, read_json, with_cause};
 pub(crate) use media::{accepts, content_type, require_json, unsupported_media_type};
 pub(crate) use page::{Page, PageParams, next_cursor};
 pub(crate) use params::{NoParams, Params, digits, invalid_value, json_integer};

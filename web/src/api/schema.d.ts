@@ -918,7 +918,8 @@ export interface paths {
         /**
          * Store a body as one record
          * @description The body is the value of the record; an empty body is an empty value. Its Content-Type is stored as the record's header
-         *     `content-type`, and each request header `Record-Header-NAME` as the record's header NAME, in lower case.
+         *     `content-type`, and each request header `Record-Header-NAME` as the record's header NAME, in lower case. The headers `ce-NAME` of
+         *     a binary CloudEvent are stored as `ce_NAME`, as in its Kafka binding.
          */
         post: operations["produce_raw"];
         delete?: never;
@@ -953,7 +954,11 @@ export interface paths {
          * @description `application/json`: stores all records of the body, or none if one of them is invalid. `application/x-ndjson`: one record in
          *     each line, a stream of any length, with one result for each line; an invalid line is rejected alone, and the last line of the
          *     response has the totals. Read the response while you send, or reduce it with `results`: the broker stops reading if the
-         *     client does not read. `application/vnd.levada.record-batch`: Kafka v2 batches, stored as they are.
+         *     client does not read. If a body with a Content-Length has no line that is stored, or none among its first 10,000, the response
+         *     is a problem. `application/jsonl` and `application/ndjson` are the same. `application/vnd.levada.record-batch`: Kafka v2 batches, stored as they are.
+         *
+         *     Records as a read returns them are accepted too; their topic, partition and offset are ignored. For plain values, see
+         *     `/v1/topics/{topic}/values`.
          */
         post: operations["produce_records"];
         delete?: never;
@@ -1009,6 +1014,36 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/topics/{topic}/values": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Store plain values
+         * @description For webhooks, log shippers and files: each value of the body is stored as one record. If one is invalid, none is stored, and the
+         *     problem names its line. A body has at most 100,000 values. Without `format` its Content-Type decides:
+         *
+         *     - `application/json`, any `+json`, `application/octet-stream`, a form (as curl sends it) or none: one JSON value or several in a
+         *       row; an array gives its elements. A form with the one field `payload` has them in this field.
+         *     - `application/x-ndjson`, `application/jsonl`: the same, but an array is one value.
+         *     - `text/csv`, `text/tab-separated-values`: a JSON object for each row.
+         *     - `text/plain`: a text for each line, unless the body begins with a JSON object or an array of them.
+         *
+         *     A byte order mark, UTF-16, gzip and zstd are recognized. Headers `Record-Header-NAME` and `ce-NAME` are stored with each record,
+         *     as for a raw body.
+         */
+        post: operations["produce_values"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/topics/{topic}/volume": {
         parameters: {
             query?: never;
@@ -1020,6 +1055,7 @@ export interface paths {
          * Read the volume of a topic over time
          * @description A bucket counts the offsets from the position `time:START` to the position `time:END`, in all partitions. So transaction markers
          *     and aborted or compacted records count too. A record that is older than one before it counts in the bucket of that newer record.
+         *     A count that takes more than 15 seconds ends with 503 `overloaded`.
          */
         get: operations["read_volume"];
         put?: never;
@@ -1609,7 +1645,7 @@ export interface components {
             config?: {
                 [key: string]: unknown;
             };
-            /** @description Where to begin in each partition of the topic: `earliest` (the default), `time:MS` or `tail:N`. */
+            /** @description Where to begin in each partition of the topic: `earliest` (the default), `time:MS`, `time:DATE` or `tail:N`. */
             from?: string;
             /**
              * Format: int64
@@ -1772,7 +1808,7 @@ export interface components {
          * @description The reason of an error. It determines the status, the title, `retryable` and the usual `effect`.
          * @enum {string}
          */
-        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-cursor" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "node-not-found" | "window-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "node-in-use" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-replicas" | "invalid-offset" | "no-dead-letters" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "upgrade-required" | "headers-too-large" | "internal" | "starting" | "shutting-down" | "log-fenced" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "no-leader" | "leader-moved" | "leader-settling" | "no-quorum" | "node-unreachable" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "compaction-failed";
+        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-cursor" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "node-not-found" | "window-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "node-in-use" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-replicas" | "invalid-offset" | "no-dead-letters" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "upgrade-required" | "headers-too-large" | "internal" | "unsupported-transfer-encoding" | "starting" | "shutting-down" | "log-fenced" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "no-leader" | "leader-moved" | "leader-settling" | "no-quorum" | "node-unreachable" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "compaction-failed";
         /**
          * @description Records to store and offsets to commit atomically; at least one of the two
          * @example {
@@ -1791,11 +1827,11 @@ export interface components {
             group_offsets?: null | components["schemas"]["TransactionOffsets"];
             records?: components["schemas"]["ExecuteRecord"][];
         };
-        /** @description A record to store, with its topic: exactly one of value, value_text and value_base64, and at most one of key and key_base64. A null in addition to another form counts as absent */
+        /** @description A record to store, with its topic: one of value, value_text and value_base64, and at most one of key and key_base64. A null in addition to another form counts as absent. If value and value_text are the same JSON, value_text is stored */
         ExecuteRecord: {
             /** @description Each [name, text or null or {"base64":…}]; order and repetitions are kept */
             headers?: components["schemas"]["RecordHeader"][];
-            /** @description Stored as UTF-8; null or absent is the null key */
+            /** @description Stored as UTF-8; null or absent is the null key. An integer is stored as its digits */
             key?: string | null;
             /** @description The key's bytes */
             key_base64?: string;
@@ -1806,7 +1842,7 @@ export interface components {
             partition?: number | null;
             /**
              * Format: int64
-             * @description Milliseconds since 1970; null is the current time
+             * @description Milliseconds since 1970; null is the current time. A date in a string is accepted too
              */
             timestamp?: number | null;
             /** @description Its topic */
@@ -2112,7 +2148,7 @@ export interface components {
             /** @description The topic. */
             topic: string;
         };
-        /** @description A record with its topic: one of key and key_base64, and one of value, value_text and value_base64 */
+        /** @description A record with its topic: one of key and key_base64, and at least one of value, value_text and value_base64 */
         GroupRecord: {
             /** @description Each [name, text or null or {"base64":…}]; order and repetitions are kept */
             headers: components["schemas"]["RecordHeader"][];
@@ -2142,11 +2178,11 @@ export interface components {
             timestamp_type: "create" | "append";
             /** @description Its topic */
             topic: string;
-            /** @description A value that is JSON, unchanged; null is a tombstone */
+            /** @description A value that is JSON; null is a tombstone. It is unchanged unless value_text is beside it */
             value?: unknown;
             /** @description A value that is not UTF-8 */
             value_base64?: string;
-            /** @description A value that is other UTF-8 */
+            /** @description A value that is other UTF-8. Beside value: its exact text, with white space that value lacks */
             value_text?: string;
         };
         /** @description Records of a member's partitions. */
@@ -2198,7 +2234,7 @@ export interface components {
             /** @description Its state now. */
             state: components["schemas"]["GroupState"];
         };
-        /** @description Where the group starts in topics that are new to it. Fixed once: later members begin there too, where nothing is committed. Partitions that are added later are read from their start */
+        /** @description Where the group starts in topics that are new to it: `earliest`, `latest`, `time:MS` or `time:DATE`. Fixed once: later members begin there too, where nothing is committed. Partitions that are added later are read from their start */
         GroupStart: string;
         /**
          * @description The state of a group.
@@ -2244,6 +2280,11 @@ export interface components {
              * @description How much longer a window accepts records, in stream time; 0 if it is absent.
              */
             grace_ms?: number;
+            /**
+             * Format: int64
+             * @description The windows start this much later, or earlier if it is negative. -3600000 gives the days of the time zone +01:00.
+             */
+            offset_ms?: number;
             /**
              * Format: int64
              * @description The length of a window, at most 10000 times `advance_ms`.
@@ -2332,13 +2373,15 @@ export interface components {
             /** @description A JSON pointer; an empty one is the whole value. */
             json: string;
         };
-        /** @description A key from fields of the value. A record without one of them is skipped and counted. */
+        /** @description A key from fields of a record. A record without one of them is skipped and counted. */
         JsonKey: {
             /**
              * @description A JSON pointer: the key is the text of a string, or the JSON text of another value. Or a list of pointers: the key
-             *     is a JSON array.
+             *     is a JSON array. With an empty list, all records have the key `[]`.
              */
             json: unknown;
+            /** @description What the pointers point into; `value` if it is absent. Only with `key`, a tombstone gets a key too. */
+            of?: components["schemas"]["RecordPartWord"];
         };
         /** @description Where late records go. */
         LateRecords: {
@@ -2459,6 +2502,11 @@ export interface components {
             limit_value?: number;
             /**
              * Format: int64
+             * @description The line of the body with the first error, from 1 (a produce of values or of NDJSON).
+             */
+            line?: number;
+            /**
+             * Format: int64
              * @description The first offset of the partition (`offset-out-of-range`).
              */
             log_start_offset?: number;
@@ -2478,6 +2526,28 @@ export interface components {
              * @description The partition of this record.
              */
             partition?: number;
+            /** @description The result of each record, if a produce with an `Idempotency-Key` has stored only some (`effect` is `partial`) */
+            records?: {
+                /**
+                 * Format: int64
+                 * @description Its offset; absent with `acks=none`
+                 */
+                offset?: number;
+                /**
+                 * Format: int32
+                 * @description Its partition
+                 */
+                partition?: number;
+                /** @description A `Problem` */
+                problem?: {
+                    [key: string]: unknown;
+                };
+                /**
+                 * Format: int64
+                 * @description Its time as stored, in milliseconds since 1970
+                 */
+                timestamp?: number;
+            }[];
             /** @description Partitions whose commit was rejected (`illegal-generation`). */
             refused?: components["schemas"]["RefusedCommit"][];
             /** @description The topic of the record on which a filter failed (`module-failed`, `module-timeout`). */
@@ -3094,7 +3164,10 @@ export interface components {
              * @description The version of its document, from 1.
              */
             version: number;
-            /** @description What needs attention although the processor runs, such as state near the memory limit; absent if nothing does. */
+            /**
+             * @description What needs attention although the processor runs, such as skipped records with their cause, or state near the memory
+             *     limit; absent if nothing does.
+             */
             warning?: string;
         };
         /** @description What a processor computes for each group and window: exactly one of count, sum, min, max, avg and module. */
@@ -3329,8 +3402,8 @@ export interface components {
         /** @description A topic to read. */
         ProcessorSource: {
             /**
-             * @description Where to begin in partitions that were not processed before: `earliest` (the default), `latest`, `time:MS` or
-             *     `tail:N`.
+             * @description Where to begin in partitions that were not processed before: `earliest` (the default), `latest`, `time:MS`,
+             *     `time:DATE` or `tail:N`.
              */
             start?: string;
             /** @description The topic. */
@@ -3367,7 +3440,8 @@ export interface components {
             evicted_bytes: number;
             /**
              * Format: int64
-             * @description Number of offsets up to the end, without deleted ones.
+             * @description Number of offsets up to the end, without deleted ones. One more while its stream time is held back, or closed windows
+             *     wait for their rows.
              */
             lag: number;
             /**
@@ -3430,6 +3504,8 @@ export interface components {
         ProcessorTime: string | {
             /** @description The pointer. */
             json: string;
+            /** @description The unit of a number. If it is absent: `ms`, with a warning for numbers that look like another unit. */
+            unit?: components["schemas"]["TimeUnitWord"];
         };
         /** @description The windows of a processor: exactly one of the four kinds. */
         ProcessorWindow: {
@@ -3465,11 +3541,11 @@ export interface components {
         ProduceBody: {
             records: components["schemas"]["ProduceRecord"][];
         };
-        /** @description A record to store: exactly one of value, value_text and value_base64, and at most one of key and key_base64. A null in addition to another form counts as absent */
+        /** @description A record to store: one of value, value_text and value_base64, and at most one of key and key_base64. A null in addition to another form counts as absent. If value and value_text are the same JSON, value_text is stored. A record as a read returns it is accepted too: its topic, partition and offset are ignored */
         ProduceRecord: {
             /** @description Each [name, text or null or {"base64":…}]; order and repetitions are kept */
             headers?: components["schemas"]["RecordHeader"][];
-            /** @description Stored as UTF-8; null or absent is the null key */
+            /** @description Stored as UTF-8; null or absent is the null key. An integer is stored as its digits */
             key?: string | null;
             /** @description The key's bytes */
             key_base64?: string;
@@ -3480,7 +3556,7 @@ export interface components {
             partition?: number | null;
             /**
              * Format: int64
-             * @description Milliseconds since 1970; null is the current time
+             * @description Milliseconds since 1970; null is the current time. A date in a string is accepted too
              */
             timestamp?: number | null;
             /** @description Any JSON with a depth of at most 128, stored as exactly this text; null is a tombstone */
@@ -3517,7 +3593,7 @@ export interface components {
             /**
              * Format: int64
              * @description The producer's transactions are aborted after this time; null: 60,000, as in Kafka. Only allowed with a
-             *     `transactional_id`.
+             *     `transactional_id`. The broker accepts at most its `--transaction-max-timeout-ms`, 900,000 by default.
              */
             timeout_ms?: number | null;
             /**
@@ -3582,7 +3658,7 @@ export interface components {
             /** @description The cursor of the member's last response; empty if there is none. */
             cursor: string;
         };
-        /** @description A record: one of key and key_base64, and one of value, value_text and value_base64 */
+        /** @description A record: one of key and key_base64, and at least one of value, value_text and value_base64 */
         ReadRecord: {
             /** @description Each [name, text or null or {"base64":…}]; order and repetitions are kept */
             headers: components["schemas"]["RecordHeader"][];
@@ -3610,11 +3686,11 @@ export interface components {
              * @enum {string}
              */
             timestamp_type: "create" | "append";
-            /** @description A value that is JSON, unchanged; null is a tombstone */
+            /** @description A value that is JSON; null is a tombstone. It is unchanged unless value_text is beside it */
             value?: unknown;
             /** @description A value that is not UTF-8 */
             value_base64?: string;
-            /** @description A value that is other UTF-8 */
+            /** @description A value that is other UTF-8. Beside value: its exact text, with white space that value lacks */
             value_text?: string;
         };
         /** @description A reader of one topic. */
@@ -3690,6 +3766,11 @@ export interface components {
             }
         ];
         /**
+         * @description A part of a record that is JSON.
+         * @enum {string}
+         */
+        RecordPartWord: "value" | "key";
+        /**
          * @description Which dead letters to send back, and how fast.
          * @example {
          *       "dry_run": true,
@@ -3700,7 +3781,7 @@ export interface components {
             /** @description If true, nothing is sent or committed. */
             dry_run?: boolean;
             /**
-             * @description Where to start in partitions without committed progress: `earliest`, `latest` or `time:MS`. Required if such a partition
+             * @description Where to start in partitions without committed progress: `earliest`, `latest`, `time:MS` or `time:DATE`. Required if such a partition
              *     has dead letters that are older than a day.
              */
             from?: string | null;
@@ -3900,7 +3981,7 @@ export interface components {
         };
         /** @description The offset to commit for one partition. */
         SetGroupOffset: {
-            /** @description an integer from 0 to 9007199254740991, "earliest", "latest" or "time:MS" */
+            /** @description an integer from 0 to 9007199254740991, "earliest", "latest", "time:MS" or a date like "time:2026-01-31T12:00:00Z" */
             offset: number | string;
             /**
              * Format: int32
@@ -4002,6 +4083,11 @@ export interface components {
          * @enum {string}
          */
         ThenWord: "dead_letter" | "skip" | "pause";
+        /**
+         * @description The unit of a time: seconds, milliseconds, microseconds or nanoseconds.
+         * @enum {string}
+         */
+        TimeUnitWord: "s" | "ms" | "us" | "ns";
         /** @description A topic. */
         Topic: {
             /** @description Settings that were set. */
@@ -4437,6 +4523,11 @@ export interface components {
             grace_ms?: number;
             /**
              * Format: int64
+             * @description The windows start this much later, or earlier if it is negative. -3600000 gives the days of the time zone +01:00.
+             */
+            offset_ms?: number;
+            /**
+             * Format: int64
              * @description The length of a window.
              */
             size_ms: number;
@@ -4563,15 +4654,6 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `misdirected-request` */
-            421: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
             /** @description `headers-too-large` */
             431: {
                 headers: {
@@ -4659,15 +4741,6 @@ export interface operations {
             };
             /** @description `not-acceptable` */
             406: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `misdirected-request` */
-            421: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -9189,7 +9262,10 @@ export interface operations {
     delete_topic: {
         parameters: {
             query?: never;
-            header?: never;
+            header?: {
+                /** @description Delete the topic only if it has this version (its ETag) */
+                "if-match"?: string | null;
+            };
             path: {
                 /** @description The topic's name */
                 topic: string;
@@ -9225,6 +9301,15 @@ export interface operations {
             };
             /** @description `topic-not-found` */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `precondition-failed`: another client has changed the topic */
+            412: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -9522,7 +9607,7 @@ export interface operations {
     find_offsets: {
         parameters: {
             query: {
-                /** @description The time, in milliseconds since 1970 */
+                /** @description The time, in milliseconds since 1970 or as a date */
                 time: number;
             };
             header?: never;
@@ -9611,7 +9696,7 @@ export interface operations {
     read_partition: {
         parameters: {
             query?: {
-                /** @description Where to begin: an offset, `earliest` (the default), `latest`, `time:MS` (the first record of that time or later) or `tail:N` (the last N records) */
+                /** @description Where to begin: an offset, `earliest` (the default), `latest`, `time:MS` or `time:DATE` (the first record of that time or later) or `tail:N` (the last N records) */
                 offset?: string;
                 /** @description Most records; default 500, maximum 10000 */
                 max_records?: number;
@@ -9866,7 +9951,7 @@ export interface operations {
                 key?: string;
                 /** @description The partition. If it is absent, the partitioner chooses one */
                 partition?: number;
-                /** @description The record's time, in milliseconds since 1970; default: now */
+                /** @description The record's time, in milliseconds since 1970 or as a date; default: now */
                 timestamp?: number;
                 /** @description When to respond: `all` (the default), `leader` or `none` */
                 acks?: "all" | "leader" | "none";
@@ -10038,7 +10123,7 @@ export interface operations {
     read_topic: {
         parameters: {
             query?: {
-                /** @description Where to begin: `earliest` (the default), `latest` (the default of an event stream), `time:MS`, `tail:N` (the last N records of each partition), or a cursor */
+                /** @description Where to begin: `earliest` (the default), `latest` (the default of an event stream), `time:MS`, `time:DATE`, `tail:N` (the last N records of each partition), or a cursor */
                 from?: string;
                 /** @description Most records; default 500, maximum 10000 */
                 max_records?: number;
@@ -10216,7 +10301,7 @@ export interface operations {
                     "application/json": components["schemas"]["ProduceAnswer"];
                 };
             };
-            /** @description Some partitions stored their records, others failed */
+            /** @description Some partitions stored their records, others failed. Only without an `Idempotency-Key` */
             207: {
                 headers: {
                     [name: string]: unknown;
@@ -10333,7 +10418,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The broker cannot write now */
+            /** @description The broker cannot write now. With an `Idempotency-Key` also if only some partitions cannot: then `effect` is `partial`, `records` has the result of each record, and a retry stores the rest */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -10549,6 +10634,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `precondition-failed`: the request has `If-Match`, and the topic has another ETag */
+            412: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `body-too-large`, or the code of another limit */
             413: {
                 headers: {
@@ -10605,10 +10699,212 @@ export interface operations {
             };
         };
     };
+    produce_values: {
+        parameters: {
+            query?: {
+                /** @description `json` (an array is one value), `array` (an array gives its elements), `csv` or `text`; by default the Content-Type decides */
+                format?: string;
+                /** @description A JSON pointer to the key in each value, like `/id`. If it is absent, the records have no keys */
+                key_pointer?: string;
+                /** @description A JSON pointer to the time in each value: a date or a number. If it is absent, the records get the current time */
+                time_pointer?: string;
+                /** @description The unit of a time that is a number: `s`, `ms`, `us` or `ns` */
+                time_unit?: string;
+                /** @description The encoding of the text, like `windows-1252`; by default the `charset` of the Content-Type, or else UTF-8 or UTF-16 */
+                encoding?: string;
+                /** @description CSV: the character between the fields, or `tab`; by default it is detected */
+                delimiter?: string;
+                /** @description CSV: the decimal mark of numbers, `point` or `comma` */
+                decimal?: string;
+                /** @description CSV: the line with the names of the columns, from 1; by default it is detected */
+                header_line?: number;
+                /** @description CSV without a header: the names of the columns, separated by commas */
+                columns?: string;
+                /** @description CSV: columns whose fields stay text, separated by commas */
+                text_columns?: string;
+                /** @description Headers of the request to store with each record, separated by commas, like `x-github-event` */
+                keep_headers?: string;
+                /** @description The partition of all records. If it is absent, the partitioner chooses */
+                partition?: number;
+                /** @description When to respond: `all` (the default), `leader` or `none` */
+                acks?: "all" | "leader" | "none";
+            };
+            header?: {
+                /** @description Store the records once, also if the request is sent again */
+                "Idempotency-Key"?: string | null;
+                /** @description Store the records once, by the producer's sequence. It needs `Producer-Epoch`, `Producer-Sequence` and `partition` */
+                "Producer-Id"?: number | null;
+                /** @description The epoch that came with the producer id */
+                "Producer-Epoch"?: number | null;
+                /** @description The sequence of the first record */
+                "Producer-Sequence"?: number | null;
+                /** @description Store the records in this transaction. Not with `Idempotency-Key`; `Producer-Sequence` makes a retry safe */
+                Transaction?: string | null;
+                /** @description Store the records only if this is the partition's next offset */
+                "Expected-Offset"?: number | null;
+            };
+            path: {
+                /** @description The topic's name */
+                topic: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": unknown;
+            };
+        };
+        responses: {
+            /** @description The records are stored, or were before (see `duplicate` and `Idempotent-Replayed`) */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ProduceAnswer"];
+                };
+            };
+            /** @description The records are accepted, with `acks=none` */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ProduceAnswer"];
+                };
+            };
+            /** @description Some partitions stored their records, others failed. Only without an `Idempotency-Key` */
+            207: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ProduceAnswer"];
+                };
+            };
+            /** @description A parameter or header is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The topic is one of the broker's own, or a newer epoch of the producer has written */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The topic or the transaction does not exist */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `request-timeout` */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The sequence is out of order, a partition is retiring, or the transaction has ended */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The expected offset is not the next offset */
+            412: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A value or the body is larger than its limit */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body has a media type or an encoding that has no values */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A value cannot be read or breaks a rule (see `line`), or there is none; nothing was stored */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker cannot write now. With an `Idempotency-Key` also if only some partitions cannot: then `effect` is `partial`, `records` has the result of each record, and a retry stores the rest */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     read_volume: {
         parameters: {
             query?: {
-                /** @description The start, in milliseconds since 1970; by default the time of the first record */
+                /** @description The start, in milliseconds since 1970 or as a date; by default the time of the first record */
                 from?: number;
                 /** @description The end, which is not included; by default now */
                 to?: number;

@@ -64,7 +64,7 @@ pub struct SetGroupOffset {
     pub offset: OffsetPlace,
 }
 
-/// A position in a partition: an offset, `earliest`, `latest` or `time:MS`.
+/// A position in a partition: an offset, `earliest`, `latest`, `time:MS` or `time:DATE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetPlace {
     /// This offset.
@@ -77,7 +77,7 @@ pub enum OffsetPlace {
     Time(i64),
 }
 
-const PLACE_RULE: &str = "an integer from 0 to 9007199254740991, \"earliest\", \"latest\" or \"time:MS\"";
+const PLACE_RULE: &str = "an integer from 0 to 9007199254740991, \"earliest\", \"latest\", \"time:MS\" or a date like \"time:2026-01-31T12:00:00Z\"";
 
 impl Serialize for OffsetPlace {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -123,7 +123,7 @@ fn offset_schema() -> OneOfBuilder {
         .format(Some(SchemaFormat::KnownFormat(KnownFormat::Int64)))
         .minimum(Some(0))
         .maximum(Some(JSON_INTEGER_MAX as f64));
-    let text = ObjectBuilder::new().schema_type(Type::String).pattern(Some("^(earliest|latest|time:-?[0-9]{1,16})$"));
+    let text = ObjectBuilder::new().schema_type(Type::String).pattern(Some(super::place::START_PATTERN));
     OneOfBuilder::new().item(number).item(text).description(Some(PLACE_RULE))
 }
 

@@ -10,7 +10,11 @@ use utoipa::openapi::schema::{ObjectBuilder, Type};
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
+use crate::read_time;
 use crate::strict::whole;
+
+/// The texts of a [`GroupStart`].
+pub(super) const START_PATTERN: &str = "^(earliest|latest|time:.{1,100})$";
 
 /// A partition of one of the topics of a group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
@@ -36,7 +40,7 @@ pub struct GroupPlace {
     pub offset: u64,
 }
 
-/// Where a group begins in topics that are new to it: `earliest`, `latest` or `time:MS`.
+/// Where a group begins in topics that are new to it: `earliest`, `latest`, `time:MS` or `time:DATE`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum GroupStart {
@@ -51,7 +55,9 @@ pub enum GroupStart {
 
 /// An invalid start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("expected \"earliest\", \"latest\" or \"time:MS\" (milliseconds since 1970)")]
+#[error(
+    "expected \"earliest\", \"latest\" or \"time:MS\" (milliseconds since 1970) or a date like \"time:2026-01-31T12:00:00Z\""
+)]
 pub struct UnknownStart;
 
 impl FromStr for GroupStart {
@@ -61,9 +67,9 @@ impl FromStr for GroupStart {
         match (text, text.strip_prefix("time:")) {
             ("earliest", _) => Ok(Self::Earliest),
             ("latest", _) => Ok(Self::Latest),
-            (_, Some(ms)) => match ms.parse::<i64>() {
-                Ok(time) if time.unsigned_abs() <= JSON_INTEGER_MAX => Ok(Self::Time(time)),
-                _ => Err(UnknownStart),
+            (_, Some(time)) => match time.parse::<i64>() {
+                Ok(ms) if ms.unsigned_abs() <= JSON_INTEGER_MAX => Ok(Self::Time(ms)),
+                _ => read_time(time).map(|time| Self::Time(time.0)).map_err(|_| UnknownStart),
             },
             _ => Err(UnknownStart),
         }
@@ -100,8 +106,8 @@ impl PartialSchema for GroupStart {
     fn schema() -> RefOr<Schema> {
         ObjectBuilder::new()
             .schema_type(Type::String)
-            .pattern(Some("^(earliest|latest|time:-?[0-9]{1,16})$"))
-            .description(Some("Where the group starts in topics that are new to it. Fixed once: later members begin there too, where nothing is committed. Partitions that are added later are read from their start"))
+            .pattern(Some(START_PATTERN))
+            .description(Some("Where the group starts in topics that are new to it: `earliest`, `latest`, `time:MS` or `time:DATE`. Fixed once: later members begin there too, where nothing is committed. Partitions that are added later are read from their start"))
             .into()
     }
 }

@@ -34,7 +34,7 @@ pub struct DryRunModule {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub topic: Option<String>,
-    /// Where to begin in each partition of the topic: `earliest` (the default), `time:MS` or `tail:N`.
+    /// Where to begin in each partition of the topic: `earliest` (the default), `time:MS`, `time:DATE` or `tail:N`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub from: Option<String>,

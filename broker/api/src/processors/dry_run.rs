@@ -13,7 +13,7 @@ pub struct DryRunProcessor {
     /// The document.
     #[serde(flatten)]
     pub document: ProcessorDocument,
-    /// Where to begin in each partition: `earliest` (the default), `latest`, `time:MS` or `tail:N`.
+    /// Where to begin in each partition: `earliest` (the default), `latest`, `time:MS`, `time:DATE` or `tail:N`.
     #[schema(nullable = false)]
     pub from: Option<String>,
     /// Maximum number of records; 1000 if it is absent, at most 10000.

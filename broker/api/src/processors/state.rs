@@ -142,7 +142,7 @@ pub struct TaskWaiting {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"start": "earliest", "dry_run": true}))]
 pub struct ResetProcessor {
-    /// `earliest`, `latest`, `time:MS`, `tail:N` or `offset:N`, in each partition of its sources.
+    /// `earliest`, `latest`, `time:MS`, `time:DATE`, `tail:N` or `offset:N`, in each partition of its sources.
     pub start: String,
     /// If true, the position is not changed.
     #[serde(default)]

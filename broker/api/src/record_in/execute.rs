@@ -7,8 +7,9 @@ use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::fields::read_record;
 use super::scalars::Text;
-use super::{InvalidRecords, Path, RecordIn, parse, read_list, read_record, seed};
+use super::{InvalidRecords, Path, RecordIn, parse, read_list, seed};
 use crate::strict::{self, Object};
 use crate::transactions::{ExecuteIn, TransactionOffsets};
 

@@ -1,4 +1,4 @@
-//! The fields of a record object: text that shares the memory of the body, base64 and integers.
+//! The fields of a record object: text that shares the memory of the body, keys, base64, integers and times.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,6 +10,8 @@ use levada_model::limits::JSON_INTEGER_MAX;
 use levada_model::{PartitionIndex, Timestamp};
 use serde::de::{Error as _, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
+
+use crate::{echo, read_time};
 
 /// A string, borrowed from the body unless it has escapes.
 pub(super) struct Text<'a>(pub(super) Cow<'a, str>);
@@ -42,6 +44,59 @@ impl<'de> Deserialize<'de> for Text<'de> {
     }
 }
 
+/// A key: a string, or the digits of an integer. Other numbers have several spellings, which would be different keys.
+pub(super) struct Key<'a>(pub(super) Text<'a>);
+
+impl<'de> Deserialize<'de> for Key<'de> {
+    fn deserialize<D: Deserializer<'de>>(de: D) -> Result<Self, D::Error> {
+        struct KeyVisitor;
+        impl<'de> Visitor<'de> for KeyVisitor {
+            type Value = Cow<'de, str>;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a string, or an integer of at most 64 bits")
+            }
+            fn visit_borrowed_str<E>(self, text: &'de str) -> Result<Self::Value, E> {
+                Ok(Cow::Borrowed(text))
+            }
+            fn visit_str<E>(self, text: &str) -> Result<Self::Value, E> {
+                Ok(Cow::Owned(text.to_owned()))
+            }
+            fn visit_u64<E>(self, n: u64) -> Result<Self::Value, E> {
+                Ok(Cow::Owned(n.to_string()))
+            }
+            fn visit_i64<E>(self, n: i64) -> Result<Self::Value, E> {
+                Ok(Cow::Owned(n.to_string()))
+            }
+        }
+        de.deserialize_any(KeyVisitor).map(|key| Self(Text(key)))
+    }
+}
+
+/// A time: milliseconds since 1970, or a string for [`read_time`].
+pub(super) struct Time(pub(super) Timestamp);
+
+impl<'de> Deserialize<'de> for Time {
+    fn deserialize<D: Deserializer<'de>>(de: D) -> Result<Self, D::Error> {
+        struct TimeVisitor;
+        impl Visitor<'_> for TimeVisitor {
+            type Value = Timestamp;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("milliseconds since 1970 as an integer from 0 to 2^53 - 1, or a date")
+            }
+            fn visit_u64<E: serde::de::Error>(self, ms: u64) -> Result<Timestamp, E> {
+                if ms > JSON_INTEGER_MAX {
+                    return Err(E::invalid_value(Unexpected::Unsigned(ms), &self));
+                }
+                Ok(Timestamp(ms.cast_signed()))
+            }
+            fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Timestamp, E> {
+                read_time(text).map_err(|rule| E::invalid_value(Unexpected::Str(&echo(text)), &rule.as_str()))
+            }
+        }
+        de.deserialize_any(TimeVisitor).map(Self)
+    }
+}
+
 /// Bytes from base64.
 pub(super) struct Decoded(pub(super) Bytes);
 
@@ -59,10 +114,6 @@ impl<'de> Deserialize<'de> for Decoded {
 pub(super) struct Integer(u64);
 
 impl Integer {
-    pub(super) fn timestamp(self) -> Timestamp {
-        Timestamp(self.0.cast_signed())
-    }
-
     pub(super) fn partition(self) -> Result<PartitionIndex, String> {
         u32::try_from(self.0).map(PartitionIndex).map_err(|_| format!("the topic has no partition {}", self.0))
     }

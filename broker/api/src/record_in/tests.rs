@@ -1,5 +1,6 @@
 //! Sent records: what is kept byte for byte, and the pointers of errors.
 
+use levada_model::limits::JSON_DEPTH_MAX;
 use proptest::prelude::*;
 
 use super::*;
@@ -69,6 +70,35 @@ fn null_beside_another_form_of_the_key_or_value_counts_as_absent() {
 }
 
 #[test]
+fn a_key_may_be_an_integer_and_a_time_a_date() {
+    let read = one(r#"{"key":42,"value":1,"timestamp":"2026-01-01T01:00:05+01:00"}"#);
+    assert_eq!((read.record.key.as_deref(), read.timestamp), (Some(&b"42"[..]), Some(Timestamp(1_767_225_605_000))));
+    for key in ["-7", "18446744073709551615"] {
+        assert_eq!(one(&format!("{{\"key\":{key},\"value\":1}}")).record.key.as_deref(), Some(key.as_bytes()));
+    }
+}
+
+#[test]
+fn of_value_and_value_text_the_text_is_stored_unless_they_differ() {
+    for record in [
+        r#"{"value":{"b": 1.10, "a": "é"},"value_text":"{\"b\": 1.10, \"a\": \"é\"}\n"}"#,
+        r#"{"value_text":"{\"b\": 1.10, \"a\": \"é\"}\n","value":{"a":"\u00e9","b":1.1}}"#,
+    ] {
+        assert_eq!(one(record).record.value.as_deref(), Some("{\"b\": 1.10, \"a\": \"é\"}\n".as_bytes()), "{record}");
+    }
+    let changed = r#"{"records":[{"value":{"a":"xy"},"value_text":"{\"a\":\"x y\"}\n"}]}"#;
+    assert_eq!(pointer_of(changed), "/records/0/value_text");
+}
+
+#[test]
+fn the_partition_of_a_record_that_was_read_is_ignored() {
+    let rest = r#""partition":5,"timestamp":9,"timestamp_type":"append","key":"k","value":null,"headers":[]"#;
+    let copy = one(&format!("{{\"topic\":\"t\",\"offset\":7,{rest}}}"));
+    assert_eq!((copy.partition, copy.timestamp, copy.record.value), (None, Some(Timestamp(9)), None));
+    assert_eq!(one(&format!("{{{rest}}}")).partition, Some(PartitionIndex(5)), "without its offset it counts");
+}
+
+#[test]
 fn keys_and_values_share_the_bodys_bytes() {
     let body =
         Bytes::from_static(b"{\"records\":[{\"key\":\"user-7\",\"value\":{\"n\":1},\"headers\":[[\"a\",\"bc\"]]}]}");
@@ -111,7 +141,10 @@ fn invalid_fields_are_named_with_a_pointer() {
         ("{\"records\":[{\"value\":1,\"value_text\":\"\"}]}", "/records/0/value_text"),
         ("{\"records\":[{\"value\":1}],\"records\":[{\"value\":1}]}", "/records"),
         ("{\"records\":[{\"value\":1}],\"acks\":1}", "/acks"),
-        ("{\"records\":[{\"key\":1,\"value\":1}]}", "/records/0/key"),
+        ("{\"records\":[{\"key\":1.5,\"value\":1}]}", "/records/0/key"),
+        ("{\"records\":[{\"value\":1,\"value_base64\":\"MQ==\"}]}", "/records/0/value_base64"),
+        ("{\"records\":[{\"value\":1,\"offset\":7}]}", "/records/0/offset"),
+        ("{\"records\":[{\"value\":1,\"topic\":\"other\"}]}", "/records/0/topic"),
         ("{\"records\":[{\"key\":\"\\ud800\",\"value\":1}]}", "/records/0/key"),
         ("{\"records\":[{\"value_text\":\"\\udc00x\"}]}", "/records/0/value_text"),
         ("{\"records\":[{\"value_base64\":\"plain words!\"}]}", "/records/0/value_base64"),
@@ -120,7 +153,7 @@ fn invalid_fields_are_named_with_a_pointer() {
         ("{\"records\":[{\"value\":1,\"partition\":-1}]}", "/records/0/partition"),
         ("{\"records\":[{\"value\":1,\"timestamp\":9007199254740992}]}", "/records/0/timestamp"),
         ("{\"records\":[{\"value\":1,\"timestamp\":99999999999999999999999}]}", "/records/0/timestamp"),
-        ("{\"records\":[{\"value\":1,\"timestamp\":\"1\"}]}", "/records/0/timestamp"),
+        ("{\"records\":[{\"value\":1,\"timestamp\":\"01/02/2026\"}]}", "/records/0/timestamp"),
         ("{\"records\":[{\"value\":1,\"headers\":[[\"a\"]]}]}", "/records/0/headers/0/1"),
         ("{\"records\":[{\"value\":1,\"headers\":[[\"a\",1]]}]}", "/records/0/headers/0/1"),
         ("{\"records\":[{\"value\":1,\"headers\":[[\"a\",\"b\",\"c\"]]}]}", "/records/0/headers/0"),

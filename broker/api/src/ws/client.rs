@@ -371,7 +371,7 @@ impl<'de> Deserialize<'de> for FromField {
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 write!(
                     f,
-                    "an integer from 0 to {JSON_INTEGER_MAX}, \"earliest\", \"latest\", \"time:MS\", \"tail:N\" or a cursor"
+                    "an integer from 0 to {JSON_INTEGER_MAX}, \"earliest\", \"latest\", \"time:MS\", \"time:DATE\", \"tail:N\" or a cursor"
                 )
             }
             fn visit_u64<E: Error>(self, n: u64) -> Result<FromField, E> {

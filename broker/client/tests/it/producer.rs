@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use levada_api::{ErrorCode, Problem};
+use levada_api::{Effect, ErrorCode, Placed, Placement, Problem};
 use levada_client::{Client, NewRecord, Producer, ProducerOptions};
 
 use crate::script::{Reply, Request, Script};
@@ -98,6 +98,23 @@ async fn a_retry_has_the_same_key_and_a_new_request_another() {
     assert!(keys[..4].iter().all(|key| *key == keys[0]), "{keys:?}");
     assert_ne!(keys[4], keys[0]);
     assert!(requests[..4].iter().all(|retry| retry.body == requests[0].body));
+}
+
+#[tokio::test]
+async fn of_a_partial_failure_only_the_failed_records_fail() {
+    let failed = Problem::new(ErrorCode::PartitionUnavailable, "its files are missing");
+    let records = vec![
+        Placement::Placed(Placed { partition: 0, offset: Some(7), timestamp: 1 }),
+        Placement::Failed { problem: Box::new(failed.clone()) },
+    ];
+    let partial = failed.effect(Effect::Partial).with(|members| members.records = records);
+    let script = Script::new(vec![Reply::problem(&partial)], store).await;
+    let producer = producer(&script, ProducerOptions { retry_for: Duration::ZERO, ..patient(2) });
+    let (first, second) = (producer.send(numbered(0)).await, producer.send(numbered(1)).await);
+    assert_eq!(first.result().await.expect("it is stored").offset, Some(7));
+    let error = second.result().await.expect_err("its partition is unavailable");
+    assert_eq!(error.problem().map(|problem| problem.effect), Some(Effect::None));
+    producer.close().await;
 }
 
 #[tokio::test]

@@ -187,9 +187,22 @@ impl Engine {
     /// # Errors
     /// See [`TopicError`].
     pub async fn delete_topic(&self, who: &Principal, name: &TopicName) -> Result<(), TopicError> {
+        self.delete_topic_if(who, name, None).await
+    }
+
+    /// The same, but with `if_version` only while the topic has this id and version.
+    ///
+    /// # Errors
+    /// See [`TopicError`].
+    pub async fn delete_topic_if(
+        &self,
+        who: &Principal,
+        name: &TopicName,
+        if_version: Option<(TopicId, u64)>,
+    ) -> Result<(), TopicError> {
         self.parts.context.authorize(who, Operation::Delete, Resource::Topic(name))?;
         refuse_internal(name)?;
-        self.parts.topics.delete_topic(name).await?;
+        self.parts.topics.delete_topic(name, if_version).await?;
         self.wait_for_other_nodes().await;
         Ok(())
     }

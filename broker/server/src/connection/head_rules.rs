@@ -1,11 +1,11 @@
-//! Checks the head of every request before its route: its size, the `Host` that it names, and the web page that it comes from.
-//! Any web page can reach loopback, by its name or (DNS rebinding) by its own.
+//! Checks the head of every request before its route: its size, its `Transfer-Encoding`, the `Host` that it names, and the web
+//! page that it comes from. Any web page can reach loopback, by its name or (DNS rebinding) by its own.
 
 use std::net::IpAddr;
 
 use http::request::Parts;
 use http::uri::Authority;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Version, header};
 use levada_api::{ErrorCode, Problem, echo};
 use levada_model::limits::CURSOR_CHARS_MAX;
 
@@ -14,6 +14,8 @@ use crate::options::{OptionError, ServerOptions, parse_host, parse_origin};
 use crate::response::LAST_EVENT_ID;
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+/// Load balancers check these paths under their own names. The responses contain no data.
+const HEALTH_PATHS: [&str; 2] = ["/healthz", "/readyz"];
 
 /// The rules for heads, read once from the options.
 #[derive(Debug)]
@@ -50,17 +52,20 @@ impl HeadRules {
     /// Why the request is rejected.
     pub(crate) fn check(&self, parts: &Parts) -> Result<(), Problem> {
         self.check_size(parts)?;
+        check_transfer_encoding(&parts.headers)?;
         let host = host(parts)?;
         let local = parts.extensions.get::<LocalAddress>().map(|local| local.0.ip());
-        let mut named = [Some(&host), parts.uri.authority()].into_iter().flatten();
-        if let Some(other) = named.find(|name| !self.allows_host(name, local)) {
+        let mut named = [host.as_ref(), parts.uri.authority()].into_iter().flatten();
+        if let Some(other) = named.find(|name| !self.allows_host(name, local))
+            && !HEALTH_PATHS.contains(&parts.uri.path())
+        {
             let detail = format!("the host {other} is not allowed; allow it with --allowed-hosts");
             return Err(Problem::new(ErrorCode::MisdirectedRequest, detail));
         }
         // Through a WebSocket a page could write and read, whatever the method that opens it.
         let reads = matches!(parts.method, Method::GET | Method::HEAD | Method::OPTIONS)
             && !parts.headers.contains_key(header::UPGRADE);
-        if !is_cross_site(&parts.headers, &host) || self.allows_origin(&parts.headers) {
+        if !is_cross_site(&parts.headers, host.as_ref()) || self.allows_origin(&parts.headers) {
             return Ok(());
         }
         let origin = parts.headers.get(header::ORIGIN).map(|origin| String::from_utf8_lossy(origin.as_bytes()));
@@ -125,14 +130,29 @@ fn cursor_bytes(parts: &Parts) -> usize {
     in_query.map(str::len).chain(in_header).max().unwrap_or(0).min(CURSOR_CHARS_MAX)
 }
 
-/// The one `Host` of a request (RFC 9112 §3.2).
-fn host(parts: &Parts) -> Result<Authority, Problem> {
+/// hyper decodes `chunked`, and would pass the bytes of any other coding on as the body (RFC 9112 §6.1).
+fn check_transfer_encoding(headers: &HeaderMap) -> Result<(), Problem> {
+    let mut codings = headers.get_all(header::TRANSFER_ENCODING).iter();
+    let Some(first) = codings.next() else { return Ok(()) };
+    if first.as_bytes().eq_ignore_ascii_case(b"chunked") && codings.next().is_none() {
+        return Ok(());
+    }
+    let detail = format!(
+        "unsupported Transfer-Encoding {:?}: expected only chunked; name a compression in Content-Encoding",
+        echo(&String::from_utf8_lossy(first.as_bytes()))
+    );
+    Err(Problem::new(ErrorCode::UnsupportedTransferEncoding, detail))
+}
+
+/// The one `Host` of a request (RFC 9112 §3.2). HTTP/1.0 needs none, and no browser sends such a request.
+fn host(parts: &Parts) -> Result<Option<Authority>, Problem> {
     let mut all = parts.headers.get_all(header::HOST).iter();
     let detail = match (all.next(), all.next()) {
         (Some(host), None) => match Authority::try_from(host.as_bytes()) {
-            Ok(authority) if !authority.as_str().contains('@') => return Ok(authority),
+            Ok(authority) if !authority.as_str().contains('@') => return Ok(Some(authority)),
             _ => "the Host header is not a host with an optional port",
         },
+        (None, _) if parts.version == Version::HTTP_10 => return Ok(None),
         (None, _) => "the request has no Host header",
         (Some(_), Some(_)) => "the request has several Host headers",
     };
@@ -141,8 +161,8 @@ fn host(parts: &Parts) -> Result<Authority, Problem> {
 
 /// Whether a browser sends this for a page of another site (Fetch §3.1, Fetch Metadata §2.2). Programs that are no browsers
 /// send neither header.
-fn is_cross_site(headers: &HeaderMap, host: &Authority) -> bool {
-    if headers.get_all(header::ORIGIN).iter().any(|origin| !is_same_origin(origin, host)) {
+fn is_cross_site(headers: &HeaderMap, host: Option<&Authority>) -> bool {
+    if headers.get_all(header::ORIGIN).iter().any(|origin| host.is_none_or(|host| !is_same_origin(origin, host))) {
         return true;
     }
     headers.get(SEC_FETCH_SITE).is_some_and(|site| site == "cross-site")

@@ -27,6 +27,9 @@ use crate::state::{AppState, BodyLimits};
 const AHEAD_FACTOR: usize = 4;
 /// Most bytes of one piece of a decompressed stream.
 const PIECE_BYTES: usize = 64 << 10;
+/// Most bytes of a decompressed stream for each compressed byte, beyond `--max-body-bytes`. Real data stays far below it, and
+/// without it a few kilobytes could fill the disk.
+const COMPRESSION_RATIO_MAX: u64 = 200;
 
 /// A whole body, decompressed: at most `--max-body-bytes`. Keep its share of the memory for all bodies as long as the bytes are
 /// used.
@@ -111,7 +114,7 @@ async fn next_piece(body: &mut Body, limits: BodyLimits, input: &mut InputMemory
         piece => piece?,
     };
     if !input.add(piece.as_ref().map_or(0, Bytes::len), running_now()) {
-        return Err(full());
+        return Err(memory_full());
     }
     Ok(piece)
 }
@@ -153,7 +156,7 @@ fn decompress_whole(
             },
         )?;
     if !held.set(input.len() + size) {
-        return Err(full());
+        return Err(memory_full());
     }
     let mut whole = BytesMut::with_capacity(size);
     decompress_pieces(input, encoding, |_, piece| {
@@ -194,6 +197,8 @@ pub(crate) struct BodyStream {
     input: Bytes,
     /// Whether more output follows than fitted into the last piece.
     more: bool,
+    /// How many more decompressed bytes the compressed ones so far allow.
+    allowed_bytes: u64,
     /// The current line, if it has not ended.
     line: InputMemory,
     /// The memory of the decompressor.
@@ -207,7 +212,9 @@ impl FromRequest<AppState> for BodyStream {
         let (parts, body) = request.into_parts();
         let decompressor = encoding(&parts.headers)?.map(Decompressor::new);
         let (line, window) = (InputMemory::new(state.incoming()), state.windows().join());
-        Ok(Self { body, limits: state.limits(), decompressor, input: Bytes::new(), more: false, line, window })
+        let (limits, input) = (state.limits(), Bytes::new());
+        let allowed_bytes = limits.bytes_max as u64;
+        Ok(Self { body, limits, decompressor, input, more: false, allowed_bytes, line, window })
     }
 }
 
@@ -217,7 +224,7 @@ impl BodyStream {
     /// # Errors
     /// 503 if they do not fit.
     pub(crate) fn keep_line(&mut self, bytes: usize) -> Result<(), Problem> {
-        if self.line.set(bytes, running_now()) { Ok(()) } else { Err(full()) }
+        if self.line.set(bytes, running_now()) { Ok(()) } else { Err(memory_full()) }
     }
 
     /// How long to wait for the next bytes.
@@ -232,9 +239,8 @@ impl BodyStream {
     /// The next bytes; none at the end.
     ///
     /// # Errors
-    /// # Errors
-    /// 408 if nothing arrives in time, 400 if the body ends early or is damaged, 503 if there is no memory to decompress it. Do
-    /// not call it again after an error.
+    /// 408 if nothing arrives in time, 400 if the body ends early or is damaged, 413 if it is compressed too much, 503 if there
+    /// is no memory to decompress it. Do not call it again after an error.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
         let patience = self.patience();
         let Some(decompressor) = &mut self.decompressor else {
@@ -247,14 +253,19 @@ impl BodyStream {
                 self.more = decompressor.step(&mut rest, &mut piece, PIECE_BYTES).map_err(damaged)?;
                 self.input = self.input.slice(self.input.len() - rest.len()..);
                 if !self.window.set(decompressor.window_bytes()) {
-                    return Err(full());
+                    return Err(memory_full());
                 }
+                self.allowed_bytes =
+                    self.allowed_bytes.checked_sub(piece.len() as u64).ok_or_else(compressed_too_much)?;
                 if !piece.is_empty() {
                     return Ok(Some(piece.freeze()));
                 }
             }
             match next_bytes(&mut self.body, patience).await? {
-                Some(input) => self.input = input,
+                Some(input) => {
+                    self.allowed_bytes = self.allowed_bytes.saturating_add(COMPRESSION_RATIO_MAX * input.len() as u64);
+                    self.input = input;
+                }
                 None => {
                     decompressor.finish().map_err(damaged)?;
                     self.decompressor = None;
@@ -294,7 +305,16 @@ fn too_large(BodyLimits { bytes_max, setting, .. }: BodyLimits) -> Problem {
     Problem::new(ErrorCode::BodyTooLarge, detail).limited(setting, bytes_max as u64)
 }
 
-fn full() -> Problem {
+fn compressed_too_much() -> Problem {
+    let detail = format!(
+        "the body is larger than --max-body-bytes, and decompresses to more than {COMPRESSION_RATIO_MAX} times its size; send \
+        it without compression"
+    );
+    Problem::new(ErrorCode::BodyTooLarge, detail).limited("compression ratio", COMPRESSION_RATIO_MAX)
+}
+
+/// The problem of input that does not fit into the memory of all clients.
+pub(crate) fn memory_full() -> Problem {
     Problem::new(ErrorCode::Overloaded, "the memory for the requests of all clients is full; try again")
 }
 

@@ -14,6 +14,15 @@ pub(crate) enum Encoding {
     Zstd,
 }
 
+/// The name of the encoding whose magic number begins these bytes.
+pub(crate) fn compression_of(bytes: &[u8]) -> Option<&'static str> {
+    match bytes {
+        [0x1f, 0x8b, ..] => Some("gzip"),
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => Some("zstd"),
+        _ => None,
+    }
+}
+
 /// The compressed bytes are damaged, or end early.
 #[derive(Debug)]
 pub(crate) struct Damaged(pub(crate) String);

@@ -1,16 +1,22 @@
-//! A body that is one of the interface's own objects, read strictly.
+//! Bodies of JSON: the encodings in which they come, and why one is not JSON. Not here: their fields (`levada_api`).
 
 use axum::extract::{FromRequest, Request};
+use bytes::Bytes;
 use levada_api::media::JSON;
-use levada_api::strict;
+use levada_api::{ErrorCode, Problem, strict};
 use levada_engine::{Work, compute};
-use serde::de::DeserializeOwned;
+use levada_input::{Door, decode_document, explain_json};
+use levada_model::HeldBytes;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
-use super::{BodyBytes, content_type, unsupported_media_type};
+use super::{BodyBytes, compression_of, content_type, memory_full, unsupported_media_type};
 use crate::response::ProblemResponse;
 use crate::state::AppState;
 
-/// A body of `application/json` (or another type that ends in `+json`).
+/// The byte order mark of UTF-8.
+pub(crate) const BOM: &[u8] = "\u{feff}".as_bytes();
+
+/// One of the interface's own objects, read strictly, in a body of `application/json` (or another type that ends in `+json`).
 pub(crate) struct JsonBody<T>(pub(crate) T);
 
 impl<T: DeserializeOwned + Send + 'static> FromRequest<AppState> for JsonBody<T> {
@@ -21,7 +27,53 @@ impl<T: DeserializeOwned + Send + 'static> FromRequest<AppState> for JsonBody<T>
         if !is_json {
             return Err(unsupported_media_type(request.headers(), &[JSON]).into());
         }
-        let BodyBytes(body, _held) = BodyBytes::from_request(request, state).await?;
-        Ok(Self(compute(Work::Parse, body.len(), move || strict::from_json(&body)).await?))
+        let (read, _held) = read_json(request, state, |body| strict::from_json(body)).await?;
+        Ok(Self(read))
     }
+}
+
+/// Parses a whole body with `parse`, which gets it as UTF-8 without a byte order mark. Keep the share of the memory for all bodies
+/// as long as the result uses the bytes.
+///
+/// # Errors
+/// Those of [`BodyBytes`] and of `parse`.
+pub(crate) async fn read_json<T: Send + 'static>(
+    request: Request,
+    state: &AppState,
+    parse: impl FnOnce(&Bytes) -> Result<T, Problem> + Send + 'static,
+) -> Result<(T, HeldBytes), Problem> {
+    let BodyBytes(mut body, mut held) = BodyBytes::from_request(request, state).await.map_err(|error| error.0)?;
+    compute(Work::Parse, body.len(), move || {
+        if body.starts_with(BOM) || is_utf16(&body) {
+            let text = decode_document(&body);
+            let text = text.map_err(|error| Problem::new(ErrorCode::InvalidJson, error.message(Door::Query)))?;
+            body = Bytes::from(text.into_owned());
+            if !held.set(held.bytes().max(body.len())) {
+                return Err(memory_full());
+            }
+        }
+        Ok((parse(&body).map_err(|problem| with_cause(problem, &body))?, held))
+    })
+    .await
+}
+
+/// Adds the cause to the problem of a text that is not JSON, if it is a usual one.
+pub(crate) fn with_cause(problem: Problem, text: &[u8]) -> Problem {
+    if problem.code != ErrorCode::InvalidJson {
+        return problem;
+    }
+    if let Some(encoding) = compression_of(text) {
+        return problem.hint(&format!("the body is compressed: add the header Content-Encoding: {encoding}"));
+    }
+    if is_utf16(text) {
+        return problem.hint("the body is UTF-16: convert it to UTF-8");
+    }
+    let text = text.strip_prefix(BOM).unwrap_or(text);
+    let cause = serde_json::from_slice::<IgnoredAny>(text).err().and_then(|error| explain_json(text, &error));
+    cause.into_iter().fold(problem, Problem::hint)
+}
+
+/// JSON in UTF-16 begins with a byte order mark, or with an ASCII character, which has a zero byte.
+fn is_utf16(text: &[u8]) -> bool {
+    matches!(text, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..])
 }

@@ -6,17 +6,21 @@ use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, Method, header};
-use levada_api::media::JSON;
+use levada_api::media::{JSON, NDJSON, NDJSON_ALIASES};
 use levada_api::{ErrorCode, Problem};
 
 use crate::response::ProblemResponse;
 
-/// The media type of the body, in lower case and without parameters; none where the header is absent or empty.
+/// The media type of the body, in lower case and without parameters; none where the header is absent or empty. NDJSON has
+/// one name.
 pub(crate) fn content_type(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     let text = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
     let media = text.split(';').next().unwrap_or_default().trim();
     let is_lower = !media.bytes().any(|byte| byte.is_ascii_uppercase());
     let media = if is_lower { Cow::Borrowed(media) } else { Cow::Owned(media.to_ascii_lowercase()) };
+    if NDJSON_ALIASES.contains(&media.as_ref()) {
+        return Some(Cow::Borrowed(NDJSON));
+    }
     (!media.is_empty()).then_some(media)
 }
 

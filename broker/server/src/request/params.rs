@@ -5,7 +5,8 @@ use std::str::FromStr;
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
-use levada_api::{ErrorCode, Problem, echo};
+use levada_api::{ErrorCode, Problem, echo, read_time};
+use levada_model::Timestamp;
 use levada_model::limits::JSON_INTEGER_MAX;
 use percent_encoding::percent_decode_str;
 
@@ -69,9 +70,21 @@ impl Params {
         read(&text).map(Some).map_err(|rule| invalid_value(name, rule, &text))
     }
 
+    /// The value of `name`, of a type whose error ends with "expected" and the rule.
+    pub(crate) fn parsed<T: FromStr<Err = String>>(&mut self, name: &'static str) -> Result<Option<T>, Problem> {
+        self.value(name, |text| {
+            text.parse().map_err(|error: String| error.rsplit("expected ").next().unwrap_or_default().to_owned())
+        })
+    }
+
     /// An integer from 0 to 2^53 - 1.
     pub(crate) fn integer(&mut self, name: &'static str) -> Result<Option<u64>, Problem> {
         self.value(name, |text| json_integer(text).ok_or_else(|| format!("an integer from 0 to {JSON_INTEGER_MAX}")))
+    }
+
+    /// Milliseconds since 1970, or a date.
+    pub(crate) fn time(&mut self, name: &'static str) -> Result<Option<Timestamp>, Problem> {
+        self.value(name, read_time)
     }
 
     /// An integer that is clamped to `most`; `default` if it is absent. Less than `least` is rejected by name.

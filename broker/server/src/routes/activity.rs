@@ -57,7 +57,7 @@ async fn read_samples(
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
     let media = accepts(&headers, &[JSON, EVENT_STREAM])?;
-    let after = last_event(&headers)?.or(params.integer("after")?).unwrap_or(0);
+    let after = last_event(&headers)?.or(params.time("after")?.map(|time| time.0.cast_unsigned())).unwrap_or(0);
     params.finish()?;
     engine.authorize_activity(&who).map_err(|error| denied(&error))?;
     let after = after.cast_signed().min(state.samples().newest_time());

@@ -1,15 +1,19 @@
-//! Produces: JSON, NDJSON, record batches and raw bodies, and producer ids.
+//! Produces: JSON, NDJSON, record batches, plain values and raw bodies, and producer ids.
 //!
 //! Handlers here parse requests, call the engine once (NDJSON: once for each batch of lines) and convert its result. Not here:
 //! how records are parsed (`levada_api`) and stored (the engine).
 
+mod digest;
+mod headers;
 mod lines;
 mod ndjson;
 pub(crate) mod options;
 mod producers;
 mod raw;
 mod records;
+mod refusal;
 mod response;
+mod values;
 
 pub(crate) use producers::producer;
 pub(crate) use response::{IDEMPOTENT_REPLAYED, placements};
@@ -24,6 +28,7 @@ pub(super) fn routes() -> ApiRouter {
     let producers = ApiRouter::default().route(operation!(producers::create_producer));
     ApiRouter::default()
         .route(operation!(records::produce_records))
+        .route(operation!(values::produce_values))
         .route(operation!(raw::produce_raw))
         .merge(producers.require_json())
 }
@@ -33,4 +38,11 @@ struct Target {
     engine: Engine,
     who: Principal,
     topic: TopicName,
+}
+
+impl Target {
+    /// The remedy for a body that has values without records around them.
+    fn values_hint(&self) -> String {
+        format!("POST /v1/topics/{}/values stores plain JSON values, arrays, CSV and text lines", self.topic)
+    }
 }

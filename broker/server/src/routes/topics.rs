@@ -12,7 +12,7 @@ use levada_api::{
     TopicSetting, TopicSettingList, TruncateTopic, TruncatedPartition, TruncatedTopic, echo,
 };
 use levada_engine::{Engine, TopicDescription, TopicError};
-use levada_model::{ConfigKey, NodeId, Offset, PartitionIndex, Principal, TopicName};
+use levada_model::{ConfigKey, NodeId, Offset, PartitionIndex, Principal, TopicId, TopicName};
 use serde_json::Value;
 
 use crate::openapi::{ApiRouter, operation};
@@ -130,10 +130,7 @@ async fn alter(
     headers: HeaderMap,
     JsonBody(change): JsonBody<AlterTopic>,
 ) -> Result<Response, ProblemResponse> {
-    let if_version = match IfMatch::read(&headers) {
-        IfMatch::Absent => None,
-        if_match => Some(if_match.version_of(&engine.inspect_topic(&who, &name).await?)?),
-    };
+    let if_version = matched_version(&engine, &who, &name, &headers).await?.map(|(_, version)| version);
     let config = with_reset(change.config, change.reset)?;
     let change =
         levada_engine::AlterTopic { partitions: change.partitions, config, if_version, assignments: Vec::new() };
@@ -161,19 +158,25 @@ fn with_reset(
 
 /// Delete a topic with all its records
 #[utoipa::path(delete, path = "/v1/topics/{topic}", operation_id = "delete_topic", tag = "Topics",
-    params(("topic" = String, Path, description = "The topic's name")),
+    params(
+        ("topic" = String, Path, description = "The topic's name"),
+        ("if-match" = Option<String>, Header, description = "Delete the topic only if it has this version (its ETag)"),
+    ),
     responses(
         (status = 204, description = "The topic is deleted, also from the disk"),
         (status = 403, description = "`internal-topic`"),
         (status = 404, description = "`topic-not-found`"),
+        (status = 412, description = "`precondition-failed`: another client has changed the topic"),
     ))]
 async fn delete(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
     TopicPath(name): TopicPath,
     _: NoParams,
+    headers: HeaderMap,
 ) -> Result<StatusCode, ProblemResponse> {
-    engine.delete_topic(&who, &name).await?;
+    let if_version = matched_version(&engine, &who, &name, &headers).await?;
+    engine.delete_topic_if(&who, &name, if_version).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -186,6 +189,7 @@ async fn delete(
         (status = 200, description = "The new start of each partition", body = TruncatedTopic),
         (status = 403, description = "`internal-topic`"),
         (status = 404, description = "`topic-not-found`"),
+        (status = 412, description = "`precondition-failed`: the request has `If-Match`, and the topic has another ETag"),
         (status = 422, description = "`invalid-field`; `invalid-offset`: the partition does not exist, or the offset is beyond its end"),
     ))]
 async fn truncate(
@@ -193,8 +197,10 @@ async fn truncate(
     Caller(who): Caller,
     TopicPath(name): TopicPath,
     _: NoParams,
+    headers: HeaderMap,
     JsonBody(request): JsonBody<TruncateTopic>,
 ) -> Result<Json<TruncatedTopic>, ProblemResponse> {
+    matched_version(&engine, &who, &name, &headers).await?;
     let offsets: Vec<_> = request.offsets.iter().map(|at| (PartitionIndex(at.partition), Offset(at.before))).collect();
     let truncated = engine.truncate_topic(&who, &name, offsets).await;
     let truncated = truncated.map_err(|error| truncate_problem(error, &request))?;
@@ -234,41 +240,27 @@ fn etag(description: &TopicDescription) -> String {
     format!("\"{}.{}\"", description.id, description.version)
 }
 
-/// What `If-Match` contains (RFC 9110 §13.1.1).
-#[derive(Debug, PartialEq, Eq)]
-enum IfMatch {
-    Absent,
-    /// Any version, as long as the topic exists.
-    Any,
-    /// One of these entity tags, with their quotes; weak ones never match.
-    Tags(Vec<String>),
-}
-
-impl IfMatch {
-    fn read(headers: &HeaderMap) -> Self {
-        let mut tags = Vec::new();
-        for value in headers.get_all(header::IF_MATCH) {
-            tags.extend(value.to_str().unwrap_or_default().split(',').map(|tag| tag.trim().to_owned()));
-        }
-        match tags.as_slice() {
-            [] => Self::Absent,
-            [any] if any == "*" => Self::Any,
-            _ => Self::Tags(tags),
-        }
+/// The id and version of the topic, if `If-Match` names its ETag (RFC 9110 §13.1.1). None if the request allows any version.
+///
+/// # Errors
+/// 412 if it names only other ETags. Weak ones never match.
+async fn matched_version(
+    engine: &Engine,
+    who: &Principal,
+    name: &TopicName,
+    headers: &HeaderMap,
+) -> Result<Option<(TopicId, u64)>, ProblemResponse> {
+    let values = headers.get_all(header::IF_MATCH).iter();
+    let tags: Vec<_> = values.flat_map(|value| value.to_str().unwrap_or_default().split(',')).map(str::trim).collect();
+    if matches!(tags[..], [] | ["*"]) {
+        return Ok(None);
     }
-
-    /// The version that the change requires.
-    fn version_of(&self, now: &TopicDescription) -> Result<u64, Problem> {
-        let etag = etag(now);
-        let matches = match self {
-            Self::Absent | Self::Any => true,
-            Self::Tags(tags) => tags.contains(&etag),
-        };
-        if !matches {
-            return Err(Problem::new(ErrorCode::PreconditionFailed, format!("the topic's ETag is {etag}")));
-        }
-        Ok(now.version)
+    let topic = engine.inspect_topic(who, name).await?;
+    let etag = etag(&topic);
+    if !tags.contains(&etag.as_str()) {
+        return Err(Problem::new(ErrorCode::PreconditionFailed, format!("the topic's ETag is {etag}")).into());
     }
+    Ok(Some((topic.id, topic.version)))
 }
 
 fn topic(description: TopicDescription) -> Topic {

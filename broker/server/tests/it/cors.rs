@@ -45,7 +45,7 @@ async fn successes_and_errors_have_the_headers_for_the_allowed_origin_and_none_f
     .await;
     for (method, path, body, status) in [
         (Method::GET, "/v1/topics", "", 200),
-        (Method::GET, "/healthz", "", 200),
+        (Method::GET, "/metrics", "", 200),
         (Method::POST, "/v1/topics", r#"{"name":"a","partitions":0}"#, 422),
         (Method::POST, "/v1/topics", "{", 400),
         (Method::GET, "/v1/topics/none", "", 404),

@@ -99,3 +99,34 @@ async fn the_documentation_works_without_a_network() {
     assert_eq!(harness.get("/docs").await.expect(303).header("location"), "/docs/");
     assert!(String::from_utf8(harness.get("/").await.expect(200).body.to_vec()).expect("text").contains("/docs"));
 }
+
+#[tokio::test]
+async fn a_transfer_encoding_besides_chunked_is_not_implemented() {
+    let harness = Harness::start(|_| {}).await;
+    for (codings, status) in [("gzip, chunked", 501), ("gzip\r\ntransfer-encoding: chunked", 501), ("Chunked", 200)] {
+        let head = format!("POST /v1/topics/t/raw HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: {codings}\r\n\r\n");
+        exchange(harness.node.address(), format!("{head}1\r\nx\r\n0\r\n\r\n")).await.expect("an answer").expect(status);
+    }
+    assert_eq!(crate::produce::count(&harness, "t").await, 1);
+}
+
+#[tokio::test]
+async fn a_topic_is_deleted_only_with_its_present_etag() {
+    let harness = Harness::start(|_| {}).await;
+    let mut etags = Vec::new();
+    for _ in 0..2 {
+        harness.delete("/v1/topics/t").await;
+        harness.topic("t").await;
+        etags.push(harness.get("/v1/topics/t").await.header("etag").to_owned());
+    }
+    for (etag, status, then) in [("\"wrong\"", 412, 200), (&etags[0], 412, 200), (&etags[1], 204, 404)] {
+        harness.send(harness.request(Method::DELETE, "/v1/topics/t").header("if-match", etag)).await.expect(status);
+        harness.get("/v1/topics/t").await.expect(then);
+    }
+}
+
+#[tokio::test]
+async fn the_histogram_of_commits_ends_with_an_infinite_bucket() {
+    let harness = Harness::start(|_| {}).await;
+    assert_eq!(harness.metric("levada_processor_commit_seconds_bucket{le=\"+Inf\"}").await, 0);
+}

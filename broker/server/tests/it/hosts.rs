@@ -55,3 +55,18 @@ async fn create_from_origin(harness: &Harness, origin: &'static str) -> crate::h
     let request = harness.request(Method::POST, "/v1/topics").header("origin", origin);
     harness.send(request.json(&json!({ "name": "written" }))).await
 }
+
+#[tokio::test]
+async fn load_balancers_need_no_host_that_is_allowed() {
+    let harness = Harness::start(|_| {}).await;
+    for (head, status) in [
+        ("GET /healthz HTTP/1.0", 200),
+        ("GET /v1/topics HTTP/1.0", 200),
+        ("GET /healthz HTTP/1.1\r\nhost: balancer.example.net", 200),
+        ("GET /readyz HTTP/1.1\r\nhost: balancer.example.net", 200),
+        ("GET /v1/topics HTTP/1.0\r\nhost: rebound.example.net", 421),
+        ("DELETE /v1/topics/t HTTP/1.0\r\norigin: http://localhost", 403),
+    ] {
+        exchange(harness.node.address(), format!("{head}\r\n\r\n")).await.expect("an answer").expect(status);
+    }
+}

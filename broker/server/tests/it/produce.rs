@@ -2,11 +2,14 @@
 
 pub(crate) mod batches;
 mod feeds;
+mod habits;
 mod json;
 mod ndjson;
 mod once;
+pub(crate) mod partial;
 mod placing;
 mod raw;
+mod values;
 
 use http::Method;
 use serde_json::{Value, json};
@@ -16,6 +19,11 @@ use crate::harness::{Answer, Harness};
 /// Sends a JSON body to a topic's records.
 pub(crate) async fn produce(harness: &Harness, topic: &str, body: impl Into<reqwest::Body>) -> Answer {
     harness.body(Method::POST, &format!("/v1/topics/{topic}/records"), "application/json", body).await
+}
+
+/// A body without a Content-Length.
+pub(crate) fn chunked(text: impl Into<String>) -> reqwest::Body {
+    reqwest::Body::wrap_stream(futures_util::stream::iter([Ok::<_, std::convert::Infallible>(text.into())]))
 }
 
 /// Stores values, which are JSON texts.
@@ -40,6 +48,23 @@ pub(crate) async fn count(harness: &Harness, topic: &str) -> u64 {
     let topic = harness.get(&format!("/v1/topics/{topic}")).await.expect(200).json();
     let ends = topic["partitions"].as_array().expect("partitions").iter();
     ends.map(|partition| partition["high_watermark"].as_u64().expect("an offset")).sum()
+}
+
+/// One field of all records of partition 0.
+pub(crate) async fn column(harness: &Harness, topic: &str, field: &str) -> Value {
+    let read = read(harness, topic, 0, "").await;
+    read["records"].as_array().expect("records").iter().map(|record| record[field].clone()).collect()
+}
+
+/// Asserts that the `detail` of a problem contains these words.
+#[track_caller]
+pub(crate) fn assert_says(answer: &Answer, words: &str) {
+    assert!(answer.json()["detail"].as_str().is_some_and(|detail| detail.contains(words)), "no {words:?}: {answer:?}");
+}
+
+/// Text as Windows PowerShell writes it to a file.
+pub(crate) fn utf16(text: &str) -> Vec<u8> {
+    format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
 /// The stored bytes of the value.

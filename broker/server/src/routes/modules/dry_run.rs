@@ -92,7 +92,8 @@ async fn records(request: &mut DryRunModule) -> Result<DryRunInput, Problem> {
         (None, Some(topic)) => {
             let topic = TopicName::new(&topic).map_err(|error| topic_name(&error).at("/topic", error.to_string()))?;
             let from = request.from.as_deref().map_or(Ok(StartPosition::Earliest), |text| {
-                named_start(text).ok_or_else(|| invalid_field("/from", "expected earliest, latest, time:MS or tail:N"))
+                named_start(text)
+                    .ok_or_else(|| invalid_field("/from", "expected earliest, latest, time:MS, time:DATE or tail:N"))
             })?;
             let most = DRY_RUN_RECORDS_MAX as u64;
             let max_records = request.max_records.unwrap_or(most).clamp(1, most);

@@ -4,7 +4,7 @@
 use axum::extract::{FromRequest, Request};
 use levada_api::media::JSON;
 use levada_api::{ErrorCode, GuaranteeWord, Problem, ProcessorDocument, ProcessorTime, strict};
-use levada_engine::{Guarantee, ProcessorSpec, SourceSpec, Work, compute};
+use levada_engine::{Guarantee, ProcessorSpec, SourceSpec};
 use levada_extension::JsonPointer;
 use levada_model::limits::PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT;
 use serde_json::value::RawValue;
@@ -12,13 +12,13 @@ use serde_json::value::RawValue;
 use super::aggregation::aggregation;
 use super::fields::Errors;
 use crate::problems;
-use crate::request::{BodyBytes, content_type, unsupported_media_type};
+use crate::request::{content_type, read_json, unsupported_media_type};
 use crate::response::ProblemResponse;
 use crate::routes::read::params::named_start;
 use crate::state::AppState;
 
 /// The rule for a start.
-pub(super) const START_RULE: &str = "expected earliest, latest, time:MS or tail:N";
+pub(super) const START_RULE: &str = "expected earliest, latest, time:MS, time:DATE or tail:N";
 
 /// A body that is the document of a processor.
 pub(super) struct DocumentBody(pub(super) Document);
@@ -55,8 +55,8 @@ impl FromRequest<AppState> for DocumentBody {
         if content_type(request.headers()).as_deref() != Some(JSON) {
             return Err(unsupported_media_type(request.headers(), &[JSON]).into());
         }
-        let BodyBytes(body, _held) = BodyBytes::from_request(request, state).await?;
-        Ok(Self(compute(Work::Parse, body.len(), move || read(&body)).await?))
+        let (document, _held) = read_json(request, state, |body| read(body)).await?;
+        Ok(Self(document))
     }
 }
 

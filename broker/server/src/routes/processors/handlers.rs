@@ -154,7 +154,7 @@ pub(super) async fn reset(
 ) -> Result<Json<ProcessorReset>, ProblemResponse> {
     let start = named_start(&text)
         .or_else(|| Some(StartPosition::Offset(Offset(text.strip_prefix("offset:").and_then(json_integer)?))))
-        .ok_or_else(|| invalid_field("/start", "expected earliest, latest, time:MS, tail:N or offset:N"))?;
+        .ok_or_else(|| invalid_field("/start", "expected earliest, latest, time:MS, time:DATE, tail:N or offset:N"))?;
     let reset = levada_engine::ProcessorReset { start, dry_run };
     let ResetOutcome { tasks, discarded_entries } =
         engine.reset_processor(&who, &name, reset).await.map_err(problem)?;

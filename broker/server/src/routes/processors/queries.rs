@@ -71,7 +71,7 @@ pub(super) async fn explain(
     ProcessorPath(name): ProcessorPath,
     mut params: Params,
 ) -> Result<Json<WindowExplanation>, ProblemResponse> {
-    let (key, start) = (params.text("key"), time(&mut params, "window_start")?);
+    let (key, start) = (params.text("key"), params.time("window_start")?);
     params.finish()?;
     let key = key.ok_or_else(|| Problem::new(ErrorCode::InvalidParameter, "the query parameter key is missing"))?;
     let explained = engine.explain_window(&who, &name, key, start).await.map_err(problem)?;
@@ -130,8 +130,8 @@ fn read_query(mut params: Params) -> Result<StateQuery, Problem> {
         prefix: params.text("prefix"),
         key_from: params.text("key_from"),
         key_to: params.text("key_to"),
-        from: time(&mut params, "from")?,
-        to: time(&mut params, "to")?,
+        from: params.time("from")?,
+        to: params.time("to")?,
         open: params.value("open", |text| text.parse().map_err(|_| "true or false"))?,
         after: after.map(|Cursor(key, window)| (key, window)),
         largest_first: largest_first.unwrap_or(false),
@@ -139,10 +139,6 @@ fn read_query(mut params: Params) -> Result<StateQuery, Problem> {
     };
     params.finish()?;
     Ok(query)
-}
-
-fn time(params: &mut Params, name: &'static str) -> Result<Option<Timestamp>, Problem> {
-    Ok(params.integer(name)?.map(|ms| Timestamp(ms.cast_signed())))
 }
 
 fn entry(entry: levada_engine::StateEntry) -> StateEntry {

@@ -3,23 +3,29 @@
 //! One loop does both directions: it collects the lines that have arrived, stores them, writes their results, and only then
 //! reads the next lines. So the disk and the client's own reading slow a sender down, and a stream costs one unfinished line, one
 //! batch and its results, however long it is. If the client disconnects, the lines that the engine has accepted are stored.
+//!
+//! The response to a body of a known length begins only when a line is stored, so that its status can say that none was.
+
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{FromRequest, Request};
 use axum::response::Response;
 use bytes::Bytes;
-use futures_util::{FutureExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use http::header;
 use levada_api::media::NDJSON;
 use levada_api::{ErrorCode, LineAnswer, Problem, RecordIn, ResultsWord, parse_record};
 use levada_engine::{Acks, Idempotence, Placed, ProduceError, ProduceRecord, ProduceRequest, Produced};
-use levada_model::PartitionIndex;
+use levada_model::{HeldBytes, PartitionIndex};
+use tokio::time::timeout;
 
 use super::Target;
 use super::lines::{Line, LineSplitter};
 use super::options::{self, Query, Trace};
+use super::refusal::Refusal;
 use crate::problems::produce::{append, line, line_record, no_pointer, problem};
-use crate::request::BodyStream;
+use crate::request::{BodyStream, memory_full, with_cause};
 use crate::response::{ProblemResponse, streamed};
 use crate::state::AppState;
 
@@ -27,6 +33,10 @@ use crate::state::AppState;
 const BATCH_LINES_MAX: usize = 1_000;
 /// Bytes of lines after which a batch is full.
 const BATCH_BYTES: usize = 1 << 20;
+/// A body of a known length is rejected as a whole if it begins with so many refused lines, since their results wait in memory.
+const LEADING_REFUSED_LINES_MAX: u64 = 10_000;
+/// The response begins anyway if the first line takes so long: the client may wait for it before it sends.
+const FIRST_LINE_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) async fn produce(
     target: Target,
@@ -43,6 +53,7 @@ pub(super) async fn produce(
     let trace = Trace::of(headers);
     let line_bytes_max = state.limits().bytes_max;
     let expects_continue = headers.contains_key(header::EXPECT);
+    let has_length = headers.contains_key(header::CONTENT_LENGTH);
     let mut upload = Upload {
         target,
         acks: query.acks,
@@ -57,16 +68,18 @@ pub(super) async fn produce(
         keyless_to: None,
         accepted: 0,
         refused: 0,
+        refusal: has_length.then(Refusal::default),
         state: State::Reading,
     };
-    if expects_continue {
+    let first = if has_length { Some(Ok(upload.until_stored().await?)) } else { None };
+    if expects_continue && !has_length {
         upload.send_continue().await;
     }
     let lines = stream::unfold(upload, |mut upload| async move {
         let lines = upload.step().await?;
         Some((Ok::<_, std::convert::Infallible>(lines), upload))
     });
-    Ok(streamed(Body::from_stream(lines), NDJSON))
+    Ok(streamed(Body::from_stream(stream::iter(first).chain(lines)), NDJSON))
 }
 
 enum State {
@@ -76,6 +89,18 @@ enum State {
     Ended(Option<Box<Problem>>),
     /// The last line of the response was written.
     Finished,
+}
+
+/// Results whose memory counts until they are sent.
+struct HeldResults {
+    results: Vec<u8>,
+    _held: HeldBytes,
+}
+
+impl AsRef<[u8]> for HeldResults {
+    fn as_ref(&self) -> &[u8] {
+        &self.results
+    }
 }
 
 /// A line as it was sent, or why it cannot be stored.
@@ -98,10 +123,45 @@ struct Upload {
     keyless_to: Option<PartitionIndex>,
     accepted: u64,
     refused: u64,
+    /// Why no line is stored so far, while the response has not begun.
+    refusal: Option<Refusal>,
     state: State,
 }
 
 impl Upload {
+    /// Stores lines until one is stored or the body ends, and returns their results.
+    ///
+    /// # Errors
+    /// If the body has lines, and none is stored.
+    async fn until_stored(&mut self) -> Result<Bytes, Problem> {
+        let (mut results, mut held) = (Vec::new(), self.app.incoming().join());
+        while self.accepted == 0 && self.refused < LEADING_REFUSED_LINES_MAX {
+            let sent = if self.refused == 0 {
+                timeout(FIRST_LINE_WAIT, self.collect_lines()).await.unwrap_or_default()
+            } else {
+                self.collect_lines().await
+            };
+            if sent.is_empty() {
+                break;
+            }
+            results.extend(self.store(sent).await);
+            if !held.set(results.len()) && self.accepted == 0 {
+                self.state = State::Ended(Some(Box::new(memory_full())));
+                break;
+            }
+        }
+        let refusal = self.refusal.take().filter(|_| self.accepted == 0);
+        let ended = if let State::Ended(problem) = &self.state { problem.as_deref().cloned() } else { None };
+        match refusal.and_then(|refusal| refusal.problem(ended)) {
+            Some(problem) if self.refused >= LEADING_REFUSED_LINES_MAX => {
+                Err(problem
+                    .hint(&format!("the broker reads no further after {LEADING_REFUSED_LINES_MAX} refused lines")))
+            }
+            Some(problem) => Err(problem),
+            None => Ok(Bytes::from_owner(HeldResults { results, _held: held })),
+        }
+    }
+
     /// The next lines of the response; none after the last.
     async fn step(&mut self) -> Option<Bytes> {
         loop {
@@ -184,7 +244,13 @@ impl Upload {
 
     fn read(&self, sent: Line) -> Sent {
         let record = match &sent.text {
-            Some(text) => parse_record(text).map_err(line),
+            Some(text) => parse_record(text).map_err(|error| {
+                if error.is_unknown_field() {
+                    line(error).hint(&self.target.values_hint())
+                } else {
+                    with_cause(line(error), text)
+                }
+            }),
             None => Err(line_too_long(self.line_bytes_max)),
         };
         let record = record.map(|mut sent| {
@@ -263,6 +329,9 @@ impl Upload {
                 }
                 Err(problem) => {
                     self.refused += 1;
+                    if let Some(refusal) = &mut self.refusal {
+                        refusal.add(line, &problem);
+                    }
                     // Later lines will not be stored either, and the shutdown does not wait for the end of the body.
                     if problem.code == ErrorCode::ShuttingDown && matches!(self.state, State::Reading) {
                         self.state = State::Ended(Some(Box::new(problem.clone())));

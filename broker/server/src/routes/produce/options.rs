@@ -200,6 +200,11 @@ impl Trace {
         Self(headers.get(TRACEPARENT).map(|value| Bytes::copy_from_slice(value.as_bytes())))
     }
 
+    /// The most bytes that it adds to a record.
+    pub(super) fn size_bytes(&self) -> usize {
+        self.0.as_ref().map_or(0, |value| TRACEPARENT.len() + value.len())
+    }
+
     /// Adds the header `traceparent` to the record, unless the record has one.
     pub(crate) fn add_to(&self, record: &mut Record) {
         let Some(value) = &self.0 else { return };

@@ -3,13 +3,14 @@
 use axum::extract::{FromRequest, Request, State};
 use axum::response::Response;
 use bytes::Bytes;
-use http::{HeaderMap, header};
+use http::header::CONTENT_TYPE;
 use levada_api::media::JSON;
 use levada_api::{AcksWord, RawAnswer};
 use levada_engine::{Idempotence, ProduceRecord, ProduceRequest, Work, compute};
-use levada_model::{Header, Record, Timestamp};
-use sha2::{Digest, Sha256};
+use levada_model::Record;
 
+use super::digest::digest;
+use super::headers::{header, record_headers};
 use super::options::{self, Trace};
 use super::response::{self, RequestInfo};
 use crate::openapi::Binary;
@@ -18,13 +19,11 @@ use crate::request::{BodyBytes, Params, TopicPath, accepts};
 use crate::response::ProblemResponse;
 use crate::state::{AppState, Caller, OpenEngine};
 
-/// Request headers with this prefix are stored as headers of the record.
-const RECORD_HEADER: &str = "record-header-";
-
 /// Store a body as one record
 ///
 /// The body is the value of the record; an empty body is an empty value. Its Content-Type is stored as the record's header
-/// `content-type`, and each request header `Record-Header-NAME` as the record's header NAME, in lower case.
+/// `content-type`, and each request header `Record-Header-NAME` as the record's header NAME, in lower case. The headers `ce-NAME` of
+/// a binary CloudEvent are stored as `ce_NAME`, as in its Kafka binding.
 #[utoipa::path(
     post,
     path = "/v1/topics/{topic}/raw",
@@ -34,7 +33,7 @@ const RECORD_HEADER: &str = "record-header-";
         ("topic" = String, Path, description = "The topic's name"),
         ("key" = Option<String>, Query, description = "The record's key. If it is absent, the record has no key"),
         ("partition" = Option<u32>, Query, description = "The partition. If it is absent, the partitioner chooses one"),
-        ("timestamp" = Option<u64>, Query, description = "The record's time, in milliseconds since 1970; default: now"),
+        ("timestamp" = Option<u64>, Query, description = "The record's time, in milliseconds since 1970 or as a date; default: now"),
         ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or `none`"),
         ("Idempotency-Key" = Option<String>, Header, description = "Store the record once, also if the request is sent again. The broker remembers a key for a day, and the newest 100,000 keys of each partition (topic setting `max.idempotency.keys`)", min_length = 1, max_length = 255),
         ("Producer-Id" = Option<u64>, Header, description = "Store the record once, by the producer's sequence. It needs `Producer-Epoch` and `Producer-Sequence`"),
@@ -70,20 +69,22 @@ pub(super) async fn produce_raw(
     let acks = options::acks(&mut params)?;
     let key = params.text("key").map(Bytes::from);
     let partition = options::partition(&mut params)?;
-    let timestamp = params.integer("timestamp")?.map(|ms| Timestamp(ms.cast_signed()));
+    let timestamp = params.time("timestamp")?;
     params.finish()?;
     let headers = request.headers();
     let once = options::once(headers, acks)?;
     let expected_offset = options::expected_offset(headers)?;
     let trace = Trace::of(headers);
-    let record_headers = record_headers(headers);
+    let content_type = headers.get(CONTENT_TYPE).filter(|value| !value.is_empty());
+    let content_type = content_type.map(|value| header(CONTENT_TYPE.to_string(), value.as_bytes()));
+    let record_headers = content_type.into_iter().chain(record_headers(headers)).collect();
 
     let BodyBytes(body, _held) = BodyBytes::from_request(request, &state).await?;
     let record = Record { key, value: Some(body), headers: record_headers };
     let sent = ProduceRecord { record, timestamp, partition };
     let size_bytes = sent.record.size_bytes();
     let digested = compute(Work::Parse, size_bytes, move || {
-        let once = once.of_body(|| digest(&sent));
+        let once = once.of_body(|| digest(std::slice::from_ref(&sent)));
         (sent, once)
     });
     let (mut sent, once) = digested.await;
@@ -94,37 +95,4 @@ pub(super) async fn produce_raw(
     let produced = engine.produce(&who, &topic, request).await;
     let produced = produced.map_err(|error| produce::problem(error, produce::no_pointer))?;
     Ok(response::raw(&produced, request_info)?)
-}
-
-fn record_headers(headers: &HeaderMap) -> Vec<Header> {
-    let content_type = headers.get(header::CONTENT_TYPE).filter(|value| !value.is_empty());
-    let others = headers.iter().filter_map(|(name, value)| Some((name.as_str().strip_prefix(RECORD_HEADER)?, value)));
-    let all = content_type.map(|value| ("content-type", value)).into_iter().chain(others);
-    all.map(|(name, value)| Header { name: name.to_owned(), value: Some(Bytes::copy_from_slice(value.as_bytes())) })
-        .collect()
-}
-
-/// The SHA-256 of all parts of the record, each with its length before it.
-fn digest(sent: &ProduceRecord) -> [u8; 32] {
-    let mut digest = Sha256::new();
-    add_part(&mut digest, sent.record.key.as_deref());
-    add_part(&mut digest, sent.record.value.as_deref());
-    add_part(&mut digest, sent.partition.map(|p| p.0.to_be_bytes()).as_ref().map(|bytes| bytes.as_slice()));
-    add_part(&mut digest, sent.timestamp.map(|t| t.0.to_be_bytes()).as_ref().map(|bytes| bytes.as_slice()));
-    for header in &sent.record.headers {
-        add_part(&mut digest, Some(header.name.as_bytes()));
-        add_part(&mut digest, header.value.as_deref());
-    }
-    digest.finalize().into()
-}
-
-fn add_part(digest: &mut Sha256, bytes: Option<&[u8]>) {
-    match bytes {
-        None => digest.update([0]),
-        Some(bytes) => {
-            digest.update([1]);
-            digest.update((bytes.len() as u64).to_be_bytes());
-            digest.update(bytes);
-        }
-    }
 }

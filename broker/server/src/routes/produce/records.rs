@@ -8,7 +8,7 @@ use levada_api::media::{JSON, NDJSON, RECORD_BATCH};
 use levada_api::{
     AcksWord, ErrorCode, LineAnswer, Problem, ProduceAnswer, ProduceBody, ProduceRecord, ResultsWord, parse_records,
 };
-use levada_engine::{BatchesRequest, Idempotence, ProduceRequest, Work, compute};
+use levada_engine::{BatchesRequest, Idempotence, ProduceRequest};
 use sha2::{Digest, Sha256};
 
 use super::options::{self, Query, Trace};
@@ -16,7 +16,7 @@ use super::response::{self, RequestInfo};
 use super::{Target, ndjson};
 use crate::openapi::Binary;
 use crate::problems::produce;
-use crate::request::{BodyBytes, Params, TopicPath, accepts, content_type, unsupported_media_type};
+use crate::request::{BodyBytes, Params, TopicPath, accepts, content_type, read_json, unsupported_media_type};
 use crate::response::ProblemResponse;
 use crate::state::{AppState, Caller, OpenEngine};
 
@@ -30,7 +30,11 @@ const ACCEPTED: HeaderValue =
 /// `application/json`: stores all records of the body, or none if one of them is invalid. `application/x-ndjson`: one record in
 /// each line, a stream of any length, with one result for each line; an invalid line is rejected alone, and the last line of the
 /// response has the totals. Read the response while you send, or reduce it with `results`: the broker stops reading if the
-/// client does not read. `application/vnd.levada.record-batch`: Kafka v2 batches, stored as they are.
+/// client does not read. If a body with a Content-Length has no line that is stored, or none among its first 10,000, the response
+/// is a problem. `application/jsonl` and `application/ndjson` are the same. `application/vnd.levada.record-batch`: Kafka v2 batches, stored as they are.
+///
+/// Records as a read returns them are accepted too; their topic, partition and offset are ignored. For plain values, see
+/// `/v1/topics/{topic}/values`.
 #[utoipa::path(
     post,
     path = "/v1/topics/{topic}/records",
@@ -59,7 +63,7 @@ const ACCEPTED: HeaderValue =
             (LineAnswer = "application/x-ndjson"),
         )),
         (status = 202, description = "The records are accepted, with `acks=none`", body = ProduceAnswer),
-        (status = 207, description = "Some partitions stored their records, others failed", body = ProduceAnswer),
+        (status = 207, description = "Some partitions stored their records, others failed. Only without an `Idempotency-Key`", body = ProduceAnswer),
         (status = 400, description = "The body, a parameter or a header is malformed"),
         (status = 403, description = "The topic is one of the broker's own, or a newer epoch of the producer has written"),
         (status = 404, description = "The topic or the transaction does not exist"),
@@ -68,7 +72,7 @@ const ACCEPTED: HeaderValue =
         (status = 413, description = "A record or the body is larger than its limit"),
         (status = 415, description = "The body has another media type; `Accept-Post` lists the accepted ones"),
         (status = 422, description = "A record breaks a rule; nothing was stored"),
-        (status = 503, description = "The broker cannot write now"),
+        (status = 503, description = "The broker cannot write now. With an `Idempotency-Key` also if only some partitions cannot: then `effect` is `partial`, `records` has the result of each record, and a retry stores the rest"),
     )
 )]
 pub(super) async fn produce_records(
@@ -88,6 +92,7 @@ pub(super) async fn produce_records(
         Some(RECORD_BATCH) => produce_batches(target, &state, query, request).await,
         _ => {
             let problem = unsupported_media_type(request.headers(), &[JSON, NDJSON, RECORD_BATCH]);
+            let problem = problem.hint(&target.values_hint());
             let mut response = ProblemResponse(problem).into_response();
             response.headers_mut().insert(ACCEPT_POST, ACCEPTED);
             Ok(response)
@@ -110,12 +115,11 @@ async fn produce_json(
     let expected_offset = options::expected_offset(headers)?;
     let trace = Trace::of(headers);
 
-    let BodyBytes(body, _held) = BodyBytes::from_request(request, state).await?;
-    let parsed = compute(Work::Parse, body.len(), move || {
-        let parsed = parse_records(&body)?;
-        Ok((parsed, once.of_body(|| Sha256::digest(&body).into())))
+    let parsed = read_json(request, state, move |body| {
+        let parsed = parse_records(body).map_err(produce::body)?;
+        Ok((parsed, once.of_body(|| Sha256::digest(body).into())))
     });
-    let (parsed, once) = parsed.await.map_err(produce::body)?;
+    let ((parsed, once), _held) = parsed.await.map_err(|problem| with_remedy(problem, &target))?;
     let request_info = RequestInfo { acks, has_key: matches!(once, Idempotence::Key { .. }) };
     let records = parsed.into_iter().map(|mut sent| {
         trace.add_to(&mut sent.record);
@@ -125,6 +129,17 @@ async fn produce_json(
     let produced = target.engine.produce(&target.who, &target.topic, request).await;
     let produced = produced.map_err(|error| produce::problem(error, produce::in_records))?;
     Ok(response::records(&produced, request_info)?)
+}
+
+/// Names the other forms of a produce if the body is not a list of records at all.
+fn with_remedy(problem: Problem, target: &Target) -> Problem {
+    let is_in_records = problem.errors.iter().any(|error| error.pointer.starts_with("/records"));
+    if is_in_records || !matches!(problem.code, ErrorCode::InvalidJson | ErrorCode::InvalidField) {
+        return problem;
+    }
+    let problem = problem
+        .hint(&format!(r#"expected {{"records":[…]}}, or a record in each line with the Content-Type {NDJSON}"#));
+    problem.hint(&target.values_hint())
 }
 
 /// Stores Kafka v2 batches as they are.

@@ -1,4 +1,5 @@
-//! The response to a produce: 200, 202 or 207, with the records in the order of the request.
+//! The response to a produce: 200, 202 or 207, or a problem with the effect `partial`, with the records in the order of the
+//! request.
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderName, HeaderValue, StatusCode};
@@ -23,6 +24,9 @@ pub(super) struct RequestInfo {
 pub(super) fn records(produced: &Produced, request: RequestInfo) -> Result<Response, Problem> {
     let records = placements(produced)?;
     let is_partial = produced.records.iter().any(Result::is_err);
+    if is_partial && request.has_key {
+        return Err(partial(records));
+    }
     let status = if is_partial { StatusCode::MULTI_STATUS } else { stored(request.acks) };
     let body = ProduceAnswer { records, duplicate: produced.duplicate && !request.has_key };
     Ok(json(status, &body, produced.duplicate && request.has_key))
@@ -46,6 +50,21 @@ pub(crate) fn placements(produced: &Produced) -> Result<Vec<Placement>, Problem>
         Err(error) => Placement::Failed { problem: Box::new(append(error)) },
     });
     Ok(placements.collect())
+}
+
+/// The problem of a request with an `Idempotency-Key` that is stored in part. Clients retry it, and the retry stores only the
+/// rest. Without a key a retry would store records twice, so that response is no error.
+fn partial(records: Vec<Placement>) -> Problem {
+    let problems = records.iter().filter_map(|record| match record {
+        Placement::Placed(_) => None,
+        Placement::Failed { problem } => Some(&**problem),
+    });
+    let cause = problems.clone().min_by_key(|problem| !problem.retryable).expect("some records failed");
+    let mut detail = format!("{} of {} records failed: {}", problems.count(), records.len(), cause.detail);
+    if cause.retryable {
+        detail.push_str("; send the same request again to store them");
+    }
+    Problem { detail, ..cause.clone() }.effect(Effect::Partial).with(|m| m.records = records)
 }
 
 /// The response to one raw body.

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use levada_api::{ErrorCode, FormatWord, IsolationWord, Problem, ValueForm};
+use levada_api::{ErrorCode, FormatWord, IsolationWord, Problem, ValueForm, read_time};
 use levada_engine::{Engine, Isolation, RecordFilter, StartPosition, TopicStart};
 use levada_model::limits::{READ_BYTES_DEFAULT, READ_BYTES_MAX, READ_RECORDS_MAX, READ_WAIT_MS_MAX};
-use levada_model::{ModuleRef, Offset, Principal, Timestamp};
+use levada_model::{ModuleRef, Offset, Principal};
 use utoipa::IntoParams;
 
 use crate::cursor::decode_topic;
@@ -84,8 +84,7 @@ pub(super) fn isolation(params: &mut Params) -> Result<Isolation, Problem> {
 }
 
 /// The rule for `offset=`.
-pub(super) const OFFSET_RULE: &str =
-    "an offset, earliest, latest, time:MS (milliseconds since 1970) or tail:N (the last N records)";
+pub(super) const OFFSET_RULE: &str = "an offset, earliest, latest, time:MS (milliseconds since 1970), time:DATE (like 2026-01-31T12:00:00Z) or tail:N (the last N records)";
 
 /// Parses `offset=`.
 pub(super) fn partition_start(text: &str) -> Result<StartPosition, &'static str> {
@@ -100,12 +99,12 @@ pub(super) fn topic_start(text: &str) -> Option<TopicStart> {
     named_start(text).map(TopicStart::From).or_else(|| decode_topic(text).map(TopicStart::Positions))
 }
 
-/// Parses `earliest`, `latest`, `time:MS` or `tail:N`.
+/// Parses `earliest`, `latest`, `time:MS`, `time:DATE` or `tail:N`.
 pub(crate) fn named_start(text: &str) -> Option<StartPosition> {
     match text.split_once(':') {
         None if text == "earliest" => Some(StartPosition::Earliest),
         None if text == "latest" => Some(StartPosition::Latest),
-        Some(("time", ms)) => json_integer(ms).map(|ms| StartPosition::Time(Timestamp(ms.cast_signed()))),
+        Some(("time", time)) => read_time(time).ok().map(StartPosition::Time),
         Some(("tail", count)) => json_integer(count).map(StartPosition::Tail),
         _ => None,
     }
@@ -155,6 +154,7 @@ pub(crate) async fn open_filter(
 
 #[cfg(test)]
 mod tests {
+    use levada_model::Timestamp;
     use levada_model::limits::JSON_INTEGER_MAX;
 
     use super::*;

@@ -27,8 +27,8 @@ use crate::state::{Caller, OpenEngine};
         ("topic" = String, Path, description = "The topic's name"),
         ("partition" = u32, Path, description = "The partition's number"),
         ("offset" = Option<String>, Query, description = "Where to begin: an offset, `earliest` (the default), `latest`, \
-            `time:MS` (the first record of that time or later) or `tail:N` (the last N records)",
-            pattern = "^([0-9]{1,15}|earliest|latest|time:[0-9]{1,15}|tail:[0-9]{1,15})$"),
+            `time:MS` or `time:DATE` (the first record of that time or later) or `tail:N` (the last N records)",
+            pattern = "^([0-9]{1,15}|earliest|latest|time:.{1,100}|tail:[0-9]{1,15})$"),
         SizeParams,
         FilterParams,
     ),

@@ -7,7 +7,6 @@ use http::HeaderMap;
 use levada_api::media::{EVENT_STREAM, JSON};
 use levada_api::{ErrorCode, Offsets, PartitionOffset, Problem, ReaderKind, Rendering, TopicRecords};
 use levada_engine::{StartPosition, TopicStart};
-use levada_model::Timestamp;
 use levada_model::limits::READ_RECORDS_DEFAULT;
 
 use super::params::{FilterParams, FilterRequest, SizeParams, Sizes, isolation, sizes, topic_start, value_form};
@@ -34,8 +33,8 @@ use crate::state::{AppState, Caller, OpenEngine};
     params(
         ("topic" = String, Path, description = "The topic's name"),
         ("from" = Option<String>, Query, description = "Where to begin: `earliest` (the default), `latest` (the default \
-            of an event stream), `time:MS`, `tail:N` (the last N records of each partition), or a cursor",
-            pattern = "^(earliest|latest|time:[0-9]{1,15}|tail:[0-9]{1,15}|[A-Za-z0-9_-]{28,})$"),
+            of an event stream), `time:MS`, `time:DATE`, `tail:N` (the last N records of each partition), or a cursor",
+            pattern = "^(earliest|latest|time:.{1,100}|tail:[0-9]{1,15}|[A-Za-z0-9_-]{28,})$"),
         SizeParams,
         FilterParams,
         ("Last-Event-ID" = Option<String>, Header, description = "Event streams only: the `id` of the last received event"),
@@ -109,7 +108,7 @@ fn last_event(headers: &HeaderMap) -> Result<Option<TopicStart>, Problem> {
 
 fn read_start(name: &str, text: &str) -> Result<TopicStart, Problem> {
     topic_start(text).ok_or_else(|| {
-        let rule = "earliest, latest, time:MS, tail:N or an unchanged cursor of this broker";
+        let rule = "earliest, latest, time:MS, time:DATE (like 2026-01-31T12:00:00Z), tail:N or an unchanged cursor of this broker";
         let problem = invalid_value(name, rule, text);
         if problem.code == ErrorCode::IntegerTooLarge && text.contains(':') {
             return problem;
@@ -125,7 +124,7 @@ fn read_start(name: &str, text: &str) -> Result<TopicStart, Problem> {
 #[utoipa::path(get, path = "/v1/topics/{topic}/offsets", operation_id = "find_offsets", tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),
-        ("time" = u64, Query, description = "The time, in milliseconds since 1970"),
+        ("time" = u64, Query, description = "The time, in milliseconds since 1970 or as a date"),
     ),
     responses(
         (status = 200, description = "An offset for each partition", body = Offsets),
@@ -140,10 +139,10 @@ pub(super) async fn find_offsets(
     headers: HeaderMap,
 ) -> Result<Json<Offsets>, ProblemResponse> {
     accepts(&headers, &[JSON])?;
-    let time = params.integer("time")?;
+    let time = params.time("time")?;
     params.finish()?;
     let time = time.ok_or_else(|| Problem::new(ErrorCode::InvalidParameter, "the query parameter time is required"))?;
-    let found = engine.offsets_for_time(&who, &topic, Timestamp(time.cast_signed())).await;
+    let found = engine.offsets_for_time(&who, &topic, time).await;
     let found = found.map_err(|error| fetch::problem(&error))?;
     let offsets = found.into_iter().map(|found| PartitionOffset {
         partition: found.partition.0,

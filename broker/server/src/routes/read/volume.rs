@@ -1,25 +1,32 @@
 //! `GET …/volume`: how much a topic has of each period of time.
 
+use std::time::Duration;
+
 use http::HeaderMap;
-use levada_api::TopicVolume;
 use levada_api::media::JSON;
+use levada_api::{ErrorCode, Problem, TopicVolume};
 use levada_engine::{Volume, VolumeRequest};
 use levada_model::Timestamp;
 use levada_model::limits::{VOLUME_BUCKETS_DEFAULT, VOLUME_BUCKETS_MAX};
+use tokio::time::timeout;
 
 use crate::problems::fetch;
 use crate::request::{Params, TopicPath, accepts, invalid_value};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{Caller, OpenEngine};
 
+/// Longest time for a volume. It is longer than the wait for a leader, whose error is more exact.
+const VOLUME_MS_MAX: u64 = 15_000;
+
 /// Read the volume of a topic over time
 ///
 /// A bucket counts the offsets from the position `time:START` to the position `time:END`, in all partitions. So transaction markers
 /// and aborted or compacted records count too. A record that is older than one before it counts in the bucket of that newer record.
+/// A count that takes more than 15 seconds ends with 503 `overloaded`.
 #[utoipa::path(get, path = "/v1/topics/{topic}/volume", operation_id = "read_volume", tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),
-        ("from" = Option<u64>, Query, description = "The start, in milliseconds since 1970; by default the time of the first record"),
+        ("from" = Option<u64>, Query, description = "The start, in milliseconds since 1970 or as a date; by default the time of the first record"),
         ("to" = Option<u64>, Query, description = "The end, which is not included; by default now"),
         ("buckets" = Option<u64>, Query, minimum = 1, description = "Most buckets: 100 by default, at most 1000, and at most 20000 \
             divided by the number of partitions. Their length is a whole number of milliseconds, so there may be fewer"),
@@ -37,15 +44,34 @@ pub(super) async fn read_volume(
     headers: HeaderMap,
 ) -> Result<Json<TopicVolume>, ProblemResponse> {
     accepts(&headers, &[JSON])?;
-    let from = params.integer("from")?.map(|time| Timestamp(time.cast_signed()));
-    let to = params.integer("to")?.map(|time| Timestamp(time.cast_signed()));
+    let from = params.time("from")?;
+    let to = params.time("to")?;
     let buckets = params.clamped("buckets", 1, VOLUME_BUCKETS_DEFAULT, VOLUME_BUCKETS_MAX)?;
     params.finish()?;
     let earliest = from.unwrap_or(Timestamp(0));
     if let Some(to) = to.filter(|to| *to <= earliest) {
         return Err(invalid_value("to", format!("a time after {}", earliest.0), &to.0.to_string()).into());
     }
-    let volume = engine.volume(&who, &topic, VolumeRequest { from, to, buckets }).await;
+    let volume = in_time(engine.volume(&who, &topic, VolumeRequest { from, to, buckets })).await?;
     let Volume { from, to, bucket_ms, counts } = volume.map_err(|error| fetch::problem(&error))?;
     Ok(Json(TopicVolume { from: from.0, to: to.0, bucket_ms, counts }))
+}
+
+/// Stops a count that takes too long.
+async fn in_time<T>(count: impl Future<Output = T>) -> Result<T, Problem> {
+    timeout(Duration::from_millis(VOLUME_MS_MAX), count).await.map_err(|_| {
+        let detail = format!("the volume was not counted within {VOLUME_MS_MAX} ms; ask for fewer buckets");
+        Problem::new(ErrorCode::Overloaded, detail).limited("milliseconds per volume", VOLUME_MS_MAX)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_count_without_an_end_is_stopped_with_the_limit() {
+        let problem = in_time(std::future::pending::<()>()).await.expect_err("it never ends");
+        assert_eq!((problem.status, problem.members.limit_value), (503, Some(VOLUME_MS_MAX)));
+    }
 }

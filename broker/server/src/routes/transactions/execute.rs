@@ -1,18 +1,18 @@
 //! `POST /v1/transactions/execute`: a whole transaction in one request.
 
-use axum::extract::{FromRequest, Request, State};
+use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::HeaderValue;
 use levada_api::media::JSON;
 use levada_api::{ExecuteBody, ExecuteIn, ExecutedRecord, ExecutedTransaction, Problem, RecordIn, parse_execute};
-use levada_engine::{ExecuteRecord, ExecuteRequest, Executed, ProduceRecord, Work, compute};
+use levada_engine::{ExecuteRecord, ExecuteRequest, Executed, ProduceRecord};
 use levada_model::TopicName;
 use sha2::{Digest, Sha256};
 
 use super::offsets::offsets_request;
 use crate::problems::transactions::{RequestOffsets, problem_with_offsets};
 use crate::problems::{produce, topic_name};
-use crate::request::{BodyBytes, NoParams, content_type, unsupported_media_type};
+use crate::request::{NoParams, content_type, read_json, unsupported_media_type};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::produce::IDEMPOTENT_REPLAYED;
 use crate::routes::produce::options::{self, Trace};
@@ -57,12 +57,11 @@ pub(super) async fn execute(
     let key = options::key(headers)?.map(str::to_owned);
     let trace = Trace::of(headers);
 
-    let BodyBytes(body, _held) = BodyBytes::from_request(request, &state).await?;
-    let parsed = compute(Work::Parse, body.len(), move || {
-        let parsed = parse_execute(&body)?;
-        Ok((parsed, key.map(|key| (key, Sha256::digest(&body).into()))))
+    let parsed = read_json(request, &state, move |body| {
+        let parsed = parse_execute(body).map_err(produce::body)?;
+        Ok((parsed, key.map(|key| (key, Sha256::digest(body).into()))))
     });
-    let (mut parsed, key) = parsed.await.map_err(produce::body)?;
+    let ((mut parsed, key), _held) = parsed.await?;
     parsed.records.iter_mut().for_each(|(_, sent)| trace.add_to(&mut sent.record));
     let group_offsets =
         parsed.group_offsets.as_ref().map(|offsets| offsets_request(offsets, GROUP_OFFSETS)).transpose()?;

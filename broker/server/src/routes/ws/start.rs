@@ -66,7 +66,7 @@ fn positions(places: &[GroupPlace], topics: &[TopicName]) -> Result<Vec<(TopicNa
 
 fn invalid_start(name: &str, text: &str) -> Problem {
     let rule = if name == "from" {
-        "an offset, earliest, latest, time:MS, tail:N or an unchanged cursor of this broker"
+        "an offset, earliest, latest, time:MS, time:DATE (like 2026-01-31T12:00:00Z), tail:N or an unchanged cursor of this broker"
     } else {
         "an unchanged cursor of this broker"
     };

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{module, put, put_transform, store, texts};
 use crate::harness::{Answer, Harness};
 use crate::produce::batches::batch;
-use crate::produce::{count, topic};
+use crate::produce::{chunked, count, topic};
 use crate::ws::client::Client;
 
 const RECORDS: &str = "/v1/topics/t/records";
@@ -32,7 +32,7 @@ async fn batches(harness: &Harness, texts: &[&'static str]) -> Answer {
 /// The lines of the response to a stream of these values.
 async fn lines(harness: &Harness, texts: &[&str]) -> Vec<Value> {
     let body: String = texts.iter().map(|text| format!("{{\"key\":\"k\",\"value_text\":\"{text}\"}}\n")).collect();
-    let answer = harness.body(Method::POST, RECORDS, "application/x-ndjson", body).await.expect(200);
+    let answer = harness.body(Method::POST, RECORDS, "application/x-ndjson", chunked(body)).await.expect(200);
     answer.body.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect()
 }
 

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::{count, read, topic};
+use super::{chunked, count, read, topic};
 use crate::harness::Harness;
 use crate::raw::{PATIENCE, Raw};
 
@@ -224,6 +224,17 @@ async fn a_client_that_waits_for_100_continue_gets_it_before_the_response_begins
 }
 
 #[tokio::test]
+async fn a_client_with_a_known_length_may_wait_for_the_response_before_it_sends() {
+    let harness = Harness::start(|options| options.server.body_timeout = Duration::from_secs(600)).await;
+    let (send, pieces) = mpsc::channel(1);
+    let request = harness.request(Method::POST, PATH).header("content-type", MEDIA).header("content-length", 12);
+    let response = timeout(PATIENCE, harness.stream(request.body(body(pieces)))).await.expect("an answer");
+    let mut answers = ResponseLines { response, read: Vec::new() };
+    send.send(Bytes::from("{\"value\":1}\n")).await.expect("taken");
+    assert_eq!(answers.next().await, Some(json!({ "line": 1, "partition": 0, "offset": 0 })));
+}
+
+#[tokio::test]
 async fn headers_for_whole_bodies_are_rejected_for_streams() {
     let harness = Harness::start(|_| {}).await;
     harness.topic("t").await;
@@ -291,7 +302,7 @@ async fn a_rejected_line_has_a_pointer_to_the_field() {
     let harness = Harness::start(|_| {}).await;
     harness.topic("t").await;
     let sent = "{\"value\":1,\"partition\":9}\n{\"value\":1,\"timestamp\":9007199254740991}\n{\"value\":1,\"odd\":1}\n";
-    let answer = harness.body(Method::POST, PATH, MEDIA, sent).await.expect(200);
+    let answer = harness.body(Method::POST, PATH, MEDIA, chunked(sent)).await.expect(200);
     let answers = lines(&answer.body);
     for (line, pointer) in ["/partition", "/timestamp", "/odd"].into_iter().enumerate() {
         assert_eq!(answers[line]["problem"]["errors"][0]["pointer"], pointer, "{}", answers[line]);

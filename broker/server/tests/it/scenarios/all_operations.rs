@@ -30,8 +30,12 @@ pub(crate) async fn run(harness: &Harness) {
 
 async fn refused_by_the_gate(harness: &Harness, method: &Method, path: &str) {
     let request = || harness.request(method.clone(), path);
-    let answer = harness.send(request().header("host", "rebound.example.net")).await.expect(421);
-    assert_eq!(answer.code(), "misdirected-request");
+    let answer = harness.send(request().header("host", "rebound.example.net")).await;
+    if matches!(path, "/healthz" | "/readyz") {
+        answer.expect(200);
+    } else {
+        assert_eq!(answer.expect(421).code(), "misdirected-request");
+    }
     let flood = (0..97).fold(request(), |request, n| request.header(format!("x-flood-{n}"), "1"));
     assert_eq!(harness.send(flood).await.expect(431).json()["limit"], "--max-headers");
     if *method != Method::GET {

@@ -9,8 +9,10 @@ use serde_json::{Value, json};
 
 use crate::harness::{Answer, Harness};
 use crate::produce::batches::batch;
+use crate::produce::partial::{self, Damaged};
 
 const RECORDS: &str = "/v1/topics/produced/records";
+const VALUES: &str = "/v1/topics/produced/values";
 const RAW: &str = "/v1/topics/produced/raw";
 
 /// Runs the scenario.
@@ -34,6 +36,7 @@ async fn every_form_is_stored(harness: &Harness) {
     records(harness, "", json!([{ "value": 1, "partition": 2 }])).await.expect(200);
     records(harness, "?acks=none", json!([{ "value": 1, "partition": 2 }])).await.expect(202);
     harness.body(Method::POST, RECORDS, "application/x-ndjson", "{\"value\":1}\nx").await.expect(200);
+    harness.body(Method::POST, &format!("{VALUES}?acks=none"), "text/plain", "x").await.expect(202);
     harness.body(Method::POST, RAW, "text/plain", "x").await.expect(200);
     harness.body(Method::POST, &format!("{RAW}?acks=none"), "text/plain", "x").await.expect(202);
     let given = harness.json(Method::POST, "/v1/producers", &json!({})).await.expect(200).json();
@@ -54,6 +57,11 @@ async fn some_records_fail(harness: &Harness) {
     let mixed = harness.body(Method::POST, &format!("{RECORDS}?partition=1"), media, body).await.expect(207).json();
     assert_eq!(mixed["records"][0]["partition"], 1);
     assert_eq!(mixed["records"][1]["problem"]["code"], "out-of-order-sequence");
+    let damaged = Damaged::start(Arc::clone(&harness.contract)).await.harness;
+    damaged
+        .body(Method::POST, "/v1/topics/t/values?key_pointer=/id", "application/json", partial::VALUES)
+        .await
+        .expect(207);
 }
 
 /// A body of the other type is rejected, also for a part of the path.
@@ -79,8 +87,13 @@ async fn invalid_requests_are_rejected(harness: &Harness) {
     harness.body(Method::POST, RAW, "text/plain", long).await.expect(413);
     records(harness, "", json!([{ "value": 1, "partition": 9 }])).await.expect(422);
     harness.body(Method::POST, &format!("{RAW}?partition=9"), "text/plain", "x").await.expect(422);
+    harness.body(Method::POST, &format!("{VALUES}?partition=9"), "text/plain", "x").await.expect(422);
     harness.json(Method::POST, "/v1/producers", &json!({ "transactional_id": "" })).await.expect(422);
-    for path in ["/v1/topics/__consumer_offsets/records", "/v1/topics/__consumer_offsets/raw"] {
+    for path in [
+        "/v1/topics/__consumer_offsets/records",
+        "/v1/topics/__consumer_offsets/raw",
+        "/v1/topics/__consumer_offsets/values",
+    ] {
         let answer = harness.json(Method::POST, path, &json!({ "records": [{ "value": 1 }] })).await.expect(403);
         assert_eq!(answer.code(), "internal-topic");
     }
@@ -88,7 +101,7 @@ async fn invalid_requests_are_rejected(harness: &Harness) {
         harness.json(Method::POST, &path, &json!({ "records": [{ "value": 1 }] })).await.expect(400);
     }
     harness.body(Method::POST, RECORDS, "text/plain", "x").await.expect(415);
-    for path in [RECORDS.to_owned(), format!("{RAW}?partition=0")] {
+    for path in [RECORDS.to_owned(), format!("{RAW}?partition=0"), format!("{VALUES}?partition=0")] {
         let request = harness.request(Method::POST, &path).header("expected-offset", "999");
         let body = json!({ "records": [{ "value": 1, "partition": 0 }] });
         assert_eq!(harness.send(request.json(&body)).await.expect(412).code(), "offset-mismatch");
@@ -104,7 +117,8 @@ async fn sequences_are_judged(harness: &Harness) {
         harness.send(request.json(&json!({ "records": [{ "value": 1, "partition": 1 }] })))
     };
     let raw = format!("{RAW}?partition=1");
-    for path in [RECORDS, &raw] {
+    let values = format!("{VALUES}?partition=1");
+    for path in [RECORDS, &raw, &values] {
         send(path, "0", "0").await;
         assert_eq!(send(path, "0", "0").await.expect(200).json()["duplicate"], true);
         assert_eq!(send(path, "0", "9").await.expect(409).json()["expected_sequence"], 1);
@@ -126,7 +140,7 @@ async fn unknown_topics_are_rejected(harness: &Harness) {
         options.engine.auto_create_topics = Some(false);
     })
     .await;
-    for path in ["/v1/topics/nowhere/records", "/v1/topics/nowhere/raw"] {
+    for path in ["/v1/topics/nowhere/records", "/v1/topics/nowhere/raw", "/v1/topics/nowhere/values"] {
         let answer = strict.json(Method::POST, path, &json!({ "records": [{ "value": 1 }] })).await.expect(404);
         assert_eq!(answer.code(), "topic-not-found");
     }

@@ -109,7 +109,10 @@ async fn altered_only_at_the_version_that_was_read(harness: &Harness) {
     assert_eq!(patch_if_match(harness, format!("W/{etag}")).await.expect(412).code(), "precondition-failed");
     let changed = patch_if_match(harness, format!("\"other\", {etag}")).await.expect(200);
     assert_ne!(changed.header("etag"), etag);
-    patch_if_match(harness, etag).await.expect(412);
+    patch_if_match(harness, etag.clone()).await.expect(412);
+    let request = harness.request(Method::POST, "/v1/topics/orders/truncate").header("if-match", &etag);
+    harness.send(request.json(&json!({ "offsets": [{ "partition": 0, "before": 0 }] }))).await.expect(412);
+    harness.send(harness.request(Method::DELETE, "/v1/topics/orders").header("if-match", etag)).await.expect(412);
     patch_if_match(harness, "*".to_owned()).await.expect(200);
 }
 

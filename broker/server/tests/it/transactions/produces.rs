@@ -213,7 +213,8 @@ async fn each_line_for_an_ended_transaction_is_rejected() {
     let transaction = transaction(&harness, "p").await;
     end(&harness, &transaction, "abort").await.expect(200);
     let lines = harness.request(Method::POST, RECORDS).header("content-type", "application/x-ndjson");
-    let lines = lines.header("transaction", &transaction).body("{\"value\":1}\n{\"value\":2}\n");
+    let lines =
+        lines.header("transaction", &transaction).body(crate::produce::chunked("{\"value\":1}\n{\"value\":2}\n"));
     let answer = harness.send(lines).await.expect(200);
     let lines: Vec<Value> = answer
         .body

@@ -1,0 +1,41 @@
+//! Values that are JSON, but that a record object cannot contain unchanged. They have two fields: `value` with the JSON, and
+//! `value_text` with the exact bytes.
+
+use levada_model::limits::MESSAGE_BYTES_MAX;
+use serde_json::Value;
+
+/// The byte order mark, with which many programs on Windows begin UTF-8.
+pub(crate) const BOM: char = '\u{feff}';
+
+/// The text without a byte order mark, and without the white space that JSON allows around a value.
+pub(crate) fn trim_json(text: &str) -> &str {
+    text.strip_prefix(BOM).unwrap_or(text).trim_matches([' ', '\t', '\n', '\r'])
+}
+
+/// The bytes of JSON text, with spaces for its line breaks. Its strings do not change, since they escape their line breaks.
+pub(crate) fn in_one_line(json: &[u8]) -> impl Iterator<Item = u8> {
+    json.iter().map(|byte| if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte })
+}
+
+/// Whether `value_text` is the JSON of `value`. A program that has parsed the record writes `value` with other spaces, escapes,
+/// order and digits. That needs trees of values, so it is only accepted up to the usual size of a record.
+pub(crate) fn is_same_json(value: &[u8], value_text: &[u8]) -> bool {
+    let Ok(text) = str::from_utf8(value_text).map(trim_json) else { return false };
+    if in_one_line(value).eq(in_one_line(text.as_bytes())) {
+        return true;
+    }
+    value.len().max(text.len()) <= MESSAGE_BYTES_MAX
+        && matches!((serde_json::from_slice(value), serde_json::from_str(text)), (Ok(a), Ok(b)) if is_same(&a, &b))
+}
+
+/// Compares numbers as doubles, which is all that many programs keep of them.
+fn is_same(a: &Value, b: &Value) -> bool {
+    match (a, b) {
+        (Value::Number(a), Value::Number(b)) => a.as_f64() == b.as_f64(),
+        (Value::Array(a), Value::Array(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_same(a, b)),
+        (Value::Object(a), Value::Object(b)) => {
+            a.len() == b.len() && a.iter().all(|(name, a)| b.get(name).is_some_and(|b| is_same(a, b)))
+        }
+        _ => a == b,
+    }
+}

@@ -1,0 +1,47 @@
+//! The problem of an NDJSON body of a known length of which no line is stored.
+
+use levada_api::{Effect, ErrorCode, Problem};
+use levada_model::limits::PROBLEM_ERRORS_MAX;
+
+/// The lines that were refused before any was stored.
+#[derive(Debug, Default)]
+pub(super) struct Refusal {
+    /// The problem that decides the status, with its line.
+    cause: Option<(u64, Problem)>,
+    /// JSON pointer and detail for the first lines.
+    errors: Vec<(String, String)>,
+}
+
+impl Refusal {
+    /// Adds a refused line.
+    pub(super) fn add(&mut self, line: u64, problem: &Problem) {
+        if self.errors.len() < PROBLEM_ERRORS_MAX {
+            let pointer = problem.errors.first().map(|error| error.pointer.clone()).unwrap_or_default();
+            self.errors.push((pointer, format!("line {line}: {}", problem.detail)));
+        }
+        if self.cause.as_ref().is_none_or(|(_, cause)| weight(problem) > weight(cause)) {
+            self.cause = Some((line, problem.clone()));
+        }
+    }
+
+    /// The problem of the request; `ended` is why its body was not read to the end. None for a body without lines.
+    ///
+    /// It is 422 if the lines themselves are wrong. Otherwise it keeps its status, so that clients retry what may succeed.
+    pub(super) fn problem(self, ended: Option<Problem>) -> Option<Problem> {
+        let Some((line, cause)) = self.cause else { return ended };
+        if ended.is_some() && cause.effect == Effect::None {
+            return ended;
+        }
+        if !matches!(cause.status, 400 | 413 | 422) {
+            return Some(cause);
+        }
+        let code = if cause.status == 422 { cause.code } else { ErrorCode::InvalidRecord };
+        let problem = Problem { members: cause.members, ..Problem::new(code, cause.detail) };
+        Some(problem.in_line(line).hint("no line was stored").at_each(self.errors.into_iter()))
+    }
+}
+
+/// A client must first learn that a line may be stored, and then that a retry may store one.
+fn weight(problem: &Problem) -> (bool, bool) {
+    (problem.effect != Effect::None, problem.retryable)
+}

@@ -1,0 +1,215 @@
+//! `POST …/values`: values without records around them, as webhooks, log shippers and files have them.
+//!
+//! The whole body is read before anything is stored, so it is one produce, like a JSON body of `…/records`. Not here: how values
+//! are read (`levada_input`), which is the same for the command line.
+
+mod reading;
+
+use axum::extract::{FromRequest, Request, State};
+use axum::response::Response;
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName};
+use levada_api::media::JSON;
+use levada_api::{AcksWord, ErrorCode, Problem, ProduceAnswer};
+use levada_engine::{Idempotence, ProduceError, ProduceRecord, ProduceRequest, Work, compute};
+use levada_input::{Door, Entry, ErrorKind, InputError};
+use levada_model::limits::{PROBLEM_ERRORS_MAX, REQUEST_RECORDS_MAX};
+use levada_model::{Header, HeldBytes, Record};
+
+use super::digest::digest;
+use super::headers::{header, record_headers};
+use super::options::{self, Trace};
+use super::response::{self, RequestInfo};
+use crate::problems::produce;
+use crate::request::{BodyBytes, Params, TopicPath, accepts, compression_of, memory_full};
+use crate::response::ProblemResponse;
+use crate::state::{AppState, Caller, OpenEngine};
+use reading::{Reading, ReadingParams};
+
+/// How many times `--max-body-bytes` the records of a body may have. Each row of CSV repeats the names of the columns, and each
+/// record the headers.
+const GROWTH_FACTOR_MAX: usize = 4;
+
+/// Store plain values
+///
+/// For webhooks, log shippers and files: each value of the body is stored as one record. If one is invalid, none is stored, and the
+/// problem names its line. A body has at most 100,000 values. Without `format` its Content-Type decides:
+///
+/// - `application/json`, any `+json`, `application/octet-stream`, a form (as curl sends it) or none: one JSON value or several in a
+///   row; an array gives its elements. A form with the one field `payload` has them in this field.
+/// - `application/x-ndjson`, `application/jsonl`: the same, but an array is one value.
+/// - `text/csv`, `text/tab-separated-values`: a JSON object for each row.
+/// - `text/plain`: a text for each line, unless the body begins with a JSON object or an array of them.
+///
+/// A byte order mark, UTF-16, gzip and zstd are recognized. Headers `Record-Header-NAME` and `ce-NAME` are stored with each record,
+/// as for a raw body.
+#[utoipa::path(
+    post,
+    path = "/v1/topics/{topic}/values",
+    operation_id = "produce_values",
+    tag = "Produce",
+    params(
+        ("topic" = String, Path, description = "The topic's name"),
+        ReadingParams,
+        ("keep_headers" = Option<String>, Query, description = "Headers of the request to store with each record, separated by commas, like `x-github-event`"),
+        ("partition" = Option<u32>, Query, description = "The partition of all records. If it is absent, the partitioner chooses"),
+        ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or `none`"),
+        ("Idempotency-Key" = Option<String>, Header, description = "Store the records once, also if the request is sent again", min_length = 1, max_length = 255),
+        ("Producer-Id" = Option<u64>, Header, description = "Store the records once, by the producer's sequence. It needs `Producer-Epoch`, `Producer-Sequence` and `partition`"),
+        ("Producer-Epoch" = Option<u64>, Header, description = "The epoch that came with the producer id"),
+        ("Producer-Sequence" = Option<u64>, Header, description = "The sequence of the first record"),
+        ("Transaction" = Option<String>, Header, description = "Store the records in this transaction. Not with `Idempotency-Key`; `Producer-Sequence` makes a retry safe"),
+        ("Expected-Offset" = Option<u64>, Header, description = "Store the records only if this is the partition's next offset"),
+    ),
+    request_body(content((Value = "application/json"), (Value = "application/x-ndjson"), (String = "text/csv"))),
+    responses(
+        (status = 200, description = "The records are stored, or were before (see `duplicate` and `Idempotent-Replayed`)", body = ProduceAnswer),
+        (status = 202, description = "The records are accepted, with `acks=none`", body = ProduceAnswer),
+        (status = 207, description = "Some partitions stored their records, others failed. Only without an `Idempotency-Key`", body = ProduceAnswer),
+        (status = 400, description = "A parameter or header is malformed"),
+        (status = 403, description = "The topic is one of the broker's own, or a newer epoch of the producer has written"),
+        (status = 404, description = "The topic or the transaction does not exist"),
+        (status = 409, description = "The sequence is out of order, a partition is retiring, or the transaction has ended"),
+        (status = 412, description = "The expected offset is not the next offset"),
+        (status = 413, description = "A value or the body is larger than its limit"),
+        (status = 415, description = "The body has a media type or an encoding that has no values"),
+        (status = 422, description = "A value cannot be read or breaks a rule (see `line`), or there is none; nothing was stored"),
+        (status = 503, description = "The broker cannot write now. With an `Idempotency-Key` also if only some partitions cannot: then `effect` is `partial`, `records` has the result of each record, and a retry stores the rest"),
+    )
+)]
+pub(super) async fn produce_values(
+    State(state): State<AppState>,
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    TopicPath(topic): TopicPath,
+    mut params: Params,
+    request: Request,
+) -> Result<Response, ProblemResponse> {
+    let headers = request.headers();
+    accepts(headers, &[JSON])?;
+    let bytes_max = state.limits().bytes_max;
+    let reading = Reading::read(&mut params, headers, bytes_max)?;
+    let mut common = ProduceRecord { partition: options::partition(&mut params)?, ..ProduceRecord::default() };
+    common.record.headers = [record_headers(headers), kept_headers(&mut params, headers)?].concat();
+    let acks = options::acks(&mut params)?;
+    params.finish()?;
+    let once = options::once(headers, acks)?;
+    let expected_offset = options::expected_offset(headers)?;
+    let trace = Trace::of(headers);
+
+    let BodyBytes(body, held) = BodyBytes::from_request(request, &state).await?;
+    let work_bytes = if compression_of(&body).is_some() { bytes_max } else { body.len() };
+    let read = compute(Work::Unpack, work_bytes, move || {
+        let mut values = Values { common, records: Vec::new(), lines: Vec::new(), bytes_max, held: held.join() };
+        values.read(reading, &body, trace.size_bytes())?;
+        // A retry may belong to another trace, so the digest does not include the trace.
+        let once = once.of_body(|| digest(&values.records));
+        values.records.iter_mut().for_each(|sent| trace.add_to(&mut sent.record));
+        Ok::<_, Problem>((values, once))
+    });
+    let (Values { records, lines, held: _held, .. }, once) = read.await?;
+    let request_info = RequestInfo { acks, has_key: matches!(once, Idempotence::Key { .. }) };
+    let request = ProduceRequest { records, acks, once, expected_offset, keyless_to: None };
+    let produced = engine.produce(&who, &topic, request).await.map_err(|error| rejected(error, &lines))?;
+    Ok(response::records(&produced, request_info)?)
+}
+
+/// The records of a body.
+struct Values {
+    /// What all records have.
+    common: ProduceRecord,
+    records: Vec<ProduceRecord>,
+    /// The line of each record.
+    lines: Vec<u64>,
+    /// The limit of the body.
+    bytes_max: usize,
+    /// The memory of the records.
+    held: HeldBytes,
+}
+
+impl Values {
+    /// Reads all values. Each record will get `added_bytes` more.
+    fn read(&mut self, reading: Reading, body: &[u8], added_bytes: usize) -> Result<(), Problem> {
+        let body = reading.payload(body);
+        let mut errors = Vec::new();
+        for entry in reading.open(&body).map_err(|error| self.unreadable(&error))? {
+            match entry {
+                Ok(entry) => self.push(entry, added_bytes)?,
+                Err(error) => errors.push(error),
+            }
+            if errors.len() == PROBLEM_ERRORS_MAX {
+                break;
+            }
+        }
+        match errors.first() {
+            Some(first) => Err(self
+                .unreadable(first)
+                .at_each(errors.iter().map(|error| (String::new(), self.unreadable(error).detail)))),
+            None if self.records.is_empty() => Err(Problem::new(ErrorCode::InvalidRecord, "the body has no values")),
+            None => Ok(()),
+        }
+    }
+
+    fn push(&mut self, entry: Entry, added_bytes: usize) -> Result<(), Problem> {
+        let (key, value) = (entry.key.map(Bytes::from), entry.value.into_bytes().map(Bytes::from));
+        let record = Record { key, value, headers: self.common.record.headers.clone() };
+        let size_bytes =
+            self.held.bytes() + record.size_bytes() + record.headers.len() * size_of::<Header>() + added_bytes;
+        let records_bytes_max = self.bytes_max.saturating_mul(GROWTH_FACTOR_MAX);
+        let exceeded = if self.records.len() == REQUEST_RECORDS_MAX {
+            Some(("records per request", REQUEST_RECORDS_MAX))
+        } else {
+            (size_bytes > records_bytes_max).then_some(("bytes of records per request", records_bytes_max))
+        };
+        if let Some((limit, value)) = exceeded {
+            let detail = format!("the body has more than {value} {limit}; send it in parts, or use `levada produce`");
+            return Err(Problem::new(ErrorCode::BodyTooLarge, detail).limited(limit, value as u64).in_line(entry.line));
+        }
+        if !self.held.set(size_bytes) {
+            return Err(memory_full());
+        }
+        self.records.push(ProduceRecord { record, timestamp: entry.timestamp, partition: self.common.partition });
+        self.lines.push(entry.line);
+        Ok(())
+    }
+
+    fn unreadable(&self, error: &InputError) -> Problem {
+        let detail = error.message(Door::Query);
+        let problem = match error.kind {
+            ErrorKind::TooLarge => {
+                Problem::new(ErrorCode::BodyTooLarge, detail).limited("--max-body-bytes", self.bytes_max as u64)
+            }
+            ErrorKind::Unsupported => reading::unsupported(detail),
+            ErrorKind::Value | ErrorKind::Input | ErrorKind::Io => Problem::new(ErrorCode::InvalidRecord, detail),
+        };
+        error.line.into_iter().fold(problem, Problem::in_line)
+    }
+}
+
+/// The headers of the request that `keep_headers=` names.
+fn kept_headers(params: &mut Params, headers: &HeaderMap) -> Result<Vec<Header>, Problem> {
+    let names = params.value("keep_headers", |text| {
+        let names = text.split(',').map(|name| name.trim().parse::<HeaderName>());
+        names.collect::<Result<Vec<_>, _>>().map_err(|_| "names of headers, separated by commas")
+    })?;
+    let kept = headers.iter().filter(|(name, _)| names.as_ref().is_some_and(|names| names.contains(name)));
+    Ok(kept.map(|(name, value)| header(name.to_string(), value.as_bytes())).collect())
+}
+
+/// The problem of a produce that was rejected as a whole, with the lines of the records that it is about.
+fn rejected(error: ProduceError, lines: &[u64]) -> Problem {
+    let (first, errors) = match &error {
+        ProduceError::Records(faults) => {
+            let errors =
+                faults.iter().map(|(index, fault)| (String::new(), format!("line {}: {fault}", lines[*index])));
+            (faults.first().map(|(index, _)| *index), errors.collect())
+        }
+        ProduceError::Validator { record, .. } => (*record, Vec::new()),
+        _ => (None, Vec::new()),
+    };
+    let mut problem = produce::problem(error, produce::no_pointer);
+    if problem.code == ErrorCode::KeyRequired {
+        problem = problem.hint("name its field with key_pointer, like key_pointer=/id");
+    }
+    first.map(|index| lines[index]).into_iter().fold(problem, Problem::in_line).at_each(errors.into_iter())
+}

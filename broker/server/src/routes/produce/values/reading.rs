@@ -1,0 +1,157 @@
+//! How the values of a body are read: the query parameters, and what the Content-Type says where they say nothing.
+
+use std::borrow::Cow;
+
+use http::{HeaderMap, header};
+use levada_api::media::{JSON, NDJSON, OCTET_STREAM, TEXT};
+use levada_api::{ErrorCode, Problem, echo};
+use levada_input::{CsvOptions, Encoding, Format, InputError, Options, Reader};
+use percent_encoding::percent_decode;
+use utoipa::IntoParams;
+
+use crate::request::{Params, content_type, json_integer};
+
+const CSV: &str = "text/csv";
+/// What curl and PowerShell send if they are told no type, whatever the body is.
+const FORM: &str = "application/x-www-form-urlencoded";
+
+/// How values are read.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "it describes the parameters in the OpenAPI document")]
+pub(super) struct ReadingParams {
+    /// `json` (an array is one value), `array` (an array gives its elements), `csv` or `text`; by default the Content-Type decides
+    format: Option<String>,
+    /// A JSON pointer to the key in each value, like `/id`. If it is absent, the records have no keys
+    key_pointer: Option<String>,
+    /// A JSON pointer to the time in each value: a date or a number. If it is absent, the records get the current time
+    time_pointer: Option<String>,
+    /// The unit of a time that is a number: `s`, `ms`, `us` or `ns`
+    time_unit: Option<String>,
+    /// The encoding of the text, like `windows-1252`; by default the `charset` of the Content-Type, or else UTF-8 or UTF-16
+    encoding: Option<String>,
+    /// CSV: the character between the fields, or `tab`; by default it is detected
+    delimiter: Option<String>,
+    /// CSV: the decimal mark of numbers, `point` or `comma`
+    decimal: Option<String>,
+    /// CSV: the line with the names of the columns, from 1; by default it is detected
+    #[param(minimum = 1)]
+    header_line: Option<u64>,
+    /// CSV without a header: the names of the columns, separated by commas
+    columns: Option<String>,
+    /// CSV: columns whose fields stay text, separated by commas
+    text_columns: Option<String>,
+}
+
+/// How to read one body.
+pub(super) struct Reading {
+    options: Options,
+    /// The type of the body, if it decides the format.
+    media: Option<String>,
+}
+
+impl Reading {
+    /// Reads the parameters of [`ReadingParams`]. The body may have `bytes_max` when it is decompressed.
+    pub(super) fn read(params: &mut Params, headers: &HeaderMap, bytes_max: usize) -> Result<Self, Problem> {
+        let format = params.parsed::<Format>("format")?;
+        let media = content_type(headers).unwrap_or(Cow::Borrowed(OCTET_STREAM)).into_owned();
+        let options = Options {
+            // With a format, the boundaries of an HTML form would be stored as values.
+            format: format.filter(|_| !media.starts_with("multipart/")).map_or_else(|| format_of(&media), Ok)?,
+            key_pointer: params.parsed("key_pointer")?,
+            time_pointer: params.parsed("time_pointer")?,
+            time_unit: params.parsed("time_unit")?,
+            encoding: params.parsed("encoding")?.map_or_else(|| charset(headers), |encoding| Ok(Some(encoding)))?,
+            csv: CsvOptions {
+                delimiter: params.parsed("delimiter")?,
+                decimal: params.parsed("decimal")?,
+                header_line: params
+                    .value("header_line", |text| json_integer(text).filter(|line| *line > 0).ok_or("a line, from 1"))?,
+                columns: names(params.text("columns")),
+                text_columns: names(params.text("text_columns")),
+            },
+            value_bytes_max: bytes_max,
+            unpacked_bytes_max: bytes_max as u64,
+            ..Options::default()
+        };
+        if options.format != Format::Csv && options.csv != CsvOptions::default() {
+            let detail = "delimiter, decimal, header_line, columns and text_columns are for CSV; add format=csv";
+            return Err(Problem::new(ErrorCode::InvalidParameter, detail));
+        }
+        if options.time_unit.is_some() && options.time_pointer.is_none() {
+            return Err(Problem::new(ErrorCode::InvalidParameter, "time_unit needs a time_pointer"));
+        }
+        Ok(Self { options, media: format.is_none().then_some(media) })
+    }
+
+    /// The part of a body that has the values. GitHub and Slack send JSON as a form with the one field `payload`.
+    pub(super) fn payload<'b>(&self, body: &'b [u8]) -> Cow<'b, [u8]> {
+        match body.strip_prefix(b"payload=") {
+            Some(field) if self.media.as_deref() == Some(FORM) && !field.contains(&b'&') => {
+                let spaced: Vec<u8> = field.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
+                Cow::Owned(percent_decode(&spaced).collect())
+            }
+            _ => Cow::Borrowed(body),
+        }
+    }
+
+    /// The reader of the values.
+    pub(super) fn open(mut self, body: &[u8]) -> Result<Reader<'_>, InputError> {
+        // Browsers send each string as plain text. The lines of indented JSON would be stored as fragments.
+        if self.media.as_deref() == Some(TEXT) && self.begins_like_json(body) {
+            self.options.format = Format::Array;
+        }
+        Reader::new(body, self.options)
+    }
+
+    /// Whether the first line begins an object, or an array of objects or of several lines. Logs often begin with `[` too.
+    fn begins_like_json(&self, body: &[u8]) -> bool {
+        let as_text = Options { key_pointer: None, time_pointer: None, time_unit: None, ..self.options.clone() };
+        let lines = Reader::new(body, as_text).into_iter().flatten().map_while(|line| line.ok()?.value.into_bytes());
+        let Some(first) = lines.into_iter().find(|line| !line.trim_ascii().is_empty()) else { return false };
+        let mut start = first.iter().filter(|byte| !byte.is_ascii_whitespace());
+        matches!((start.next(), start.next()), (Some(b'{'), _) | (Some(b'['), None | Some(b'{')))
+    }
+}
+
+/// The problem of a body of a kind that has no values.
+pub(super) fn unsupported(detail: String) -> Problem {
+    Problem::new(ErrorCode::UnsupportedMediaType, detail)
+        .with(|m| m.accepted = [JSON, NDJSON, CSV, TEXT].map(str::to_owned).into())
+}
+
+fn format_of(media: &str) -> Result<Format, Problem> {
+    match media {
+        NDJSON | "application/json-seq" => Ok(Format::Json),
+        JSON | FORM | OCTET_STREAM | "text/json" | "application/gzip" | "application/x-gzip" | "application/zstd" => {
+            Ok(Format::Array)
+        }
+        _ if media.ends_with("+json") => Ok(Format::Array),
+        // Browsers on Windows give CSV files the type of Excel.
+        CSV | "application/csv" | "text/tab-separated-values" | "application/vnd.ms-excel" => Ok(Format::Csv),
+        TEXT => Ok(Format::Text),
+        _ if media.starts_with("multipart/") => Err(unsupported(
+            "a multipart form has no values: send the file as the body, like curl --data-binary".into(),
+        )),
+        _ => Err(unsupported(format!(
+            "unsupported Content-Type {:?}: expected {JSON}, {NDJSON}, {CSV} or {TEXT}, or the parameter format; /raw stores \
+            any body as one record",
+            echo(media)
+        ))),
+    }
+}
+
+/// The encoding that the Content-Type names.
+fn charset(headers: &HeaderMap) -> Result<Option<Encoding>, Problem> {
+    let media = headers.get(header::CONTENT_TYPE).and_then(|media| media.to_str().ok()).unwrap_or_default();
+    let mut parameters = media.split(';').filter_map(|parameter| parameter.split_once('='));
+    let Some((_, label)) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("charset")) else {
+        return Ok(None);
+    };
+    let label = label.trim().trim_matches('"');
+    label.parse().map(Some).map_err(|rule| unsupported(format!("unsupported charset {:?}: {rule}", echo(label))))
+}
+
+fn names(list: Option<String>) -> Vec<String> {
+    list.iter().flat_map(|list| list.split(',')).map(|name| name.trim().to_owned()).collect()
+}

@@ -1,0 +1,131 @@
+//! `POST …/values`.
+
+use http::Method;
+use levada_model::limits::REQUEST_RECORDS_MAX;
+use serde_json::json;
+
+use super::{assert_says, column, count, topic, utf16};
+use crate::harness::{Answer, Harness};
+
+const JSON: &str = "application/json";
+const FORM: &str = "application/x-www-form-urlencoded";
+const LINES: &str = "{\"id\":\"007\",\"name\":\"Zoë\",\"n\":19.5}\n{\"id\":\"b\",\"name\":\"A B\",\"n\":2}\n";
+
+async fn send(harness: &Harness, path: &str, media: &str, body: impl Into<Vec<u8>>) -> Answer {
+    harness.body(Method::POST, &format!("/v1/topics/{path}"), media, body.into()).await
+}
+
+fn zstd(text: &str) -> Vec<u8> {
+    zstd::encode_all(text.as_bytes(), 1).expect("in memory")
+}
+
+#[tokio::test]
+async fn each_form_of_the_same_values_stores_the_same_records() {
+    let harness = Harness::start(|_| {}).await;
+    let values = json!([{ "id": "007", "name": "Zoë", "n": 19.5 }, { "id": "b", "name": "A B", "n": 2 }]);
+    let indented = format!("{values:#}");
+    let form = format!("payload={}", values.to_string().replace('"', "%22").replace(' ', "+"));
+    let forms: [(&str, &str, Vec<u8>); 14] = [
+        ("", "application/x-ndjson", LINES.into()),
+        ("", "application/jsonl", format!("\u{feff}{LINES}").into()),
+        ("", JSON, LINES.into()),
+        ("", JSON, indented.clone().into()),
+        ("", "application/cloudevents-batch+json", values.to_string().into()),
+        ("", "text/plain;charset=UTF-8", indented.clone().into()),
+        ("", "text/plain", utf16(&indented)),
+        ("", FORM, LINES.replace('\n', "").into()),
+        ("", FORM, form.into()),
+        ("", "application/octet-stream", zstd(LINES)),
+        ("", "text/csv", "id,name,n\r\n007,Zoë,19.5\r\nb,A B,2\r\n".into()),
+        ("", "text/csv; charset=ISO-8859-1", b"id,name,n\n007,Zo\xeb,19.5\nb,A B,2\n".into()),
+        ("&format=csv&decimal=comma&header_line=2", FORM, "Orders\nid;name;n\n007;Zoë;19,5\nb;A B;2\n".into()),
+        ("&columns=id,name,n&delimiter=tab&encoding=cp1252", "text/csv", b"007\tZo\xeb\t19.5\nb\tA B\t2\n".into()),
+    ];
+    for (index, (query, media, body)) in forms.into_iter().enumerate() {
+        let name = format!("t{index}");
+        let answer = send(&harness, &format!("{name}/values?key_pointer=/id{query}"), media, body).await.expect(200);
+        assert_eq!(answer.json()["records"][1]["offset"], 1, "form {index}");
+        assert_eq!(column(&harness, &name, "value").await, values, "form {index}");
+        assert_eq!(column(&harness, &name, "key").await, json!(["007", "b"]), "form {index}");
+    }
+}
+
+#[tokio::test]
+async fn the_type_or_the_format_says_what_one_value_is() {
+    let harness = Harness::start(|_| {}).await;
+    for (index, (query, media, body, field, stored)) in [
+        ("", JSON, "{\n  \"records\": [1]\n}\n", "value", json!([{ "records": [1] }])),
+        ("", JSON, "[1,[2]]", "value", json!([1, [2]])),
+        ("?format=json", JSON, "[1,2]", "value", json!([[1, 2]])),
+        ("", "application/x-ndjson", "[1]\n[2]\n", "value", json!([[1], [2]])),
+        ("", JSON, "[null]", "value_text", json!(["null"])),
+        ("", "text/plain", "[INFO] up\r\n[WARN] down\r\n", "value_text", json!(["[INFO] up", "[WARN] down"])),
+        ("?format=text", "text/plain", "{a}\n", "value_text", json!(["{a}"])),
+        ("?text_columns=n", "text/csv", "n,m\n1,2\n", "value", json!([{ "n": "1", "m": 2 }])),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        send(&harness, &format!("t{index}/values{query}"), media, body).await.expect(200);
+        assert_eq!(column(&harness, &format!("t{index}"), field).await, stored, "{body}");
+    }
+}
+
+#[tokio::test]
+async fn a_webhook_gets_its_time_and_headers_and_is_stored_once() {
+    let harness = Harness::start(|_| {}).await;
+    let path = "/v1/topics/t/values?time_pointer=/created&time_unit=s&keep_headers=X-Event,x-absent";
+    for (created, status, replayed) in
+        [(1_767_225_605, 200, ""), (1_767_225_605, 200, "true"), (1_767_225_606, 422, "")]
+    {
+        let request = harness.request(Method::POST, path).header("idempotency-key", "7").header("x-event", "push");
+        let request = request.header("x-secret", "s").header("ce-id", "7").header("content-encoding", "zstd");
+        let answer = harness.send(request.body(zstd(&json!({ "created": created }).to_string()))).await.expect(status);
+        assert_eq!(answer.header("idempotent-replayed"), replayed);
+    }
+    assert_eq!(column(&harness, "t", "timestamp").await, json!([1_767_225_605_000_u64]));
+    assert_eq!(column(&harness, "t", "headers").await, json!([[["ce_id", "7"], ["x-event", "push"]]]));
+}
+
+#[tokio::test]
+async fn bad_input_stores_nothing_and_names_line_and_cause() {
+    let harness = Harness::start(|_| {}).await;
+    topic(&harness, "t", 1, json!({ "max.message.bytes": 50 })).await;
+    topic(&harness, "compacted", 1, json!({ "cleanup.policy": "compact" })).await;
+    let long = format!("1\n\n\"{}\"", "x".repeat(50));
+    for (path, media, body, status, line, words) in [
+        ("t/values", JSON, "{\"n\":1}\n{\"n\":NaN}\n", 422, json!(2), "NaN"),
+        ("t/values?key_pointer=/id", JSON, "{\"id\":1}\n{\"di\":2}\n", 422, json!(2), "/id"),
+        ("t/values?time_pointer=/t", "text/csv", "n,t\n1,01/02/2026\n", 422, json!(2), "day and month"),
+        ("t/values", JSON, &long, 413, json!(3), "line 3: "),
+        ("compacted/values", JSON, "{}", 422, json!(1), "key_pointer"),
+        ("t/values", JSON, "[]", 422, json!(null), "no values"),
+        ("t/values", "application/xml", "<a/>", 415, json!(null), "/raw"),
+        ("t/values?format=text", "multipart/form-data; boundary=x", "--x", 415, json!(null), "--data-binary"),
+        ("t/values", "text/csv; charset=none", "a\n1\n", 415, json!(null), "charset"),
+        ("t/values?delimiter=;", JSON, "1", 400, json!(null), "format=csv"),
+        ("t/values?time_unit=s", JSON, "1", 400, json!(null), "time_pointer"),
+        ("t/values?format=xml", JSON, "1", 400, json!(null), "for format: expected json"),
+    ] {
+        let answer = send(&harness, path, media, body).await.expect(status);
+        assert_says(&answer, words);
+        assert_eq!(answer.json()["line"], line, "{answer:?}");
+    }
+    send(&harness, "t/values", JSON, "[\n{\"n\":1},\n{\"n\":2},\n").await.expect(422);
+    assert_eq!(count(&harness, "t").await + count(&harness, "compacted").await, 0);
+}
+
+#[tokio::test]
+async fn a_body_that_grows_beyond_a_limit_is_rejected() {
+    let harness = Harness::start(|options| options.server.max_body_bytes = 300_000).await;
+    harness.topic("t").await;
+    let wide_rows = format!("{},b\n{}", "a".repeat(10_000), "1,2\n".repeat(200));
+    for (media, body, limit) in [
+        (JSON, zstd(&format!("\"{}\"\n", "x".repeat(1_000)).repeat(400)), "--max-body-bytes"),
+        ("text/csv", wide_rows.into(), "bytes of records per request"),
+        (JSON, "1\n".repeat(REQUEST_RECORDS_MAX + 1).into(), "records per request"),
+    ] {
+        assert_eq!(send(&harness, "t/values", media, body).await.expect(413).json()["limit"], limit);
+    }
+    assert_eq!(count(&harness, "t").await, 0);
+}
