@@ -110,11 +110,12 @@ async fn consume_until_failure(
 
 /// Crates whose code runs in a simulation.
 const SIMULATED: [&str; 6] = ["coordinator", "engine", "extension", "log", "partition", "quorum"];
-/// The seam itself, and tests of an engine.
-const SEAM: [&str; 4] = [
+/// The seam itself, a thread that only calls the allocator, and tests of an engine.
+const SEAM: [&str; 5] = [
     "partition/src/log_threads.rs",
     "partition/src/simulation.rs",
     "partition/src/threads.rs",
+    "engine/src/processors/memory/allocator.rs",
     "engine/src/tests/shards.rs",
 ];
 /// What makes a run differ from the one before.

@@ -107,7 +107,8 @@ async fn above_the_memory_limit_the_large_processor_waits_and_a_small_one_contin
     let mut broker = Broker::new(1).await;
     broker = broker.start_on(broker.disk.restart(), 100_000);
     put(&broker, aggregating(final_count())).await;
-    produce(&broker, "in", (0..2_000).map(|n| event(&format!("k{n}"), 1)).collect()).await;
+    // One turn takes all of these keys, and they exceed the limit.
+    produce(&broker, "in", (0..1_000).map(|n| event(&format!("k{n}"), 1)).collect()).await;
     broker.catch_up().await;
     produce(&broker, "in", records("a@10")).await;
     eventually("the task waits", async || info(&broker).await.tasks[0].waiting.is_some()).await;
@@ -127,7 +128,7 @@ async fn above_the_memory_limit_the_large_processor_waits_and_a_small_one_contin
     assert_eq!(broker.rows().await, ["s[0,10)=1"]);
     let raised = broker.start_on(broker.disk.restart(), u64::MAX);
     raised.catch_up().await;
-    assert_eq!(raised.rows().await.len(), 2_001);
+    assert_eq!(raised.rows().await.len(), 1_001);
     pause(&broker, true).await;
     broker.reset(StartPosition::Latest, false).await.expect("reset");
     assert_eq!(info(&broker).await.warning, None, "the memory is free");
