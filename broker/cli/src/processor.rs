@@ -167,11 +167,9 @@ async fn dry_run(command: &DryRun, client: &Client, printer: &mut Printer) -> an
     }
     note(format!("{} records in, {counted}, {} failed", report.records_in, report.failed.len()));
     if report.dropped_late + report.skipped > 0 {
-        note(format!(
-            "{} late, {} skipped because they have no valid time or key",
-            report.dropped_late, report.skipped
-        ));
+        note(format!("{} late, {} skipped", report.dropped_late, report.skipped));
     }
+    report.warning.iter().for_each(|warning| note(format!("warning: {}", one_line(warning.as_bytes()))));
     if report.truncated {
         note("the output is not complete, because it is too large; try fewer records with --max");
     }
@@ -205,7 +203,11 @@ fn list(processors: &[Processor], printer: &mut Printer) -> anyhow::Result<()> {
         let (name, state) = (processor.name.clone(), processor.state.as_str().to_owned());
         [name, state, processor.version.to_string(), lag.to_string()]
     });
-    Ok(printer.list(processors, table(["PROCESSOR", "STATE", "VERSION", "LAG"], rows))?)
+    printer.list(processors, table(["PROCESSOR", "STATE", "VERSION", "LAG"], rows))?;
+    for Processor { name, .. } in processors.iter().filter(|processor| processor.warning.is_some()) {
+        note(format!("{name} has a warning: see `levada processor describe {name}`"));
+    }
+    Ok(())
 }
 
 fn describe(processor: &Processor, printer: &mut Printer) -> anyhow::Result<()> {

@@ -77,6 +77,7 @@ pub(crate) use notices::NotifyRunner;
 pub(crate) use outcome::{BatchOutcome, Output, StepError};
 pub(crate) use pipeline::{Pipeline, StepResult, Versions};
 pub(crate) use positions::resolve_position;
+pub(crate) use progress::Counts;
 pub(crate) use queries::ReadWindows;
 pub(crate) use regrouped::partition_of;
 pub(crate) use scratch::remove_scratch_files;

@@ -39,6 +39,10 @@ pub struct ProcessorDryRun {
     pub dropped_late: u64,
     /// Number of records without a valid time or a group key.
     pub skipped: u64,
+    /// Why records are skipped, ignored or late, as the processor would report it; absent if there is nothing to say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub warning: Option<String>,
     /// Only with `compare_with`: the rows that differ. Of an aggregate, the last rows of each key and window are compared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -1,9 +1,9 @@
 //! Dry runs of processors' documents on stored records. Not here: their windows (`windows`).
 
-use levada_model::{Principal, limits};
+use levada_model::{Offset, Principal, limits};
 use levada_partition::run_blocking;
 
-use super::history::{History, Steps};
+use super::history::{History, MOMENT, Steps};
 use super::report::{Report, RowId};
 use super::types::ProcessorDryRun;
 use super::windows::{SourceOutputs, run_windows};
@@ -86,7 +86,7 @@ async fn run_document(
         {
             // A record that makes a module trap is only among the rejected ones.
             report.result.records_in += judged.inputs.len().max(judged.rejected.len()) as u64;
-            report.result.skipped += judged.skipped.len() as u64;
+            report.counts.add_batch(&judged, (topic.name(), *partition), &(Offset(0)..Offset(u64::MAX)));
             output_bytes +=
                 judged.outputs.iter().map(|output| size_of_val(output) + output.record.size_bytes()).sum::<usize>();
             outputs.extend(judged.outputs);
@@ -112,6 +112,8 @@ async fn run_document(
         report = run_windows(context, aggregation, sources, report).await?;
     }
     report.result.truncated |= output_bytes > limits::DRY_RUN_OUTPUT_BYTES_MAX;
+    (report.result.skipped, report.result.dropped_late) = (report.counts.skipped, report.counts.dropped_late);
+    report.result.warning = report.counts.warning(MOMENT.time);
     Ok(report)
 }
 

@@ -7,6 +7,7 @@ use levada_extension::GroupWindow;
 use levada_model::{Offset, PartitionIndex, limits};
 
 use super::types::{DryRunRow, ProcessorDryRun};
+use crate::processors::Counts;
 
 /// The memory of a row or a failure without its bytes. Its other fields in a response are smaller.
 const ENTRY_BYTES: usize = size_of::<DryRunRow>() + size_of::<RowId>();
@@ -15,6 +16,8 @@ const ENTRY_BYTES: usize = size_of::<DryRunRow>() + size_of::<RowId>();
 #[derive(Default)]
 pub(super) struct Report {
     pub(super) result: ProcessorDryRun,
+    /// What a task would count.
+    pub(super) counts: Counts,
     /// One for each row.
     ids: Vec<RowId>,
     bytes: usize,

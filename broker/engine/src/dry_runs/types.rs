@@ -156,6 +156,8 @@ pub struct ProcessorDryRun {
     pub dropped_late: u64,
     /// Records without a valid time or a group key.
     pub skipped: u64,
+    /// Why records are not used, as a running processor would report it.
+    pub warning: Option<String>,
     /// In a comparison: the rows that differ, each with that of the other document. Of a window, the last row counts.
     pub differences: Option<Vec<(Option<DryRunRow>, Option<DryRunRow>)>>,
     /// Whether the dry run ended at a limit.

@@ -99,7 +99,8 @@ impl WindowRun {
     /// Processes one output alone, so that each row names the record that caused it.
     fn process(&mut self, aggregator: &dyn Aggregator, source: usize, output: usize) -> Result<(), ModuleCallError> {
         let source = &self.sources[source];
-        let keyed = self.aggregation.keyed(&source.outputs[output..=output], source.ahead_ms());
+        let outputs = &source.outputs[output..=output];
+        let keyed = self.aggregation.keyed(outputs, source.ahead_ms());
         let (mut records, partition, offset) = (&keyed[..], source.partition, keyed[0].offset);
         let operator = self.operators.entry(partition_of(keyed[0].group.as_bytes(), self.task_count));
         let operator = operator.or_insert_with(|| WindowOperator::new(self.aggregation.options, self.merges));
@@ -109,6 +110,7 @@ impl WindowRun {
             match operator.process(calls, records) {
                 Ok(outcome) => {
                     records = &records[outcome.used..];
+                    self.report.counts.add(&self.aggregation.count_unused(outputs, &outcome, calls));
                     add_outcome(&mut self.report, &self.aggregation.spec, partition, offset, outcome);
                 }
                 Err(ProcessError::Record(error)) => {
@@ -129,8 +131,6 @@ fn add_outcome(
     offset: Offset,
     outcome: Outcome,
 ) {
-    report.result.skipped += outcome.skipped;
-    report.result.dropped_late += outcome.late.iter().map(|late| late.windows.len() as u64).sum::<u64>();
     for (record, row) in sink_records(&outcome.rows, spec.sink_key == SinkKey::Group).into_iter().zip(outcome.rows) {
         report.add_row(RowId::Window(row.key, row.window), (partition, offset, row.timestamp, record));
     }

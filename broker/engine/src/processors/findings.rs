@@ -18,7 +18,7 @@ const QUOTED_CHARS_MAX: usize = 80;
 
 /// The findings for one version of a document. The names are part of the change log's format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Findings {
+pub(super) struct Findings {
     version: u64,
     /// By the words that follow "3 records". The document limits their number.
     causes: BTreeMap<String, Finding>,
@@ -35,15 +35,23 @@ struct Finding {
 }
 
 /// When a finding is a warning.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum WarningRule {
+pub(super) enum WarningRule {
     /// While it is recent, or a large share of the records.
     Recent,
     /// While it is a large share of the records. A few are usual.
     LargeShare,
     /// Until a record passes the step with this index. Then the field is optional, and not mistyped.
     NonePassed(usize),
+}
+
+/// A finding that needs attention.
+pub(super) struct Warning<'a> {
+    pub(super) cause: &'a str,
+    pub(super) rule: WarningRule,
+    /// With the count and the example.
+    pub(super) text: String,
 }
 
 /// What the rules compare a finding with.
@@ -64,7 +72,7 @@ impl Findings {
     }
 
     /// Counts records. `first` returns the place of the first one, and what is wrong with it.
-    pub(crate) fn count(
+    pub(super) fn count(
         &mut self,
         cause: &str,
         rule: WarningRule,
@@ -87,7 +95,7 @@ impl Findings {
     }
 
     /// Adds later findings. Only those of the newer document stay.
-    pub(crate) fn add(&mut self, new: &Self) {
+    pub(super) fn add(&mut self, new: &Self) {
         if new.version > self.version {
             *self = Self { version: new.version, ..Self::default() };
         }
@@ -102,12 +110,11 @@ impl Findings {
         }
     }
 
-    /// The findings that need attention: the cause of each, and its whole text.
-    pub(super) fn warnings<'a>(&'a self, totals: Totals<'a>) -> impl Iterator<Item = (&'a str, String)> {
+    pub(super) fn warnings<'a>(&'a self, totals: Totals<'a>) -> impl Iterator<Item = Warning<'a>> {
         let warnings = self.causes.iter().filter(move |(_, finding)| finding.is_warning(totals));
-        warnings.map(|(cause, Finding { count, example, .. })| {
+        warnings.map(|(cause, Finding { count, rule, example, .. })| {
             let records = if *count == 1 { "record" } else { "records" };
-            (cause.as_str(), format!("{count} {records} {cause} ({example})"))
+            Warning { cause, rule: *rule, text: format!("{count} {records} {cause} ({example})") }
         })
     }
 }

@@ -6,7 +6,7 @@ use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::findings::{Findings, Totals, join_warnings};
+use super::findings::{Findings, Totals, Warning, join_warnings};
 use super::outcome::{BatchOutcome, Flaw};
 use super::positions::Position;
 use super::types::ProcessorWaiting;
@@ -35,21 +35,21 @@ pub(super) struct Report {
 /// The counts of [`ProcessorTask`](super::ProcessorTask). The names are part of the change log's format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Counts {
-    pub(super) skipped: u64,
+    pub(crate) skipped: u64,
     pub(super) lost: u64,
     pub(super) errors: u64,
     pub(super) records_in: u64,
     pub(super) records_out: u64,
     pub(super) dead_letters: u64,
-    pub(super) dropped_late: u64,
+    pub(crate) dropped_late: u64,
     pub(super) not_numbers: u64,
     pub(super) steps_out: Vec<u64>,
     #[serde(default, skip_serializing_if = "Findings::is_empty")]
-    pub(crate) findings: Findings,
+    pub(super) findings: Findings,
 }
 
 impl Counts {
-    pub(super) fn add(&mut self, new: &Self) {
+    pub(crate) fn add(&mut self, new: &Self) {
         self.skipped += new.skipped;
         self.lost += new.lost;
         self.errors += new.errors;
@@ -78,14 +78,13 @@ impl Counts {
         }
     }
 
-    /// The findings that need attention: the cause of each, and its whole text.
-    pub(super) fn warnings(&self, now: Timestamp) -> impl Iterator<Item = (&str, String)> {
+    pub(super) fn warnings(&self, now: Timestamp) -> impl Iterator<Item = Warning<'_>> {
         self.findings.warnings(Totals { records_in: self.records_in, steps_out: &self.steps_out, now })
     }
 
-    /// The same as one text.
+    /// All warnings as one text.
     pub(crate) fn warning(&self, now: Timestamp) -> Option<String> {
-        join_warnings(self.warnings(now).map(|(_, text)| text))
+        join_warnings(self.warnings(now).map(|warning| warning.text))
     }
 
     fn add_steps(&mut self, new: impl ExactSizeIterator<Item = u64>) {

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::Processors;
 use super::control::Control;
 use super::definition::Definition;
-use super::findings::Findings;
+use super::findings::{Findings, Warning, WarningRule};
 use super::halt::{Halt, TaskEnd};
 use super::pipeline::Pipeline;
 use super::positions::Position;
@@ -331,15 +331,15 @@ impl Task {
         has_any
     }
 
-    /// Logs each cause once for all tasks of the plan.
+    /// Logs each cause once for all tasks of the plan. Late records have their own lines.
     fn log_findings(&self, processors: &Processors) {
         let definition = &self.plan.definition;
         let all = self.sources.iter().map(|source| source.progress.lock().counts.clone());
         for counts in all.filter(|counts| counts.findings.version() == definition.image.version) {
-            for (cause, warning) in counts.warnings(processors.context.directory.now()) {
-                if self.plan.logged.lock().insert(cause.to_owned()) {
-                    tracing::warn!(processor = %definition.name, warning, "a processor does not use some records");
-                    self.plan.log(LogLevel::Warn, &warning);
+            for Warning { cause, rule, text } in counts.warnings(processors.context.directory.now()) {
+                if rule != WarningRule::LargeShare && self.plan.logged.lock().insert(cause.to_owned()) {
+                    tracing::warn!(processor = %definition.name, warning = text, "a processor does not use some records");
+                    self.plan.log(LogLevel::Warn, &text);
                 }
             }
         }

@@ -49,6 +49,9 @@ async fn each_spelling_of_a_time_gives_the_same_windows() {
     for part in ["3 records with a time at /t/3", r#"set "unit":"ns""#, "offset 0 of in partition 0"] {
         assert!(described.contains(part), "{part:?} is not in: {described}");
     }
+    let document = broker.client.processor("no-unit").await.expect("it exists").document;
+    let tried = broker.client.dry_run_processor("no-unit", document.get().to_owned()).await.expect("a result");
+    assert!(tried.warning.as_ref().is_some_and(|warning| described.contains(warning)), "{tried:?}");
 }
 
 #[tokio::test]

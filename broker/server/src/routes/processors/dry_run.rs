@@ -87,7 +87,7 @@ fn compared(json: &RawValue, name: ProcessorName) -> Result<CompareWith, Problem
 
 /// The report, up to [`DRY_RUN_OUTPUT_BYTES_MAX`] of JSON. The engine limits the bytes of its records, but JSON can be much longer.
 fn response(report: levada_engine::ProcessorDryRun) -> ProcessorDryRun {
-    let mut room = ResponseRoom { bytes: ENVELOPE_BYTES };
+    let mut room = ResponseRoom { bytes: ENVELOPE_BYTES + to_line(&report.warning).len() };
     let failed = report.failed.into_iter().map(|(partition, offset, reason)| DryRunFailure {
         partition: partition.0,
         offset: offset.0,
@@ -108,6 +108,7 @@ fn response(report: levada_engine::ProcessorDryRun) -> ProcessorDryRun {
         failed,
         dropped_late: report.dropped_late,
         skipped: report.skipped,
+        warning: report.warning,
         differences,
         truncated: report.truncated || room.is_exceeded(),
     }

@@ -15,10 +15,10 @@ fn random(seed: impl Hash, limit: u32) -> u32 {
     u32::try_from(hasher.finish() % u64::from(limit)).expect("below the limit")
 }
 
-/// Twenty records of five keys, out of order and some of them late.
-fn random_records(round: u32) -> Vec<ProduceRecord> {
+/// Twenty records of five keys, out of order by less than `spread_ms`.
+fn random_records(round: u32, spread_ms: u32) -> Vec<ProduceRecord> {
     let records = (round * 20..(round + 1) * 20)
-        .map(|n| event(&format!("k{}", random((n, "key"), 5)), (n + random(n, 25)).into()));
+        .map(|n| event(&format!("k{}", random((n, "key"), 5)), (n + random(n, spread_ms)).into()));
     records.collect()
 }
 
@@ -53,6 +53,8 @@ async fn random_kills_power_cuts_and_aborts_leave_the_same_sink_record_for_recor
         (WindowShape::Sliding { difference_ms: 6 }, EmitSpec::Final, &["in", "silent"]),
     ];
     for (case, (shape, emit, sources)) in cases.into_iter().enumerate() {
+        // While a silent partition holds stream time back, the moment of a release decides whether a record beyond the grace is late.
+        let spread_ms = if sources.len() == 1 { 25 } else { 5 };
         let mut results = Vec::new();
         for is_disturbed in [false, true] {
             let mut broker = Broker::new(1).await;
@@ -61,12 +63,13 @@ async fn random_kills_power_cuts_and_aborts_leave_the_same_sink_record_for_recor
             let aggregation = AggregationSpec { late: Some(name("late")), ..windowed(shape, 5, emit) };
             put(&broker, ProcessorSpec { sources, ..aggregating(aggregation) }).await;
             for round in 0..12 * soak() {
-                produce(&broker, "in", random_records(round)).await;
+                produce(&broker, "in", random_records(round, spread_ms)).await;
                 if is_disturbed {
                     disturb(&mut broker, (case, round)).await;
                 }
             }
             broker.catch_up().await;
+            broker.process("k0@1").await;
             let late_count = broker.total(|task| task.dropped_late).await;
             results.push((broker.read("out").await, broker.read("late").await, broker.state().await, late_count));
         }
