@@ -1,19 +1,22 @@
 //! `levada consume`: reads a topic or one partition, to its end or live, or topics as a member of a consumer group (`group.rs`).
 
 mod group;
+mod template;
 
 use std::process::ExitCode;
 
+use anyhow::ensure;
 use bytes::Bytes;
 use clap::Args;
 use levada_client::{Backoff, Client, FetchQuery, FollowEvent, Record};
 use tokio::time::Instant;
 
 pub(crate) use group::GroupArgs;
+use template::Template;
 
 use crate::dlq::{DeadLetterLine, describe_record, warning_line};
 use crate::failure::Usage;
-use crate::line::separator;
+use crate::input::{position, separator};
 use crate::output::{Format, Printer, note};
 use crate::signals::Shutdown;
 
@@ -28,6 +31,7 @@ const PAGE_RECORDS: u64 = 10_000;
   levada consume earthquakes | head
   levada consume earthquakes --follow --output ndjson
   levada consume orders --partition 0 --from tail:100 --key-separator '\\t'
+  levada consume orders --from 2026-01-31 --until 2026-02-01 --template '%p:%o %d %k %v'
   levada consume orders payments --group billing --follow
 
 Text output is the value of each record in a line. Without --follow the command stops at the end of the topic. If --max stops it \
@@ -41,11 +45,15 @@ pub(crate) struct ConsumeCommand {
     /// The topic to read. With --group there can be several.
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Where to start: `earliest`, `latest` or `time:MS` (milliseconds since 1970). Without --group also `tail:N` (the last N
-    /// records of each partition) or a cursor, and with --partition an offset. [default: earliest; with --follow and without
-    /// --group latest]
-    #[arg(long)]
+    /// Where to start: `earliest`, `latest`, a date (UTC unless it has a zone), `time:MS` (milliseconds since 1970) or `time:-2h`
+    /// (two hours ago). Without --group also `tail:N` (the last N records of each partition) or a cursor, and with --partition an
+    /// offset. [default: earliest; with --follow and without --group latest]
+    #[arg(long, value_parser = position)]
     from: Option<String>,
+    /// Stop in each partition before its first record with this time or a later one: a time as in --from, or with --partition an
+    /// offset. The partitions are read one after the other.
+    #[arg(long, value_parser = until, conflicts_with_all = ["follow", "group"])]
+    until: Option<Until>,
     /// Read only this partition.
     #[arg(long, conflicts_with = "group")]
     partition: Option<u32>,
@@ -58,14 +66,26 @@ pub(crate) struct ConsumeCommand {
     /// Print the key and this text before each value. `\t` is a tab. Only for text output.
     #[arg(long, value_name = "TEXT", value_parser = separator)]
     key_separator: Option<Bytes>,
+    /// Print this line for each record, with %k (key), %v (value), %t (topic), %p (partition), %o (offset), %T (milliseconds since
+    /// 1970), %d (date), %h (headers), %%, `\t` and `\n`. Only for text output.
+    #[arg(long, value_name = "TEXT", conflicts_with = "key_separator")]
+    template: Option<Template>,
     #[command(flatten)]
     group: GroupArgs,
+}
+
+/// The first position that is not read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Until {
+    Offset(u64),
+    Time(i64),
 }
 
 /// What to read, and how to print it.
 pub(crate) struct ReadOptions {
     pub(crate) topics: Vec<String>,
     pub(crate) from: String,
+    pub(crate) until: Option<Until>,
     pub(crate) partition: Option<u32>,
     pub(crate) follow: bool,
     pub(crate) max: Option<u64>,
@@ -76,8 +96,8 @@ pub(crate) struct ReadOptions {
 /// How a record is printed.
 #[derive(Debug)]
 pub(crate) enum RecordStyle {
-    /// As text the value, after the key if there is a separator. As JSON the record.
-    Value { key_separator: Option<Bytes> },
+    /// As text by the template. As JSON the record.
+    Value(Template),
     /// A dead letter as a warning in one line.
     Warning,
     /// A dead letter with all its details.
@@ -85,16 +105,17 @@ pub(crate) enum RecordStyle {
 }
 
 pub(crate) async fn run(command: ConsumeCommand, client: &Client, printer: Printer) -> anyhow::Result<ExitCode> {
-    let ConsumeCommand { topics, from, partition, follow, max, key_separator, group } = command;
-    if key_separator.is_some() && printer.format() != Format::Text {
-        return Err(Usage("--key-separator needs --output text; as JSON each record has its key".to_owned()).into());
+    let ConsumeCommand { topics, from, until, partition, follow, max, key_separator, template, group } = command;
+    if (key_separator.is_some() || template.is_some()) && printer.format() != Format::Text {
+        let flag = if template.is_some() { "--template" } else { "--key-separator" };
+        return Err(Usage(format!("{flag} needs --output text; as JSON each record has its key")).into());
     }
     let from = from.unwrap_or_else(|| {
         let starts_live = follow && group.name().is_none();
         if starts_live { "latest" } else { "earliest" }.to_owned()
     });
-    let style = RecordStyle::Value { key_separator };
-    read(ReadOptions { topics, from, partition, follow, max, style, group }, client, printer).await
+    let style = RecordStyle::Value(template.unwrap_or_else(|| Template::of_value(key_separator.as_deref())));
+    read(ReadOptions { topics, from, until, partition, follow, max, style, group }, client, printer).await
 }
 
 /// Reads and prints records until the maximum, the end of the topic, or a signal.
@@ -104,7 +125,7 @@ pub(crate) async fn read(options: ReadOptions, client: &Client, printer: Printer
         (Some(membership), _) => group::read(client, membership, options.follow, &mut printer).await?,
         (None, [topic]) => {
             let reader = TopicReader { client, topic, from: &options.from, follow: options.follow };
-            let reading = reader.read(options.partition, &mut printer);
+            let reading = reader.read(options.partition, options.until, &mut printer);
             if options.follow {
                 let mut shutdown = Shutdown::listen()?;
                 tokio::select! {
@@ -131,15 +152,36 @@ struct TopicReader<'a> {
 }
 
 impl TopicReader<'_> {
-    async fn read(&self, partition: Option<u32>, printer: &mut RecordPrinter) -> anyhow::Result<()> {
-        match (partition, self.follow) {
-            (Some(partition), _) => self.read_partition(partition, printer).await,
-            (None, true) => self.follow_topic(printer).await,
-            (None, false) => self.read_topic(printer).await,
+    async fn read(
+        &self,
+        partition: Option<u32>,
+        until: Option<Until>,
+        printer: &mut RecordPrinter,
+    ) -> anyhow::Result<()> {
+        match (partition, until) {
+            (Some(partition), None) => self.read_partition(partition, u64::MAX, printer).await,
+            (Some(partition), Some(Until::Offset(end))) => self.read_partition(partition, end, printer).await,
+            (None, Some(Until::Offset(_))) => Err(Usage("an offset in --until needs --partition".to_owned()).into()),
+            (_, Some(Until::Time(time))) => self.read_until(partition, time, printer).await,
+            (None, None) if self.follow => self.follow_topic(printer).await,
+            (None, None) => self.read_topic(printer).await,
         }
     }
 
-    async fn read_partition(&self, partition: u32, printer: &mut RecordPrinter) -> anyhow::Result<()> {
+    async fn read_until(&self, only: Option<u32>, time: i64, printer: &mut RecordPrinter) -> anyhow::Result<()> {
+        let mut ends = self.client.offsets_at(self.topic, time).await?;
+        if let Some(only) = only {
+            ends.retain(|end| end.partition == only);
+            ensure!(!ends.is_empty(), "topic {} has no partition {only}", self.topic);
+        }
+        for end in ends {
+            self.read_partition(end.partition, end.offset, printer).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the records before the offset `end`.
+    async fn read_partition(&self, partition: u32, end: u64, printer: &mut RecordPrinter) -> anyhow::Result<()> {
         let mut offset = self.from.to_owned();
         let (mut was_connected, mut backoff) = (false, Backoff::default());
         while printer.left > 0 {
@@ -160,8 +202,9 @@ impl TopicReader<'_> {
             };
             (was_connected, backoff) = (true, Backoff::default());
             fetched.gaps.iter().for_each(|gap| note(format!("gap: {gap}")));
-            printer.print_all(&fetched.records)?;
-            if !self.follow && fetched.next_offset >= fetched.last_stable_offset {
+            let records = fetched.records.iter().filter(|record| record.offset < end);
+            printer.print_all(records.map(|record| (self.topic, record)))?;
+            if !self.follow && fetched.next_offset >= fetched.last_stable_offset.min(end) {
                 break;
             }
             offset = fetched.next_offset.to_string();
@@ -175,7 +218,7 @@ impl TopicReader<'_> {
             let max_records = Some(printer.left.min(PAGE_RECORDS));
             let fetched = self.client.fetch_topic(self.topic, &from, max_records, 0).await?;
             fetched.gaps.iter().for_each(|gap| note(format!("gap: {gap}")));
-            printer.print_all(&fetched.records)?;
+            printer.print_all(fetched.records.iter().map(|record| (self.topic, record)))?;
             if fetched.records.is_empty() && fetched.cursor == from {
                 return Ok(());
             }
@@ -189,7 +232,7 @@ impl TopicReader<'_> {
         let mut follow = self.client.follow(self.topic, self.from);
         while printer.left > 0 {
             match follow.next().await? {
-                FollowEvent::Record(record) => printer.print_all([&*record])?,
+                FollowEvent::Record(record) => printer.print_all([(self.topic, &*record)])?,
                 FollowEvent::Gap(gap) => note(format!("gap: {gap}")),
                 FollowEvent::Heartbeat => {}
             }
@@ -197,6 +240,15 @@ impl TopicReader<'_> {
         follow.cursor().into_iter().for_each(note_cursor);
         Ok(())
     }
+}
+
+fn until(text: &str) -> Result<Until, String> {
+    let text = position(text)?;
+    let until = match text.strip_prefix("time:") {
+        Some(ms) => ms.parse().map(Until::Time),
+        None => text.parse().map(Until::Offset),
+    };
+    until.map_err(|_| "expected a date, time:MS, time:-2h or an offset".to_owned())
 }
 
 /// Prints how to read the records after --max.
@@ -213,11 +265,11 @@ struct RecordPrinter {
 }
 
 impl RecordPrinter {
-    /// Prints records up to the maximum. After it returns, they are written to standard output.
-    fn print_all<'a>(&mut self, records: impl IntoIterator<Item = &'a Record>) -> anyhow::Result<()> {
-        for record in records {
+    /// Prints records, each with its topic, up to the maximum. After it returns, they are written to standard output.
+    fn print_all<'a>(&mut self, records: impl IntoIterator<Item = (&'a str, &'a Record)>) -> anyhow::Result<()> {
+        for (topic, record) in records {
             if self.left > 0 {
-                self.print(record)?;
+                self.print(topic, record)?;
             }
         }
         Ok(self.printer.flush()?)
@@ -228,7 +280,7 @@ impl RecordPrinter {
         Ok(self.printer.end_items()?)
     }
 
-    fn print(&mut self, record: &Record) -> anyhow::Result<()> {
+    fn print(&mut self, topic: &str, record: &Record) -> anyhow::Result<()> {
         self.left -= 1;
         let is_text = self.printer.format() == Format::Text;
         match &self.style {
@@ -236,15 +288,9 @@ impl RecordPrinter {
             RecordStyle::Warning => self.printer.item(&serde_json::to_string(&DeadLetterLine::warning(record)?)?)?,
             RecordStyle::DeadLetter if is_text => self.printer.line(describe_record(record))?,
             RecordStyle::DeadLetter => self.printer.item(&serde_json::to_string(&DeadLetterLine::new(record)?)?)?,
-            RecordStyle::Value { .. } if !is_text => self.printer.item(&record.to_line())?,
-            RecordStyle::Value { key_separator } => {
-                let value = record.value.as_deref().unwrap_or_default();
-                match key_separator {
-                    Some(separator) => {
-                        self.printer.bytes_line(&[record.key.as_deref().unwrap_or_default(), separator, value])?
-                    }
-                    None => self.printer.bytes_line(&[value])?,
-                }
+            RecordStyle::Value(_) if !is_text => self.printer.item(&record.to_line())?,
+            RecordStyle::Value(template) => {
+                template.lines(topic, record).try_for_each(|line| self.printer.bytes_line(&[&line]))?;
             }
         }
         Ok(())

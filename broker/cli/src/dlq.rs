@@ -16,6 +16,7 @@ use serde::Serialize;
 pub(crate) use letter::{DeadLetterLine, warning_line};
 
 use crate::consume::{self, GroupArgs, ReadOptions, RecordStyle};
+use crate::input::position;
 use crate::output::{Format, Printer, one_line, table, time_text};
 use letter::{key_text, value_text};
 
@@ -43,9 +44,9 @@ Text output escapes control characters and values that are not UTF-8. --output n
 pub(crate) struct ShowCommand {
     /// The topic of dead letters.
     topic: String,
-    /// Where to start: `earliest`, `latest`, `time:MS` (milliseconds since 1970), `tail:N` (the last N of each partition) or a
+    /// Where to start: `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970), `tail:N` (the last N of each partition) or a
     /// cursor.
-    #[arg(long, default_value = "earliest")]
+    #[arg(long, default_value = "earliest", value_parser = position)]
     from: String,
     /// Stop after this many dead letters.
     #[arg(long, value_name = "RECORDS")]
@@ -62,9 +63,9 @@ members of that group share the dead letters, and each is printed at least once.
 pub(crate) struct ConsumeCommand {
     /// The topic of dead letters.
     topic: String,
-    /// Where to start: `earliest`, `latest` or `time:MS` (milliseconds since 1970). Without --group also `tail:N` (the last N of
+    /// Where to start: `earliest`, `latest`, a date or `time:MS` (milliseconds since 1970). Without --group also `tail:N` (the last N of
     /// each partition) or a cursor.
-    #[arg(long, default_value = "earliest")]
+    #[arg(long, default_value = "earliest", value_parser = position)]
     from: String,
     /// Stop after this many dead letters.
     #[arg(long, value_name = "RECORDS")]
@@ -84,7 +85,7 @@ pub(crate) async fn run(command: DlqCommand, client: &Client, printer: Printer) 
             (topic, from, max, true, RecordStyle::Warning, group)
         }
     };
-    let options = ReadOptions { topics: vec![topic], from, follow, partition: None, max, style, group };
+    let options = ReadOptions { topics: vec![topic], from, until: None, follow, partition: None, max, style, group };
     consume::read(options, client, printer).await
 }
 

@@ -11,7 +11,7 @@ mod dlq;
 mod failure;
 mod group;
 mod host;
-mod line;
+mod input;
 mod log;
 mod module;
 mod output;
@@ -69,7 +69,7 @@ enum Command {
     /// Create, list, change and delete topics.
     #[command(subcommand)]
     Topic(topic::TopicCommand),
-    /// Send lines of text or JSON as records.
+    /// Send JSON values, the rows of a table or lines of text as records.
     Produce(produce::ProduceCommand),
     /// Read records.
     Consume(consume::ConsumeCommand),
@@ -150,7 +150,9 @@ impl Connection {
     fn client(&self) -> anyhow::Result<Client> {
         let Some(path) = &self.ca_file else { return Ok(Client::new(&self.url)?) };
         let authorities = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        Client::with_authorities(&self.url, &authorities).with_context(|| path.display().to_string())
+        let text = levada_input::decode_document(&authorities);
+        Client::with_authorities(&self.url, text.as_ref().map_or(&authorities[..], |text| text.as_bytes()))
+            .with_context(|| path.display().to_string())
     }
 }
 

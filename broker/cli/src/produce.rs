@@ -1,9 +1,7 @@
-//! `levada produce`: stores each line of standard input or a file as a record. Not here: the conversion of a line (`line.rs`), and
+//! `levada produce`: stores the values of standard input or a file as records. Not here: reading them (`input/records.rs`), and
 //! batches and retries (the client's producer).
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal as _};
-use std::path::PathBuf;
+use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +16,7 @@ use levada_client::{AcksWord, Client, ClientError, Delivery, Producer, ProducerO
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use crate::line::{LineFormat, LineReader, separator};
+use crate::input::{Item, RecordArgs};
 use crate::output::{Printer, is_interactive, note};
 
 /// Most lines that wait between the reader and the producer.
@@ -26,10 +24,12 @@ const LINES_WAITING_MAX: usize = 1_000;
 /// Most rejected lines that are reported one by one.
 const REFUSED_SHOWN_MAX: u64 = 20;
 
-/// Send lines of text or JSON as records.
+/// Send JSON values, the rows of a table or lines of text as records.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   levada produce earthquakes --file earthquakes.ndjson --key-pointer /id
+  levada produce orders --file orders.csv --format csv --key-pointer /id --time-pointer /date
+  levada consume orders --output ndjson | levada produce copy --format records
   tail -f app.log | levada produce logs --format text --linger-ms 200
   printf 'user-7\\t{\"n\":1}\\n' | levada produce orders --key-separator '\\t'
 
@@ -38,18 +38,8 @@ others, and ends with exit code 1.")]
 pub(crate) struct ProduceCommand {
     /// The topic to write to.
     topic: String,
-    /// Read lines from this file instead of standard input.
-    #[arg(long, value_name = "FILE")]
-    file: Option<PathBuf>,
-    /// What the lines contain.
-    #[arg(long, value_enum, default_value_t)]
-    format: LineFormat,
-    /// Split each line at the first occurrence of this text: the key is before it, the value after it. `\t` is a tab.
-    #[arg(long, value_name = "TEXT", conflicts_with = "key_pointer", value_parser = separator)]
-    key_separator: Option<Bytes>,
-    /// Take the key from the JSON value, at this JSON pointer (e.g. `/user/id`).
-    #[arg(long, value_name = "POINTER")]
-    key_pointer: Option<String>,
+    #[command(flatten)]
+    input: RecordArgs,
     /// Store all records in this partition.
     #[arg(long)]
     partition: Option<u32>,
@@ -109,34 +99,39 @@ enum Line {
 }
 
 pub(crate) async fn run(command: ProduceCommand, client: Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
-    let reader = LineReader {
-        format: command.format,
-        key_separator: command.key_separator.clone(),
-        key_pointer: command.key_pointer.clone(),
-        partition: command.partition,
-        headers: command.header.clone(),
-    };
-    let bar = progress_bar(command.file.as_ref())?;
-    let mut lines = read_lines(command.file.as_ref())?;
+    let input = command.input.open()?;
+    let bar = progress_bar(&command.input);
+    if command.input.is_stdin() && io::stdin().is_terminal() {
+        note("reading lines from the terminal; press Ctrl-D to end");
+    }
+    let (read, mut items) = mpsc::channel(LINES_WAITING_MAX);
+    let (args, input) = (command.input, bar.wrap_read(input));
+    // Reading blocks.
+    tokio::task::spawn_blocking(move || {
+        if let Err(error) = args.read(input, |item| read.blocking_send(Ok(item)).is_ok()) {
+            drop(read.blocking_send(Err(error)));
+        }
+    });
     let producer = Producer::new(client, &command.topic, command.batching.options());
     let (sent, to_count) = mpsc::channel(LINES_WAITING_MAX);
     let counting = tokio::spawn(count_results(to_count, bar.clone()));
-    let mut number = 0;
     let mut read_error = None;
-    while let Some(line) = lines.recv().await {
-        let line = match line {
-            Ok(line) => line,
+    while let Some(item) = items.recv().await {
+        let (number, line) = match item {
+            Ok(Item::Line(number, Ok(mut record))) => {
+                record.partition = command.partition.or(record.partition);
+                record.headers.extend_from_slice(&command.header);
+                (number, Line::Sent(producer.send(record).await))
+            }
+            Ok(Item::Line(number, Err(reason))) => (number, Line::Invalid(reason)),
+            Ok(Item::Note(text)) => {
+                bar.suspend(|| note(text));
+                continue;
+            }
             Err(error) => {
                 read_error = Some(error);
                 break;
             }
-        };
-        number += 1;
-        bar.inc(u64::try_from(line.len()).expect("a line fits in memory"));
-        let line = match reader.record(&line) {
-            Ok(None) => continue,
-            Ok(Some(record)) => Line::Sent(producer.send(record).await),
-            Err(reason) => Line::Invalid(reason),
         };
         if sent.send((number, line)).await.is_err() {
             // An error has stopped the counting task. All further records would fail too.
@@ -155,7 +150,7 @@ pub(crate) async fn run(command: ProduceCommand, client: Client, mut printer: Pr
         return Err(error).context(format!("line {line}"));
     }
     if let Some(error) = read_error {
-        return Err(error).context(format!("after line {number}"));
+        return Err(error);
     }
     Ok(if summary.refused == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -209,49 +204,19 @@ fn reason_of(error: &ClientError) -> String {
     }
 }
 
-/// Reads lines in a separate thread, because reading standard input blocks.
-fn read_lines(file: Option<&PathBuf>) -> anyhow::Result<mpsc::Receiver<io::Result<Vec<u8>>>> {
-    let mut input: Box<dyn BufRead + Send> = match file {
-        Some(path) => {
-            Box::new(BufReader::new(File::open(path).with_context(|| format!("cannot read {}", path.display()))?))
-        }
-        None => Box::new(BufReader::new(io::stdin())),
-    };
-    if file.is_none() && io::stdin().is_terminal() {
-        note("reading lines from the terminal; press Ctrl-D to end");
+/// It counts the bytes of the input, so it is also right for a packed file.
+fn progress_bar(input: &RecordArgs) -> ProgressBar {
+    if !is_interactive() || input.is_stdin() && io::stdin().is_terminal() {
+        return ProgressBar::hidden();
     }
-    let (to, lines) = mpsc::channel(LINES_WAITING_MAX);
-    tokio::task::spawn_blocking(move || {
-        loop {
-            let mut line = Vec::new();
-            let read = match input.read_until(b'\n', &mut line) {
-                Ok(0) => return,
-                Ok(_) => Ok(line),
-                Err(error) => Err(error),
-            };
-            let failed = read.is_err();
-            if to.blocking_send(read).is_err() || failed {
-                return;
-            }
-        }
-    });
-    Ok(lines)
-}
-
-fn progress_bar(file: Option<&PathBuf>) -> anyhow::Result<ProgressBar> {
-    if !is_interactive() || io::stdin().is_terminal() && file.is_none() {
-        return Ok(ProgressBar::hidden());
-    }
-    let length = match file {
-        Some(path) => Some(std::fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?.len()),
-        None => None,
-    };
+    let file = input.path().metadata().ok().filter(|metadata| metadata.is_file() && !input.is_stdin());
+    let length = file.map(|file| file.len());
     let template = match length {
         Some(_) => "{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta}",
         None => "{spinner} {bytes} {bytes_per_sec}",
     };
     let style = ProgressStyle::with_template(template).expect("the template is well-formed");
-    Ok(ProgressBar::new(length.unwrap_or_default()).with_style(style))
+    ProgressBar::new(length.unwrap_or_default()).with_style(style)
 }
 
 fn acks() -> impl TypedValueParser<Value = AcksWord> {

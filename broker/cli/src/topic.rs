@@ -10,6 +10,7 @@ use levada_api::{
 use levada_client::Client;
 use serde_json::{Value, json};
 
+use crate::input::json_argument;
 use crate::output::{Printer, node_list, note, plain, table};
 
 #[derive(Debug, Subcommand)]
@@ -238,9 +239,12 @@ fn partitions_text(partitions: u32) -> String {
     if partitions == 1 { "1 partition".to_owned() } else { format!("{partitions} partitions") }
 }
 
-/// Parses `NAME=VALUE`. Numbers and objects are JSON, and all other values are text.
+/// Parses `NAME=VALUE`. Numbers and objects are JSON, and all other values are text. The config of a module can be `@FILE`.
 fn setting(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    if name.ends_with(".config") && value.starts_with(['{', '@']) {
+        return Ok((name.to_owned(), json_argument(value)?));
+    }
     let json = serde_json::from_str(value).ok().filter(|value: &Value| value.is_number() || value.is_object());
     let value = json.unwrap_or_else(|| Value::from(value));
     Ok((name.to_owned(), value))

@@ -16,6 +16,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use super::{RecordPrinter, WAIT_MS};
 use crate::failure::Usage;
 use crate::group::partitions_text;
+use crate::input::json_argument;
 use crate::output::note;
 use crate::signals::Shutdown;
 
@@ -46,8 +47,8 @@ pub(crate) struct GroupArgs {
     /// How the group assigns partitions to its members: `range`, `round-robin`, `sticky`, `cooperative-sticky` or `module:NAME`.
     #[arg(long, default_value_t, requires = "group")]
     assignor: AssignorWord,
-    /// Config for an assignor that is a module, as JSON.
-    #[arg(long, value_name = "JSON", requires = "group")]
+    /// Config for an assignor that is a module, as JSON or `@FILE`.
+    #[arg(long, value_name = "JSON", requires = "group", value_parser = json_argument::<AssignorConfig>)]
     assignor_config: Option<AssignorConfig>,
     /// Milliseconds without a request until the group removes this member. [default: 45000]
     #[arg(long, value_name = "MS", requires = "group")]
@@ -173,7 +174,7 @@ impl Member {
     ) -> anyhow::Result<()> {
         match self.commit {
             Commit::After => {
-                printer.print_all(records.iter().map(|record| &record.record))?;
+                printer.print_all(records.iter().map(|record| (record.topic.as_str(), &record.record)))?;
                 self.commit(shutdown).await?;
             }
             Commit::Before => {
@@ -183,7 +184,7 @@ impl Member {
                 };
                 // The new owners of the lost partitions get the same records.
                 let own = records.iter().filter(|r| !lost.contains(&(r.topic.clone(), r.record.partition)));
-                printer.print_all(own.map(|record| &record.record))?;
+                printer.print_all(own.map(|record| (record.topic.as_str(), &record.record)))?;
             }
         }
         Ok(())

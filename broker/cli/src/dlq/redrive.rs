@@ -14,6 +14,7 @@ use levada_model::dead_letter::redrive_group;
 use levada_model::limits::REDRIVES_DEFAULT;
 
 use crate::failure::Usage;
+use crate::input::position;
 use crate::output::{Format, Printer, note, one_line};
 use crate::signals::Shutdown;
 
@@ -54,9 +55,9 @@ pub(crate) struct RedriveCommand {
     /// Send all to this topic instead of their original topics.
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
-    /// Where to start in partitions without committed offsets: `earliest`, `latest` or `time:MS`. [default: earliest, if all their
-    /// dead letters are younger than a day]
-    #[arg(long)]
+    /// Where to start in partitions without committed offsets: `earliest`, `latest`, a date or `time:MS`. [default: earliest, if
+    /// all their dead letters are younger than a day]
+    #[arg(long, value_parser = start)]
     from: Option<GroupStart>,
     /// Only show what would be sent.
     #[arg(long)]
@@ -161,6 +162,10 @@ fn result_text(result: &RedriveResult) -> String {
     text.extend(count.map(|count| format!(" (redrive {count})")));
     text.extend(result.reason.as_ref().map(|reason| format!(": {}", one_line(reason.as_bytes()))));
     text
+}
+
+fn start(text: &str) -> Result<GroupStart, String> {
+    position(text)?.parse::<GroupStart>().map_err(|error| error.to_string())
 }
 
 fn rate(text: &str) -> Result<NonZeroU32, String> {

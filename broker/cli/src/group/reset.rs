@@ -10,13 +10,14 @@ use levada_client::Client;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::input::position;
 use crate::output::{Printer, table};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   levada group reset billing --topic orders --to earliest --dry-run
   levada group reset billing --topic orders:0 --topic orders:2 --to -100
-  levada group reset billing --topic orders --to time:1700000000000
+  levada group reset billing --topic orders --to 2026-01-31T12:00:00Z
 
 Stop all members of the group first. The result of +N and -N always lies between the start and the end of the partition.")]
 pub(crate) struct Reset {
@@ -25,8 +26,8 @@ pub(crate) struct Reset {
     /// A topic, or one of its partitions. Can be repeated.
     #[arg(long, required = true, value_name = "TOPIC[:PARTITION]")]
     topic: Vec<Target>,
-    /// The next offset to read: a number, `earliest`, `latest`, `time:MS` (milliseconds since 1970), or `+N` or `-N` to move the
-    /// committed offset.
+    /// The next offset to read: a number, `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970), `time:-2h` (two hours
+    /// ago), or `+N` or `-N` to move the committed offset.
     #[arg(long, allow_hyphen_values = true, value_name = "OFFSET")]
     to: NewOffset,
     /// Only show the new offsets.
@@ -72,7 +73,8 @@ impl FromStr for NewOffset {
             return Ok(Self::Relative(number));
         }
         // The type of the HTTP interface parses all others.
-        let json = text.parse::<u64>().map_or_else(|_| Value::from(text), Value::from);
+        let text = position(text)?;
+        let json = text.parse::<u64>().map_or_else(|_| Value::from(text.as_str()), Value::from);
         serde_json::from_value(json).map(Self::Position).map_err(|error| format!("{error}, or +N or -N"))
     }
 }

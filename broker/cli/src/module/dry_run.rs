@@ -1,13 +1,10 @@
 //! `levada module test` runs a local module file on local records. It starts a broker in a temporary directory, so that the module
 //! runs as in production. `levada module dry-run` does the same with an uploaded version on a broker.
 
-use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, bail};
-use bytes::Bytes;
+use anyhow::{Context as _, anyhow};
 use clap::Args;
 use levada_api::{
     DryRunFault, DryRunMember, DryRunModule, DryRunOutput, DryRunTopic, ModuleDryRun, VerdictWord, WorldWord,
@@ -20,7 +17,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use super::read;
 use crate::failure::Usage;
 use crate::host;
-use crate::line::{LineFormat, LineReader, separator};
+use crate::input::{Item, RecordArgs, json_argument, parse_json, position, read_text};
 use crate::output::{Printer, note, one_line};
 
 /// The name of the module in the temporary broker.
@@ -62,10 +59,10 @@ pub(crate) struct DryRun {
     #[command(flatten)]
     input: InputArgs,
     /// Use the stored records of this topic, the same number from each partition.
-    #[arg(long, conflicts_with_all = ["file", "format", "key_separator", "key_pointer"])]
+    #[arg(long, conflicts_with = "RecordArgs")]
     topic: Option<String>,
-    /// Where to start in each partition: `earliest`, `time:MS` (milliseconds since 1970) or `tail:N` (the last N records).
-    #[arg(long, requires = "topic", default_value = "earliest")]
+    /// Where to start in each partition: `earliest`, a date, `time:MS` (milliseconds since 1970) or `tail:N` (the last N records).
+    #[arg(long, requires = "topic", default_value = "earliest", value_parser = position)]
     from: String,
     /// Most stored records to use, up to 10000.
     #[arg(long, value_name = "COUNT", requires = "topic")]
@@ -78,25 +75,15 @@ pub(crate) struct DryRun {
 /// What to run, and the input.
 #[derive(Debug, Args)]
 struct InputArgs {
-    /// Purpose of the module: transform, partitioner, assignor or aggregator.
+    /// Purpose of the module: transform, partitioner, assignor or aggregator. The input is records, as in `levada produce`. An
+    /// assignor needs one JSON object instead: `{"members":[{"member_id":"a"}],"topics":[{"topic":"orders","partitions":3}]}`.
     #[arg(long, default_value = "transform", value_parser = world)]
     world: WorldWord,
-    /// Config of the module, as JSON.
-    #[arg(long, value_name = "JSON", default_value = "{}", value_parser = json)]
+    /// Config of the module, as JSON or `@FILE`.
+    #[arg(long, value_name = "JSON", default_value = "{}", value_parser = json_argument::<Box<RawValue>>)]
     config: Box<RawValue>,
-    /// Read the records from this file instead of standard input, one per line as in `levada produce`. An assignor needs one JSON
-    /// object instead: `{"members":[{"member_id":"a"}],"topics":[{"topic":"orders","partitions":3}]}`.
-    #[arg(long, value_name = "FILE")]
-    file: Option<PathBuf>,
-    /// What the lines contain.
-    #[arg(long, value_enum, default_value_t)]
-    format: LineFormat,
-    /// Split each line at the first occurrence of this text: the key is before it, the value after it. `\t` is a tab.
-    #[arg(long, value_name = "TEXT", conflicts_with = "key_pointer", value_parser = separator)]
-    key_separator: Option<Bytes>,
-    /// Take the key from the JSON value, at this JSON pointer (e.g. `/user/id`).
-    #[arg(long, value_name = "POINTER")]
-    key_pointer: Option<String>,
+    #[command(flatten)]
+    records: RecordArgs,
     /// For a partitioner: the number of partitions.
     #[arg(long, value_name = "COUNT")]
     partitions: Option<u32>,
@@ -180,42 +167,30 @@ struct Input {
 
 fn read_input(args: &InputArgs) -> anyhow::Result<Input> {
     if args.world == WorldWord::Assignor {
-        return serde_json::from_reader(open_input(args)?).map_err(|error| {
+        return parse_json(&read_text(args.records.path())?).map_err(|error| {
             let expected = "an assignor needs the input {\"members\":[…],\"topics\":[…]}";
             Usage(format!("{expected}: {error}")).into()
         });
     }
-    let records = read_records(args)?;
+    let records = read_records(&args.records)?;
     if records.is_empty() {
         return Err(Usage("no records in the input".to_owned()).into());
     }
     Ok(Input { records: Some(to_raw_value(&records)?), ..Input::default() })
 }
 
-fn open_input(args: &InputArgs) -> anyhow::Result<Box<dyn Read>> {
-    Ok(match &args.file {
-        Some(path) => Box::new(File::open(path).with_context(|| format!("cannot read {}", path.display()))?),
-        None => Box::new(std::io::stdin()),
-    })
-}
-
-/// Converts the input lines to records.
-fn read_records(args: &InputArgs) -> anyhow::Result<Vec<NewRecord>> {
-    let reader = LineReader {
-        format: args.format,
-        key_separator: args.key_separator.clone(),
-        key_pointer: args.key_pointer.clone(),
-        partition: None,
-        headers: Vec::new(),
-    };
-    let mut records = Vec::new();
-    for (number, line) in (1..).zip(BufReader::new(open_input(args)?).split(b'\n')) {
-        match reader.record(&line.context("cannot read the records")?) {
-            Ok(record) => records.extend(record),
-            Err(reason) => bail!("line {number}: {reason}"),
+/// All records of the input. An invalid line is an error.
+fn read_records(args: &RecordArgs) -> anyhow::Result<Vec<NewRecord>> {
+    let (mut records, mut invalid) = (Vec::new(), None);
+    args.read(args.open()?, |item| {
+        match item {
+            Item::Line(_, Ok(record)) => records.push(record),
+            Item::Line(number, Err(reason)) => invalid = Some(anyhow!("line {number}: {reason}")),
+            Item::Note(text) => note(text),
         }
-    }
-    Ok(records)
+        invalid.is_none()
+    })?;
+    invalid.map_or(Ok(records), Err)
 }
 
 /// Prints a report, and returns the exit code.
@@ -290,8 +265,4 @@ fn output_text(output: &DryRunOutput) -> String {
 fn world(text: &str) -> Result<WorldWord, String> {
     let found = WorldWord::ALL.into_iter().find(|world| world.as_str() == text);
     found.ok_or_else(|| "expected transform, partitioner, assignor or aggregator".to_owned())
-}
-
-fn json(text: &str) -> Result<Box<RawValue>, serde_json::Error> {
-    RawValue::from_string(text.to_owned())
 }

@@ -13,6 +13,7 @@ mod dlq;
 mod group_support;
 mod groups;
 mod https;
+mod input;
 mod kafka;
 mod kill;
 mod kill_group;

@@ -1,0 +1,86 @@
+//! Reads what a user gives to a command: documents, JSON arguments and times. Not here: files of records (`records.rs`), and the
+//! rules for encodings and formats (`levada_input`).
+
+mod records;
+
+use std::convert::Infallible;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use anyhow::{Context as _, anyhow};
+use bytes::Bytes;
+use jiff::{Span, SpanRelativeTo};
+use levada_input::{explain_json, read_document};
+use levada_model::{Clock as _, SystemClock, TimeCause, parse_date, parse_time};
+use serde::de::DeserializeOwned;
+
+pub(crate) use records::{Item, RecordArgs};
+
+/// The name of standard input where a file is expected.
+const STDIN: &str = "-";
+
+/// The text of a file in UTF-8 or UTF-16, which may be packed. `-` is standard input.
+pub(crate) fn read_text(path: &Path) -> anyhow::Result<String> {
+    read_document(open(path)?).with_context(|| cannot_read(path))
+}
+
+/// Parses a JSON document. The error names a well-known mistake.
+pub(crate) fn parse_json<T: DeserializeOwned>(text: &str) -> anyhow::Result<T> {
+    serde_json::from_str(text).map_err(|error| match explain_json(text.as_bytes(), &error) {
+        Some(mistake) => anyhow!("{error}: {mistake}"),
+        None => error.into(),
+    })
+}
+
+/// Parses an argument that is JSON, or `@FILE` for a file with JSON. Some shells remove the quotes of JSON in an argument.
+pub(crate) fn json_argument<T: DeserializeOwned>(argument: &str) -> Result<T, String> {
+    match argument.strip_prefix('@') {
+        Some(path) => {
+            read_text(Path::new(path)).and_then(|text| parse_json(&text)).map_err(|error| format!("{error:#}"))
+        }
+        None => parse_json(argument.trim_start_matches('\u{feff}'))
+            .map_err(|error| format!("{error}; @FILE reads the JSON from a file")),
+    }
+}
+
+/// Parses a position in a topic. A date, `time:DATE` and `time:-DURATION` become `time:MS`. The broker checks all others.
+pub(crate) fn position(text: &str) -> Result<String, String> {
+    let ms = match text.strip_prefix("time:") {
+        Some(time) => match time.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()))
+        {
+            Ok(ago) if ago.is_negative() => {
+                let ago = i64::try_from(ago.as_millis()).unwrap_or(i64::MIN);
+                SystemClock.now().0.saturating_add(ago).max(0)
+            }
+            _ => parse_time(time).map_err(|error| error.to_string())?.0,
+        },
+        None if text.parse::<i64>().is_ok() => return Ok(text.to_owned()),
+        None => match parse_date(text) {
+            Ok(time) => time.0,
+            Err(error) if error.cause == TimeCause::DayOrMonth => return Err(error.to_string()),
+            Err(_) => return Ok(text.to_owned()),
+        },
+    };
+    Ok(format!("time:{ms}"))
+}
+
+/// Parses a separator. `\t` is a tab.
+pub(crate) fn separator(text: &str) -> Result<Bytes, Infallible> {
+    Ok(Bytes::from(text.replace("\\t", "\t")))
+}
+
+fn open(path: &Path) -> anyhow::Result<Box<dyn Read + Send>> {
+    if path == Path::new(STDIN) {
+        return Ok(Box::new(io::stdin()));
+    }
+    Ok(Box::new(File::open(path).with_context(|| cannot_read(path))?))
+}
+
+fn cannot_read(path: &Path) -> String {
+    if path == Path::new(STDIN) {
+        "cannot read standard input".to_owned()
+    } else {
+        format!("cannot read {}", path.display())
+    }
+}

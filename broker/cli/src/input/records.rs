@@ -1,0 +1,320 @@
+//! The flags that say how a file becomes records, and the records. `produce`, `module test` and `module dry-run` have them.
+
+use std::io::{self, Cursor, Read};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use bytes::Bytes;
+use clap::{Args, ValueEnum};
+use levada_api::{RecordIn, parse_record};
+use levada_client::{NewRecord, NewValue, Record};
+use levada_input::{
+    CsvOptions, DecimalMark, Delimiter, Door, Encoding, Entry, ErrorKind, Format, InputError, Options, Pointer, Reader,
+    Value,
+};
+use levada_model::TimeUnit;
+use levada_model::limits::MESSAGE_BYTES_CEILING;
+
+use super::{STDIN, cannot_read, open, separator};
+use crate::failure::Usage;
+
+const HEADING: &str = "Input";
+const CSV_HEADING: &str = "CSV (what the file does not show by itself)";
+/// After so long without input, the rows of a table that have arrived decide its form.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Where the records are, and how to read them.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RecordArgs {
+    /// Read this file instead of standard input. It can be packed with gzip or zstd.
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    file: Option<PathBuf>,
+    /// What the input contains.
+    #[arg(long, value_enum, default_value_t, help_heading = HEADING)]
+    format: InputFormat,
+    /// The encoding, if it is not UTF-8 or UTF-16 (e.g. `windows-1252`).
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    encoding: Option<Encoding>,
+    /// Give all records this key.
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["key_separator", "key_pointer"], help_heading = HEADING)]
+    key: Option<String>,
+    /// Split each line at the first occurrence of this text: the key is before it, the value after it. `\t` is a tab.
+    #[arg(long, value_name = "TEXT", conflicts_with = "key_pointer", value_parser = separator, help_heading = HEADING)]
+    key_separator: Option<Bytes>,
+    /// Take the key from the JSON value, at this JSON pointer (e.g. `/user/id`, or `/id` for a column). Null is no key.
+    #[arg(long, value_name = "POINTER", help_heading = HEADING)]
+    key_pointer: Option<Pointer>,
+    /// Take the timestamp from the JSON value, at this JSON pointer: a date, or a number that counts from 1970.
+    #[arg(long, value_name = "POINTER", help_heading = HEADING)]
+    time_pointer: Option<Pointer>,
+    /// The unit of that number: s, ms, us or ns. [default: the unit in which it is a time from 1990 to 2099]
+    #[arg(long, value_name = "UNIT", requires = "time_pointer", help_heading = HEADING)]
+    time_unit: Option<TimeUnit>,
+    /// Store an empty value as a tombstone, which deletes its key in a compacted topic.
+    #[arg(long, help_heading = HEADING)]
+    tombstones: bool,
+    /// End each record at this text instead of a line break. `\0`, `\t`, `\r` and `\n` are those characters.
+    #[arg(long, value_name = "TEXT", value_parser = terminator, help_heading = HEADING)]
+    terminator: Option<Bytes>,
+    /// With --format text: keep a CR before the line break as a part of the value.
+    #[arg(long, conflicts_with = "terminator", help_heading = HEADING)]
+    keep_cr: bool,
+    /// What is between the cells: `comma`, `semicolon`, `tab` or a character.
+    #[arg(long, value_name = "CHARACTER", help_heading = CSV_HEADING)]
+    delimiter: Option<Delimiter>,
+    /// The decimal mark: `point` (1,234.5) or `comma` (1.234,5).
+    #[arg(long, value_name = "MARK", help_heading = CSV_HEADING)]
+    decimal: Option<DecimalMark>,
+    /// The number of the line with the names of the columns. Lines before it are skipped.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), help_heading = CSV_HEADING)]
+    header_line: Option<u64>,
+    /// The names of the columns of a table without a header. With --header-line they replace the header.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = CSV_HEADING)]
+    columns: Vec<String>,
+    /// Columns that stay text, also where they look like numbers.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = CSV_HEADING)]
+    text_columns: Vec<String>,
+}
+
+/// What the input contains.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+enum InputFormat {
+    /// JSON values: one per line, or indented.
+    #[default]
+    Json,
+    /// Lines of any text or bytes.
+    Text,
+    /// A JSON array: each element is a record.
+    Array,
+    /// A table with a header: each row is a JSON object.
+    Csv,
+    /// Records with their keys, times and headers, as `levada consume --output ndjson` prints them.
+    Records,
+    /// One record with the unchanged bytes of the input.
+    Whole,
+}
+
+/// What reading reports.
+pub(crate) enum Item {
+    /// The number of a line and its record, or why it has none.
+    Line(u64, Result<NewRecord, String>),
+    /// Something that the user should know.
+    Note(String),
+}
+
+impl RecordArgs {
+    /// The file, or `-` for standard input.
+    pub(crate) fn path(&self) -> &Path {
+        self.file.as_deref().unwrap_or(Path::new(STDIN))
+    }
+
+    pub(crate) fn is_stdin(&self) -> bool {
+        self.path() == Path::new(STDIN)
+    }
+
+    /// Checks the flags, and opens the input.
+    pub(crate) fn open(&self) -> anyhow::Result<Box<dyn Read + Send>> {
+        self.check()?;
+        let input = open(self.path())?;
+        let can_pause = self.format == InputFormat::Csv && (self.is_stdin() || !self.path().is_file());
+        Ok(if can_pause { Box::new(LiveInput::start(input)) } else { input })
+    }
+
+    /// Gives each item to `take`, until that returns false. It blocks.
+    ///
+    /// # Errors
+    /// If the rest of the input cannot be read.
+    pub(crate) fn read(&self, input: impl Read + Send, mut take: impl FnMut(Item) -> bool) -> anyhow::Result<()> {
+        if self.format == InputFormat::Whole {
+            take(Item::Line(1, self.record(self.read_whole(input)?)));
+            return Ok(());
+        }
+        let mut reader = Reader::new(input, self.options()).map_err(|error| self.failure(&error))?;
+        let (mut count, mut hint) = (0_u64, None);
+        while let Some(entry) = reader.next() {
+            let item = match entry {
+                Ok(entry) => {
+                    hint = if count == 0 { self.hint(&entry.value) } else { hint.filter(|hint| *hint == RECORDS_HINT) };
+                    count += 1;
+                    Item::Line(entry.line, self.record(entry))
+                }
+                Err(error) if error.kind == ErrorKind::Value => {
+                    Item::Line(error.line.unwrap_or_default(), Err(error.message(Door::Flags)))
+                }
+                Err(error) => return Err(self.failure(&error)),
+            };
+            if !reader.take_notes().into_iter().map(Item::Note).chain([item]).all(&mut take) {
+                return Ok(());
+            }
+        }
+        if let Some(hint) = hint {
+            take(Item::Note(format!("hint: {hint}")));
+        }
+        Ok(())
+    }
+
+    /// Rejects a flag that would have no effect.
+    fn check(&self) -> Result<(), Usage> {
+        use InputFormat::{Array, Csv, Json, Records, Text, Whole};
+        let flags: [(&str, bool, &[InputFormat]); 13] = [
+            ("encoding", self.encoding.is_some(), &[Json, Text, Array, Csv, Records]),
+            ("key", self.key.is_some(), &[Json, Text, Array, Csv, Whole]),
+            ("key-separator", self.key_separator.is_some(), &[Json, Text]),
+            ("key-pointer", self.key_pointer.is_some(), &[Json, Text, Array, Csv]),
+            ("time-pointer", self.time_pointer.is_some(), &[Json, Text, Array, Csv]),
+            ("tombstones", self.tombstones, &[Json, Text, Whole]),
+            ("terminator", self.terminator.is_some(), &[Json, Text]),
+            ("keep-cr", self.keep_cr, &[Text]),
+            ("delimiter", self.delimiter.is_some(), &[Csv]),
+            ("decimal", self.decimal.is_some(), &[Csv]),
+            ("header-line", self.header_line.is_some(), &[Csv]),
+            ("columns", !self.columns.is_empty(), &[Csv]),
+            ("text-columns", !self.text_columns.is_empty(), &[Csv]),
+        ];
+        if let Some((flag, _, formats)) = flags.iter().find(|(_, is_set, of)| *is_set && !of.contains(&self.format)) {
+            let formats: Vec<_> = formats.iter().map(|format| format!("{format:?}").to_lowercase()).collect();
+            return Err(Usage(format!("--{flag} needs --format {}", formats.join(" or "))));
+        }
+        if self.tombstones && self.key_separator.is_none() && (self.key.is_none() || self.format == Json) {
+            return Err(Usage("--tombstones needs --key-separator, or --key with --format text or whole".to_owned()));
+        }
+        Ok(())
+    }
+
+    fn options(&self) -> Options {
+        Options {
+            format: match self.format {
+                InputFormat::Json => Format::Json,
+                InputFormat::Array | InputFormat::Records => Format::Array,
+                InputFormat::Csv => Format::Csv,
+                InputFormat::Text | InputFormat::Whole => Format::Text,
+            },
+            encoding: self.encoding,
+            csv: CsvOptions {
+                delimiter: self.delimiter,
+                decimal: self.decimal,
+                header_line: self.header_line,
+                columns: self.columns.clone(),
+                text_columns: self.text_columns.clone(),
+            },
+            key_pointer: self.key_pointer.clone(),
+            time_pointer: self.time_pointer.clone(),
+            time_unit: self.time_unit,
+            key_separator: self.key_separator.as_deref().map(<[u8]>::to_vec),
+            terminator: self.terminator.as_deref().map(<[u8]>::to_vec),
+            keeps_cr: self.keep_cr,
+            has_tombstones: self.tombstones,
+            ..Options::default()
+        }
+    }
+
+    fn read_whole(&self, input: impl Read) -> anyhow::Result<Entry> {
+        let mut bytes = Vec::new();
+        input
+            .take(MESSAGE_BYTES_CEILING as u64 + 1)
+            .read_to_end(&mut bytes)
+            .with_context(|| cannot_read(self.path()))?;
+        ensure!(bytes.len() <= MESSAGE_BYTES_CEILING, "the input has more than {MESSAGE_BYTES_CEILING} bytes");
+        let value = if self.tombstones && bytes.is_empty() { Value::Tombstone } else { Value::from_bytes(bytes) };
+        Ok(Entry { line: 1, key: None, value, timestamp: None })
+    }
+
+    fn record(&self, entry: Entry) -> Result<NewRecord, String> {
+        if self.format == InputFormat::Records {
+            return copied_record(entry.value);
+        }
+        Ok(NewRecord {
+            key: entry.key.or_else(|| self.key.clone().map(String::into_bytes)).map(Bytes::from),
+            value: new_value(entry.value),
+            timestamp: entry.timestamp.map(|time| time.0),
+            ..NewRecord::default()
+        })
+    }
+
+    /// Another format that the first value suggests.
+    fn hint(&self, first: &Value) -> Option<&'static str> {
+        let Value::Json(json) = first else { return None };
+        match self.format {
+            InputFormat::Records => None,
+            _ if Record::from_wire(json.get()).is_ok() => Some(RECORDS_HINT),
+            InputFormat::Json if json.get().starts_with('[') && self.key_separator.is_none() => Some(ARRAY_HINT),
+            _ => None,
+        }
+    }
+
+    fn failure(&self, error: &InputError) -> anyhow::Error {
+        let line = error.line.map(|line| format!("line {line}: ")).unwrap_or_default();
+        anyhow!("{line}{}", error.message(Door::Flags)).context(cannot_read(self.path()))
+    }
+}
+
+const RECORDS_HINT: &str = "the input has whole records, and each is taken as a value; --format records copies their keys, \
+                            times, headers and tombstones";
+/// It applies only if the array is the only value.
+const ARRAY_HINT: &str = "the input is one array, which is one record; --format array makes a record of each element";
+
+fn new_value(value: Value) -> NewValue {
+    match value {
+        Value::Json(json) => NewValue::Json(json),
+        Value::Text(text) => NewValue::Text(text),
+        Value::Bytes(bytes) => NewValue::Bytes(bytes.into()),
+        Value::Tombstone => NewValue::Tombstone,
+    }
+}
+
+/// The record that a JSON object describes, as in a produce request.
+fn copied_record(object: Value) -> Result<NewRecord, String> {
+    let parsed = parse_record(&object.into_bytes().unwrap_or_default().into());
+    let RecordIn { record, timestamp, partition } =
+        parsed.map_err(|error| format!("not a record ({error}); --format json accepts any value"))?;
+    Ok(NewRecord {
+        key: record.key,
+        value: new_value(record.value.map_or(Value::Tombstone, |bytes| Value::from_bytes(bytes.into()))),
+        headers: record.headers.into_iter().map(|header| (header.name, header.value)).collect(),
+        timestamp: timestamp.map(|time| time.0),
+        partition: partition.map(|partition| partition.0),
+    })
+}
+
+fn terminator(text: &str) -> Result<Bytes, &'static str> {
+    let text = text.replace("\\0", "\0").replace("\\t", "\t").replace("\\r", "\r").replace("\\n", "\n");
+    if text.is_empty() { Err("expected at least one character") } else { Ok(text.into()) }
+}
+
+/// A pipe that reports each [`PAUSE`] as an interrupted read.
+struct LiveInput {
+    chunks: Receiver<io::Result<Vec<u8>>>,
+    chunk: Cursor<Vec<u8>>,
+}
+
+impl LiveInput {
+    fn start(mut input: Box<dyn Read + Send>) -> Self {
+        let (to, chunks) = mpsc::sync_channel(1);
+        thread::spawn(move || {
+            let mut buffer = vec![0; 64 << 10];
+            loop {
+                let chunk = input.read(&mut buffer).map(|length| buffer[..length].to_vec());
+                if chunk.as_ref().is_ok_and(Vec::is_empty) || to.send(chunk).is_err() {
+                    return;
+                }
+            }
+        });
+        Self { chunks, chunk: Cursor::default() }
+    }
+}
+
+impl Read for LiveInput {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        if self.chunk.position() == self.chunk.get_ref().len() as u64 {
+            self.chunk = match self.chunks.recv_timeout(PAUSE) {
+                Ok(chunk) => Cursor::new(chunk?),
+                Err(RecvTimeoutError::Timeout) => return Err(io::ErrorKind::Interrupted.into()),
+                Err(RecvTimeoutError::Disconnected) => return Ok(0),
+            };
+        }
+        self.chunk.read(to)
+    }
+}
