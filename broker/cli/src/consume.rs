@@ -286,7 +286,9 @@ impl RecordPrinter {
         match &self.style {
             RecordStyle::Warning if is_text => self.printer.line(warning_line(record))?,
             RecordStyle::Warning => self.printer.item(&serde_json::to_string(&DeadLetterLine::warning(record)?)?)?,
-            RecordStyle::DeadLetter if is_text => self.printer.line(describe_record(record))?,
+            RecordStyle::DeadLetter if is_text => {
+                describe_record(record).lines().try_for_each(|line| self.printer.line(line))?
+            }
             RecordStyle::DeadLetter => self.printer.item(&serde_json::to_string(&DeadLetterLine::new(record)?)?)?,
             RecordStyle::Value(_) if !is_text => self.printer.item(&record.to_line())?,
             RecordStyle::Value(template) => {
