@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 
 pub(crate) use self::http_broker::HttpBroker;
-use crate::program::{PATIENCE, ReservedPort, Server, pause_between_checks, soak};
+use crate::program::{PATIENCE, ReservedPort, Server, pause_between_checks, seed, soak};
 
 const PRODUCERS: u32 = 6;
 const KILLS: u64 = 5;
@@ -119,7 +119,7 @@ pub(crate) async fn judge(load: &Workload<HttpBroker>, tasks: JoinSet<()>, seed:
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_keep_all_guarantees_under_kill_9() {
-    let seed = u64::from(std::process::id());
+    let seed = seed();
     let dir = TempDir::new().expect("a temporary directory");
     let port = ReservedPort::new();
     let mut server = Server::on_port(dir.path(), &port, FLAGS);

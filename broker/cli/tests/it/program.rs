@@ -27,6 +27,11 @@ pub(crate) fn soak() -> u64 {
     std::env::var("LEVADA_SOAK").ok().map_or(1, |times| times.parse().expect("LEVADA_SOAK is a number"))
 }
 
+/// The seed of the random choices in kill tests: the variable `LEVADA_SEED`, or 1.
+pub(crate) fn seed() -> u64 {
+    std::env::var("LEVADA_SEED").ok().map_or(1, |seed| seed.parse().expect("LEVADA_SEED is a number"))
+}
+
 /// The program without options from the environment of the test.
 pub(crate) fn program() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_levada"));

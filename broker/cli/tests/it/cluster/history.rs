@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use super::links::Links;
 use super::nodes::{Nodes, until};
 use crate::kill_transactions::{HttpBroker, judge, prepare, start};
-use crate::program::soak;
+use crate::program::{seed, soak};
 
 /// Least number of commits between two faults.
 const PACE: u64 = 3;
@@ -28,7 +28,7 @@ enum Fault {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_keep_all_guarantees_under_kills_pauses_and_cut_links() {
-    let (seed, links, mut nodes) = (u64::from(std::process::id()), Links::default(), Nodes::new());
+    let (seed, links, mut nodes) = (seed(), Links::default(), Nodes::new());
     for node in 1..=3 {
         let proxy = links.proxy(nodes.address(node)).await;
         nodes.flags.insert(node, format!("--advertise={proxy} --node-timeout-ms=3000 --replica-lag-ms=3000"));

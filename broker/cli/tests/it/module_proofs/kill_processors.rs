@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::broker::{Broker, counted, document};
 use super::report;
-use crate::program::{Server, pause_between_checks, soak};
+use crate::program::{Server, pause_between_checks, seed, soak};
 
 const KILLS: u64 = 8;
 const PARTITIONS: u32 = 2;
@@ -93,7 +93,7 @@ fn once(expected: &Expected, sink: &[Record], aside: &[Record], context: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn processors_lose_no_record_and_with_exactly_once_repeat_none_after_kill_9() {
-    let seed = u64::from(std::process::id());
+    let seed = seed();
     let mut dice = Dice::new(seed);
     let dir = TempDir::new().expect("a temporary directory");
     let mut broker = Broker::of(Server::on(dir.path(), FLAGS));

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 
 use super::broker::Broker;
 use super::report;
-use crate::program::{PATIENCE, Server, pause_between_checks, soak};
+use crate::program::{PATIENCE, Server, pause_between_checks, seed, soak};
 
 const KILLS: u64 = 12;
 
@@ -50,7 +50,7 @@ enum Moment {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_kill_9_an_upload_is_stored_completely_or_not_at_all() {
-    let seed = u64::from(std::process::id());
+    let seed = seed();
     let mut dice = Dice::new(seed);
     let dir = TempDir::new().expect("a temporary directory");
     let mut broker = Broker::of(Server::on(dir.path(), &[]));

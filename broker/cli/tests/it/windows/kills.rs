@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::{HOUR_MS, dropped_late, feed_records};
 use crate::module_proofs::broker::Broker;
-use crate::program::{FEED, PATIENCE, Server, soak};
+use crate::program::{FEED, PATIENCE, Server, seed, soak};
 
 const KILLS: u64 = 10;
 /// Sinks have as many partitions as the regrouped processor has tasks, so that one task writes each partition.
@@ -49,7 +49,7 @@ async fn output(broker: &Broker, name: &str) -> (u64, Vec<Row>) {
 
 #[tokio::test]
 async fn sinks_are_the_same_record_for_record_after_kill_9() {
-    let seed = u64::from(std::process::id());
+    let seed = seed();
     let mut dice = Dice::new(seed);
     let dir = TempDir::new().expect("a temporary directory");
     let mut broker = Broker::of(Server::on(dir.path(), &[]));

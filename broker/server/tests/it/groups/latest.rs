@@ -1,7 +1,5 @@
 //! Groups that start at `latest` miss no record after that position.
 
-use std::collections::BTreeSet;
-
 use http::Method;
 use serde_json::{Value, json};
 
@@ -51,12 +49,19 @@ async fn records_stored_while_a_second_member_joins_are_delivered_once() {
     let mut two = join(&harness).await;
     store_in(&harness, "t", 0, 10).await;
     store_in(&harness, "t", 1, 10).await;
-    let mut seen = BTreeSet::new();
-    while seen.len() < 20 {
+    // The rebalance is over too, so that a partition's new owner has had the chance to read it again.
+    let mut seen = Vec::new();
+    while seen.len() < 20 || [&one, &two].iter().any(|member| member.assignment().len() != 1) {
         for member in [&mut one, &mut two] {
             seen.extend(places(&member.fetch("wait_ms=50").await));
+            member.commit().await.expect(200);
         }
     }
+    for member in [&mut one, &mut two] {
+        seen.extend(places(&member.fetch("wait_ms=0").await));
+    }
+    seen.sort_unstable();
+    assert_eq!(seen, Vec::from_iter((0..2).flat_map(|partition| (0..10).map(move |offset| (partition, offset)))));
 }
 
 #[tokio::test]
