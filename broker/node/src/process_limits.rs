@@ -1,5 +1,7 @@
 //! The limits of the process: how many files may be open, how large they may become, and how much memory it has.
 
+use std::path::Path;
+use std::process::Command;
 use std::{fs, io};
 
 use rustix::process::{Resource, Signal, getrlimit, setrlimit};
@@ -11,8 +13,8 @@ const CONNECTIONS_PART: u64 = 2;
 const OTHERS_PART: u64 = 4;
 /// The memory of a machine whose system does not report it.
 const ASSUMED_MEMORY_BYTES: usize = 2 << 30;
-/// The files with the memory limit of a container, in versions 2 and 1 of Linux control groups.
-const MEMORY_LIMIT_FILES: [&str; 2] = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
+/// Where Linux has the files of control groups.
+const GROUPS_DIR: &str = "/sys/fs/cgroup";
 
 /// How the open files of the process are divided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +49,8 @@ impl OpenFiles {
 /// means any number.
 fn raise_open_files_limit() -> Option<u64> {
     let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
+    // macOS reports no maximum, and rejects a limit above that of its kernel.
+    limit.current = limit.maximum.into_iter().chain(macos_setting("kern.maxfilesperproc")).min();
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
         tracing::warn!(%error, "the limit of open files could not be raised");
     }
@@ -74,11 +77,37 @@ pub(crate) fn handle_file_size_signal() -> io::Result<()> {
     signal(SignalKind::from_raw(Signal::XFSZ.as_raw())).map(drop)
 }
 
-/// The memory of the machine, or the limit of the container if that is lower.
+/// The memory of the machine, or the limit of the container or service if that is lower.
 pub(crate) fn memory_bytes() -> usize {
     let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| total_memory_bytes(&text));
-    let limits = MEMORY_LIMIT_FILES.iter().filter_map(|path| fs::read_to_string(path).ok()?.trim().parse().ok());
-    limits.fold(machine.unwrap_or(ASSUMED_MEMORY_BYTES), usize::min)
+    let machine = machine.or_else(|| macos_setting("hw.memsize")?.try_into().ok()).unwrap_or(ASSUMED_MEMORY_BYTES);
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    group_memory_bytes(Path::new(GROUPS_DIR), &groups).map_or(machine, |limit| limit.min(machine))
+}
+
+/// The lowest limit of the process's control groups and their ancestors. `groups` has lines `ID:CONTROLLERS:PATH` (cgroups(7)).
+fn group_memory_bytes(root: &Path, groups: &str) -> Option<usize> {
+    let mut files = Vec::new();
+    for (controllers, group) in groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':')) {
+        for group in Path::new(group.trim_start_matches('/')).ancestors() {
+            // Version 2 names no controllers.
+            if controllers.is_empty() {
+                files.extend(["memory.max", "memory.high"].map(|name| root.join(group).join(name)));
+            } else if controllers.split(',').any(|name| name == "memory") {
+                files.push(root.join("memory").join(group).join("memory.limit_in_bytes"));
+            }
+        }
+    }
+    files.iter().filter_map(|path| fs::read_to_string(path).ok()?.trim().parse().ok()).min()
+}
+
+/// A number of the kernel of macOS, which has no `/proc`. None on other systems.
+fn macos_setting(name: &str) -> Option<u64> {
+    if !cfg!(target_os = "macos") {
+        return None;
+    }
+    let printed = Command::new("/usr/sbin/sysctl").args(["-n", name]).output().ok()?.stdout;
+    String::from_utf8(printed).ok()?.trim().parse().ok()
 }
 
 fn total_memory_bytes(meminfo: &str) -> Option<usize> {
@@ -94,6 +123,34 @@ mod tests {
     fn the_total_memory_is_read_in_kib() {
         assert_eq!(total_memory_bytes("MemTotal:    2048 kB\nMemFree:    1 kB\n"), Some(2 << 20));
         assert_eq!(total_memory_bytes("MemFree:    1 kB\n"), None);
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "not files of the broker")]
+    fn the_lowest_limit_of_the_own_control_group_and_those_above_it_counts() {
+        let root = tempfile::tempdir().expect("a directory");
+        for (file, text) in [
+            ("system.slice/memory.max", "3000\n"),
+            ("system.slice/levada.service/memory.max", "2000\n"),
+            ("system.slice/other.service/memory.max", "max\n"),
+            ("user.slice/memory.high", "1500\n"),
+            ("memory/memory.limit_in_bytes", "9000\n"),
+            ("memory/a:b/memory.limit_in_bytes", "1000\n"),
+        ] {
+            let path = root.path().join(file);
+            fs::create_dir_all(path.parent().expect("a folder")).and_then(|()| fs::write(path, text)).expect("written");
+        }
+        for (groups, expected) in [
+            ("0::/system.slice/levada.service\n", Some(2000)),
+            ("0::/system.slice/other.service\n", Some(3000)),
+            ("0::/user.slice/session.scope\n", Some(1500)),
+            ("5:cpu:/user.slice\n4:memory:/a:b\n0::/\n", Some(1000)),
+            // A container sees its own group as the root, under the name that it has on the host.
+            ("4:memory:/docker/0123\n", Some(9000)),
+            ("0::/\n", None),
+        ] {
+            assert_eq!(group_memory_bytes(root.path(), groups), expected, "{groups}");
+        }
     }
 
     #[test]
