@@ -1,6 +1,6 @@
 //! The compiler: encodes components, compiles them, and checks schemas and configs. An uploaded file decides how much time and
 //! memory this native code needs, and it cannot be interrupted. So it runs in a process of its own, and the operating system
-//! limits its CPU time and memory.
+//! limits its CPU time, and on Linux its memory.
 //!
 //! The host starts the process for each task, writes the task's code and the input to its standard input, and reads the
 //! output from its standard output, up to a maximum size. Not here: what the process does (`compiler/program`), and the checks

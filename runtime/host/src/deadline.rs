@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
+use levada_model::Vital;
 use rustix::time::{ClockId, clock_gettime};
 
 /// The time between two checks of running calls.
@@ -86,6 +87,7 @@ impl EpochTicker {
 
 impl Shared {
     fn run(&self, tick: impl Fn()) {
+        let _vital = Vital;
         let mut idle_ticks = 0;
         while !self.stopping.load(Ordering::SeqCst) {
             thread::park_timeout(TICK);

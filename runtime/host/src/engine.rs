@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use levada_model::limits::{MODULE_MEMORY_BYTES, MODULES_INSTANCES_MAX};
+use rustix::process::{Resource, getrlimit};
 use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
 
 use crate::deadline::EpochTicker;
@@ -18,6 +19,8 @@ const MEMORIES_MAX: u32 = 4;
 const TABLES_MAX: u32 = 8;
 /// Size of wasmtime's own data for an instance, in a slot of the pool.
 const INSTANCE_BYTES_MAX: usize = 4 << 20;
+/// The addresses of a memory in a process whose addresses are limited.
+const SMALL_RESERVATION_BYTES: u64 = *MODULE_MEMORY_BYTES.end() as u64;
 
 /// How the calls of a module are limited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +83,15 @@ impl Engines {
 /// its instances may use, so an instance that may start also finds these.
 fn pooled() -> wasmtime::Result<(Engine, usize)> {
     let mut instances = u32::try_from(MODULES_INSTANCES_MAX).expect("a small number");
+    if let Some(addresses) = addresses_max() {
+        // The other half is for the broker and for dry runs.
+        let fitting = addresses / 2 / (u64::from(MEMORIES_MAX) * SMALL_RESERVATION_BYTES);
+        instances = u32::try_from(fitting).unwrap_or(u32::MAX).clamp(1, instances);
+        tracing::warn!(
+            instances,
+            "the addresses are limited (ulimit -v): modules may be slower and have fewer instances"
+        );
+    }
     loop {
         let mut pool = PoolingAllocationConfig::new();
         pool.total_component_instances(instances)
@@ -117,5 +129,14 @@ fn config() -> Config {
         .wasm_memory64(false)
         .cranelift_nan_canonicalization(true)
         .relaxed_simd_deterministic(true);
+    if addresses_max().is_some() {
+        // The code checks bounds instead. The compiler's process inherits the limit, and decides the same.
+        config.memory_reservation(SMALL_RESERVATION_BYTES);
+    }
     config
+}
+
+/// The limit of the process's addresses, in bytes.
+fn addresses_max() -> Option<u64> {
+    getrlimit(Resource::As).current
 }

@@ -16,6 +16,7 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 
 use levada_extension::{ModuleBusy, ModuleJob, ModuleWork};
+use levada_model::Vital;
 use levada_model::limits::MODULE_QUEUE_JOBS_MAX;
 use parking_lot::{Condvar, Mutex};
 
@@ -237,6 +238,7 @@ impl Shared {
     }
 
     fn serve(self: &Arc<Self>) {
+        let _vital = Vital;
         WORK.set(Some(self.work));
         let mut state = self.state.lock();
         state.idle -= 1;

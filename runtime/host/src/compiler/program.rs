@@ -63,8 +63,11 @@ fn stop_with_parent() -> io::Result<()> {
 
 fn limit(limits: TaskLimits) -> io::Result<()> {
     lower_limit(Resource::Cpu, limits.cpu_s)?;
-    // Reserved memory without data, such as the pool of the engine, does not count.
-    lower_limit(Resource::Data, limits.memory_bytes)?;
+    // On Linux, reserved memory without data, such as the pool of the engine, does not count. macOS counts all addresses, and
+    // rejects the limit.
+    if cfg!(target_os = "linux") {
+        lower_limit(Resource::Data, limits.memory_bytes)?;
+    }
     lower_limit(Resource::Core, 0)?;
     if limits.is_background {
         setpriority_process(None, NICE)?;
