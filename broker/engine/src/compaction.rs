@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_log::{CompactionPass, CompactionState, UncompactedReason};
-use levada_model::{PartitionIndex, TopicName};
+use levada_model::{PartitionIndex, TopicName, Vital};
 use levada_partition::{CompactError, Partition, remedy, run_blocking};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -226,6 +226,7 @@ impl Cleaner {
 }
 
 async fn compact_until_stopped(cleaner: Arc<Cleaner>, context: Weak<Context>, interval: Duration) {
+    let _vital = Vital;
     let mut next = Instant::now() + interval;
     loop {
         let is_requested = timeout_at(next, cleaner.woken.notified()).await.is_ok();

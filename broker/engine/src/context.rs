@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::BoxFuture;
 use levada_model::{
     Authorizer, ClusterError, Denied, Incarnation, NodeId, Offset, Operation, PartitionIndex, Principal, Resource,
-    TopicName,
+    TopicName, Vital,
 };
 use levada_partition::{LogDirectory, WatchedValue};
 use parking_lot::Mutex;
@@ -63,13 +63,16 @@ impl Context {
         self.ready.load(Ordering::Acquire)
     }
 
-    /// Starts a task that is dropped when the engine closes or is dropped.
+    /// Starts a task that is dropped when the engine closes or is dropped. Its panic stops the node.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         // Boxed, so that the code of a task is compiled once.
         let task: BoxFuture<'static, ()> = Box::pin(task);
         if let Some(tasks) = &mut *self.tasks.lock() {
             while tasks.try_join_next().is_some() {}
-            tasks.spawn(task);
+            tasks.spawn(async {
+                let _vital = Vital;
+                task.await;
+            });
         }
     }
 

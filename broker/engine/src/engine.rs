@@ -98,8 +98,8 @@ impl EngineOptions {
 pub enum Health {
     /// It does.
     Serving,
-    /// A sync or write failed, or the disk is full: reads continue up to the last sync, writes are refused. After a
-    /// failure until a restart, on a full disk until there is space.
+    /// A sync or write failed or hangs, or the disk is full: reads continue up to the last sync, writes are refused. After a
+    /// failure until a restart, else until the disk responds or has space.
     Fenced {
         /// What happened.
         reason: String,

@@ -29,6 +29,14 @@ pub(crate) async fn run_regularly(topics: Arc<TopicChanges>, interval: Duration)
     }
 }
 
+/// Reports the end of each hang of the disk, until the future is dropped.
+pub(crate) async fn follow_hangs(topics: Arc<TopicChanges>) {
+    loop {
+        topics.context().directory.wait_until_hang_ends().await;
+        topics.note_disk_returned();
+    }
+}
+
 /// Runs the maintenance of all topics once.
 pub(crate) async fn run(topics: &Arc<TopicChanges>) {
     topics.maintain_full_disk().await;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use levada_model::{ClusterError, Incarnation, NodeId};
+use levada_model::{ClusterError, Incarnation, NodeId, Vital};
 use levada_partition::{WatchedValue, run_blocking};
 use thiserror::Error;
 use tokio::time::timeout;
@@ -158,6 +158,7 @@ pub(crate) fn follow_image_async<T: Send + Sync + 'static, F: Future<Output = bo
 ) {
     let (part, changes) = (Arc::downgrade(part), metadata.changes());
     tokio::spawn(async move {
+        let _vital = Vital;
         while let Some(part) = part.upgrade() {
             let Some(followed) = changes.read(|count| *count) else { return };
             let matches = follow(part).await;

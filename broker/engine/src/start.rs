@@ -1,5 +1,6 @@
 //! The data directory at a start and at a stop: the clean-shutdown marker. Not here: the directories of topics (`topics`).
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use levada_log::{Storage, StorageError};
@@ -37,7 +38,11 @@ fn paths_in(storage: &dyn Storage, dir: &Path) -> Vec<PathBuf> {
 
 /// Creates missing directories, and removes the clean-shutdown marker.
 pub(crate) fn prepare(storage: &dyn Storage, data_dir: &Path, directory: &LogDirectory) -> Result<Start, OpenError> {
-    create_dir(storage, data_dir)?;
+    match create_dir(storage, data_dir) {
+        // A sync needs the permission to read the parent. A broker that lacks it was given its directory by someone else.
+        Err(error) if error.operation == "sync" && error.source.kind() == ErrorKind::PermissionDenied => (),
+        created => created?,
+    }
     let logs_dir = directory.logs_dir();
     create_dir(storage, &logs_dir)?;
     let clean = list(storage, data_dir)?.iter().any(|name| name == CLEAN_MARKER);

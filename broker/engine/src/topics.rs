@@ -47,8 +47,8 @@ pub(crate) struct TopicChanges {
     /// For each topic that requests need and do not find: locked for writing by the first of them, which creates it.
     first_uses: parking_lot::Mutex<BTreeMap<TopicName, Weak<RwLock<()>>>>,
     reserve: Reserve,
-    /// Called when a full disk has space again.
-    after_full_disk: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    /// Called when a disk that was full or hung accepts writes again.
+    after_disk_returns: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 /// Why a command was not applied.
@@ -75,7 +75,7 @@ impl TopicChanges {
             dropping: ().into(),
             first_uses: parking_lot::Mutex::default(),
             reserve,
-            after_full_disk: OnceLock::new(),
+            after_disk_returns: OnceLock::new(),
         }
     }
 
@@ -98,7 +98,7 @@ impl TopicChanges {
         let mut matches = names.is_empty() || self.follow_topics(names.iter().cloned().collect()).await;
         self.context.followed.modify(|followed| *followed = count.max(*followed));
         for name in names {
-            let Ok(_change) = self.begin_change().await else { return !self.context.directory.is_full() };
+            let Ok(_change) = self.begin_change().await else { return self.is_final() };
             matches &= self.reconcile(&name).await.is_ok();
         }
         matches
@@ -120,11 +120,14 @@ impl TopicChanges {
                     matches = false;
                 }
             }
-            let is_final =
-                context.is_closing() || (context.directory.fenced().is_some() && !context.directory.is_full());
-            matches || is_final
+            matches || this.is_final()
         });
         followed.await
+    }
+
+    /// Whether a later try cannot make topics match the metadata either.
+    fn is_final(&self) -> bool {
+        self.context.is_closing() || self.context.directory.has_failed()
     }
 
     async fn blocking<T: Send + 'static>(self: &Arc<Self>, work: impl FnOnce(&Self) -> T + Send + 'static) -> T {

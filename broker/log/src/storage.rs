@@ -45,6 +45,14 @@ impl StorageError {
         [Errno::MFILE, Errno::NFILE].iter().any(|errno| code == Some(errno.raw_os_error()))
     }
 
+    /// Whether the path leads to nothing that the broker may open. That says nothing about the disk, or about other files.
+    #[must_use]
+    pub fn is_inaccessible(&self) -> bool {
+        use ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
+        matches!(self.source.kind(), PermissionDenied | NotFound | IsADirectory | NotADirectory)
+            || self.source.raw_os_error() == Some(Errno::LOOP.raw_os_error())
+    }
+
     /// Whether a write found no space, by [`is_out_of_space`]. A failed sync does not count: it is not known what it lost.
     #[must_use]
     pub fn is_out_of_space(&self) -> bool {

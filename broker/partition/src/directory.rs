@@ -1,9 +1,9 @@
-//! The log directory: what its partitions share. It is fenced, for all of them, when a write or sync fails.
+//! The log directory: what its partitions share. It is fenced, for all of them, when a write or sync fails or hangs.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use levada_cluster::ClusterTiming;
@@ -18,6 +18,8 @@ use tokio::sync::Notify;
 
 use crate::PartitionCounters;
 use crate::clock_guard::ClockGuard;
+use crate::counted_storage::CountedStorage;
+use crate::hang::HangDetector;
 use crate::log_threads::{LogThreads, RunQueue};
 use crate::open_files::OpenFiles;
 use crate::partition::TailCacheBudget;
@@ -41,7 +43,7 @@ pub struct DirectoryOptions {
     pub file_bytes_max: Option<u64>,
     /// How long an owner waits for more appends before it writes and syncs a group; zero: not at all.
     pub linger: Duration,
-    /// When followers count as silent or late.
+    /// When followers count as silent or late. The disk hangs when a write or sync takes as long as a follower may lag.
     pub timing: ClusterTiming,
 }
 
@@ -49,6 +51,7 @@ pub struct DirectoryOptions {
 pub struct LogDirectory {
     storage: Arc<dyn Storage>,
     open_files: OpenFiles,
+    hangs: Arc<HangDetector>,
     data_dir: PathBuf,
     clock: ClockGuard,
     timing: ClusterTiming,
@@ -104,10 +107,13 @@ impl LogDirectory {
     /// A directory without running log threads; [`start`](Self::start) starts them.
     #[must_use]
     pub fn new(options: DirectoryOptions) -> Self {
-        let (open_files, storage) = OpenFiles::new(options.storage, options.log_files_max);
+        let open_files = Arc::new(AtomicUsize::new(0));
+        let hangs = Arc::new(HangDetector::new(Duration::from_millis(options.timing.replica_lag_ms)));
+        let storage = CountedStorage { storage: options.storage, open_files: open_files.clone(), hangs: hangs.clone() };
         Self {
-            storage,
-            open_files,
+            storage: Arc::new(storage),
+            open_files: OpenFiles::new(open_files, options.log_files_max),
+            hangs,
             data_dir: options.data_dir,
             clock: ClockGuard::new(options.clock),
             timing: options.timing,
@@ -159,12 +165,16 @@ impl LogDirectory {
         &self.open_files
     }
 
+    pub(crate) fn hangs(&self) -> &Arc<HangDetector> {
+        &self.hangs
+    }
+
     /// The memory that all reads share for the batches that they hold.
     pub fn reads(&self) -> &ByteBudget {
         &self.reads
     }
 
-    /// The storage, with its open files counted.
+    /// The storage, with its open files counted and its changes checked for hangs.
     #[must_use]
     pub fn storage(&self) -> &Arc<dyn Storage> {
         &self.storage
@@ -256,9 +266,24 @@ impl LogDirectory {
     /// Why writes are rejected, if they are.
     pub fn fenced(&self) -> Option<Arc<str>> {
         if !self.is_fenced.load(Ordering::Acquire) {
-            return None;
+            return self.hung();
         }
         self.fence.lock().as_ref().map(|fence| fence.reason.clone())
+    }
+
+    /// Whether writes are rejected until a restart.
+    pub fn has_failed(&self) -> bool {
+        self.is_fenced.load(Ordering::Acquire) && self.fence.lock().as_ref().is_some_and(|fence| !fence.is_full)
+    }
+
+    /// Why writes are rejected, if the disk hangs. Nothing is lost by that, so it ends when the disk responds.
+    pub fn hung(&self) -> Option<Arc<str>> {
+        self.hangs.reason()
+    }
+
+    /// Returns when a disk that hung responds again. Only one task may wait for it.
+    pub async fn wait_until_hang_ends(&self) {
+        self.hangs.wait_for_end().await;
     }
 
     /// Whether writes are rejected only because the disk is full.

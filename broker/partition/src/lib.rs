@@ -6,10 +6,12 @@
 //! Not here: topics, groups, transactions (the engine), and the format of the files (`levada_log`).
 
 mod clock_guard;
+mod counted_storage;
 mod counters;
 mod cpu_work;
 mod directory;
 mod error;
+mod hang;
 mod isolation;
 mod latency;
 mod log_threads;

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use levada_model::Vital;
 use parking_lot::{Condvar, Mutex};
 use tokio::time;
 
+use crate::hang::HangChecks;
 use crate::partition::ReceivedReply;
 use crate::simulation::is_simulated;
 use crate::{LogDirectory, Partition};
@@ -50,6 +52,8 @@ struct State {
 pub struct LogThreads {
     directory: Arc<LogDirectory>,
     threads: Vec<JoinHandle<()>>,
+    /// None in a simulation, where no call can wait.
+    _hang_checks: Option<HangChecks>,
 }
 
 impl RunQueue {
@@ -150,9 +154,14 @@ impl LogThreads {
         let threads = (0..count).map(|number| {
             let directory = directory.clone();
             let builder = thread::Builder::new().name(format!("log-{number}"));
-            builder.spawn(move || while directory.run_queue().run_next() {}).expect("the system allows a few threads")
+            let thread = builder.spawn(move || {
+                let _vital = Vital;
+                while directory.run_queue().run_next() {}
+            });
+            thread.expect("the system allows a few threads")
         });
-        Self { directory: directory.clone(), threads: threads.collect() }
+        let hang_checks = (!is_simulated()).then(|| directory.hangs().start());
+        Self { directory: directory.clone(), threads: threads.collect(), _hang_checks: hang_checks }
     }
 
     /// Runs the scheduled jobs, and those to come, without linger.

@@ -5,13 +5,9 @@
 //! which the server sets.
 
 use std::collections::VecDeque;
-use std::io::{self, IoSlice};
-use std::path::Path;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use levada_log::{File, Storage};
-use levada_model::Timestamp;
 use parking_lot::Mutex;
 
 use crate::Partition;
@@ -39,11 +35,9 @@ const LISTED: u8 = 1;
 const USED: u8 = 2;
 
 impl OpenFiles {
-    /// Returns the limit, and `storage` with its open files counted.
-    pub(crate) fn new(storage: Arc<dyn Storage>, max: usize) -> (Self, Arc<dyn Storage>) {
-        let count = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::new(CountedStorage { storage, count: count.clone() });
-        (Self { max, count, logs: Mutex::default() }, counted)
+    /// `count` has the number of open files.
+    pub(crate) fn new(count: Arc<AtomicUsize>, max: usize) -> Self {
+        Self { max, count, logs: Mutex::default() }
     }
 
     /// Notes that a log is used.
@@ -82,89 +76,5 @@ impl OpenFiles {
                 self.note_use(&partition);
             }
         }
-    }
-}
-
-/// A storage that counts its open files.
-struct CountedStorage {
-    storage: Arc<dyn Storage>,
-    count: Arc<AtomicUsize>,
-}
-
-struct CountedFile {
-    file: Arc<dyn File>,
-    count: Arc<AtomicUsize>,
-}
-
-impl CountedStorage {
-    fn counted(&self, file: Arc<dyn File>) -> Arc<dyn File> {
-        self.count.fetch_add(1, Ordering::Relaxed);
-        Arc::new(CountedFile { file, count: self.count.clone() })
-    }
-}
-
-impl Drop for CountedFile {
-    fn drop(&mut self) {
-        self.count.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-impl Storage for CountedStorage {
-    fn create_dir(&self, path: &Path) -> io::Result<()> {
-        self.storage.create_dir(path)
-    }
-
-    fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        self.storage.open(path).map(|file| self.counted(file))
-    }
-
-    fn open_existing(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        self.storage.open_existing(path).map(|file| self.counted(file))
-    }
-
-    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.storage.list(dir)
-    }
-
-    fn modified(&self, path: &Path) -> io::Result<Timestamp> {
-        self.storage.modified(path)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.storage.rename(from, to)
-    }
-
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.storage.remove_file(path)
-    }
-
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.storage.remove_dir_all(path)
-    }
-
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.storage.sync_dir(dir)
-    }
-}
-
-impl File for CountedFile {
-    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.file.read_at(buf, position)
-    }
-
-    fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
-        self.file.write_at(parts, position)
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        self.file.len()
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
     }
 }

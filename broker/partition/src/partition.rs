@@ -109,7 +109,7 @@ impl Partition {
     /// be read. Blocks.
     ///
     /// # Errors
-    /// When the log cannot be read or written. If it is another partition's, the partition opens and is unavailable.
+    /// When the disk fails. If the log is another partition's or cannot be opened, the partition opens and is unavailable.
     pub fn open(directory: &Arc<LogDirectory>, spec: &PartitionSpec<'_>) -> Result<Arc<Self>, OpenError> {
         let path = directory.partition_dir(spec.topic, spec.index);
         let row = spec.assignment.view.row;

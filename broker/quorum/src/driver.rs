@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_model::Vital;
 use levada_partition::random_id;
 use openraft::{Config, EmptyNode, RaftMetrics, SnapshotPolicy};
 use tokio::sync::oneshot;
@@ -27,6 +28,7 @@ type Metrics = RaftMetrics<u32, EmptyNode>;
 
 /// Runs one core after the other, until the member stops. A core ends on a full disk, and when its leader steps down.
 pub(crate) async fn run(member: Arc<Member>, node: u32) {
+    let _vital = Vital;
     let config = Arc::new(config(&member.options));
     while wait_for_disk(&member).await {
         let faults = member.status.read(|status| status.last_fault.clone());

@@ -130,6 +130,10 @@ impl Heartbeats {
     }
 
     async fn send(&self, heartbeat: Heartbeat) -> Option<HeartbeatResponse> {
+        // The metadata wait for the disk too, so this node may not learn of a new controller.
+        if self.context.directory.hung().is_some() {
+            self.context.ask_others(&heartbeat, self.call_timeout()).await;
+        }
         let controller = self.context.metadata.controller()?;
         if controller == heartbeat.node {
             return Some(self.receive(heartbeat).await);

@@ -75,12 +75,14 @@ impl Engine {
     }
 
     fn open_in(options: &EngineOptions, directory: Arc<LogDirectory>) -> Result<Self, OpenError> {
-        let (storage, data_dir) = (&*options.storage, &options.data_dir);
+        // Through the directory, so that it also notices a write of the metadata that hangs.
+        let counted = directory.storage().clone();
+        let (storage, data_dir) = (&*counted, &options.data_dir);
         let start = start::prepare(storage, data_dir, &directory)?;
         directory.clock().load(storage, data_dir, || start.newest_change(storage, &directory))?;
         // Before the reserve, which may need their space.
         remove_scratch_files(storage, data_dir);
-        let reserve = Reserve::new(options.storage.clone(), data_dir);
+        let reserve = Reserve::new(counted.clone(), data_dir);
         match reserve.take() {
             Err(error) if error.is_out_of_space() => drop(directory.fence(&error)),
             other => other?,
@@ -206,8 +208,8 @@ impl Parts {
         context.modules.remove_unknown();
         let groups = Arc::downgrade(self.groups.shards());
         let transactions = Arc::downgrade(self.transactions.shards());
-        // Coordinators that were loaded on a full disk could not store the records that complete a load.
-        self.topics.after_full_disk(move || {
+        // Coordinators that were loaded on a full or hung disk could not store the records that complete a load.
+        self.topics.after_disk_returns(move || {
             if let (Some(groups), Some(transactions)) = (groups.upgrade(), transactions.upgrade()) {
                 groups.reload_all();
                 transactions.reload_all();
@@ -217,6 +219,7 @@ impl Parts {
         context.spawn(run_controller(context.clone(), self.heartbeats.links()));
         context.spawn(update_internal_topics(context.clone()));
         context.spawn(maintenance::run_regularly(self.topics.clone(), maintenance_interval));
+        context.spawn(maintenance::follow_hangs(self.topics.clone()));
         start_ticker(self.groups.shards());
         start_ticker(self.transactions.shards());
         // Each has its own task: a topic may take long to open, and a module to compile.

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_model::{Backoff, NodeId, limits};
+use levada_model::{Backoff, NodeId, Vital, limits};
 use levada_partition::{FetchPosition, Fetcher, Partition, PartitionKey};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -68,6 +68,7 @@ impl Lane {
 
     /// Fetches until the future is dropped.
     pub(super) async fn run(self: Arc<Self>, replicas: Arc<Replicas>) {
+        let _vital = Vital;
         let mut failures = 0;
         loop {
             while self.len() == 0 {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_cluster::RowChange;
+use levada_model::Vital;
 use levada_partition::{PartitionKey, run_blocking};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -20,6 +21,7 @@ type Versions = BTreeSet<(PartitionKey, u64)>;
 
 /// Proposes until the future is dropped.
 pub(super) async fn run(replicas: Arc<Replicas>) {
+    let _vital = Vital;
     let interval = Duration::from_millis(replicas.directory.timing().heartbeat_ms);
     let mut applied = Versions::new();
     loop {

@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_coordinator::{CoordinatorRecord, Now, TopicsView};
-use levada_model::{Backoff, LeaderEpoch, Offset, Tick, Timestamp};
+use levada_model::{Backoff, LeaderEpoch, Offset, Tick, Timestamp, Vital};
 use levada_partition::{NewAppend, Partition, PartitionError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -411,6 +411,7 @@ async fn follow<K: Kind>(
     progress: Arc<Progress>,
     batches: mpsc::UnboundedReceiver<QueuedBatch>,
 ) {
+    let _vital = Vital;
     let followed = progress.clone().follow(batches, |is_stored| {
         let Some(shard) = shard.upgrade() else { return };
         if is_stored {

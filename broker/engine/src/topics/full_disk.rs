@@ -83,10 +83,17 @@ impl Reserve {
 }
 
 impl TopicChanges {
-    /// Sets what is called when a full disk has space again.
-    pub(crate) fn after_full_disk(&self, call: impl Fn() + Send + Sync + 'static) {
-        let is_set = self.after_full_disk.set(Box::new(call)).is_ok();
+    /// Sets what is called when a disk that was full or hung accepts writes again.
+    pub(crate) fn after_disk_returns(&self, call: impl Fn() + Send + Sync + 'static) {
+        let is_set = self.after_disk_returns.set(Box::new(call)).is_ok();
         assert!(is_set, "the engine sets this once");
+    }
+
+    /// Reports that the disk accepts writes again.
+    pub(crate) fn note_disk_returned(&self) {
+        if let Some(call) = self.after_disk_returns.get() {
+            call();
+        }
     }
 
     /// Housekeeping while the disk is full: retention continues, which needs no space, and writes are accepted again once
@@ -152,8 +159,8 @@ impl TopicChanges {
     /// Accepts writes again if the disk was full and has space.
     async fn leave_full_disk(self: &Arc<Self>) {
         let has_space = self.while_full(Self::end_full_disk).await.is_some_and(|(has_space, _)| has_space);
-        if has_space && let Some(call) = self.after_full_disk.get() {
-            call();
+        if has_space {
+            self.note_disk_returned();
         }
     }
 

@@ -9,6 +9,7 @@ mod deposed;
 mod full_disks;
 mod groups;
 mod harness;
+mod hung_disks;
 mod membership;
 mod network;
 mod old_copies;

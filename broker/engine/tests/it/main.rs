@@ -16,6 +16,7 @@ mod misplaced;
 mod modules;
 mod once;
 mod open_files;
+mod panics;
 mod power_cut;
 mod processors;
 mod produce_and_fetch;

@@ -1,4 +1,4 @@
-//! Swapped directories: the affected partitions are not served, all others are, and nothing is lost.
+//! Swapped directories, and files that cannot be opened: the affected partitions are not served, all others are, and nothing is lost.
 
 use std::time::Duration;
 
@@ -137,4 +137,37 @@ fn rename_files(disk: &SimStorage, from: &str, to: &str) {
         let target = path.replace(from, to);
         disk.rename(std::path::Path::new(&path), std::path::Path::new(&target)).expect("renamed");
     }
+}
+
+#[tokio::test]
+async fn a_file_that_cannot_be_opened_makes_only_its_partition_unavailable() {
+    for is_clean in [true, false] {
+        let (bench, disk) = Bench::sim();
+        let [t, _] = written(&bench).await;
+        if !is_clean {
+            disk.remove("data/clean-shutdown");
+        }
+        let path = format!("data/log/{t}/1/{:020}.log", 0);
+        disk.deny(&path);
+        let engine = bench.open();
+        let error = try_all(&engine, "t", 1, 0).await.expect_err("its file is closed to the broker");
+        assert!(matches!(&error, FetchError::Unavailable(_)) && error.to_string().contains(&path), "{error}");
+        assert!(produce(&engine, "t", vec![to(1, "new")]).await.records[0].is_err());
+        is_whole(&engine, "t", 0).await;
+        assert_eq!(offsets(&produce(&engine, "t", vec![to(2, "new")]).await), [5]);
+        engine.close().await.expect("closed");
+        drop(engine);
+        disk.heal();
+        is_whole(&bench.open(), "t", 1).await;
+    }
+}
+
+#[tokio::test]
+async fn the_parent_of_the_data_directory_need_not_be_readable() {
+    let (_, disk) = Bench::sim();
+    disk.create_dir("parent".as_ref()).expect("created");
+    disk.deny("parent");
+    let bench = Bench::on(disk, "parent/data");
+    written(&bench).await;
+    is_whole(&bench.open(), "u", 0).await;
 }

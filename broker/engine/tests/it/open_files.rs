@@ -48,3 +48,24 @@ async fn more_partitions_than_files_are_written_and_read_within_the_limit() {
         assert_eq!(all(&engine, "t", PARTITIONS - 1, 0).await.len(), 3);
     }
 }
+
+#[tokio::test]
+async fn maintenance_and_a_clean_stop_visit_all_partitions_within_the_limit() {
+    let (bench, disk) = Bench::sim();
+    let engine = open(&bench);
+    create(&engine, "t", PARTITIONS, &[("segment.ms", json!(60_000))]).await;
+    for is_last in [false, true] {
+        for partition in 0..PARTITIONS {
+            produce(&engine, "t", vec![to(partition, "v")]).await;
+        }
+        if !is_last {
+            bench.clock.advance(61_000);
+            engine.run_maintenance().await;
+            within_limit(&disk, "after the segments have rolled");
+        }
+    }
+    // Each of eight threads closes one log at a time.
+    disk.set_open_files_max(FILES_MAX + 8 * 4);
+    engine.close().await.expect("closed");
+    assert!(disk.paths().iter().any(|path| path.ends_with("clean-shutdown")));
+}

@@ -215,7 +215,10 @@ impl PartitionLog {
             log.active.write_index(&log.state, false)?;
             log.write_snapshot()?;
             log.save_checkpoint(true)
-        })
+        })?;
+        // Readers share the segments, and would keep their files open.
+        self.close_files();
+        Ok(())
     }
 
     /// Runs one operation of the writer. After the first failure nothing is retried, since the kernel may have dropped what it

@@ -9,12 +9,12 @@ mod tree;
 
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use levada_model::{Clock, Timestamp};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Condvar, Mutex, RwLock, RwLockReadGuard};
 
 use self::content::Content;
 use self::tree::{FileNode, Tree};
@@ -40,6 +40,10 @@ struct Shared {
     power: RwLock<()>,
     tree: Mutex<Tree>,
     state: Mutex<State>,
+    /// Signalled when the faults end.
+    healed: Condvar,
+    /// The paths that cannot be opened.
+    denied: Mutex<Vec<PathBuf>>,
     open_files: AtomicUsize,
 }
 
@@ -50,6 +54,7 @@ struct State {
     free_bytes: Option<u64>,
     fail_sync: bool,
     fail_reads: bool,
+    hangs: bool,
     open_files_max: Option<usize>,
     planted: Planted,
     file_syncs: u64,
@@ -140,6 +145,16 @@ impl SimStorage {
         self.0.state.lock().fail_reads = fail;
     }
 
+    /// Makes every change block its thread until [`heal`](Self::heal), as on a frozen file system. Reads continue.
+    pub fn hang(&self) {
+        self.0.state.lock().hangs = true;
+    }
+
+    /// Takes away the permission to open a file that exists, or to sync a directory.
+    pub fn deny(&self, path: impl Into<PathBuf>) {
+        self.0.denied.lock().push(path.into());
+    }
+
     /// How many files may be open at a time; to list or sync a directory takes one for that moment. Beyond it EMFILE.
     pub fn set_open_files_max(&self, max: usize) {
         self.0.state.lock().open_files_max = Some(max);
@@ -153,6 +168,7 @@ impl SimStorage {
 
     /// Ends all injected faults; what was planted stays.
     pub fn heal(&self) {
+        self.0.denied.lock().clear();
         let state = &mut *self.0.state.lock();
         *state = State {
             planted: state.planted,
@@ -160,6 +176,7 @@ impl SimStorage {
             dir_syncs: state.dir_syncs,
             ..State::default()
         };
+        self.0.healed.notify_all();
     }
 
     /// Plants a lie: `sync_data` returns Ok and does nothing.
@@ -247,6 +264,8 @@ impl Shared {
             power: RwLock::new(()),
             tree: Mutex::new(tree),
             state: Mutex::new(state),
+            healed: Condvar::new(),
+            denied: Mutex::default(),
             open_files,
         }
     }
@@ -259,8 +278,17 @@ impl Shared {
         }
     }
 
+    fn check_permission(&self, path: &Path) -> io::Result<()> {
+        if self.denied.lock().iter().any(|denied| denied == path) {
+            Err(ErrorKind::PermissionDenied.into())
+        } else {
+            Ok(())
+        }
+    }
+
     /// Counts a change, during which no power cut happens, until the result is dropped.
     fn change(&self) -> io::Result<RwLockReadGuard<'_, ()>> {
+        self.healed.wait_while(&mut self.state.lock(), |state| state.hangs);
         let power = self.power.read();
         self.count_change()?;
         Ok(power)
@@ -314,6 +342,7 @@ impl Storage for SimStorage {
 
     fn open_existing(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         self.0.check_descriptor()?;
+        self.0.check_permission(path)?;
         Ok(self.handle(self.0.tree.lock().file(path)?))
     }
 
@@ -352,6 +381,7 @@ impl Storage for SimStorage {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.0.check_descriptor()?;
+        self.0.check_permission(dir)?;
         let _power = self.0.change()?;
         let mut tree = self.0.tree.lock();
         tree.list(dir)?;

@@ -1,5 +1,5 @@
-//! A partition whose directory has the log of another partition. It is not read or written, and its files are not changed. All
-//! other partitions work.
+//! A partition whose directory has the log of another partition, or a file that cannot be opened. It is not read or written, and
+//! its files are not changed. All other partitions work.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub struct PartitionUnavailable {
     pub reason: Arc<str>,
 }
 
-/// Another partition's log in the directory of this one.
+/// Another partition's log in the directory of this one, or a log that cannot be opened.
 #[derive(Debug)]
 pub(crate) struct MisplacedLog {
     error: PartitionUnavailable,
@@ -30,19 +30,25 @@ pub(crate) struct MisplacedLog {
 }
 
 impl MisplacedLog {
-    /// Converts this error. Any other one is returned, unless the files contradict each other and there are other replicas: then
-    /// the node must start, so that it can copy the log again.
+    /// Converts an error that concerns only this partition, and returns any other one. Files that contradict each other count if
+    /// there are other replicas: then the node must start, so that it can copy the log again.
     pub(crate) fn of(partition: PartitionIndex, error: OpenError, has_others: bool) -> Result<Self, OpenError> {
-        if has_others && matches!(error, OpenError::Inconsistent { .. }) {
-            tracing::error!(%partition, %error, "a replica is not served: its log cannot be opened");
-            return Ok(Self {
-                error: PartitionUnavailable { partition, reason: error.to_string().into() },
-                found: None,
-            });
-        }
-        let OpenError::Misplaced { found, .. } = error else { return Err(error) };
-        tracing::error!(%partition, %error, "a partition is not served: its directory holds another partition's log");
-        Ok(Self { error: PartitionUnavailable { partition, reason: error.to_string().into() }, found })
+        let (reason, found) = match &error {
+            OpenError::Misplaced { found, .. } => {
+                tracing::error!(%partition, %error, "a partition is not served: its directory holds another partition's log");
+                (error.to_string(), *found)
+            }
+            OpenError::Inconsistent { .. } if has_others => {
+                tracing::error!(%partition, %error, "a replica is not served: its log cannot be opened");
+                (error.to_string(), None)
+            }
+            OpenError::Storage(cause) if cause.is_inaccessible() => {
+                tracing::error!(%partition, %error, "a partition is not served: a file of its log cannot be opened");
+                (format!("{error}; repair the file or its permissions, and start the broker again"), None)
+            }
+            OpenError::Inconsistent { .. } | OpenError::Storage(_) => return Err(error),
+        };
+        Ok(Self { error: PartitionUnavailable { partition, reason: reason.into() }, found })
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use levada_log::{AppendError, AppendNumbers, PartitionLog};
-use levada_model::ClusterError;
+use levada_model::{ClusterCause, ClusterError};
 use tokio::time::timeout;
 
 use super::role::{Role, SETTLE_WAIT};
@@ -14,6 +14,17 @@ use crate::{AppendResult, Partition, run_blocking};
 pub type Repeat = Result<Option<AppendResult>, AppendError>;
 
 impl Partition {
+    /// Checks that a search can begin. It would wait for the log, which its owner holds while the disk hangs.
+    ///
+    /// # Errors
+    /// While the disk hangs.
+    pub fn check_searchable(&self) -> Result<(), ClusterError> {
+        let Some(reason) = self.directory.hung() else { return Ok(()) };
+        let message =
+            format!("partition {} cannot search for an earlier attempt of this request: {reason}", self.index);
+        Err(ClusterError::new(ClusterCause::LeaderMoved, message))
+    }
+
     /// The result of the first append with these numbers, if it is committed, even if a new append would be rejected now.
     pub async fn find_repeat(self: &Arc<Self>, numbers: AppendNumbers) -> Repeat {
         let stored = self.find_stored(numbers).await?;

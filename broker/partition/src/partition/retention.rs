@@ -15,6 +15,7 @@ impl Partition {
             self.report_safe_end(&log.marks());
             Ok(retained)
         })?;
+        self.close_files_at_limit();
         let retained = retained.unwrap_or_default();
         self.directory.counters().segments_removed.add(retained.segments as u64);
         Ok(retained)
@@ -38,14 +39,20 @@ impl Partition {
 
     /// Removes the records below an offset. Returns the new log start. Blocks.
     pub fn truncate_front(&self, before: Offset) -> Result<Offset, Arc<StorageError>> {
-        match &mut *self.log.lock() {
-            Some(log) => {
-                let log_start = log.truncate_front(before)?;
-                self.report_safe_end(&log.marks());
-                self.wake_followers(&self.replica.lock());
-                Ok(log_start)
-            }
-            None => Ok(self.log_start()),
+        let mut held = self.log.lock();
+        let Some(log) = &mut *held else { return Ok(self.log_start()) };
+        let log_start = log.truncate_front(before)?;
+        self.report_safe_end(&log.marks());
+        self.wake_followers(&self.replica.lock());
+        drop(held);
+        self.close_files_at_limit();
+        Ok(log_start)
+    }
+
+    /// Work that visits all partitions must not leave the files of all of them open.
+    fn close_files_at_limit(&self) {
+        if self.directory.open_files().is_full() {
+            self.close_files();
         }
     }
 }
