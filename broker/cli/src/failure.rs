@@ -31,9 +31,14 @@ pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
     }
     let client_error = error.chain().find_map(client_error);
     match client_error {
-        // Its text includes its causes.
-        Some(client_error) => note(format!("error: {}{client_error}", context(error))),
-        None => note(format!("error: {error:#}")),
+        Some(client_error) => {
+            // Its text includes its causes. Its own lines are indented; any other line break is quoted from a user.
+            let text = format!("error: {}{client_error}", context(error));
+            for (index, line) in text.split("\n  ").enumerate() {
+                note(format!("{}{line}", if index == 0 { "" } else { "  " }));
+            }
+        }
+        None => format!("error: {error:#}").lines().for_each(note),
     }
     if let Some(hint) = client_error.and_then(hint) {
         note(format!("hint: {hint}"));

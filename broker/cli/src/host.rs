@@ -1,6 +1,7 @@
 //! Opens the module host. It compiles modules in a separate process, which is this program with a hidden command.
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use levada_host::{Compiler, Host, HostOptions};
@@ -14,6 +15,8 @@ use crate::failure::Usage;
 pub(crate) const COMPILE_COMMAND: &str = "compile-module";
 /// The folder for compiled modules in the data directory.
 const FOLDER: &str = "compiled-modules";
+/// On Linux this leads to the running program, also after an upgrade has replaced its file.
+const RUNNING_PROGRAM: &str = "/proc/self/exe";
 
 /// How much memory modules may use.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +52,7 @@ impl Limits {
 /// # Errors
 /// The reason, if its folder, wasmtime or this program's own file cannot be used.
 pub(crate) fn open(data_dir: &Path, limits: &Limits) -> Result<Arc<dyn ModuleHost>, String> {
-    let program = std::env::current_exe().map_err(|error| format!("cannot find this program's own file: {error}"))?;
+    let program = own_program().map_err(|error| format!("cannot find this program's own file: {error}"))?;
     let compiler = Compiler::Process { program, arguments: vec![COMPILE_COMMAND.into()] };
     let options = HostOptions::new(data_dir.join(FOLDER), compiler, Arc::new(SystemClock));
     let options = HostOptions {
@@ -60,4 +63,8 @@ pub(crate) fn open(data_dir: &Path, limits: &Limits) -> Result<Arc<dyn ModuleHos
     let host =
         Host::open(options).map_err(|error| format!("{error}; to start without modules, use --modules=false"))?;
     Ok(Arc::new(host))
+}
+
+fn own_program() -> io::Result<PathBuf> {
+    if Path::new(RUNNING_PROGRAM).exists() { Ok(RUNNING_PROGRAM.into()) } else { std::env::current_exe() }
 }

@@ -1,4 +1,9 @@
 //! Prints the results of commands, as text or JSON. Nothing else writes to standard output.
+//!
+//! A terminal gets no control characters from any of these calls. A file or a pipe gets records and JSON unchanged.
+
+mod escape;
+pub(crate) mod stderr;
 
 use std::fmt::Display;
 use std::io::{self, BufWriter, IsTerminal as _, StdoutLock, Write as _};
@@ -7,6 +12,9 @@ use clap::ValueEnum;
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
+
+use escape::safe_lines;
+pub(crate) use escape::{one_line, safe_json};
 
 /// How a command prints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -39,9 +47,9 @@ impl Printer {
         self.format
     }
 
-    /// Prints a line of text in any format.
+    /// Prints one line of text in any format. Line breaks in it are escaped.
     pub(crate) fn line(&mut self, text: impl Display) -> io::Result<()> {
-        writeln!(self.out, "{text}")
+        writeln!(self.out, "{}", one_line(text.to_string().as_bytes()))
     }
 
     /// Prints bytes and a line break. A file or a pipe gets them unchanged, a terminal as one line without control characters.
@@ -59,17 +67,18 @@ impl Printer {
     /// Prints the only result of a command: `value` as JSON, or `text`.
     pub(crate) fn result(&mut self, value: &impl Serialize, text: impl Display) -> io::Result<()> {
         match self.format {
-            Format::Text => writeln!(self.out, "{text}")?,
-            Format::Json => writeln!(self.out, "{}", serde_json::to_string_pretty(value)?)?,
-            Format::Ndjson => writeln!(self.out, "{}", serde_json::to_string(value)?)?,
+            Format::Text => self.write(&text.to_string(), safe_lines)?,
+            Format::Json => self.write(&serde_json::to_string_pretty(value)?, safe_json)?,
+            Format::Ndjson => self.write(&serde_json::to_string(value)?, safe_json)?,
         }
+        self.out.write_all(b"\n")?;
         self.out.flush()
     }
 
     /// Prints a list: `text`, or each item as JSON.
     pub(crate) fn list<T: Serialize>(&mut self, items: &[T], text: impl Display) -> io::Result<()> {
         if self.format == Format::Text {
-            self.line(text)?;
+            self.write(&format!("{text}\n"), safe_lines)?;
         } else {
             for item in items {
                 self.item(&serde_json::to_string(item)?)?;
@@ -82,10 +91,13 @@ impl Printer {
     pub(crate) fn item(&mut self, json: &str) -> io::Result<()> {
         match self.format {
             Format::Json => {
-                let before = if self.items == 0 { "[\n" } else { ",\n" };
-                write!(self.out, "{before}{json}")?;
+                self.out.write_all(if self.items == 0 { b"[\n" } else { b",\n" })?;
+                self.write(json, safe_json)?;
             }
-            Format::Text | Format::Ndjson => writeln!(self.out, "{json}")?,
+            Format::Text | Format::Ndjson => {
+                self.write(json, safe_json)?;
+                self.out.write_all(b"\n")?;
+            }
         }
         self.items += 1;
         Ok(())
@@ -103,12 +115,20 @@ impl Printer {
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         self.out.flush()
     }
+
+    fn write(&mut self, text: &str, for_terminal: fn(&str) -> String) -> io::Result<()> {
+        if self.is_terminal {
+            self.out.write_all(for_terminal(text).as_bytes())
+        } else {
+            self.out.write_all(text.as_bytes())
+        }
+    }
 }
 
-/// Prints a note to standard error.
-#[expect(clippy::print_stderr, reason = "the only function that writes notes for people")]
+/// Prints one line to standard error, if that is possible. Line breaks in it are escaped.
 pub(crate) fn note(text: impl Display) {
-    eprintln!("{text}");
+    stderr::write((one_line(text.to_string().as_bytes()) + "\n").into_bytes());
+    stderr::flush();
 }
 
 /// Whether notes go to a terminal, so that a progress bar is useful.
@@ -116,8 +136,9 @@ pub(crate) fn is_interactive() -> bool {
     io::stderr().is_terminal()
 }
 
-/// Aligned columns with a row of headings.
+/// Aligned columns with a row of headings. Each cell is one line.
 pub(crate) fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    let rows = rows.into_iter().map(|row| row.map(|cell| one_line(cell.as_bytes())));
     let rows: Vec<_> = std::iter::once(headings.map(str::to_owned)).chain(rows).collect();
     let mut widths = [0; N];
     for row in &rows {
@@ -147,20 +168,9 @@ pub(crate) fn time_text(ms: i64) -> String {
     Timestamp::from_millisecond(ms).map_or_else(|_| ms.to_string(), |time| format!("{time:.3}"))
 }
 
-/// Bytes as one line that is safe for a terminal: control characters are escaped, and all bytes that are not ASCII if the bytes are
-/// not UTF-8.
-pub(crate) fn one_line(bytes: &[u8]) -> String {
-    let Ok(text) = std::str::from_utf8(bytes) else { return bytes.escape_ascii().to_string() };
-    let mut line = String::with_capacity(text.len());
-    for char in text.chars() {
-        if char.is_control() { line.extend(char.escape_default()) } else { line.push(char) }
-    }
-    line
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{one_line, table, time_text};
+    use super::{table, time_text};
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
@@ -168,10 +178,8 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_no_control_characters() {
-        assert_eq!(one_line("ü {\"a\":1}".as_bytes()), "ü {\"a\":1}");
-        assert_eq!(one_line(b"a\r\nb\x1b[2J"), "a\\r\\nb\\u{1b}[2J");
-        assert_eq!(one_line(b"\xffa\n"), "\\xffa\\n");
+    fn a_cell_cannot_add_a_row() {
+        assert_eq!(table(["A"], [["x\ny".to_owned()]]), "A\nx\\ny");
     }
 
     #[test]

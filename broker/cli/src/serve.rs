@@ -1,7 +1,9 @@
 //! `levada serve`: starts the broker, prints its address, and shuts it down. Not here: the settings (`config.rs`) and the node
 //! itself (`levada-node`).
 
-use std::io::{self, IsTerminal as _};
+mod log;
+
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,15 +16,15 @@ use levada_node::{
     ClusterSecret, ClusterSettings, EngineSettings, KafkaSettings, Node, NodeOptions, OptionError, ServerOptions,
     ServerStartError, StartError,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use tracing::info;
-use tracing_subscriber::EnvFilter;
 
-use crate::config::{Auth, LogFormat, ServeConfig, ServeFlags};
+use self::log::Log;
+use crate::config::{Auth, ServeConfig, ServeFlags};
 use crate::demo;
 use crate::failure::Usage;
 use crate::host::{self, Limits};
-use crate::output::{Format, Printer, note};
+use crate::output::{Format, Printer, note, stderr};
 use crate::signals::Signals;
 
 /// Where the demo serves Kafka clients: their default address.
@@ -39,7 +41,7 @@ const DEMO_KAFKA_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCA
 You can set each option in three places. The first that has it counts: the flag, the environment variable, the file of --config. \
 The file is TOML and uses the names of the flags, e.g. max-body-bytes = 1048576.
 
-SIGTERM and SIGINT (Ctrl-C) shut the broker down: it gives its leaderships to other nodes and finishes running requests first. A \
+SIGTERM, SIGINT (Ctrl-C) and SIGHUP shut the broker down: it gives its leaderships to other nodes and finishes running requests first. A \
 second signal stops it at once. In both cases no acknowledged record is lost.")]
 pub(crate) struct ServeCommand {
     /// Read options from this TOML file.
@@ -59,7 +61,7 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
         printer.result(&config, text.trim_end())?;
         return Ok(ExitCode::SUCCESS);
     }
-    start_log(&config)?;
+    let _log = Log::start(&config.log_level, config.log_format)?;
     let mut signals = Signals::new().context("cannot listen for signals")?;
     let limits =
         Limits { memory_bytes: config.modules_memory_bytes, instance_memory_bytes: config.module_memory_bytes };
@@ -95,14 +97,10 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
         ready["kafka_address"] = json!(address);
         info!(%address, "Kafka clients can connect");
     }
-    match printer.format() {
-        Format::Text => printer.line(format!("levada serves {} at {url}", config.data_dir.display()))?,
-        Format::Json | Format::Ndjson => printer.line(&ready)?,
-    }
-    printer.flush()?;
     if !config.options().is_local() {
         note("warning: without a login (--auth=off), everyone who can connect may read, write and delete all data");
     }
+    print_ready(printer, ready, format!("levada serves {} at {url}", config.data_dir.display()));
     let pace = Duration::from_millis(config.demo_pace_ms);
     let demo = demo.map(|(client, position)| tokio::spawn(demo::run(client, pace, position)).abort_handle());
 
@@ -123,6 +121,20 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     }
     info!("shut down");
     Ok(ExitCode::SUCCESS)
+}
+
+/// The broker runs whether or not standard output accepts the line, so another thread waits for that.
+fn print_ready(printer: Printer, ready: Value, text: String) {
+    let format = printer.format();
+    drop(printer);
+    tokio::task::spawn_blocking(move || {
+        // The lines of the start come first.
+        stderr::flush();
+        let format = if format == Format::Json { Format::Ndjson } else { format };
+        if let Err(error) = Printer::new(format).result(&ready, text) {
+            tracing::warn!(%error, "the address of the broker was not printed");
+        }
+    });
 }
 
 fn read_secret(path: &Path) -> Result<ClusterSecret, Usage> {
@@ -212,19 +224,6 @@ fn start_error(error: StartError) -> anyhow::Error {
         }
         _ => error.into(),
     }
-}
-
-/// Writes log lines to standard error, so that standard output can be piped.
-fn start_log(config: &ServeConfig) -> anyhow::Result<()> {
-    // The Raft library logs an error for each missed heartbeat. A later directive replaces this one.
-    let filter = EnvFilter::try_new(format!("openraft=off,{}", config.log_level))
-        .map_err(|error| Usage(format!("invalid value {:?} for --log-level: {error}", config.log_level)))?;
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
-    match config.log_format {
-        LogFormat::Text => log.with_ansi(io::stderr().is_terminal()).init(),
-        LogFormat::Json => log.json().init(),
-    }
-    Ok(())
 }
 
 /// A client of this broker.

@@ -1,7 +1,7 @@
-//! The signals that stop a command: SIGTERM and SIGINT (Ctrl-C).
+//! The signals that stop a command: SIGTERM, SIGINT (Ctrl-C) and SIGHUP (a closed terminal).
 
 use std::future::pending;
-use std::io;
+use std::{io, mem, ptr};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -9,15 +9,18 @@ use tokio::sync::watch;
 /// The exit code that shells use for a command that Ctrl-C has stopped.
 const INTERRUPTED: i32 = 130;
 
-/// SIGTERM and SIGINT.
+/// SIGTERM, SIGINT and SIGHUP.
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
+    /// None under `nohup`, and after the first signal: a terminal that closes can send it twice.
+    hangup: Option<Signal>,
 }
 
 impl Signals {
     pub(crate) fn new() -> io::Result<Self> {
-        Ok(Self { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())? })
+        let hangup = (!is_ignored(SignalKind::hangup())).then(|| signal(SignalKind::hangup())).transpose()?;
+        Ok(Self { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())?, hangup })
     }
 
     /// Waits for the next signal.
@@ -25,7 +28,9 @@ impl Signals {
         tokio::select! {
             _ = self.terminate.recv() => {}
             _ = self.interrupt.recv() => {}
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => {}
         }
+        self.hangup = None;
     }
 }
 
@@ -52,5 +57,15 @@ impl Shutdown {
             // The task of `listen` has ended, because the runtime is shutting down.
             pending().await
         }
+    }
+}
+
+/// Whether the process was started to ignore a signal. A handler would undo that.
+#[expect(unsafe_code, reason = "no safe library reads the action of a signal")]
+fn is_ignored(kind: SignalKind) -> bool {
+    // SAFETY: zeros are a valid `sigaction`. Without a new action, the call only writes the present one into it.
+    unsafe {
+        let mut action: libc::sigaction = mem::zeroed();
+        libc::sigaction(kind.as_raw_value(), ptr::null(), &raw mut action) == 0 && action.sa_sigaction == libc::SIG_IGN
     }
 }

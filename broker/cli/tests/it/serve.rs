@@ -1,5 +1,7 @@
 //! `levada serve`: its output, errors and log. Not here: its options (`config.rs`), and their effects (tests of the server).
 
+mod surroundings;
+
 use std::process::{Command, Stdio};
 
 use levada_client::NewRecord;
