@@ -69,7 +69,7 @@ fn a_second_signal_stops_at_once() {
     server.levada(&["topic", "create", "t"]).ok();
     // The shutdown waits for this request, whose body never ends.
     let mut request = std::net::TcpStream::connect(server.url.trim_start_matches("http://")).expect("it listens");
-    let head = "POST /v1/topics/t/records HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/x-ndjson\r\nContent-Length: 1000\r\n\r\n1";
+    let head = "POST /v1/topics/t/records HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/x-ndjson\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n1\r\n";
     std::io::Write::write_all(&mut request, head.as_bytes()).expect("it is sent");
     let mut response = [0; 12];
     std::io::Read::read_exact(&mut request, &mut response).expect("it is answered at once, line by line");
