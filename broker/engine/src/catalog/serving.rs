@@ -194,6 +194,7 @@ impl PartitionHandle {
         let this = self.this.upgrade().expect("the caller has a reference");
         match query {
             LogQuery::FindRepeats(all) => {
+                replica.check_searchable()?;
                 let mut found = Vec::with_capacity(all.len());
                 for numbers in all {
                     found.push(replica.find_repeat(numbers).await);

@@ -258,7 +258,10 @@ async fn search(
     for partition in partitions {
         let is_ready = partition.is_fresh() && (depth == SearchDepth::Committed || partition.row().replicas.len() == 1);
         match partition.leading().filter(|_| is_ready) {
-            Some(replica) => here.push(replica),
+            Some(replica) => {
+                replica.check_searchable().map_err(SearchError::Cluster)?;
+                here.push(replica);
+            }
             None => asked.push(async move { (partition.index(), partition.find_repeats(vec![numbers], depth).await) }),
         }
     }

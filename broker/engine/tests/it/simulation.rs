@@ -111,7 +111,8 @@ async fn consume_until_failure(
 /// Crates whose code runs in a simulation.
 const SIMULATED: [&str; 6] = ["coordinator", "engine", "extension", "log", "partition", "quorum"];
 /// The seam itself, a thread that only calls the allocator, and tests of an engine.
-const SEAM: [&str; 5] = [
+const SEAM: [&str; 6] = [
+    "partition/src/hang.rs",
     "partition/src/log_threads.rs",
     "partition/src/simulation.rs",
     "partition/src/threads.rs",

@@ -8,10 +8,11 @@ use std::time::Duration;
 use levada_engine::{CreateTopic, Engine, Health, OffsetCommit, StartPosition};
 use levada_log::SimStorage;
 use levada_model::{GroupName, NodeId};
+use tokio::time::timeout;
 
 use super::any_node::{keyed, stored};
 use super::availability::create_on;
-use super::{Cluster, eventually, pass};
+use super::{Cluster, PATIENCE, eventually, pass};
 use crate::support::{me, name, p, produce, set, to};
 
 /// A disk that hangs until this is dropped, also by a failed test.
@@ -117,6 +118,7 @@ async fn a_single_node_rejects_writes_while_its_disk_hangs_and_serves_reads() {
     until_hung(&engine).await;
     let rejected = produce(&engine, "t", vec![to(1, "rejected")]).await.records.remove(0);
     assert!(rejected.is_err_and(|error| error.to_string().contains("the disk hangs")));
+    assert_eq!(timeout(PATIENCE, try_write(&engine, "with a key")).await, Ok(false));
     engine.commit_group_offsets(&me(), &group, commit.clone(), false).await.expect_err("the disk hangs");
     assert_eq!(stored(&engine, 2).await, ["a", "a"]);
     drop(hang);
