@@ -1,13 +1,20 @@
 // Records as files.
 
+import { isNumber } from './json';
 import { keyOf, textOf, valueOf, type Payload, type StoredRecord } from './payload';
+
+/** The start of a formula in a spreadsheet, also after spaces. After apostrophes too, so that a program can undo the escape. */
+const FORMULA = /^'*([\t\r\n]|\s*[=+\-@＝＋－＠])/;
 
 /** One record on each line, as the API returns it with `format=text`. */
 export function toNdjson(records: StoredRecord[]): string {
   return records.map((record) => `${JSON.stringify({ ...record, topic: undefined })}\n`).join('');
 }
 
-/** RFC 4180. The encoding columns say whether a cell is `text`, `base64` or `null`. */
+/**
+ * RFC 4180. The encoding columns say whether a cell is `text`, `base64` or `null`.
+ * A cell that begins like a formula and is no number gets an apostrophe before it.
+ */
 export function toCsv(records: StoredRecord[]): string {
   const lines = records.map((record) =>
     [
@@ -34,7 +41,11 @@ export function saveFile(name: string, text: string): void {
 
 function cells(payload: Payload): string[] {
   if (payload === null) return ['', 'null'];
-  return [quote(textOf(payload)), typeof payload === 'string' ? 'text' : 'base64'];
+  return [quote(keepAsText(textOf(payload))), typeof payload === 'string' ? 'text' : 'base64'];
+}
+
+function keepAsText(cell: string): string {
+  return FORMULA.test(cell) && !isNumber(cell) ? `'${cell}` : cell;
 }
 
 function quote(text: string): string {

@@ -91,6 +91,26 @@ test('CSV keeps null, empty, bytes and quotes apart', () => {
   expect(lines.slice(1)).toEqual(['0,0,0,,null,"a,""b""",text,"[]"', '0,0,0,"",text,"/wA=",base64,"[]"', '']);
 });
 
+test.each([
+  ['=1+1', "'=1+1"],
+  ['+49 30 1234', "'+49 30 1234"],
+  ['-2+3', "'-2+3"],
+  ['@SUM(A1)', "'@SUM(A1)"],
+  ['\ta', "'\ta"],
+  ['\ra', "'\ra"],
+  [' =1', "' =1"],
+  ["'=1", "''=1"],
+  ['-5', '-5'],
+  ['-1.5e3', '-1.5e3'],
+  ["'a=1", "'a=1"],
+])('in CSV the text %j is the cell %j, which a spreadsheet does not run', (text, cell) => {
+  expect(toCsv([record({ key: text, value_text: text })])).toContain(`0,"${cell}",text,"${cell}",text,`);
+});
+
+test('Base64 that begins with a plus is no formula in CSV', () => {
+  expect(toCsv([record({ value_base64: '+/A1' })])).toContain(`"'+/A1",base64`);
+});
+
 test('columns start with varied or filtered fields, and leave out a copy of the key', () => {
   const records = [1, 2, 3, 4].map((n) =>
     record({ key: `k${n}`, value_text: `{"id":"k${n}","kind":"a","n":${n}}` }),

@@ -15,8 +15,9 @@
 
 <Dialog title="Export {plural(records.length, 'record')}" {onclose}>
   <p class="mid">
-    The file has the rows of the table, oldest first, with complete keys, values and headers. In a
-    spreadsheet, import the CSV columns as text: otherwise it rounds long numbers and runs values as formulas.
+    The file has the rows of the table, oldest first, with complete keys, values and headers. In the CSV file,
+    a text that begins like a formula (= + - @) gets an apostrophe before it. Import its columns as text:
+    otherwise a spreadsheet rounds long numbers.
   </p>
   <div class="actions">
     <button class="btn go" onclick={() => save('ndjson', toNdjson(records))}>Save as NDJSON</button>
