@@ -1,5 +1,14 @@
 import { expect, test } from 'vitest';
-import { DURATION, inObject, ONE_OR_LIST, VALUE } from '../../src/pages/processors/editor/codecs';
+import {
+  DURATION,
+  inObject,
+  ONE_OR_LIST,
+  START,
+  TEXT,
+  VALUE,
+} from '../../src/pages/processors/editor/codecs';
+import type { Processor } from '../../src/pages/processors/requests';
+import { causesOf, stagesOf } from '../../src/pages/processors/stages';
 import { fromLate, fromSink, rowsOf } from '../../src/pages/processors/windows/rows';
 import { setAt } from '../../src/records/edit';
 import type { StoredRecord } from '../../src/records/payload';
@@ -33,6 +42,9 @@ test.each([
 test.each([
   ['90 s', '90000', DURATION],
   ['2 d', '172800000', DURATION],
+  ['-1 h', '-3600000', DURATION],
+  ['[]', '{"json":[]}', inObject('json', ONE_OR_LIST)],
+  ['tail:10', '"tail:10"', START],
   ['soon', '"soon"', DURATION],
   ['9007199254740993', '9007199254740993', VALUE],
   ['"12"', '"12"', VALUE],
@@ -42,6 +54,47 @@ test.each([
 ])('the field text %s is %s in the document, and back', (text, json, codec) => {
   expect(codec.toJson(text)).toBe(json);
   expect(codec.toText(json)).toBe(text);
+});
+
+test('a field keeps the other members of its object, and reads a date and pasted JSON', () => {
+  expect(inObject('json', TEXT).toJson('/b', '{"json":"/a","unit":"s"}')).toBe('{"json":"/b","unit":"s"}');
+  expect(inObject('json', TEXT).toJson('/b', '"record"')).toBe('{"json":"/b"}');
+  expect(START.toJson('2026-01-31 12:00')).toBe('"time:2026-01-31 12:00"');
+  expect(VALUE.toJson('\uFEFF{"a":1}')).toBe('{"a":1}');
+});
+
+test('the stages name the unit of the time, the source of a key, and the offset of windows', () => {
+  const document = {
+    sources: [{ topic: 'in' }],
+    timestamp: { json: '/t', unit: 's' },
+    steps: [{ rekey: { json: '/id', of: 'key' } }],
+    group_by: { json: [] },
+    window: { tumbling: { size_ms: 86_400_000, offset_ms: -3_600_000 } },
+    aggregate: { count: {} },
+    sink: { topic: 'out' },
+  };
+  const processor = { name: 'p', tasks: [], document, text: JSON.stringify(document) };
+  expect(stagesOf(processor as unknown as Processor).map(({ note }) => note)).toEqual([
+    '0 partitions, time at /t in s',
+    'by /id of the key',
+    'offset -1 h, no grace',
+    'all in one group',
+    'one row per change',
+  ]);
+});
+
+test('a cause of a warning stays together with its remedy', () => {
+  expect(causesOf('2 records skipped; set a unit; 1 record late')).toEqual([
+    '2 records skipped; set a unit',
+    '1 record late',
+  ]);
+});
+
+test('a late record with a date or another unit has its stored time, and its key can be in the key', () => {
+  const late = record('{"id":"x"}', '{"t":99,"day":"2026-01-01"}');
+  expect(fromLate(late, { timestamp: { json: '/t', unit: 's' } }).time).toBe(7);
+  expect(fromLate(late, { timestamp: { json: '/day' } }).time).toBe(7);
+  expect(fromLate(late, { group_by: { json: '/id', of: 'key' } }).key).toBe('x');
 });
 
 test('the last row of a window counts, and the largest key is first', () => {

@@ -52,7 +52,7 @@
             </thead>
             <tbody>
               {#each processors as processor (processor.name)}
-                {const { name, document, tasks } = $derived(processor)}
+                {const { name, document, tasks, warning } = $derived(processor)}
                 {const rates = $derived(samples.rates(processorMetric(name, 'records_in'), 180))}
                 <tr>
                   <td><a href={href('processors', name)}><b>{name}</b></a></td>
@@ -62,7 +62,12 @@
                   <td class="num opt">{formatRate(rates.at(-1) ?? 0)}</td>
                   <td class="opt"><Sparkline values={rates} /></td>
                   <td class="num">{formatCount(sum(tasks, ({ lag }) => lag))}</td>
-                  <td><Status {...statusOf(processor)} /></td>
+                  <td>
+                    <Status {...statusOf(processor)} />
+                    {#if warning}<a class="wait" href={href('processors', name)} title={warning}>
+                        with a warning
+                      </a>{/if}
+                  </td>
                 </tr>
               {/each}
             </tbody>

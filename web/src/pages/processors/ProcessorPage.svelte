@@ -14,6 +14,7 @@
   import Output from './Output.svelte';
   import Tasks from './Tasks.svelte';
   import Topology from './Topology.svelte';
+  import Warning from './Warning.svelte';
   import Editor from './editor/Editor.svelte';
   import { readProcessor } from './requests';
   import { statusOf } from './stages';
@@ -30,7 +31,7 @@
   {#snippet children(processor)}
     {const { document, failure, tasks } = $derived(processor)}
     {const lag = $derived(sum(tasks, (task) => task.lag))}
-    {const warning = $derived(processor.warning ?? tasks.find(({ waiting }) => waiting)?.waiting?.reason)}
+    {const waiting = $derived(tasks.find((task) => task.waiting)?.waiting?.reason)}
     {const results = $derived(document.window ? 'Windows' : document.aggregate ? 'Values' : 'Output')}
     {#if router.query('edit')}
       <Editor existing={processor} onchange={() => resource.refresh()} />
@@ -41,7 +42,7 @@
           <span>{lag > 0 ? `lag ${formatCount(lag)}` : 'no lag'}</span>
           <span>{document.guarantee === 'at-least-once' ? 'at least once' : 'exactly once'}</span>
           <span>version {processor.version}</span>
-          {#if warning && processor.state === 'running'}<span class="wait">{warning}</span>{/if}
+          {#if waiting && processor.state === 'running'}<span class="wait">{waiting}</span>{/if}
         </div>
         {#snippet actions()}<Controls {name} {processor} onchange={() => resource.refresh()} />{/snippet}
       </PageTitle>
@@ -57,6 +58,7 @@
             />{/if}
         </div>
       {/if}
+      {#if processor.warning}<Warning text={processor.warning} />{/if}
       <Topology {processor} />
       <Tabs label="Processor" tabs={{ results, errors: 'Errors and log', tasks: 'Tasks' }} />
       <div class="stack part">

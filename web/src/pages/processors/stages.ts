@@ -28,6 +28,9 @@ export const FILTER_TESTS: Record<string, string> = {
   exists: 'exists',
 };
 
+/** What the pointers of a new key can point into. The first is the broker's default. */
+export const KEY_SOURCES = { value: 'the value', key: 'the key' };
+
 /** The tasks that read the sources. A processor that regroups its records has more tasks, which read an internal topic. */
 export function sourceTasks({ tasks }: { tasks: Schemas['ProcessorTask'][] }) {
   return tasks.filter(({ topic }) => !topic.startsWith('__processor.'));
@@ -46,7 +49,7 @@ export function stagesOf(processor: Processor): Stage[] {
   const errors = href('processors', name, { tab: 'errors' });
   const source: Stage = {
     name: topics.join(', '),
-    note: plural(readers.length, 'partition'),
+    note: plural(readers.length, 'partition') + describeTime(document),
     link: href('topics', topics[0]),
     count: sum(readers, (task) => task.records_in),
     // The broker counts these for the whole processor, not for each step.
@@ -60,7 +63,7 @@ export function stagesOf(processor: Processor): Stage[] {
     count: sum(readers, (task) => task.steps_out[index] ?? 0),
   }));
   const stages: Stage[] = [source, ...steps];
-  const grouping = `by ${typeof document.group_by === 'object' ? [document.group_by.json].flat().join(', ') : 'key'}`;
+  const grouping = typeof document.group_by === 'object' ? describeKey(document.group_by) : 'by key';
   if (document.window) {
     const link = document.late ? href('topics', document.late.topic) : errors;
     stages.push({
@@ -97,17 +100,32 @@ export function summaryOf({ aggregate, window, steps = [] }: Document): string {
   return `${describeAggregate(aggregate).name}, ${window ? describeWindow(window).name : 'no window'}`;
 }
 
-export function statusOf({ state, tasks }: Pick<Processor, 'state' | 'tasks'>) {
+export function statusOf({ state, tasks, warning }: Pick<Processor, 'state' | 'tasks' | 'warning'>) {
   if (state === 'failed') return { kind: 'failed', text: 'failed' } as const;
   if (state === 'paused') return { kind: 'idle', text: 'paused' } as const;
-  return tasks.some(({ waiting }) => waiting)
-    ? ({ kind: 'waiting', text: 'waiting' } as const)
-    : ({ kind: 'running', text: 'running' } as const);
+  if (tasks.some(({ waiting }) => waiting)) return { kind: 'waiting', text: 'waiting' } as const;
+  return { kind: warning ? 'waiting' : 'running', text: 'running' } as const;
+}
+
+/** The causes of a warning. Each begins with its count; after other semicolons comes the remedy of the same cause. */
+export function causesOf(warning: string): string[] {
+  return warning.split(/; (?=\d)/);
+}
+
+function describeTime({ timestamp }: Document): string {
+  if (typeof timestamp !== 'object') return '';
+  return `, time at ${timestamp.json}${timestamp.unit ? ` in ${timestamp.unit}` : ''}`;
+}
+
+function describeKey({ json, of }: Schemas['JsonKey']): string {
+  const pointers = [json].flat();
+  if (pointers.length === 0) return 'all in one group';
+  return `by ${pointers.join(', ')}${of === 'key' ? ' of the key' : ''}`;
 }
 
 function describeStep({ transform, rekey, map }: Schemas['ProcessorStep'], text: string): Stage {
   if (transform) return describeModule(transform.module);
-  if (rekey) return { name: 'rekey', note: `by ${[rekey.json].flat().join(', ')}` };
+  if (rekey) return { name: 'rekey', note: describeKey(rekey) };
   if (map) return { name: 'map', note: Object.keys(map).join(', ') };
   const tests = readFields(textAt(text, '/filter') ?? '')
     .filter(({ name }) => name !== 'json')
@@ -117,7 +135,9 @@ function describeStep({ transform, rekey, map }: Schemas['ProcessorStep'], text:
 
 function describeWindow({ tumbling, hopping, sliding, session }: Schemas['ProcessorWindow']): Stage {
   const grace = (tumbling ?? hopping ?? sliding ?? session)?.grace_ms;
-  const note = grace ? `grace ${formatDuration(grace)}` : 'no grace';
+  const offset = (tumbling ?? hopping)?.offset_ms;
+  const shift = offset ? `offset ${offset < 0 ? '-' : ''}${formatDuration(Math.abs(offset))}, ` : '';
+  const note = shift + (grace ? `grace ${formatDuration(grace)}` : 'no grace');
   if (tumbling) return { name: `tumbling ${formatDuration(tumbling.size_ms)}`, note };
   if (hopping)
     return {

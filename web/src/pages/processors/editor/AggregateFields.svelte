@@ -1,6 +1,7 @@
 <!-- @component The aggregate and the window of the document. -->
 <script lang="ts">
   import Field from '../../../components/Field.svelte';
+  import { KEY_SOURCES } from '../stages';
   import DraftField from './DraftField.svelte';
   import FormPart from './FormPart.svelte';
   import { DURATION, inObject, ONE_OR_LIST, REQUIRED_TEXT, TEXT, VALUE } from './codecs';
@@ -31,6 +32,8 @@
       session: { hint: 'A pause ends a window', fields: [['gap_ms', 'Gap', 1_800_000]] },
     };
 
+  const WITH_OFFSET = ['tumbling', 'hopping'];
+
   const aggregate = $derived(draft.names('/aggregate').find((name) => name !== 'config') ?? '');
   const window = $derived(draft.names('/window')[0] ?? '');
 
@@ -43,7 +46,14 @@
 
   function setWindow(kind: string) {
     const fields = WINDOWS[kind]?.fields.map(([name, , initial]) => [name, initial] as const);
-    if (fields) return draft.set('/window', JSON.stringify({ [kind]: Object.fromEntries(fields) }));
+    if (fields) {
+      const grace = draft.get(`/window/${window}/grace_ms`);
+      const offset = WITH_OFFSET.includes(kind) ? draft.get(`/window/${window}/offset_ms`) : undefined;
+      draft.set('/window', JSON.stringify({ [kind]: Object.fromEntries(fields) }));
+      draft.set(`/window/${kind}/grace_ms`, grace);
+      draft.set(`/window/${kind}/offset_ms`, offset);
+      return;
+    }
     for (const pointer of ['/window', '/late', '/idle_ms', '/emit', '/sink/key'])
       draft.set(pointer, undefined);
   }
@@ -87,6 +97,13 @@
       codec={inObject('json', ONE_OR_LIST)}
       list="pointers"
       placeholder="The record's key"
+      hint="[] is one group for all records"
+    />{/if}
+  {#if aggregate && draft.get('/group_by/json')}<DraftField
+      {draft}
+      pointer="/group_by/of"
+      label="The field is in"
+      options={KEY_SOURCES}
     />{/if}
 </FormPart>
 
@@ -114,6 +131,14 @@
         placeholder="0 s"
         hint="How late a record may be"
       />
+      {#if WITH_OFFSET.includes(window)}<DraftField
+          {draft}
+          pointer="/window/{window}/offset_ms"
+          label="Offset"
+          codec={DURATION}
+          placeholder="0 s"
+          hint="-1 h for days in UTC+1"
+        />{/if}
       <DraftField
         {draft}
         pointer="/emit"

@@ -8,7 +8,7 @@
   import DraftField from './DraftField.svelte';
   import FormPart from './FormPart.svelte';
   import StepFields from './StepFields.svelte';
-  import { inObject, TEXT } from './codecs';
+  import { inObject, START, TEXT } from './codecs';
   import type { Draft } from './draft.svelte';
 
   let { draft, topics }: { draft: Draft; topics: string[] } = $props();
@@ -66,8 +66,10 @@
         {draft}
         pointer="/sources/{name}/start"
         label="Start at"
+        codec={START}
         list="starts"
         placeholder="earliest"
+        hint="Or a date; UTC without a zone"
       />
       {#if index === 0}<DraftField
           {draft}
@@ -76,6 +78,19 @@
           codec={inObject('json', TEXT)}
           list="pointers"
           placeholder="The record's timestamp"
+        />{/if}
+      {#if index === 0 && draft.get('/timestamp/json')}<DraftField
+          {draft}
+          pointer="/timestamp/unit"
+          label="Unit of the time"
+          options={{
+            '': 'not stated',
+            s: 'seconds',
+            ms: 'milliseconds',
+            us: 'microseconds',
+            ns: 'nanoseconds',
+          }}
+          hint="For a number; a date needs none"
         />{/if}
     </FormPart>
   {/each}

@@ -20,11 +20,13 @@
 
   /** While the user types, the field keeps the text as it was typed. */
   let typed = $state<string>();
+  let before: string | undefined;
   const stored = $derived(codec.toText(draft.get(pointer) ?? ''));
 
   function oninput({ currentTarget: { value } }: { currentTarget: { value: string } }) {
+    if (typed === undefined) before = draft.get(pointer);
     typed = value;
-    draft.set(pointer, codec.toJson(value));
+    draft.set(pointer, codec.toJson(value, before));
   }
 </script>
 

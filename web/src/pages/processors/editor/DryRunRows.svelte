@@ -6,6 +6,7 @@
   import Scroller from '../../../components/Scroller.svelte';
   import { formatCount, plural } from '../../../format';
   import { keyOf, positionOf, valueOf, type StoredRecord } from '../../../records/payload';
+  import Warning from '../Warning.svelte';
 
   let { run }: { run: Schemas['ProcessorDryRun'] } = $props();
 
@@ -31,6 +32,7 @@
         </span>{/if}
     </div>
   </div>
+  {#if run.warning}<Warning text={run.warning} />{/if}
   {#each run.failed.slice(0, 3) as failure, index (index)}<p class="fail">
       Record {positionOf(failure)}: {failure.reason}
     </p>{/each}

@@ -1,7 +1,7 @@
 <!-- @component The steps of the document, and the buttons that add, move and remove them. -->
 <script lang="ts">
   import Field from '../../../components/Field.svelte';
-  import { FILTER_TESTS } from '../stages';
+  import { FILTER_TESTS, KEY_SOURCES } from '../stages';
   import DraftField from './DraftField.svelte';
   import FormPart from './FormPart.svelte';
   import { LIST, ONE_OR_LIST, REQUIRED_TEXT, REQUIRED_VALUE, VALUE } from './codecs';
@@ -89,6 +89,7 @@
         codec={ONE_OR_LIST}
         list="pointers"
       />
+      <DraftField {draft} pointer="{step}/of" label="The field is in" options={KEY_SOURCES} />
     {:else if kind === 'transform'}
       <DraftField {draft} pointer="{step}/module" label="Module" list="transforms" />
       <DraftField {draft} pointer="{step}/config" label="Config" codec={VALUE} placeholder="JSON" />

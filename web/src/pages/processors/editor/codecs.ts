@@ -1,13 +1,13 @@
 // How the text of a form field becomes JSON, and back. Text that cannot be converted becomes a JSON string, so the
 // document stays JSON, and the broker rejects it at this field.
 
-import { compactJson } from '../../../records/edit';
+import { compactJson, setAt } from '../../../records/edit';
 import { jsonError, readFields, textAt, unquote } from '../../../records/json';
 
 export interface Codec {
   toText: (json: string) => string;
-  /** `undefined` removes the field from the document. */
-  toJson: (text: string) => string | undefined;
+  /** `undefined` removes the field from the document. `before` is its JSON before the user began to type. */
+  toJson: (text: string, before?: string) => string | undefined;
 }
 
 const UNITS = [
@@ -26,19 +26,19 @@ export const REQUIRED_TEXT: Codec = { toText: unquote, toJson: (text) => JSON.st
 /** Any JSON. A string needs quotes only if it would be JSON without them. */
 export const VALUE: Codec = {
   toText: (json) => (jsonError(unquote(json)) ? unquote(json) : compactJson(json)),
-  toJson: (text) => (jsonError(text) ? TEXT.toJson(text) : text),
+  toJson: (text) => (jsonError(text.trim()) ? TEXT.toJson(text) : text.trim()),
 };
 
 export const REQUIRED_VALUE: Codec = { ...VALUE, toJson: (text) => VALUE.toJson(text) ?? '""' };
 
-/** Milliseconds, written as "90 s" or "1.5 h". */
+/** Milliseconds, written as "90 s", "1.5 h" or "-1 h". */
 export const DURATION: Codec = {
   toText(json) {
-    const unit = UNITS.find(([, ms]) => Number(json) > 0 && Number(json) % ms === 0);
+    const unit = UNITS.find(([, ms]) => Number(json) !== 0 && Number(json) % ms === 0);
     return unit ? `${Number(json) / unit[1]} ${unit[0]}` : unquote(json);
   },
   toJson(text) {
-    const [, count, name] = /^(\d{1,15}(?:\.\d+)?) *([a-z]*)$/.exec(text.trim()) ?? [];
+    const [, count, name] = /^(-?\d{1,15}(?:\.\d+)?) *([a-z]*)$/.exec(text.trim()) ?? [];
     const unit = UNITS.find(([unit]) => unit === (name || 'ms'));
     return count && unit ? String(Math.round(Number(count) * unit[1])) : TEXT.toJson(text);
   },
@@ -63,18 +63,25 @@ export const LIST: Codec = {
       : undefined,
 };
 
+/** The empty list is written `[]`, because an empty field has no value at all. */
 export const ONE_OR_LIST: Codec = {
-  toText: LIST.toText,
-  toJson: (text) => (text.includes(',') ? LIST : TEXT).toJson(text),
+  toText: (json) => (compactJson(json) === '[]' ? '[]' : LIST.toText(json)),
+  toJson: (text) => (text.trim() === '[]' ? '[]' : (text.includes(',') ? LIST : TEXT).toJson(text)),
 };
 
-/** An object with one member. An empty field removes the whole object. */
+/** Where a source starts. A date needs no `time:` before it; the broker reads it. */
+export const START: Codec = {
+  toText: unquote,
+  toJson: (text) => TEXT.toJson(/^(?![a-z]+:|\d+$).*\d/.test(text) ? `time:${text}` : text),
+};
+
+/** The main member of an object. Its other members stay; an empty field removes the whole object. */
 export function inObject(name: string, codec: Codec): Codec {
   return {
     toText: (json) => codec.toText(textAt(json, `/${name}`) ?? ''),
-    toJson(text) {
+    toJson(text, before) {
       const json = codec.toJson(text);
-      return json && `{"${name}":${json}}`;
+      return json && setAt(before?.startsWith('{') ? before : '{}', `/${name}`, json);
     },
   };
 }

@@ -68,15 +68,17 @@ export function fromLate(
   { group_by, timestamp }: Pick<Schemas['ProcessorDocument'], 'group_by' | 'timestamp'>,
 ): LateRecord {
   const value = record.value_text ?? '';
-  const time = Number(
-    typeof timestamp === 'object' ? (textAt(value, timestamp.json) ?? record.timestamp) : record.timestamp,
-  );
+  const field =
+    typeof timestamp === 'object' && (timestamp.unit ?? 'ms') === 'ms' && textAt(value, timestamp.json);
+  // Only the broker reads dates and other units. It stores a late record with the time that it has read.
+  const time = field && isNumber(field) ? Number(field) : record.timestamp;
   if (typeof group_by !== 'object') return { key: record.key ?? '', time, record };
   const json = group_by.json as string | string[];
+  const source = group_by.of === 'key' ? (record.key ?? '') : value;
   const key =
     typeof json === 'string'
-      ? unquote(textAt(value, json) ?? '')
-      : `[${json.map((pointer) => textAt(value, pointer)).join(',')}]`;
+      ? unquote(textAt(source, json) ?? '')
+      : `[${json.map((pointer) => textAt(source, pointer)).join(',')}]`;
   return { key, time, record };
 }
 
