@@ -1,4 +1,4 @@
-// Numbers, sizes and times as text. They are for the broker's own numbers, never for those of a payload.
+// Numbers, sizes, times and shell words as text. The numbers are the broker's own, never those of a payload.
 
 const INTEGER = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
 const SHORT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 2 });
@@ -63,6 +63,11 @@ export function formatDateTime(time: number): string {
 export function formatUtc(time: number): string {
   const date = new Date(time);
   return Number.isNaN(date.getTime()) ? String(time) : date.toISOString();
+}
+
+/** One word of a POSIX shell, in which nothing is expanded. */
+export function quoteForShell(text: string): string {
+  return `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
 function twoDigits(value: number): string {

@@ -22,7 +22,7 @@ export interface Options {
   /** The broker. Default: the origin of the page. */
   url?: string;
   topics: string[];
-  /** `latest` (default), `earliest`, `tail:N`, `time:MS` or a cursor. */
+  /** `latest` (default), `earliest`, `tail:N`, `time:MS`, `time:DATE` or a cursor. */
   from?: string;
   /** `json` (default) parses values, which rounds large numbers. `text` keeps them as `value_text`. */
   format?: 'json' | 'text' | 'base64';

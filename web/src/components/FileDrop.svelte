@@ -2,7 +2,7 @@
 <script lang="ts">
   import Icon from './Icon.svelte';
 
-  let { label, accept, onfile }: { label: string; accept: string; onfile: (file: File) => void } = $props();
+  let { label, accept, onfile }: { label: string; accept?: string; onfile: (file: File) => void } = $props();
   let dragging = $state(false);
 
   function take({ currentTarget: input }: { currentTarget: HTMLInputElement }) {

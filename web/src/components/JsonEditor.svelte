@@ -1,6 +1,8 @@
-<!-- @component Edits JSON as text. `label` is for screen readers; `error` is shown below the editor. -->
+<!-- @component Edits JSON as text; a dropped file replaces it. `label` is for screen readers; `error` is shown below the editor. -->
 <script lang="ts">
   import type { EditorView } from '@codemirror/view';
+  import { readText } from '../records/file';
+  import { Action } from '../state/resource.svelte';
 
   let {
     value = $bindable(),
@@ -10,9 +12,20 @@
   }: { value: string; label: string; rows?: number; error?: string } = $props();
   let view = $state.raw<EditorView>();
 
+  const opening = new Action();
+
+  function change(text: string) {
+    value = text;
+    opening.error = undefined;
+  }
+
+  function open(file: File) {
+    void opening.run(async () => (value = await readText(file)));
+  }
+
   function mountEditor(host: HTMLElement) {
     void import('./codemirror').then(({ createEditor }) => {
-      if (host.isConnected) view = createEditor(host, label, value, (text) => (value = text));
+      if (host.isConnected) view = createEditor(host, label, value, change, open);
     });
     return () => view?.destroy();
   }
@@ -30,7 +43,7 @@
     style:--editor-height="{rows * 20 + 16}px"
     {@attach mountEditor}
   ></div>
-  <p class="fail" aria-live="polite">{error}</p>
+  <p class="fail" aria-live="polite">{opening.error?.message ?? error}</p>
 </div>
 
 <style>

@@ -12,7 +12,10 @@
 {#if error}
   <div role="alert">
     <p>{error.message}</p>
-    {#each fields as field (field)}<p><code>{field.pointer}</code> {field.detail}</p>{/each}
+    {#each fields as field (field)}<p>
+        {#if field.pointer}<code>{field.pointer}</code>{/if}
+        {field.detail}
+      </p>{/each}
   </div>
 {/if}
 

@@ -1,7 +1,7 @@
 <!-- @component One record, read with `format=text`. With a `topic` it also offers links to the stored record. -->
 <script lang="ts">
   import type { Snippet } from 'svelte';
-  import { formatBytes, formatCount } from '../format';
+  import { formatBytes, formatCount, quoteForShell } from '../format';
   import { href, recordHref } from '../links';
   import {
     byteLength,
@@ -92,7 +92,7 @@
         text={location.origin + recordHref(topic, record.partition, record.offset)}
         label="Copy link"
       />
-      <CopyButton text="curl '{address}'" label="Copy as curl" />
+      <CopyButton text="curl {quoteForShell(address)}" label="Copy as curl" />
       {#if value}<a
           class="btn small"
           href="{address}?raw"

@@ -24,6 +24,7 @@ export function createEditor(
   label: string,
   doc: string,
   onchange: (text: string) => void,
+  onfile: (file: File) => void,
 ) {
   // In a shadow root CodeMirror uses constructed style sheets, which the content security policy allows.
   const root = host.attachShadow({ mode: 'open' });
@@ -41,6 +42,14 @@ export function createEditor(
       indentOnInput(),
       keymap.of([...defaultKeymap, ...historyKeymap]),
       EditorView.lineWrapping,
+      EditorView.clipboardInputFilter.of((text) => text.replace(/^\uFEFF/, '')),
+      EditorView.domEventHandlers({
+        drop({ dataTransfer }) {
+          const file = dataTransfer?.files[0];
+          if (file) onfile(file);
+          return Boolean(file);
+        },
+      }),
       EditorView.contentAttributes.of({ 'aria-label': label, tabindex: '0' }),
       EditorView.updateListener.of((update) => {
         if (update.docChanged) onchange(update.state.doc.toString());

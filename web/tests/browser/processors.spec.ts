@@ -107,6 +107,53 @@ test('the form and the JSON agree, and a processor is created, replaced, reset a
   await expect(page.getByText('No processors yet')).toBeVisible();
 });
 
+test('a dropped document keeps its fields, and a warning is shown by the dry run, the page and the list', async ({
+  page,
+  broker,
+}) => {
+  await broker.produce('clicks', [{ value: { user: 'ada', t: 1_767_225_605 } }]);
+  const document = {
+    sources: [{ topic: 'clicks' }],
+    timestamp: { json: '/time', unit: 's' },
+    group_by: { json: '/user.id', of: 'value' },
+    window: { tumbling: { size_ms: 86_400_000, offset_ms: -3_600_000 } },
+    aggregate: { count: {} },
+    sink: { topic: 'counts' },
+  };
+  await page.goto('/ui/processors?new=1');
+  const dataTransfer = await page.evaluateHandle(
+    (bytes) => {
+      const transfer = new DataTransfer();
+      transfer.items.add(new File([new Uint8Array(bytes)], 'count.json'));
+      return transfer;
+    },
+    [...Buffer.from(`\uFEFF${JSON.stringify(document)}`, 'utf16le')],
+  );
+  await page.getByRole('textbox', { name: 'Document' }).dispatchEvent('drop', { dataTransfer });
+  await expect(page.getByLabel('Offset')).toHaveValue('-1 h');
+  await page.getByLabel('Name').fill('count');
+  await page.getByLabel('Start at').fill('2020-01-01');
+  await page.getByLabel('Event time').clear();
+  await page.getByLabel('Event time').fill('/t');
+  await expect(page.getByLabel('Unit of the time')).toHaveValue('s');
+  await page.getByRole('button', { name: 'Dry run' }).click();
+  const warning = page.getByRole('note', { name: 'Warning' });
+  await expect(warning).toContainText(/\/user\.id.*offset 0/);
+
+  await page.getByRole('button', { name: 'Create processor' }).click();
+  await page.getByRole('button', { name: 'Pause' }).waitFor();
+  await expect(warning).toContainText(/\/user\.id.*offset 0/);
+  expect(await broker.request('GET', '/v1/processors/count')).toMatchObject({
+    document: { ...document, timestamp: { json: '/t', unit: 's' } },
+  });
+  await page.getByRole('button', { name: 'Pause' }).click();
+  await expect(page.getByText('paused', { exact: true })).toBeVisible();
+  await expect(warning).toContainText('/user.id');
+  await expectAccessible(page);
+  await page.goto('/ui/processors');
+  await expect(page.getByRole('link', { name: 'with a warning' })).toBeVisible();
+});
+
 test('a failed processor shows the reason and the record', async ({ page, broker }) => {
   await broker.request('PUT', '/v1/modules/rounded', readFileSync(SECOND_VERSION));
   await broker.feed('earthquakes', { count: 3 });

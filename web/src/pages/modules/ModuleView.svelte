@@ -43,7 +43,7 @@
     topic: router.query('topic') ?? usage.topic ?? '',
     from: router.query('from') ?? 'tail:1000',
     members: Math.min(1000, Number(router.query('members') ?? 3)),
-    config: router.query('config') ?? usage.config ?? emptyConfig(selected),
+    config: router.query('config')?.trim() ?? usage.config ?? emptyConfig(selected),
   });
   const configError = $derived(jsonError(inputs.config));
 

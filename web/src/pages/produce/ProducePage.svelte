@@ -104,7 +104,7 @@
     <section>
       <div class="head">
         <h2>From a file</h2>
-        <span class="dim">one record for each line</span>
+        <span class="dim">one record for each value</span>
       </div>
       <FileUpload {topic} />
     </section>

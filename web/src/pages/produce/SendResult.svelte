@@ -16,7 +16,8 @@
   <div class="actions">
     {#if sender.busy}
       <button class="btn small" type="button" onclick={() => (sender.stopped = true)}>Stop</button>
-      <progress aria-label="Sent" value={sender.progress}></progress>
+      {#if sender.progress > 0}<progress aria-label="Sent" value={sender.progress}></progress>
+      {:else}<progress aria-label="Sent"></progress>{/if}
     {/if}
     <p class="num" role="status" aria-busy={sender.busy}>
       {#if sender.stopped && !sender.busy}Stopped.{/if}

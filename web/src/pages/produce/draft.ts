@@ -1,5 +1,6 @@
 // Turns the produce form into a request body. Values are copied as text, so every digit stays as typed.
 
+import { quoteForShell } from '../../format';
 import { jsonError } from '../../records/json';
 import { headersOf, keyOf, textOf, valueOf, type Payload, type StoredRecord } from '../../records/payload';
 
@@ -65,6 +66,11 @@ export function toCurl(origin: string, topic: string, body: string): string {
   return `curl ${quoteForShell(url)} \\\n  -H 'Content-Type: application/json' \\\n  -d ${quoteForShell(body)}`;
 }
 
+/** `crypto.randomUUID` does not exist on plain HTTP beyond loopback. */
+export function randomUuid(): string {
+  return 'xxxxxxxx-xxxx-4xxx-8xxx-xxxxxxxxxxxx'.replace(/x/g, () => randomInteger(0, 15).toString(16));
+}
+
 export function fillTemplate(text: string, number: number): string {
   return text.replace(/\{\{(n|now|uuid|int -?\d+ -?\d+|pick [^{}]+)\}\}/g, (_, placeholder: string) => {
     const [name, ...words] = placeholder.trim().split(/ +/);
@@ -72,8 +78,7 @@ export function fillTemplate(text: string, number: number): string {
     if (name === 'now') return String(Date.now());
     if (name === 'int') return String(randomInteger(Number(words[0]), Number(words[1])));
     if (name === 'pick') return words[randomInteger(0, words.length - 1)] ?? '';
-    // `crypto.randomUUID` does not exist on plain HTTP beyond loopback.
-    return 'xxxxxxxx-xxxx-4xxx-8xxx-xxxxxxxxxxxx'.replace(/x/g, () => randomInteger(0, 15).toString(16));
+    return randomUuid();
   });
 }
 
@@ -104,10 +109,6 @@ function partOf(payload: Payload): Part {
     encoding: payload === null ? 'null' : typeof payload === 'string' ? 'text' : 'base64',
     text: textOf(payload),
   };
-}
-
-function quoteForShell(text: string): string {
-  return `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
 function randomInteger(min: number, max: number): number {

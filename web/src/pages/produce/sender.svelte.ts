@@ -1,15 +1,15 @@
 // Sends many records in a series of requests, with progress. A stop waits for the current request, so counts are exact.
 
-import { api, ApiError, rawBody, unwrap, type Schemas } from '../../api/client';
+import { api, rawBody, unwrap, type Schemas } from '../../api/client';
 import { Action } from '../../state/resource.svelte';
 import { encodeBody, type Draft } from './draft';
-import { readLines } from './ndjson';
+import { sendFile, type Tally, type Upload } from './upload';
 
 const BATCH_CHARACTERS = 256 * 1024;
 const REJECTIONS_SHOWN = 20;
 const PACE_MS = 100;
 
-export class Sender extends Action {
+export class Sender extends Action implements Tally {
   topic = $state<string>();
   stored = $state(0);
   rejected = $state(0);
@@ -36,36 +36,35 @@ export class Sender extends Action {
     });
   }
 
-  async sendFile(topic: string, file: Blob, toRecord: (line: string) => string): Promise<void> {
-    await this.#send(topic, async () => {
-      for await (const { lines, bytes } of readLines(file)) {
-        if (this.stopped) return;
-        const body = rawBody(lines.map(({ text }) => `${toRecord(text)}\n`).join(''), 'application/x-ndjson');
-        const params = { path: { topic }, query: { results: 'refused' as const } };
-        const response = await unwrap(
-          api.POST('/v1/topics/{topic}/records', { params, parseAs: 'text', ...body }),
-        );
-        for (const text of response.trim().split('\n')) {
-          const result = JSON.parse(text) as Schemas['LineAnswer'];
-          if ('done' in result) {
-            this.stored += result.accepted;
-            if (result.problem) throw ApiError.from(result.problem);
-          } else if ('problem' in result) {
-            this.#reject(`Line ${lines[result.line - 1]?.number}`, result.problem);
-          }
-        }
-        this.progress = bytes / file.size;
-      }
-    });
+  async sendFile(upload: Upload): Promise<void> {
+    await this.#send(upload.topic, () => sendFile(upload, this));
+  }
+
+  count(records: Schemas['Placement'][], describe: (index: number) => string): void {
+    const failures = records.flatMap(({ problem }, index) =>
+      problem ? `${describe(index)}: ${problem.detail}` : [],
+    );
+    for (const failure of failures) this.reject(failure);
+    this.stored += records.length - failures.length;
+    this.last = records.at(-1);
+  }
+
+  reject(reason: string): void {
+    if (++this.rejected <= REJECTIONS_SHOWN) this.rejections.push(reason);
+  }
+
+  /** Forgets the last result. */
+  clear(): void {
+    this.stored = this.rejected = this.progress = 0;
+    this.topic = this.last = this.error = undefined;
+    this.rejections = [];
+    this.stopped = false;
   }
 
   #send(topic: string, work: () => Promise<void>) {
     return this.run(() => {
+      this.clear();
       this.topic = topic;
-      this.stored = this.rejected = this.progress = 0;
-      this.rejections = [];
-      this.last = undefined;
-      this.stopped = false;
       return work();
     });
   }
@@ -74,14 +73,6 @@ export class Sender extends Action {
     const { records } = await unwrap(
       api.POST('/v1/topics/{topic}/records', { params: { path: { topic } }, ...rawBody(body) }),
     );
-    for (const [index, { problem }] of records.entries()) {
-      if (problem) this.#reject(`Record ${firstNumber + index}`, problem);
-      else this.stored += 1;
-    }
-    this.last = records.at(-1);
-  }
-
-  #reject(place: string, problem: Schemas['Problem']) {
-    if (++this.rejected <= REJECTIONS_SHOWN) this.rejections.push(`${place}: ${problem.detail}`);
+    this.count(records, (index) => `Record ${firstNumber + index}`);
   }
 }

@@ -1,0 +1,51 @@
+// The text of a user's file, which may be packed with gzip, and may be UTF-16. Not here: what the text means.
+
+/** The pieces of the text without a byte order mark, each with the bytes of the file that were read so far. */
+export async function* readPieces(
+  file: Blob,
+  encoding?: string,
+): AsyncGenerator<[text: string, bytes: number]> {
+  let bytes = 0;
+  const counter = new TransformStream<Uint8Array<ArrayBuffer>, Uint8Array<ArrayBuffer>>({
+    transform(chunk, output) {
+      bytes += chunk.length;
+      output.enqueue(chunk);
+    },
+  });
+  const [first, second] = new Uint8Array(await file.slice(0, 2).arrayBuffer());
+  const stored = file.stream().pipeThrough(counter);
+  const isPacked = first === 0x1f && second === 0x8b;
+  const reader = (isPacked ? stored.pipeThrough(new DecompressionStream('gzip')) : stored).getReader();
+  let decoder: TextDecoder | undefined;
+  try {
+    for (let read = await reader.read(); !read.done; read = await reader.read()) {
+      decoder ??= new TextDecoder(detectEncoding(read.value) ?? encoding, { fatal: true });
+      yield [decoder.decode(read.value, { stream: true }), bytes];
+    }
+    decoder?.decode();
+  } catch (cause) {
+    const kind = `${isPacked ? 'gzip of ' : ''}${(decoder?.encoding ?? encoding ?? 'utf-8').toUpperCase()}`;
+    throw new Error(`The file cannot be read as ${kind} text.`, { cause });
+  } finally {
+    // A stream that has failed rejects this with the same error.
+    reader.cancel().catch(() => undefined);
+  }
+}
+
+/** The whole text, or its start if it has more than about `charactersMax` characters. */
+export async function readText(file: Blob, encoding?: string, charactersMax = Infinity): Promise<string> {
+  let text = '';
+  for await (const [piece] of readPieces(file, encoding)) {
+    text += piece;
+    if (text.length > charactersMax) break;
+  }
+  return text;
+}
+
+/** By the byte order mark, or by the zero bytes that UTF-16 has in the first two characters. */
+function detectEncoding([a, b, c, d]: Uint8Array): string | undefined {
+  if (a === 0xef && b === 0xbb && c === 0xbf) return 'utf-8';
+  if ((a === 0xff && b === 0xfe) || (a && b === 0 && c && d === 0)) return 'utf-16le';
+  if ((a === 0xfe && b === 0xff) || (a === 0 && b && c === 0 && d)) return 'utf-16be';
+  return undefined;
+}
