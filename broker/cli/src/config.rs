@@ -2,7 +2,7 @@
 //! same name everywhere: `--max-body-bytes`, `LEVADA_MAX_BODY_BYTES`, `max-body-bytes`. Not here: what a setting does (the server's
 //! options), and the start (`serve.rs`).
 
-use std::fs;
+use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -370,7 +370,8 @@ fn ms(duration: Duration) -> u64 {
 
 /// Reads the settings of a file. They are checked before they are combined with the flags, so that an error has the line.
 fn read(path: &Path) -> anyhow::Result<Table> {
-    let text = fs::read_to_string(path).context("cannot read the configuration")?;
+    let file = File::open(path).context("cannot read the configuration")?;
+    let text = levada_input::read_document(file).context("cannot read the configuration")?;
     toml::from_str::<ServeConfig>(&text)?;
     Ok(toml::from_str(&text)?)
 }

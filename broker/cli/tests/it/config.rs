@@ -150,6 +150,17 @@ fn the_help_has_the_right_defaults() {
 }
 
 #[test]
+fn a_file_is_read_as_windows_writes_it() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let (file, text) = (dir.path().join("levada.toml"), "\u{feff}linger-ms = 7\r\nrack = \"Zürich\"\r\n");
+    for bytes in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+        write_file(&file, bytes);
+        let config = printed(serve().arg("--config").arg(&file));
+        assert_eq!((config["linger-ms"].as_integer(), config["rack"].as_str()), (Some(7), Some("Zürich")));
+    }
+}
+
+#[test]
 fn an_error_in_a_file_has_its_name_and_line() {
     let dir = TempDir::new().expect("a temporary directory");
     let file = dir.path().join("levada.toml");
