@@ -87,6 +87,7 @@ impl KafkaListener {
 
 impl Connections {
     async fn run(mut self, listener: TcpListener) {
+        let _vital = levada_model::Vital;
         loop {
             tokio::select! {
                 biased;
