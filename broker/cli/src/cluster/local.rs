@@ -57,7 +57,7 @@ struct NodeProcess {
 
 pub(super) async fn run(command: &LocalCommand, mut printer: Printer) -> anyhow::Result<()> {
     command.check_addresses()?;
-    let (mut signals, mut hangup) = (Signals::new()?, signal(SignalKind::hangup())?);
+    let mut signals = Signals::new()?;
     let mut nodes = Vec::new();
     let serving = async {
         command.start(&mut nodes).await?;
@@ -67,7 +67,6 @@ pub(super) async fn run(command: &LocalCommand, mut printer: Printer) -> anyhow:
     tokio::select! {
         failed = serving => return failed,
         () = signals.next() => {}
-        _ = hangup.recv() => {}
     }
     tokio::select! {
         stopped = stop(&mut nodes) => stopped,
