@@ -85,7 +85,9 @@ def test_the_options_of_serve_are_described_and_have_their_effect(
     producer = sandbox.start(*LIBRDKAFKA, broker.address, "transact")
     assert "INVALID_TRANSACTION_TIMEOUT" in producer.ask("init 3600001")
     run_steps(producer, "init 3600000", "begin", "send a 1", "commit")
-    assert len(broker.http("topics/orders")["partitions"]) == 3
+    broker.http("topics/refunds/records", {"records": [{"value": 1, "partition": 2}]})
+    for topic in ("orders", "refunds"):
+        assert len(broker.http(f"topics/{topic}")["partitions"]) == 3
 
 
 def test_a_local_cluster_serves_kafka_clients(sandbox, pytestconfig):

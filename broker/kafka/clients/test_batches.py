@@ -1,7 +1,11 @@
 """Which batches the broker accepts, and what a producer learns of the others."""
 
+import sys
+
 from install import HERE, TARGET, client_command, java_command
 from processes import orders
+
+UNKNOWN_PRODUCER_ID = "59"
 
 
 def test_lz4_frames_that_java_cannot_read_are_rejected(sandbox, broker):
@@ -25,6 +29,15 @@ def test_each_invalid_record_of_a_batch_gets_its_own_error(sandbox, broker):
     results = send(sandbox, broker, ["- 1", "a 2", "- 3", "b 4"])
     assert results == ["InvalidRecordException", "KafkaException"] * 2
     assert broker.lines() == []
+
+
+def test_a_kafka_client_cannot_fence_an_http_producer(sandbox, broker):
+    broker.create_orders(1)
+    producer_id = broker.http("producers", {"transactional_id": None})["producer_id"]
+    python = ["env", f"PYTHONPATH={TARGET}/old/python", sys.executable]
+    program = [*python, HERE / "python/produce_as.py", broker.address, producer_id]
+    assert sandbox.run(*program, 32767) == [UNKNOWN_PRODUCER_ID]
+    assert sandbox.run(*program, 0) == ["0"]
 
 
 def send(sandbox, broker, lines, *settings):
