@@ -1702,7 +1702,7 @@ export interface components {
         DryRunProcessor: components["schemas"]["ProcessorDocument"] & {
             /** @description Another document, or `active` for that of the processor. Both run on the same records. */
             compare_with?: unknown;
-            /** @description Where to begin in each partition: `earliest` (the default), `latest`, `time:MS` or `tail:N`. */
+            /** @description Where to begin in each partition: `earliest` (the default), `latest`, `time:MS`, `time:DATE` or `tail:N`. */
             from?: string;
             /**
              * Format: int64
@@ -3294,6 +3294,8 @@ export interface components {
             skipped: number;
             /** @description True if the results exceeded 32 MiB, so that the dry run ended early. */
             truncated: boolean;
+            /** @description Why records are skipped, ignored or late, as the processor would report it; absent if there is nothing to say. */
+            warning?: string;
         };
         /** @description Why a processor stopped. */
         ProcessorFailure: {
@@ -3928,7 +3930,7 @@ export interface components {
         ResetProcessor: {
             /** @description If true, the position is not changed. */
             dry_run?: boolean;
-            /** @description `earliest`, `latest`, `time:MS`, `tail:N` or `offset:N`, in each partition of its sources. */
+            /** @description `earliest`, `latest`, `time:MS`, `time:DATE`, `tail:N` or `offset:N`, in each partition of its sources. */
             start: string;
         };
         /** @description A row that two documents write differently. */
