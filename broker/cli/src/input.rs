@@ -47,14 +47,7 @@ pub(crate) fn json_argument<T: DeserializeOwned>(argument: &str) -> Result<T, St
 /// Parses a position in a topic. A date, `time:DATE` and `time:-DURATION` become `time:MS`. The broker checks all others.
 pub(crate) fn position(text: &str) -> Result<String, String> {
     let ms = match text.strip_prefix("time:") {
-        Some(time) => match time.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()))
-        {
-            Ok(ago) if ago.is_negative() => {
-                let ago = i64::try_from(ago.as_millis()).unwrap_or(i64::MIN);
-                SystemClock.now().0.saturating_add(ago).max(0)
-            }
-            _ => parse_time(time).map_err(|error| error.to_string())?.0,
-        },
+        Some(time) => signed_time(time)?,
         None if text.parse::<i64>().is_ok() => return Ok(text.to_owned()),
         None => match parse_date(text) {
             Ok(time) => time.0,
@@ -65,9 +58,23 @@ pub(crate) fn position(text: &str) -> Result<String, String> {
     Ok(format!("time:{ms}"))
 }
 
+/// Parses a date, milliseconds since 1970, or a duration before now such as `-2h`.
+pub(crate) fn time(text: &str) -> Result<u64, String> {
+    u64::try_from(signed_time(text)?).map_err(|_| "expected a time from 1970 on".to_owned())
+}
+
 /// Parses a separator. `\t` is a tab.
 pub(crate) fn separator(text: &str) -> Result<Bytes, Infallible> {
     Ok(Bytes::from(text.replace("\\t", "\t")))
+}
+
+fn signed_time(text: &str) -> Result<i64, String> {
+    match text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours())) {
+        Ok(ago) if ago.is_negative() => {
+            Ok(SystemClock.now().0.saturating_add(i64::try_from(ago.as_millis()).unwrap_or(i64::MIN)).max(0))
+        }
+        _ => parse_time(text).map(|time| time.0).map_err(|error| error.to_string()),
+    }
 }
 
 fn open(path: &Path) -> anyhow::Result<Box<dyn Read + Send>> {

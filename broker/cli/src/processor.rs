@@ -2,12 +2,9 @@
 
 mod queries;
 
-use std::fs;
-use std::io::{self, Read as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use levada_api::{Processor, ProcessorDryRun, ProcessorTask, ResetProcessor, RowDifference};
 use levada_client::Client;
@@ -15,6 +12,7 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::failure::Usage;
+use crate::input::{parse_json, position, read_text};
 use crate::output::{Printer, note, one_line, table, time_text};
 
 #[derive(Debug, Subcommand)]
@@ -63,8 +61,8 @@ pub(crate) struct DryRun {
     /// File with the definition as JSON, e.g. `{"sources":[{"topic":"orders"}],"sink":{"topic":"large-orders"},"steps":[]}`. `-` is
     /// standard input.
     file: PathBuf,
-    /// Where to start in each partition: `earliest`, `time:MS` (milliseconds since 1970) or `tail:N` (the last N records).
-    #[arg(long, default_value = "earliest")]
+    /// Where to start in each partition: `earliest`, a date, `time:MS` (milliseconds since 1970) or `tail:N` (the last N records).
+    #[arg(long, default_value = "earliest", value_parser = position)]
     from: String,
     /// Most records to read.
     #[arg(long, value_name = "RECORDS")]
@@ -81,9 +79,9 @@ pub(crate) struct DryRun {
 pub(crate) struct Reset {
     /// Name of the processor.
     name: String,
-    /// The new position in each partition: `earliest`, `latest`, `time:MS` (milliseconds since 1970), `tail:N` (the last N records)
-    /// or `offset:N`.
-    #[arg(long)]
+    /// The new position in each partition: `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970), `tail:N` (the last N
+    /// records) or `offset:N`.
+    #[arg(long, value_parser = position)]
     to: String,
     /// Only show the new positions, and how much state would be discarded.
     #[arg(long)]
@@ -102,7 +100,7 @@ pub(crate) struct Delete {
 pub(crate) async fn run(command: ProcessorCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
     match command {
         ProcessorCommand::Put(Put { name, file }) => {
-            let (processor, is_new) = client.put_processor(&name, read(&file)?).await?;
+            let (processor, is_new) = client.put_processor(&name, read_text(&file)?).await?;
             let done = if is_new { "created" } else { "replaced" };
             printer.result(&processor, format!("{done} processor {name} (version {})", processor.version))?;
         }
@@ -137,18 +135,9 @@ pub(crate) async fn run(command: ProcessorCommand, client: &Client, mut printer:
     Ok(ExitCode::SUCCESS)
 }
 
-fn read(path: &Path) -> anyhow::Result<String> {
-    if path == Path::new("-") {
-        let mut text = String::new();
-        io::stdin().read_to_string(&mut text).context("cannot read standard input")?;
-        return Ok(text);
-    }
-    fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
-}
-
 async fn dry_run(command: &DryRun, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
-    let text = read(&command.file)?;
-    let other = command.compare_with_file.as_deref().map(read).transpose()?;
+    let text = read_text(&command.file)?;
+    let other = command.compare_with_file.as_deref().map(read_text).transpose()?;
     let other = other.as_deref().or(command.compare_with.as_ref().map(|_| r#""active""#));
     let definition = with_options(&text, other, command);
     let definition = definition.map_err(|error| Usage(format!("{}: {error}", command.file.display())))?;
@@ -183,7 +172,7 @@ fn difference_lines(difference: &RowDifference) -> impl Iterator<Item = String> 
 
 /// Adds the options of a dry run to a definition. The rest of the JSON text is unchanged.
 fn with_options(definition: &str, compare_with: Option<&str>, command: &DryRun) -> Result<String, String> {
-    let object: &RawValue = serde_json::from_str(definition).map_err(|error| error.to_string())?;
+    let object: Box<RawValue> = parse_json(definition).map_err(|error| error.to_string())?;
     let fields = object.get().strip_prefix('{').and_then(|fields| fields.strip_suffix('}'));
     let fields = fields.ok_or("expected a JSON object")?;
     let mut text = format!("{{\"from\":{}", json!(command.from));

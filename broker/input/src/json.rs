@@ -65,6 +65,9 @@ impl<'a> JsonValues<'a> {
             let Some(first) = self.source.read_line(b"\n", self.bytes_max).map_err(advise_array)? else {
                 return Ok(None);
             };
+            if self.splits_arrays && line == 1 && !self.has_had_values && first.starts_with(b"{") {
+                notes.push("the input begins with an object, not an array, so the object is one record".to_owned());
+            }
             if let Ok(json) = serde_json::from_slice::<&RawValue>(&first) {
                 self.has_had_values = true;
                 return Ok(Some((line, json.to_owned())));
@@ -134,6 +137,7 @@ impl<'a> JsonValues<'a> {
     fn enter_array(&mut self) -> Result<bool, InputError> {
         let is_array = self.skip_space()? == Some(b'[');
         if is_array {
+            self.has_had_values = true;
             self.source.consume(1);
             self.array_line = Some(self.source.line);
         }

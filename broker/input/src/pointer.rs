@@ -21,8 +21,11 @@ pub struct Pointer {
 impl Pointer {
     /// The text of a string, or the unchanged text of other JSON. None for null.
     pub(crate) fn text_in<'a>(&self, json: &'a RawValue) -> Result<Option<Cow<'a, str>>, InputError> {
-        let found = self.tokens.iter().try_fold(json, |parent, token| child(parent, token));
-        let found = found.ok_or_else(|| InputError::value(format!("the value has no {self}")))?.get();
+        let mut found = json;
+        for token in &self.tokens {
+            found = child(found, token).ok_or_else(|| self.missing(found, token))?;
+        }
+        let found = found.get();
         Ok(match found.as_bytes().first() {
             Some(b'n') => None,
             Some(b'"') => Some(serde_json::from_str::<String>(found).map_or(Cow::Borrowed(found), Cow::Owned)),
@@ -37,11 +40,21 @@ impl Pointer {
             None if TimeUnit::Milliseconds.parse_number(text.trim()).is_some() => {
                 let cause = format!("{self} is {}, which is in no unit a time from 1990 to 2099", quoted(&text));
                 let remedy = Remedy { option: "time_unit", value: "s|ms|us|ns", effect: "states the unit" };
-                return Err(InputError::value(cause).with(remedy));
+                return Err(InputError::value(cause).and("save a spreadsheet's days as dates").with(remedy));
             }
             None => parse_date(&text),
         };
         time.map_err(|error| InputError::value(format!("{self}: {error}")))
+    }
+
+    /// The error names a member that differs only in case or spaces.
+    fn missing(&self, parent: &RawValue, token: &str) -> InputError {
+        let error = InputError::value(format!("the value has no {self}"));
+        let names = members(parent).unwrap_or_default().into_keys();
+        match names.filter(|name| name.trim().eq_ignore_ascii_case(token)).min() {
+            Some(name) => error.and(format!("it has {}", quoted(&name))),
+            None => error,
+        }
     }
 }
 
@@ -66,14 +79,15 @@ impl fmt::Display for Pointer {
 /// A member of an object by its name, or an element of an array by its index.
 fn child<'a>(json: &'a RawValue, token: &str) -> Option<&'a RawValue> {
     match json.get().as_bytes().first()? {
-        b'{' => {
-            let members: HashMap<Cow<'_, str>, &RawValue> = serde_json::from_str(json.get()).ok()?;
-            members.get(token).copied()
-        }
+        b'{' => members(json)?.get(token).copied(),
         b'[' => {
             let items: Vec<&RawValue> = serde_json::from_str(json.get()).ok()?;
             items.get(token.parse::<usize>().ok()?).copied()
         }
         _ => None,
     }
+}
+
+fn members(object: &RawValue) -> Option<HashMap<Cow<'_, str>, &RawValue>> {
+    serde_json::from_str(object.get()).ok()
 }

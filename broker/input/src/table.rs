@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 
 use serde_json::value::RawValue;
 
-use self::cells::Numbers;
+use self::cells::{Numbers, is_decorated_number};
 use self::layout::Layout;
 use self::rows::{Row, Rows};
 use crate::error::quoted;
@@ -19,6 +19,8 @@ use crate::{InputError, Options};
 
 /// How much of a table decides its form.
 const SAMPLE_BYTES: usize = 256 << 10;
+/// Most columns that get a note.
+const NOTES_MAX: usize = 10;
 
 pub(crate) struct Table<'a> {
     rows: Rows<'a>,
@@ -50,8 +52,13 @@ impl<'a> Table<'a> {
             cells.map(|(column, cell)| (row.line, column, cell))
         });
         let numbers = Numbers::detect(options.csv.decimal, layout.delimiter, typed.clone().map(|(.., cell)| cell));
+        let mut noted = HashSet::new();
         for (line, column, cell) in typed {
-            numbers.read(cell, &column.name).map_err(|error| error.at(line).fatal())?;
+            let is_text = numbers.read(cell, &column.name).map_err(|error| error.at(line).fatal())?.is_none();
+            if is_text && is_decorated_number(cell) && noted.len() < NOTES_MAX && noted.insert(&column.name) {
+                let (cell, name) = (quoted(cell), quoted(&column.name));
+                notes.push(format!("line {line}: {cell} in the column {name} is no plain number, so it stays text"));
+            }
         }
         Ok(Self { rows: Rows::new(source, layout.delimiter, options.value_bytes_max), layout, columns, numbers })
     }
@@ -69,7 +76,7 @@ impl<'a> Table<'a> {
     fn object(&self, row: &Row) -> Result<Box<RawValue>, InputError> {
         let width = self.columns.iter().rposition(|column| column.has_name).map_or(0, |last| last + 1);
         if row.cells.len() < width || row.width() > self.columns.len() {
-            let cause = format!("the row has {} cells, and the table has {width} columns", row.cells.len());
+            let cause = format!("expected {width} cells in the row, found {}", row.cells.len());
             let hint = "a cell that contains the delimiter needs double quotes, and an empty cell needs its delimiter";
             return Err(InputError::value(cause).and(hint));
         }

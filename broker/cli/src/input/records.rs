@@ -146,7 +146,9 @@ impl RecordArgs {
                 }
                 Err(error) => return Err(self.failure(&error)),
             };
-            if !reader.take_notes().into_iter().map(Item::Note).chain([item]).all(&mut take) {
+            // The notes are about values, not about records.
+            let notes = reader.take_notes().into_iter().filter(|_| self.format != InputFormat::Records);
+            if !notes.map(Item::Note).chain([item]).all(&mut take) {
                 return Ok(());
             }
         }

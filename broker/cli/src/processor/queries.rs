@@ -5,6 +5,7 @@ use levada_api::WindowExplanation;
 use levada_client::{Client, StateQuery};
 use tokio::time::interval;
 
+use crate::input::time;
 use crate::module::POLL_INTERVAL;
 use crate::output::{Format, Printer, note, one_line, table, time_text};
 
@@ -24,11 +25,11 @@ pub(crate) struct State {
     /// Only keys before this one.
     #[arg(long, value_name = "KEY")]
     key_to: Option<String>,
-    /// Only windows that start at this time or later, in milliseconds since 1970.
-    #[arg(long, value_name = "MS")]
+    /// Only windows that start at this time or later: a date, or milliseconds since 1970.
+    #[arg(long, value_name = "TIME", value_parser = time)]
     from: Option<u64>,
     /// Only windows that start at this time or earlier.
-    #[arg(long, value_name = "MS")]
+    #[arg(long, value_name = "TIME", value_parser = time)]
     to: Option<u64>,
     /// Only open windows.
     #[arg(long, conflicts_with = "closed")]
@@ -52,7 +53,7 @@ pub(crate) struct Explain {
     #[arg(long)]
     key: String,
     /// The start of the window, as `levada processor state` shows it. Not for a processor without windows.
-    #[arg(long, value_name = "MS")]
+    #[arg(long, value_name = "TIME", value_parser = time)]
     window_start: Option<u64>,
 }
 

@@ -186,3 +186,18 @@ fn a_module_reads_a_table_and_a_config_from_a_file() {
     assert!(out.contains(r#"{"id":"a","magnitude":5.5}"#) && out.lines().count() == 1, "{out}");
     assert!(levada(&["module", "test", &wasm, "--config", "{'at_least':5}"]).failed(2).contains("single quotes"));
 }
+
+#[test]
+fn a_processor_is_read_from_utf16_and_its_commands_take_dates() {
+    let server = Server::new(&[]);
+    for topic in ["in", "out"] {
+        server.levada(&["topic", "create", topic, "--config", "retention.ms=-1"]).ok();
+    }
+    server.pipe(&["produce", "in", "--time-pointer", "", "--key", "k"], "\"2020-01-01\"\n\"2020-01-02\"\n").ok();
+    let document = r#"{"sources":[{"topic":"in"}],"window":{"tumbling":{"size_ms":60000}},"aggregate":{"count":{}},"sink":{"topic":"out"}}"#;
+    let utf16: Vec<u8> = format!("\u{feff}{document}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let report = server.pipe(&["processor", "dry-run", "-", "--from", "2020-01-02", "--output", "json"], &utf16).json();
+    assert_eq!(report["records_in"], 1);
+    assert!(server.pipe(&["processor", "put", "p", "-"], &utf16).ok().starts_with("created"));
+    assert!(levada(&["processor", "state", "p", "--from", "01/02/2020"]).failed(2).contains("day and month"));
+}

@@ -96,6 +96,7 @@ fn explain(text: &[u8], at: usize) -> Option<&'static str> {
         (_, [b'\'', ..]) => "JSON has no single quotes; use double quotes, or json.dumps in Python",
         (_, [0xe2, 0x80, 0x98..=0x9e, ..]) => "JSON has no curly quotes; use straight double quotes",
         (_, [0xc2, 0xa0, ..]) => "this is a no-break space; use a plain space",
+        (_, [b'`', b'`', b'`', ..]) => "this is a code fence of Markdown; remove it",
         (_, [b'/', b'/' | b'*', ..]) => "JSON has no comments; remove them",
         (_, [b'}' | b']', ..]) if before.trim_ascii_end().ends_with(b",") => {
             "JSON has no trailing comma; remove the comma before the bracket"

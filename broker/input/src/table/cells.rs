@@ -75,6 +75,13 @@ pub(super) fn is_number(cell: &str) -> bool {
     cell.bytes().all(|byte| byte.is_ascii_digit()) || readings(cell) != (None, None)
 }
 
+/// Whether a cell is a number with a currency, a percent sign, a minus as accountants write it, or full-width digits.
+pub(super) fn is_decorated_number(cell: &str) -> bool {
+    let bare = cell.trim().trim_matches(['$', '€', '£', '¥', '%', '(', ')', '-']);
+    let is_full_width = !bare.is_empty() && bare.chars().all(|char| matches!(char, '０'..='９' | '．' | '，' | '－'));
+    is_full_width || bare.len() < cell.trim().len() && readings(bare) != (None, None)
+}
+
 /// The cell as a JSON number, with a decimal point and with a decimal comma.
 fn readings(cell: &str) -> (Option<String>, Option<String>) {
     let cell = cell.trim();

@@ -44,7 +44,10 @@ impl Layout {
             Some(delimiter) => delimiter,
             None => detect_delimiter(sample, from_line)?,
         };
-        let rows = read_rows(sample, delimiter, from_line)?;
+        let (rows, first_error) = read_rows(sample, delimiter, from_line);
+        if let Some(error) = first_error {
+            return Err(error.fatal());
+        }
         let header = match (rows.first(), options.header_line) {
             (Some(first), Some(line)) if first.line == line => Some(first),
             (_, Some(line)) => return Err(InputError::value("no header begins in this line").at(line).fatal()),
@@ -83,18 +86,21 @@ fn declared_delimiter(sample: &[u8]) -> Option<u8> {
     }
 }
 
-/// The rows from a line on that are not empty, without Excel's `sep=` and PowerShell's `#TYPE` before them.
-fn read_rows(sample: &[u8], delimiter: u8, from_line: u64) -> Result<Vec<Row>, InputError> {
+/// The rows from a line on that are not empty, without Excel's `sep=` and PowerShell's `#TYPE` before them. Also the error of
+/// the first row that cannot be read.
+fn read_rows(sample: &[u8], delimiter: u8, from_line: u64) -> (Vec<Row>, Option<InputError>) {
     let mut reader = Rows::new(Source::new(sample), delimiter, usize::MAX);
-    let mut rows = Vec::new();
+    let (mut rows, mut first_error) = (Vec::new(), None);
     loop {
         let row = match reader.read() {
             Ok(Some(row)) => row,
-            Err(error) if error.kind == ErrorKind::Value => return Err(error.fatal()),
             // The sample can end inside of quotes.
-            Err(_) if !rows.is_empty() => return Ok(rows),
-            Err(error) => return Err(error),
-            Ok(None) => return Ok(rows),
+            Err(error) if error.kind != ErrorKind::Value && !rows.is_empty() => continue,
+            Err(error) => {
+                first_error.get_or_insert(error);
+                continue;
+            }
+            Ok(None) => return (rows, first_error),
         };
         let is_directive = rows.is_empty() && ["sep=", "#TYPE "].iter().any(|start| row.cells[0].starts_with(start));
         if row.line >= from_line && row.width() > 0 && !is_directive {
@@ -107,8 +113,7 @@ fn read_rows(sample: &[u8], delimiter: u8, from_line: u64) -> Result<Vec<Row>, I
 fn detect_delimiter(sample: &[u8], from_line: u64) -> Result<u8, InputError> {
     let mut scores = Vec::new();
     for delimiter in DELIMITERS {
-        // An error that is not caused by this delimiter occurs again with the chosen one.
-        let rows = read_rows(sample, delimiter, from_line).unwrap_or_default();
+        let (rows, _) = read_rows(sample, delimiter, from_line);
         let (count, width) = usual_length(&rows);
         let has_names = rows.iter().find(|row| has_cells(row)).is_some_and(|row| !row.filled().all(is_number));
         let follows_title = has_names && count > 1 && 2 * count >= rows.len().saturating_sub(TITLE_ROWS_MAX);

@@ -24,12 +24,21 @@ struct Feed<'a> {
     /// The first line of the row that is read.
     row_line: Option<u64>,
     row_bytes: usize,
+    row_quotes: usize,
     row_bytes_max: usize,
 }
 
 impl<'a> Rows<'a> {
     pub(super) fn new(source: Source<'a>, delimiter: u8, row_bytes_max: usize) -> Self {
-        let feed = Feed { source, last_byte: b'\n', is_at_end: false, row_line: None, row_bytes: 0, row_bytes_max };
+        let feed = Feed {
+            source,
+            last_byte: b'\n',
+            is_at_end: false,
+            row_line: None,
+            row_bytes: 0,
+            row_quotes: 0,
+            row_bytes_max,
+        };
         let reader = csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(feed);
         Self { reader, record: csv::ByteRecord::new() }
     }
@@ -44,10 +53,16 @@ impl<'a> Rows<'a> {
         }
         let feed = self.reader.get_mut();
         let line = feed.row_line.take().unwrap_or(feed.source.line);
-        feed.row_bytes = 0;
+        let has_lone_quote = feed.row_quotes % 2 == 1;
+        (feed.row_bytes, feed.row_quotes) = (0, 0);
         // The feed ends with a line break, which ends a row unless it is in quotes.
         if feed.is_at_end {
             return Err(InputError::value("a double quote opens a cell, and none closes it").at(line).fatal());
+        }
+        // The parser takes the opening quote of a later cell as the missing one, and so joins rows.
+        if has_lone_quote && self.record.as_slice().iter().any(|&byte| is_line_end(byte)) {
+            let cause = format!("a double quote opens a cell, and joins the lines up to {}", feed.source.line - 1);
+            return Err(InputError::value(cause).and("close it in its row").at(line));
         }
         let cells = self.record.iter().map(|cell| std::str::from_utf8(cell).map(str::to_owned));
         let cells = cells.collect::<Result<_, _>>().map_err(|_| InputError::not_utf8().at(line))?;
@@ -87,6 +102,7 @@ impl Read for Feed<'_> {
         let ends_cr_lf = self.last_byte == b'\r' && to[0] == b'\n';
         self.source.line += u64::from(is_line_end(last_byte) && !ends_cr_lf);
         self.last_byte = last_byte;
+        self.row_quotes += to[..length].iter().filter(|&&byte| byte == b'"').count();
         self.row_bytes += self.row_line.map_or(0, |_| length);
         if self.row_bytes > self.row_bytes_max {
             let error = InputError::too_large("the row", self.row_bytes_max).at(self.row_line.unwrap_or(line));

@@ -98,6 +98,7 @@ fn usual_mistakes_are_named() {
         ("{\"a\":1,}", "trailing comma"),
         ("[1,]", "trailing comma"),
         ("{\"a\":1} // one", "comments"),
+        ("```json", "Markdown"),
         ("007,Bob", "--format csv"),
         ("1\t2", "--format csv"),
         ("2026-01-01 started", "--format text"),

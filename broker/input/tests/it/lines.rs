@@ -39,6 +39,7 @@ fn a_pointer_finds_text_and_leaves_numbers_digit_for_digit() {
     }
     assert_eq!(key_at("", "7"), Ok(Some("7".to_owned())));
     assert_eq!(key_at("/none", line), Ok(None));
+    assert_eq!(key_at("/ID", line), Err("!1: the value has no /ID; it has \"id\"".to_owned()));
     assert_eq!(key_at("/deep/1", line), Err("!1: the value has no /deep/1".to_owned()));
 }
 

@@ -92,6 +92,20 @@ fn a_skipped_title_is_noted() {
 }
 
 #[test]
+fn numbers_that_stay_text_are_noted_once_for_a_column() {
+    let input = "a,b,c,d,e\n$5,(0.75),１２,007,a-\n$6,1,1,1,-\n";
+    let notes = Reader::new(input.as_bytes(), options(Format::Csv)).unwrap().take_notes();
+    assert_eq!(notes.len(), 3, "{notes:?}");
+    assert_eq!(notes[0], "line 2: \"$5\" in the column \"a\" is no plain number, so it stays text");
+}
+
+#[test]
+fn a_missing_quote_does_not_join_rows() {
+    assert_results(read("a,b\n1,\"x\n2,y\n3,\"z\"\n", Format::Csv), &["!!2: joins the lines up to 4"]);
+    assert_results(read("a,b\n1,5\" disk\n", Format::Csv), &[r#"{"a":1,"b":"5\" disk"}"#]);
+}
+
+#[test]
 fn repeated_and_empty_names_lose_no_cell() {
     let row = r#"{"column_1":0,"a":1,"a_3":2,"a_2":3}"#;
     assert_results(read(",a,a,a_2\n0,1,2,3\n", Format::Csv), &[row]);
@@ -100,7 +114,7 @@ fn repeated_and_empty_names_lose_no_cell() {
 #[test]
 fn a_ragged_row_costs_only_that_row_and_has_its_line() {
     let input = "a,b\r\n\"x\r\ny\",1\r\n\r\n1\r\n1,2,3\r\n3,4\r\n5,\"open\r\n6,7";
-    let expected = [r#"{"a":"x\r\ny","b":1}"#, "!5: has 1 cells", "!6: has 3 cells", r#"{"a":3,"b":4}"#, "!!8: quote"];
+    let expected = [r#"{"a":"x\r\ny","b":1}"#, "!5: found 1", "!6: found 3", r#"{"a":3,"b":4}"#, "!!8: quote"];
     assert_results(read(input, Format::Csv), &expected);
 }
 
