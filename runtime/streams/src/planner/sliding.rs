@@ -8,11 +8,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use levada_extension::{GroupWindow, ModuleCallError, merge_into_ranges};
-use levada_model::limits::WINDOWS_PER_RECORD_MAX;
+use levada_model::limits::{WINDOW_PLAN_ROWS_MAX, WINDOWS_PER_RECORD_MAX};
 
 use super::{Input, Planner};
 use crate::store::{Bounds, Group, Origin, Part, Slot};
 use crate::types::Emit;
+
+/// Most sliding windows that one record may change if they are deferred. One plan has them all in memory.
+const DEFERRED_WINDOWS_PER_RECORD_MAX: usize = WINDOW_PLAN_ROWS_MAX;
 
 /// The folds and final rows that wait for the end of a plan.
 #[derive(Default)]
@@ -74,9 +77,11 @@ impl Planner<'_> {
         let after = Bounds { start: leaves - difference, end: leaves };
         let is_new = self.split_sliding(slot, after, true);
         let covering = self.store.group(slot).ending_in(first..leaves);
-        if covering.len() > WINDOWS_PER_RECORD_MAX {
+        let windows_max =
+            if self.deferred.is_some() { DEFERRED_WINDOWS_PER_RECORD_MAX } else { WINDOWS_PER_RECORD_MAX };
+        if covering.len() > windows_max {
             let reason = format!(
-                "the record would change {} sliding windows: at most {WINDOWS_PER_RECORD_MAX} are allowed; use a smaller \
+                "the record would change {} sliding windows: at most {windows_max} are allowed; use a smaller \
                  difference_ms or hopping windows",
                 covering.len()
             );

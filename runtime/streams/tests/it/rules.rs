@@ -1,7 +1,7 @@
 //! Single rules: idle time, limits, failures of the aggregator, migration, memory, and damaged or long change logs.
 
 use bytes::Bytes;
-use levada_extension::NativeAggregator;
+use levada_extension::{Aggregator, NativeAggregator};
 use levada_model::limits::{STATE_BLOCK_BYTES_MAX, WINDOW_PLAN_ROWS_MAX, WINDOWS_PER_RECORD_MAX};
 use levada_model::{Offset, Timestamp};
 use levada_streams::{Emit, ProcessError, RestoreError, TIME_MS_MAX, WindowOptions, Windows};
@@ -111,19 +111,23 @@ fn a_plan_ends_at_the_number_of_rows_that_was_set() {
 
 #[test]
 fn a_record_in_too_many_sliding_windows_fails() {
-    let (count, windows) = (NativeAggregator::Count.build(), Windows::Sliding { difference_ms: 20_000 });
-    let mut task = Task::new(windows, Emit::Final);
-    // The test appends empty windows to a commit, which is quicker than records.
-    task.commit(b"");
-    let mut block = task.log.remove(0).to_vec();
-    for start in (0_i64..).take(WINDOWS_PER_RECORD_MAX + 1) {
-        block.extend([&[7, 1, 0, 0, 0, b'a'][..], &start.to_le_bytes(), &(start + 20_000).to_le_bytes()].concat());
+    let (count, difference_ms) = (NativeAggregator::Count.build(), 200_000);
+    for (aggregator, windows_max) in [(&Concat(1) as &dyn Aggregator, WINDOWS_PER_RECORD_MAX), (&*count, 100_000)] {
+        let mut task = Task::new(Windows::Sliding { difference_ms }, Emit::Final);
+        // The test appends empty windows to a commit, which is quicker than records.
+        task.commit(b"");
+        let mut block = task.log.remove(0).to_vec();
+        for start in (0_i64..).take(windows_max + 1) {
+            let bounds = [start, start + difference_ms].map(i64::to_le_bytes);
+            block.extend([&[7, 1, 0, 0, 0, b'a'][..], bounds.as_flattened()].concat());
+        }
+        task.log.push(block.into());
+        task.restart().expect("a valid log");
+        let (too_many, most) = (events(&format!("a@{windows_max}")), events(&format!("a@{}", windows_max - 1)));
+        let error = task.operator.process(calls(aggregator), &keyed(&too_many)).expect_err("too many");
+        assert!(error.to_string().contains(&format!("{} sliding windows", windows_max + 1)), "{error}");
+        assert_eq!(task.process(aggregator, &keyed(&most)).used, 1);
     }
-    task.log.push(block.into());
-    task.restart().expect("a valid log");
-    let error = task.operator.process(calls(&*count), &keyed(&events("a@10000"))).expect_err("too many");
-    assert!(error.to_string().contains("10001 sliding windows"), "{error}");
-    assert_eq!(task.process(&*count, &keyed(&events("a@9999"))).used, 1);
 }
 
 #[test]

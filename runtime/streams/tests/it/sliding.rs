@@ -80,7 +80,7 @@ impl RangeFold for Counting {
 
 #[test]
 fn the_work_for_many_records_in_one_sliding_window_is_linear() {
-    const RECORDS: usize = 3_000;
+    const RECORDS: usize = 11_000;
     let times = (3_600_000..).take(RECORDS).chain([9_000_000]);
     let events: Vec<Event> = times.map(|time| ("a".to_owned(), time, Some("1".to_owned()))).collect();
     let count = Counting::new(NativeAggregator::Count, true);
