@@ -14,7 +14,7 @@ use levada_model::{
     ByteBudget, Clock, Durability, PartitionIndex, Tick, TimeRange, Timestamp, TopicConfig, TopicId, limits,
 };
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use crate::PartitionCounters;
 use crate::clock_guard::ClockGuard;
@@ -23,6 +23,9 @@ use crate::hang::HangDetector;
 use crate::log_threads::{LogThreads, RunQueue};
 use crate::open_files::OpenFiles;
 use crate::partition::TailCacheBudget;
+
+/// Most reads of log files at once. Each has a thread, and hundreds of them would leave no CPU time for other requests.
+const FILE_READS_AT_ONCE_MAX: usize = 16;
 
 /// The settings of a log directory.
 pub struct DirectoryOptions {
@@ -52,6 +55,7 @@ pub struct LogDirectory {
     storage: Arc<dyn Storage>,
     open_files: OpenFiles,
     hangs: Arc<HangDetector>,
+    file_reads: Semaphore,
     data_dir: PathBuf,
     clock: ClockGuard,
     timing: ClusterTiming,
@@ -114,6 +118,7 @@ impl LogDirectory {
             storage: Arc::new(storage),
             open_files: OpenFiles::new(open_files, options.log_files_max),
             hangs,
+            file_reads: Semaphore::new(FILE_READS_AT_ONCE_MAX),
             data_dir: options.data_dir,
             clock: ClockGuard::new(options.clock),
             timing: options.timing,
@@ -161,6 +166,11 @@ impl LogDirectory {
     }
 
     /// The files that its logs hold open.
+    /// One permit for each read of a log file that may run.
+    pub(crate) fn file_reads(&self) -> &Semaphore {
+        &self.file_reads
+    }
+
     pub(crate) fn open_files(&self) -> &OpenFiles {
         &self.open_files
     }

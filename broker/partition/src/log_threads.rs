@@ -1,7 +1,9 @@
-//! The log threads: they write and sync for all partitions of a directory, in the order in which the work was scheduled.
+//! The log threads: they write and sync for all partitions of a directory. The topics take turns.
 //!
 //! A sync waits for the device and not for a core, so there are more threads than cores (decision 10 has the measurements). In
 //! a [simulation](crate::Simulation) no thread runs: each job has a task, and a caller that waits for a job runs it itself.
+
+mod fair_queue;
 
 use std::collections::VecDeque;
 use std::panic::{self, AssertUnwindSafe};
@@ -9,7 +11,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use levada_model::Vital;
+use levada_model::{TopicId, Vital};
 use parking_lot::{Condvar, Mutex};
 use tokio::time;
 
@@ -17,6 +19,7 @@ use crate::hang::HangChecks;
 use crate::partition::ReceivedReply;
 use crate::simulation::is_simulated;
 use crate::{LogDirectory, Partition};
+use fair_queue::FairQueue;
 
 const LOG_THREADS: usize = 16;
 
@@ -41,7 +44,10 @@ pub(crate) struct RunQueue {
 
 #[derive(Default)]
 struct State {
-    jobs: VecDeque<(Instant, Arc<Partition>, Job)>,
+    /// Jobs with the end of their linger, in order.
+    lingering: VecDeque<(Instant, Arc<Partition>, Job)>,
+    /// Jobs that wait only for a thread. One request can schedule thousands, and other topics must not wait for them all.
+    ready: FairQueue<TopicId, (Arc<Partition>, Job)>,
     /// Jobs wait no longer than for a thread.
     skips_linger: bool,
     /// The threads end when no job is left.
@@ -54,6 +60,15 @@ pub struct LogThreads {
     threads: Vec<JoinHandle<()>>,
     /// None in a simulation, where no call can wait.
     _hang_checks: Option<HangChecks>,
+}
+
+impl State {
+    /// Makes the first lingering job ready, if its linger ends at a time that `is_due`. Returns whether it did.
+    fn end_linger(&mut self, is_due: impl Fn(Instant) -> bool) -> bool {
+        let Some((_, partition, job)) = self.lingering.pop_front_if(|(at, ..)| is_due(*at)) else { return false };
+        self.ready.push(partition.key().0, (partition, job));
+        true
+    }
 }
 
 impl RunQueue {
@@ -78,9 +93,12 @@ impl RunQueue {
         if is_simulated() {
             tokio::spawn(run_simulated(partition.directory().clone(), linger));
         }
-        let entry = (Instant::now() + linger, partition, job);
-        let jobs = &mut self.state.lock().jobs;
-        if linger < self.linger { jobs.push_front(entry) } else { jobs.push_back(entry) }
+        let mut state = self.state.lock();
+        if linger.is_zero() {
+            state.ready.push(partition.key().0, (partition, job));
+        } else {
+            state.lingering.push_back((Instant::now() + linger, partition, job));
+        }
     }
 
     /// Runs the next job when its linger has passed. Returns false when the thread must end.
@@ -92,8 +110,12 @@ impl RunQueue {
 
     /// Runs the next job now. Returns false if none is scheduled.
     pub(crate) fn run_now(&self) -> bool {
-        let next = self.state.lock().jobs.pop_front();
-        let Some((_, partition, job)) = next else { return false };
+        let mut state = self.state.lock();
+        if state.ready.is_empty() {
+            state.end_linger(|_| true);
+        }
+        let Some((partition, job)) = state.ready.pop() else { return false };
+        drop(state);
         self.run(partition, job);
         true
     }
@@ -120,19 +142,17 @@ impl RunQueue {
     fn next(&self) -> Option<(Arc<Partition>, Job)> {
         let mut state = self.state.lock();
         loop {
-            match state.jobs.front() {
-                Some((at, ..)) if !state.skips_linger && *at > Instant::now() => {
-                    let at = *at;
-                    self.scheduled.wait_until(&mut state, at);
+            let skips_linger = state.skips_linger;
+            while state.end_linger(|at| skips_linger || at <= Instant::now()) {}
+            if let Some(next) = state.ready.pop() {
+                // This thread was woken for the job. Another one must wait for the next job meanwhile.
+                if !state.ready.is_empty() || !state.lingering.is_empty() {
+                    self.scheduled.notify_one();
                 }
-                Some(_) => {
-                    let (_, partition, job) = state.jobs.pop_front().expect("checked above");
-                    // This thread was woken for the job. Another one must wait for the next job meanwhile.
-                    if !state.jobs.is_empty() {
-                        self.scheduled.notify_one();
-                    }
-                    return Some((partition, job));
-                }
+                return Some(next);
+            }
+            match state.lingering.front() {
+                Some(&(at, ..)) => _ = self.scheduled.wait_until(&mut state, at),
                 None if state.is_stopping => return None,
                 None => self.scheduled.wait(&mut state),
             }

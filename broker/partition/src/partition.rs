@@ -41,7 +41,7 @@ pub use waiters::{WaitingReader, WaitingReaders};
 
 use crate::open_files::LogUse;
 use crate::simulation::is_simulated;
-use crate::{AppendCounters, Isolation, LogDirectory, PartitionError, WatchedValue, run_blocking};
+use crate::{AppendCounters, Isolation, LogDirectory, PartitionError, WatchedValue, run_blocking, run_to_completion};
 use committing::Committing;
 use compaction::Compaction;
 use misplaced::MisplacedLog;
@@ -292,12 +292,17 @@ impl Partition {
             }
             None => {
                 counters.file_reads.add(1);
-                let partition = self.clone();
-                run_blocking(move || match isolation {
-                    Isolation::ReadCommitted => partition.reader().read_committed(from, max_bytes, bound),
-                    Isolation::ReadUncommitted => partition.reader().read(from, max_bytes, bound),
-                })
-                .await?
+                let (partition, directory) = (self.clone(), self.directory.clone());
+                // A task, because the future of a stream whose client does not read would keep its permit.
+                let read = run_to_completion(async move {
+                    let _permit = directory.file_reads().acquire().await.expect("it is never closed");
+                    let read = run_blocking(move || match isolation {
+                        Isolation::ReadCommitted => partition.reader().read_committed(from, max_bytes, bound),
+                        Isolation::ReadUncommitted => partition.reader().read(from, max_bytes, bound),
+                    });
+                    read.await
+                });
+                read.await?
             }
         };
         if isolation == Isolation::ReadUncommitted {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use levada_engine::{Engine, EngineOptions, FetchRequest, StartPosition};
+use levada_engine::{Acks, Engine, EngineOptions, FetchRequest, ProduceRequest, StartPosition};
 use levada_model::{Offset, limits};
 use serde_json::json;
 use tokio::task::{JoinHandle, JoinSet};
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::cluster::simulate;
 use crate::gate::Gate;
 use crate::support::{
-    Bench, LONG, all, create, fetch, me, name, offsets, p, produce, read_from, record, request, until, values,
+    Bench, LONG, all, create, fetch, me, name, offsets, p, produce, read_from, record, request, to, until, values,
 };
 
 /// Produces on a task of its own.
@@ -49,6 +49,21 @@ async fn appends_that_come_during_a_sync_share_the_next_one() {
     let after = engine.stats();
     assert_eq!(after.syncs - before.syncs, 2, "the first one's and one for all others");
     assert_eq!(after.groups_written - before.groups_written, 1);
+}
+
+#[test]
+fn an_append_does_not_wait_for_all_partitions_of_another_topic() {
+    const PARTITIONS: u32 = 300;
+    simulate(0, async {
+        let engine = Bench::sim().0.open();
+        create(&engine, "wide", PARTITIONS, &[]).await;
+        create(&engine, "t", 1, &[]).await;
+        let records = (0..PARTITIONS).map(|partition| to(partition, "x")).collect();
+        let wide = ProduceRequest { acks: Acks::None, ..request(records) };
+        engine.produce(&me(), &name("wide"), wide).await.expect("accepted");
+        produce(&engine, "t", vec![record("", "1")]).await;
+        assert!(engine.stats().waiting_appends > u64::from(PARTITIONS / 2));
+    });
 }
 
 #[tokio::test]
