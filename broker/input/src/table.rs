@@ -51,7 +51,11 @@ impl<'a> Table<'a> {
             let cells = columns.iter().zip(&row.cells).filter(|(column, _)| !column.is_text);
             cells.map(|(column, cell)| (row.line, column, cell))
         });
-        let numbers = Numbers::detect(options.csv.decimal, layout.delimiter, typed.clone().map(|(.., cell)| cell));
+        let numbers = Numbers::detect(
+            options.csv.decimal,
+            layout.delimiter,
+            typed.clone().map(|(_, column, cell)| (&column.name, cell)),
+        );
         let mut noted = HashSet::new();
         for (line, column, cell) in typed {
             let is_text = numbers.read(cell, &column.name).map_err(|error| error.at(line).fatal())?.is_none();

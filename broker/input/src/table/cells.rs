@@ -1,6 +1,7 @@
 //! Decides whether a cell is a number, a boolean or text. A number keeps its digits. What a reader of JSON would change stays
 //! text: `007`, `+49`, and integers that a double cannot hold.
 
+use std::collections::HashSet;
 use std::net::Ipv4Addr;
 
 use levada_model::limits::JSON_INTEGER_MAX;
@@ -17,31 +18,34 @@ pub(super) struct Numbers {
     mark: Option<DecimalMark>,
     is_stated: bool,
     delimiter: u8,
+    /// The columns that show a decimal comma themselves.
+    comma_columns: HashSet<String>,
 }
 
 impl Numbers {
-    /// Unless the mark is stated, the cells show it that are a number with only one of the marks.
+    /// Unless the mark is stated, the cells show it that are a number with only one of the marks. Each cell comes after the
+    /// name of its column.
     pub(super) fn detect<'a>(
         stated: Option<DecimalMark>,
         delimiter: u8,
-        cells: impl Iterator<Item = &'a String>,
+        cells: impl Iterator<Item = (&'a String, &'a String)>,
     ) -> Self {
-        let (mut has_point, mut has_comma) = (false, false);
-        for cell in cells {
+        let (mut has_point, mut comma_columns) = (false, HashSet::new());
+        for (column, cell) in cells {
             match readings(cell) {
                 (Some(number), None) => has_point |= number.contains('.'),
-                (None, Some(number)) => has_comma |= number.contains('.'),
+                (None, Some(number)) if number.contains('.') => _ = comma_columns.insert(column.clone()),
                 _ => {}
             }
         }
-        let shown = match (has_point, has_comma) {
+        let shown = match (has_point, !comma_columns.is_empty()) {
             (true, false) => Some(DecimalMark::Point),
             // Between commas, "1,2" is as likely a list.
             (true, true) if delimiter == b',' => Some(DecimalMark::Point),
             (false, true) if delimiter != b',' => Some(DecimalMark::Comma),
             _ => None,
         };
-        Self { mark: stated.or(shown), is_stated: stated.is_some(), delimiter }
+        Self { mark: stated.or(shown), is_stated: stated.is_some(), delimiter, comma_columns }
     }
 
     /// The cell as a JSON number or boolean. None if it is text.
@@ -52,15 +56,19 @@ impl Numbers {
         let (point, comma) = readings(cell);
         // A table with semicolons often has decimal commas, so there 1.234 can be a thousand.
         let is_plain = self.delimiter != b';' && !cell.contains(',');
+        let is_thousands_or_fraction = point.is_some() && comma.is_some() && cell.contains('.');
         match self.mark {
             _ if point == comma => Ok(point),
             Some(DecimalMark::Point) if self.is_stated || self.delimiter == b',' => Ok(point),
             Some(DecimalMark::Comma) if self.is_stated => Ok(comma),
             Some(DecimalMark::Point) => Ok(point.or(comma)),
-            Some(DecimalMark::Comma) => Ok(comma.or(point)),
+            // Beside prices with a comma, a column of coordinates or versions can have decimal points.
+            Some(DecimalMark::Comma) if !is_thousands_or_fraction || self.comma_columns.contains(column) => {
+                Ok(comma.or(point))
+            }
             None if comma.is_none() || is_plain => Ok(point),
             None if point.is_none() && self.delimiter != b',' => Ok(comma),
-            None => {
+            None | Some(DecimalMark::Comma) => {
                 let cause = format!("{} in the column {} is ambiguous", quoted(cell), quoted(column));
                 let decimal = Remedy { option: "decimal", value: "point|comma", effect: "states the decimal mark" };
                 let text = Remedy { option: "text_columns", value: "NAME", effect: "keeps a column as text" };

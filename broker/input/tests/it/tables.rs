@@ -51,7 +51,9 @@ fn a_cell_is_a_number_only_if_nothing_is_lost() {
 
 #[test]
 fn other_cells_or_an_option_decide_the_decimal_mark() {
-    assert_results(read("a;b\n1.234;1 234,5\n", Format::Csv), &[r#"{"a":1234,"b":1234.5}"#]);
+    let rows = [r#"{"a":1234,"b":1}"#, r#"{"a":1234.5,"b":1}"#];
+    assert_results(read("a;b\n1.234;1\n1 234,5;1\n", Format::Csv), &rows);
+    assert_results(read("lat;price\n48.137;19,5\n", Format::Csv), &["!!2: --decimal point|comma"]);
     assert_results(read("a,b\n\"1,234\",\"1,234.5\"\n", Format::Csv), &[r#"{"a":1234,"b":1234.5}"#]);
     assert_results(read("a\n19,5\n1,5\n", Format::Csv), &[r#"{"a":19.5}"#, r#"{"a":1.5}"#]);
     for input in ["a;b\n1;1\n1.234;1\n", "a;b\n1;1\n1,234;1\n", "a,b\n1,1\n\"1,234\",1\n", "a,b\n1,1\n\"1,2\",1\n"] {
