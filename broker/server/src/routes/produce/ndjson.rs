@@ -33,7 +33,7 @@ use crate::state::AppState;
 const BATCH_LINES_MAX: usize = 1_000;
 /// Bytes of lines after which a batch is full.
 const BATCH_BYTES: usize = 1 << 20;
-/// A body of a known length is rejected as a whole if it begins with so many refused lines, since their results wait in memory.
+/// The response begins anyway after so many refused lines, since their results wait in memory.
 const LEADING_REFUSED_LINES_MAX: u64 = 10_000;
 /// The response begins anyway if the first line takes so long: the client may wait for it before it sends.
 const FIRST_LINE_WAIT: Duration = Duration::from_secs(2);
@@ -150,13 +150,10 @@ impl Upload {
                 break;
             }
         }
-        let refusal = self.refusal.take().filter(|_| self.accepted == 0);
+        let may_store_more = self.refused >= LEADING_REFUSED_LINES_MAX && matches!(self.state, State::Reading);
+        let refusal = self.refusal.take().filter(|_| self.accepted == 0 && !may_store_more);
         let ended = if let State::Ended(problem) = &self.state { problem.as_deref().cloned() } else { None };
         match refusal.and_then(|refusal| refusal.problem(ended)) {
-            Some(problem) if self.refused >= LEADING_REFUSED_LINES_MAX => {
-                Err(problem
-                    .hint(&format!("the broker reads no further after {LEADING_REFUSED_LINES_MAX} refused lines")))
-            }
             Some(problem) => Err(problem),
             None => Ok(Bytes::from_owner(HeldResults { results, _held: held })),
         }

@@ -169,3 +169,11 @@ async fn each_time_of_a_request_may_be_a_date() {
     assert_eq!(harness.get("/v1/groups/g/offsets").await.json()["offsets"][0]["committed"], 1);
     assert_says(&harness.get("/v1/topics/t/offsets?time=01/02/2026").await.expect(400), "order of day and month");
 }
+
+#[tokio::test]
+async fn a_valid_line_after_very_many_invalid_ones_is_stored() {
+    let harness = Harness::start(|_| {}).await;
+    let body = format!("{}{{\"value\":1}}\n", "x\n".repeat(12_000));
+    let answer = harness.body(Method::POST, &format!("{PATH}?results=none"), NDJSON, body).await.expect(200);
+    assert_eq!(answer.json(), json!({ "done": true, "accepted": 1, "refused": 12_000 }));
+}

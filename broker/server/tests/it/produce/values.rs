@@ -103,6 +103,7 @@ async fn bad_input_stores_nothing_and_names_line_and_cause() {
         ("t/values", "application/xml", "<a/>", 415, json!(null), "/raw"),
         ("t/values?format=text", "multipart/form-data; boundary=x", "--x", 415, json!(null), "--data-binary"),
         ("t/values", "text/csv; charset=none", "a\n1\n", 415, json!(null), "charset"),
+        ("t/values", "text/csv; header=absent", "a\nb\n", 400, json!(null), "columns="),
         ("t/values?delimiter=;", JSON, "1", 400, json!(null), "format=csv"),
         ("t/values?time_unit=s", JSON, "1", 400, json!(null), "time_pointer"),
         ("t/values?format=xml", JSON, "1", 400, json!(null), "for format: expected json"),

@@ -78,6 +78,11 @@ impl Reading {
             let detail = "delimiter, decimal, header_line, columns and text_columns are for CSV; add format=csv";
             return Err(Problem::new(ErrorCode::InvalidParameter, detail));
         }
+        let has_no_header = media_parameter(headers, "header").is_some_and(|header| header.trim() == "absent");
+        if has_no_header && options.csv.columns == CsvOptions::default().columns {
+            let detail = "the Content-Type says that the table has no header; name its columns, like columns=id,name";
+            return Err(Problem::new(ErrorCode::InvalidParameter, detail));
+        }
         if options.time_unit.is_some() && options.time_pointer.is_none() {
             return Err(Problem::new(ErrorCode::InvalidParameter, "time_unit needs a time_pointer"));
         }
@@ -141,13 +146,15 @@ fn format_of(media: &str) -> Result<Format, Problem> {
     }
 }
 
+fn media_parameter<'h>(headers: &'h HeaderMap, wanted: &str) -> Option<&'h str> {
+    let media = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
+    let mut parameters = media.split(';').filter_map(|parameter| parameter.split_once('='));
+    parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted)).map(|(_, value)| value)
+}
+
 /// The encoding that the Content-Type names.
 fn charset(headers: &HeaderMap) -> Result<Option<Encoding>, Problem> {
-    let media = headers.get(header::CONTENT_TYPE).and_then(|media| media.to_str().ok()).unwrap_or_default();
-    let mut parameters = media.split(';').filter_map(|parameter| parameter.split_once('='));
-    let Some((_, label)) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("charset")) else {
-        return Ok(None);
-    };
+    let Some(label) = media_parameter(headers, "charset") else { return Ok(None) };
     let label = label.trim().trim_matches('"');
     label.parse().map(Some).map_err(|rule| unsupported(format!("unsupported charset {:?}: {rule}", echo(label))))
 }
