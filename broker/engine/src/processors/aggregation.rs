@@ -108,7 +108,7 @@ impl Aggregation {
         let mut counts = Counts { skipped: outcome.skipped, ..Counts::default() };
         counts.dropped_late = outcome.late.iter().map(|late| late.windows.len() as u64).sum();
         let cause = "late for a window: raise grace_ms, or sort the input by time";
-        counts.findings.count(cause, WarningRule::LargeShare, outcome.late.len() as u64, || {
+        counts.findings.count(cause, WarningRule::Many, outcome.late.len() as u64, || {
             let (output, stream_time) = (&outputs[outcome.late[0].index], outcome.late[0].stream_time);
             let detail = format!("its time is {} ms before the stream time", stream_time.0 - output.timestamp.0);
             (source_location(output, calls), detail)

@@ -11,6 +11,8 @@ use crate::dead_letters::RecordLocation;
 
 /// One of this many records is a large share.
 const LARGE_SHARE: u64 = 100;
+/// So many records are never a few, however many came before them.
+const MANY_RECORDS: u64 = 1_000;
 /// How long a small share is in the warning after its last record.
 const RECENT_MS: i64 = 24 * 60 * 60 * 1_000;
 /// Most characters that a finding quotes of a record.
@@ -40,10 +42,14 @@ struct Finding {
 pub(super) enum WarningRule {
     /// While it is recent, or a large share of the records.
     Recent,
-    /// While it is a large share of the records. A few are usual.
-    LargeShare,
+    /// The same, but a few records are usual.
+    Many,
     /// Until a record passes the step with this index. Then the field is optional, and not mistyped.
     NonePassed(usize),
+    /// While it is true of all records that the step with this index has passed.
+    AllPassed(usize),
+    /// While it is true of all records that the step with this index has read.
+    AllRead(usize),
 }
 
 /// A finding that needs attention.
@@ -122,10 +128,14 @@ impl Findings {
 impl Finding {
     fn is_warning(&self, Totals { records_in, steps_out, now }: Totals<'_>) -> bool {
         let is_large_share = self.count.saturating_mul(LARGE_SHARE) >= records_in;
+        let is_recent = now.0.saturating_sub(self.last_at.0) < RECENT_MS;
         match self.rule {
-            WarningRule::Recent => is_large_share || now.0.saturating_sub(self.last_at.0) < RECENT_MS,
-            WarningRule::LargeShare => is_large_share,
+            WarningRule::Recent => is_large_share || is_recent,
+            WarningRule::Many => is_large_share || (is_recent && self.count >= MANY_RECORDS),
             WarningRule::NonePassed(step) => steps_out.get(step).is_none_or(|passed| *passed == 0),
+            WarningRule::AllPassed(step) => steps_out.get(step).is_none_or(|passed| self.count >= *passed),
+            WarningRule::AllRead(0) => self.count >= records_in,
+            WarningRule::AllRead(step) => steps_out.get(step - 1).is_none_or(|read| self.count >= *read),
         }
     }
 }

@@ -34,9 +34,14 @@ pub(crate) struct BatchOutcome {
 pub(super) enum FlawKind {
     NoTime,
     OtherUnit,
+    CompactDate,
     TimeRange,
     /// With the index of the step.
     Filter(usize),
+    /// The same for a record that passes without the field.
+    Untested(usize),
+    /// With the indexes of the map and of its field.
+    Unmapped(usize, usize),
     /// For the rekey with this index, or for the group.
     NoKey {
         step: Option<usize>,

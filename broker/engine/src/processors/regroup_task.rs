@@ -164,10 +164,11 @@ impl RegroupTask {
                 Err(halt @ Halt::Failed(_)) => failure = failure.and(Err(halt)),
                 settled => settled?,
             }
-            if let Some(hold) = self.hold.as_mut().filter(|_| before < next) {
-                let has_outputs = batch.index_of(before) < queue.next;
-                let dropped = task.sources[batch.source].position.stream_time.filter(|_| !has_outputs);
-                hold.note_position(batch.source, next, dropped);
+            let Some(hold) = &mut self.hold else { continue };
+            if batch.index_of(before) < queue.next {
+                hold.note_position(batch.source, next, None);
+            } else if let Some(dropped) = batch.latest_time(before..next, queue.ahead_ms) {
+                hold.note_position(batch.source, next, Some(dropped));
             }
         }
         self.batches.retain(|source, batch| task.sources[*source].position.next < batch.input.next);
@@ -201,6 +202,7 @@ impl RegroupTask {
 impl Work for RegroupTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         (self.batches, self.hold) = (BTreeMap::new(), None);
+        task.sources.iter().for_each(|source| source.progress.lock().behind_ms = None);
         self.named = vec![Vec::new(); self.layout.task_count as usize];
         let plan = task.plan.clone();
         task.session = CommitSession::open(processors, &plan.definition, TaskId::Regroup).await?;

@@ -173,7 +173,11 @@ impl Scan {
         let mut key = None::<Cow<'_, str>>;
         for (index, step) in &self.steps {
             match step {
-                Step::Filter(filter, at) if filter.keeps_found(found[*at]) => (),
+                Step::Filter(filter, at) if filter.keeps_found(found[*at]) => {
+                    if found[*at].is_none() && filter.compares_values() {
+                        self.note_untested(record, *index, *at, judged);
+                    }
+                }
                 Step::Filter(filter, at) => {
                     if !filter.can_compare(found[*at]) {
                         self.note_filtered(record, *index, *at, judged);
@@ -209,7 +213,7 @@ impl Scan {
     ) -> Option<Output> {
         let group = match &self.end {
             End::Pass => return Some(output),
-            End::Map(step, map) => return apply_map(*step, map, output, judged),
+            End::Map(step, map) => return apply_map(*step, map, record, output, judged),
             End::Group(None) => output.record.key.clone(),
             End::Group(Some(fields)) => {
                 Some(shared(fields.find(None, record, output.record.key.as_deref(), found, judged)?, &output))
@@ -262,15 +266,25 @@ impl KeyFields {
 }
 
 /// Changes the value. A tombstone stays one.
-fn apply_map(step: usize, map: &JsonMap, mut output: Output, judged: &mut BatchOutcome) -> Option<Output> {
+fn apply_map(
+    step: usize,
+    map: &JsonMap,
+    record: &CallRecord<'_>,
+    mut output: Output,
+    judged: &mut BatchOutcome,
+) -> Option<Output> {
+    let mut missing = Vec::new();
     if let Some(value) = &mut output.record.value {
-        match map.apply(value, limits::MODULE_OUTPUT_BYTES_MAX) {
+        match map.apply(value, limits::MODULE_OUTPUT_BYTES_MAX, &mut missing) {
             Ok(mapped) => *value = mapped.into(),
             Err(error) => {
                 judged.rejected.entry(output.offset).or_insert(Rejection { step: Some(step), ..Rejection::new(error) });
                 return None;
             }
         }
+    }
+    for (field, pointer) in map.inputs().filter(|(field, _)| record.value.is_none() || missing.contains(field)) {
+        flaws::note_unmapped(record, (step, field), pointer, judged);
     }
     judged.passed[step].push(output.offset);
     Some(output)

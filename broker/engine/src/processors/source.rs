@@ -172,6 +172,12 @@ impl Batch {
         self.outputs.get(index).map_or(self.input.next, |output| output.offset)
     }
 
+    /// The latest event time of the records in a range, without times that are more than `ahead_ms` after their timestamp.
+    pub(super) fn latest_time(&self, offsets: Range<Offset>, ahead_ms: i64) -> Option<Timestamp> {
+        let inputs = within(&self.judged.inputs, &offsets, |input| input.offset).iter();
+        inputs.filter_map(|input| input.time.filter(|time| time.0 <= input.stored_at.0.saturating_add(ahead_ms))).max()
+    }
+
     /// For the next outputs of a window task: the limit of the release records before them, and the offset of the release
     /// record that ends them.
     pub(super) fn releases_around(&self, position: Offset) -> (Option<Timestamp>, Option<Offset>) {

@@ -337,7 +337,7 @@ impl Task {
         let all = self.sources.iter().map(|source| source.progress.lock().counts.clone());
         for counts in all.filter(|counts| counts.findings.version() == definition.image.version) {
             for Warning { cause, rule, text } in counts.warnings(processors.context.directory.now()) {
-                if rule != WarningRule::LargeShare && self.plan.logged.lock().insert(cause.to_owned()) {
+                if rule != WarningRule::Many && self.plan.logged.lock().insert(cause.to_owned()) {
                     tracing::warn!(processor = %definition.name, warning = text, "a processor does not use some records");
                     self.plan.log(LogLevel::Warn, &text);
                 }

@@ -36,7 +36,7 @@ pub(super) struct TimeHold {
     /// Times of held records, each with the age from which it may be released. Both rise.
     waiting: VecDeque<(Duration, Timestamp)>,
     /// The latest time that has waited long enough.
-    ripe: Timestamp,
+    releasable: Timestamp,
     /// For each window task, the latest time of its held records.
     held: Vec<Option<Timestamp>>,
     /// The age and the limit of the last release.
@@ -81,8 +81,8 @@ impl TimeHold {
             is_live: !has_history,
             sources: sources.collect(),
             waiting: VecDeque::from([(HOLD, Timestamp(0))]),
-            ripe: Timestamp(0),
-            held: vec![processed; tasks],
+            releasable: Timestamp(0),
+            held: vec![processed.map(|time| time.min(Timestamp(TIME_MS_MAX))); tasks],
             released: (Duration::ZERO, Timestamp(0)),
         }
     }
@@ -93,7 +93,7 @@ impl TimeHold {
         self.age += (now - self.seen_at).min(STEP * 5 / 4);
         self.seen_at = now;
         while let Some((_, time)) = self.waiting.pop_front_if(|(age, _)| *age <= self.age) {
-            self.ripe = self.ripe.max(time);
+            self.releasable = self.releasable.max(time);
         }
     }
 
@@ -122,18 +122,19 @@ impl TimeHold {
         source.latest = source.latest.max(Some(time));
         self.is_live |= offset >= source.history_end;
         if self.is_live {
-            let (held, ripe_at) = (&mut self.held[task.0 as usize], self.age + HOLD);
+            let (held, releasable_at) = (&mut self.held[task.0 as usize], self.age + HOLD);
             *held = (*held).max(Some(time));
             match self.waiting.back_mut() {
                 Some((_, last)) if *last >= time => (),
-                Some((age, last)) if *age == ripe_at => *last = time,
-                _ => self.waiting.push_back((ripe_at, time)),
+                Some((age, last)) if *age == releasable_at => *last = time,
+                _ => self.waiting.push_back((releasable_at, time)),
             }
         }
         self.is_live
     }
 
-    /// Notes that the position of a source has moved. If the steps passed none of these records, `dropped` is their latest time.
+    /// Notes that a source has had records with a time, up to the position `next`. If the steps passed none of them, `dropped`
+    /// is their latest time.
     pub(super) fn note_position(&mut self, source: usize, next: Offset, dropped: Option<Timestamp>) {
         let source = &mut self.sources[source];
         source.latest = source.latest.max(dropped);
@@ -158,20 +159,21 @@ impl TimeHold {
         let lowest = limits.min();
         let limit = match lowest {
             None if self.waiting.is_empty() => Timestamp(TIME_MS_MAX),
-            None => self.ripe,
-            Some((lowest, _)) => self.ripe.min(lowest),
+            None => self.releasable,
+            Some((lowest, _)) => self.releasable.min(lowest),
         };
         let tasks = (0..).map(PartitionIndex).zip(&self.held);
         let tasks = tasks.filter(|(_, held)| held.is_some_and(|held| held <= limit || limit > self.released.1));
-        let behind = lowest.filter(|(_, source)| self.sources[*source].latest.is_some());
-        let behind = behind.map(|(lowest, source)| (source, self.ripe.0.saturating_sub(lowest.0)));
+        let is_any_left = self.held.iter().any(|held| *held > Some(limit));
+        let behind = lowest.filter(|(_, source)| is_any_left && self.sources[*source].latest.is_some());
+        let behind = behind.map(|(lowest, source)| (source, self.releasable.0.saturating_sub(lowest.0)));
         let behind = behind.filter(|(_, ms)| *ms > BEHIND_MS_MIN);
         Some(Release { limit, tasks: tasks.map(|(task, _)| task).collect(), behind })
     }
 
     /// Notes that a release is written.
     pub(super) fn note_release(&mut self, limit: Timestamp) {
-        self.released = (self.age, limit.min(self.ripe));
+        self.released = (self.age, limit.min(self.releasable));
         self.held.iter_mut().for_each(|held| *held = held.filter(|held| *held > limit));
     }
 }

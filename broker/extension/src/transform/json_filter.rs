@@ -44,13 +44,20 @@ impl JsonFilter {
         self.tests.iter().all(|test| holds(test, found))
     }
 
+    /// Whether a condition is about the value at the path, and not about its absence.
+    #[must_use]
+    pub fn compares_values(&self) -> bool {
+        !self.tests.contains(&JsonTest::Exists(false))
+    }
+
     /// Whether this JSON text at the path is of a kind that can meet the conditions. If no record has one, the filter is
     /// probably mistyped.
     #[must_use]
     pub fn can_compare(&self, found: Option<&str>) -> bool {
         let is_text = found.is_some_and(|found| found.starts_with('"'));
         self.tests.iter().all(|test| match test {
-            JsonTest::Exists(_) | JsonTest::NotEquals(_) => true,
+            JsonTest::Exists(true) => found.is_some(),
+            JsonTest::Exists(false) | JsonTest::NotEquals(_) => true,
             JsonTest::Less(Value::Number(_)) | JsonTest::Greater(Value::Number(_)) if is_text => {
                 found.is_some_and(is_json_number)
             }

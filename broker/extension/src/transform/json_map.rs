@@ -59,20 +59,31 @@ impl JsonMap {
         Self { keeps_all, fields: picked.chain(set).collect() }
     }
 
-    /// The new value for `value`.
+    /// The pointers into the input, each with the index of its field.
+    pub fn inputs(&self) -> impl Iterator<Item = (usize, &JsonPointer)> {
+        self.fields.iter().enumerate().filter_map(|(index, (_, source))| match source {
+            MappedValue::Input(pointer) => Some((index, pointer)),
+            MappedValue::Constant(_) => None,
+        })
+    }
+
+    /// The new value for `value`. Adds to `missing` the indexes of the [inputs](Self::inputs) that it lacks.
     ///
     /// # Errors
     /// See [`JsonMapError`]. It stops as soon as the new value exceeds `bytes_max`.
-    pub fn apply(&self, value: &[u8], bytes_max: usize) -> Result<Vec<u8>, JsonMapError> {
+    pub fn apply(&self, value: &[u8], bytes_max: usize, missing: &mut Vec<usize>) -> Result<Vec<u8>, JsonMapError> {
         let value = without_byte_order_mark(value);
         let input = serde_json::from_slice::<&RawValue>(value).map_err(|_| JsonMapError::NotJson)?;
         let mut root = Node::Text(if self.keeps_all { input.get() } else { "{}" });
-        for (target, source) in &self.fields {
+        for (index, (target, source)) in self.fields.iter().enumerate() {
             let text = match source {
                 MappedValue::Constant(text) => Some(text.as_str()),
                 MappedValue::Input(pointer) => pointer.find(value),
             };
-            let Some(text) = text else { continue };
+            let Some(text) = text else {
+                missing.push(index);
+                continue;
+            };
             let field = target.names().try_fold(&mut root, Node::member);
             *field.ok_or_else(|| JsonMapError::NotAnObject(target.clone()))? = Node::Text(text);
         }
@@ -144,7 +155,7 @@ mod tests {
     }
 
     fn apply(map: &JsonMap, value: &str) -> Result<String, JsonMapError> {
-        map.apply(value.as_bytes(), 60).map(|out| String::from_utf8(out).expect("JSON"))
+        map.apply(value.as_bytes(), 60, &mut Vec::new()).map(|out| String::from_utf8(out).expect("JSON"))
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::module_proofs::broker::Broker;
 const NEW_YEAR: i64 = 1_767_225_600_000;
 
 fn records(values: impl IntoIterator<Item = Value>) -> Vec<NewRecord> {
-    values.into_iter().map(|value| NewRecord::json(&value.to_string()).expect("JSON")).collect()
+    values.into_iter().map(|value| NewRecord::json(value.to_string()).expect("JSON")).collect()
 }
 
 #[tokio::test]

@@ -1,9 +1,9 @@
-//! The words for a record in which a built-in step cannot use a field.
+//! The messages for a record in which a built-in step cannot use a field.
 
 use std::collections::BTreeMap;
 
 use levada_extension::{CallRecord, JsonPointer};
-use levada_model::{TimeUnit, Timestamp};
+use levada_model::{TimeUnit, Timestamp, parse_date};
 use levada_streams::group_key;
 use serde::de::IgnoredAny;
 
@@ -11,8 +11,8 @@ use super::{KeyFields, Scan};
 use crate::processors::findings::{WarningRule, excerpt};
 use crate::processors::outcome::{BatchOutcome, Flaw, FlawKind};
 
-/// A number with fewer digits is no usual time in any unit.
-const TIME_DIGITS_MIN: usize = 9;
+/// The digits of a date such as 20260131. A usual time has more in each unit.
+const DATE_DIGITS: usize = 8;
 
 impl Scan {
     /// Skips a record without a time.
@@ -29,8 +29,17 @@ impl Scan {
 
     /// Notes a time whose number is probably in another unit. It is used as the document says: small times can be meant.
     pub(super) fn check_unit(&self, record: &CallRecord<'_>, at: usize, json: &str, judged: &mut BatchOutcome) {
-        let guess = Some(json).filter(|json| json.len() >= TIME_DIGITS_MIN);
-        let Some(guess) = guess.and_then(|json| TimeUnit::guess(json.trim_matches('"'))) else { return };
+        let digits = json.trim_matches('"');
+        if digits.len() == DATE_DIGITS && self.time_unit.is_none() && is_compact_date(digits) {
+            return judged.note(FlawKind::CompactDate, record.offset, || {
+                let pointer = self.pointers.get(at);
+                let cause = format!(
+                    "with a time at {pointer} that is read as milliseconds, but looks like a date: write it like 2026-01-31"
+                );
+                Flaw::new(cause, describe_field(pointer, record.value))
+            });
+        }
+        let Some(guess) = Some(digits).filter(|it| it.len() > DATE_DIGITS).and_then(TimeUnit::guess) else { return };
         if self.time_unit.is_some_and(|unit| guess <= unit) {
             return;
         }
@@ -51,6 +60,15 @@ impl Scan {
                 "dropped by the filter of step {step}, which has passed none, and finds no value of the tested type at {pointer}"
             );
             Flaw { rule: WarningRule::NonePassed(step), ..Flaw::new(cause, describe_field(pointer, record.value)) }
+        });
+    }
+
+    /// Notes a record that passes a filter only because it lacks the field.
+    pub(super) fn note_untested(&self, record: &CallRecord<'_>, step: usize, at: usize, judged: &mut BatchOutcome) {
+        judged.note(FlawKind::Untested(step), record.offset, || {
+            let pointer = self.pointers.get(at);
+            let cause = format!("passed by the filter of step {step}, which finds a value at {pointer} in none");
+            Flaw { rule: WarningRule::AllRead(step), ..Flaw::new(cause, describe_field(pointer, record.value)) }
         });
     }
 }
@@ -80,6 +98,19 @@ impl KeyFields {
             Flaw::new(cause, detail.unwrap_or_else(|| "it has no key".to_owned()))
         });
     }
+}
+
+/// Notes a record that lacks a field which a map picks or copies.
+pub(super) fn note_unmapped(
+    record: &CallRecord<'_>,
+    (step, field): (usize, usize),
+    pointer: &JsonPointer,
+    judged: &mut BatchOutcome,
+) {
+    judged.note(FlawKind::Unmapped(step, field), record.offset, || {
+        let cause = format!("changed by the map of step {step}, which finds a value at {pointer} in none");
+        Flaw { rule: WarningRule::AllPassed(step), ..Flaw::new(cause, describe_field(pointer, record.value)) }
+    });
 }
 
 /// Skips a record whose own key is no group key.
@@ -115,4 +146,9 @@ pub(in crate::processors) fn describe_field(pointer: &JsonPointer, document: Opt
         _ if parent.is_empty() => format!("it is {}", excerpt(json)),
         _ => format!("it has {} at {parent}", excerpt(json)),
     }
+}
+
+fn is_compact_date(digits: &str) -> bool {
+    // The first test spares other small times the slow search for a spelling.
+    digits.starts_with("20") && parse_date(digits).is_ok()
 }

@@ -97,6 +97,25 @@ fn a_partition_that_gets_records_holds_time_however_far_it_is_behind_and_is_name
 }
 
 #[test]
+fn a_partition_whose_records_have_no_time_holds_nothing_and_no_warning_stays() {
+    simulate(8, async {
+        let cluster = start(1, 2).await;
+        let engine = cluster.node(1);
+        put(&engine, ProcessorSpec { timestamp: Some("/t".to_owned()), ..aggregating(by_pointer(final_count())) })
+            .await;
+        send(&engine, 1, "a@1").await;
+        send(&engine, 0, "a@10000000").await;
+        for _ in 0..10 {
+            offsets(&produce(&engine, "in", in_partition(1, [record("a", "no time")])).await);
+            pass(Duration::from_millis(500)).await;
+        }
+        assert_eq!(rows(&engine).await, ["a[0,10)=1"]);
+        process(&engine, in_partition(1, records("a@2"))).await;
+        assert!(info(&engine).await.warning.is_some_and(|warning| !warning.contains("behind the others")));
+    });
+}
+
+#[test]
 fn an_open_transaction_holds_time_until_it_ends() {
     simulate(5, async {
         let cluster = running(1, 2, final_count()).await;

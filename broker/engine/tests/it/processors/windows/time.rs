@@ -136,6 +136,18 @@ async fn downtime_is_idle_time_also_behind_the_regroup_task() {
 }
 
 #[tokio::test]
+async fn a_skipped_time_that_is_too_large_does_not_end_idle_time_after_a_restart() {
+    let mut broker = Broker::new(2).await;
+    put(&broker, ProcessorSpec { timestamp: Some("/t".to_owned()), ..aggregating(by_pointer(idle(2))) }).await;
+    produce(&broker, "in", vec![record("a", r#"{"k":"a","t":1767225605000000000}"#)]).await;
+    broker.process("a@1").await;
+    let disk = broker.disk.restart();
+    broker.bench.clock.advance(20);
+    broker = broker.start_on(disk, u64::MAX);
+    eventually("the window closes", async || broker.rows().await == ["a[0,10)=1"]).await;
+}
+
+#[tokio::test]
 async fn a_source_with_an_open_transaction_is_not_idle_and_its_other_partition_is() {
     let broker = Broker::new(2).await;
     put(&broker, aggregating(idle(2))).await;

@@ -24,6 +24,10 @@ fn grouped_by(pointer: &str) -> ProcessorSpec {
     aggregating(AggregationSpec { group_by: Some(KeyPointers::One(pointer.to_owned())), ..count() })
 }
 
+fn picking(pointer: &str) -> ProcessorStep {
+    ProcessorStep::Map { pick: Some(vec![pointer.to_owned()]), set: Vec::new() }
+}
+
 fn timed(time_unit: Option<TimeUnit>) -> ProcessorSpec {
     ProcessorSpec { timestamp: Some("/t".to_owned()), time_unit, ..grouped_by("/k") }
 }
@@ -32,7 +36,6 @@ fn timed(time_unit: Option<TimeUnit>) -> ProcessorSpec {
 async fn each_cause_is_in_the_status_and_the_log_with_its_pointer_and_an_offset() {
     let sum = AggregationSpec { aggregate: AggregateSpec::Sum("/amuont".to_owned()), ..by_pointer(count()) };
     let rekey = ProcessorStep::Rekey(KeyPointers::One("/after/id".to_owned()));
-    let mapped = ProcessorStep::Map { pick: Some(vec!["/k".to_owned()]), set: Vec::new() };
     let order = Some(r#"{"k":"a","amount":5,"user":{"id":"7"}}"#);
     let cases = [
         (aggregating(count()), order, "the group is the record's key", "it has no key"),
@@ -45,9 +48,13 @@ async fn each_cause_is_in_the_status_and_the_log_with_its_pointer_and_an_offset(
         (timed(None), Some(r#"{"k":"a","t":1767225605}"#), r#"seconds: set "unit":"s""#, "it has 1767225605 there"),
         (timed(Some(TimeUnit::Seconds)), Some(r#"{"k":"a","t":1767225605000}"#), r#""unit":"ms""#, "it has 1767"),
         (spec(vec![equals("/user/id", json!(7))]), order, "filter of step 0", r#"it has "7" there"#),
+        (spec(vec![exists("/stauts")]), order, "no value of the tested type at /stauts", "it has only"),
+        (spec(vec![filter("/stauts", JsonTest::NotEquals(json!(1)))]), order, "at /stauts in none", "it has only"),
+        (spec(vec![picking("/idd")]), order, "map of step 0, which finds a value at /idd in none", "it has only"),
+        (timed(None), Some(r#"{"k":"a","t":"20260131"}"#), "looks like a date", "20260131"),
         (spec(vec![rekey.clone()]), Some(r#"{"after":null}"#), "rekey of step 0", "it has null at /after"),
         (spec(vec![rekey]), None, r#"of a tombstone: to keep deletes"#, "it has no value"),
-        (failing(Then::Skip, spec(vec![mapped])), Some("k=a"), "skipped by on_error", "the value is not JSON"),
+        (failing(Then::Skip, spec(vec![picking("/k")])), Some("k=a"), "skipped by on_error", "the value is not JSON"),
     ];
     for (spec, value, cause, detail) in cases {
         let warning = warning_for(spec, &[value, value]).await;
@@ -63,6 +70,8 @@ async fn records_that_are_used_or_dropped_on_purpose_give_no_warning() {
         (timed(Some(TimeUnit::Milliseconds)), [r#"{"k":"a","t":1767225605}"#; 2]),
         (spec(vec![equals("/status", json!("paid"))]), [r#"{"status":"open"}"#; 2]),
         (spec(vec![equals("/optional", json!(1))]), ["{}", r#"{"optional":1}"#]),
+        (spec(vec![picking("/optional")]), ["{}", r#"{"optional":1}"#]),
+        (spec(vec![filter("/deleted", JsonTest::NotEquals(json!(true)))]), ["{}", r#"{"deleted":true}"#]),
     ];
     for (spec, values) in cases {
         assert_eq!(warning_for(spec, &values.map(Some)).await, "");
@@ -70,7 +79,7 @@ async fn records_that_are_used_or_dropped_on_purpose_give_no_warning() {
 }
 
 #[tokio::test]
-async fn late_records_are_a_warning_while_their_share_is_large() {
+async fn late_records_are_a_warning_while_they_are_many() {
     let mut broker = Broker::running(aggregating(count())).await;
     broker.process("a@20 a@1").await;
     broker.cut_power();
@@ -80,6 +89,8 @@ async fn late_records_are_a_warning_while_their_share_is_large() {
     assert_eq!(info(&broker).await.warning.as_deref(), Some(warning));
     broker.process(&["a@22"; 100].join(" ")).await;
     assert_eq!(info(&broker).await.warning, None);
+    broker.process(&["a@1"; 1_000].join(" ")).await;
+    assert!(info(&broker).await.warning.is_some_and(|warning| warning.starts_with("1001 records late")));
 }
 
 #[tokio::test]
