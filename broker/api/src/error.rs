@@ -161,7 +161,7 @@ codes! {
     UnsupportedTransferEncoding = "unsupported-transfer-encoding", 501, final, "The body has another Transfer-Encoding than chunked.";
     Starting = "starting", 503, retry, "The broker is starting.";
     ShuttingDown = "shutting-down", 503, retry, "The broker is shutting down.";
-    LogFenced = "log-fenced", 503, retry, "The disk failed or is full: writes are rejected, reads continue. A full disk needs space, a failed disk a restart.";
+    LogFenced = "log-fenced", 503, retry, "The disk failed, hangs or is full: writes are rejected, reads continue. A full disk needs space, a failed disk a restart.";
     Overloaded = "overloaded", 503, retry, "Too many requests are waiting.";
     ModuleFailed = "module-failed", 503, retry, "A module failed.";
     ModuleTimeout = "module-timeout", 503, retry, "A module did not finish in time and was stopped.";

@@ -18,6 +18,18 @@ pub const EPOCH_START_LEVEL: u32 = 2;
 /// documents that came with these.
 pub const STREAM_TIME_LEVEL: u32 = 3;
 
+/// From this feature level on, nodes know that the leader of a classic group may skip the assignment (KIP-814).
+pub const SKIP_ASSIGNMENT_LEVEL: u32 = 3;
+
+/// From this feature level on, coordinators know the calls and the record for the settings of groups.
+pub const GROUP_SETTINGS_LEVEL: u32 = 3;
+
+/// From this feature level on, nodes read the windows of all zstd levels.
+pub const LARGE_WINDOWS_LEVEL: u32 = 3;
+
+/// From this feature level on, nodes accept the marked ids of producers whose epoch never changes.
+pub const FIXED_EPOCH_LEVEL: u32 = 3;
+
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]

@@ -2,12 +2,14 @@
 //!
 //! An id says by itself what it is for. One of a transactional id has a bit set, and is taken in its transactions
 //! alone: a record outside of them could carry an epoch that fences the producer, or its repeat be stored twice. Another
-//! bit marks the id of a producer whose epoch never changes, so that no client can fence it. Ids that stand for idempotency keys are the log's.
+//! bit marks the id of a producer whose epoch never changes, so that no client can fence it. Ids that stand
+//! for idempotency keys are the log's.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use levada_cluster::FIXED_EPOCH_LEVEL;
 use levada_model::{ClusterError, ProducerEpoch, ProducerId};
 use tokio::sync::Mutex;
 
@@ -22,8 +24,6 @@ pub(crate) const FIRST_EPOCH: ProducerEpoch = ProducerEpoch(0);
 const TRANSACTIONAL_BIT: i64 = 1 << 52;
 /// Set in ids whose epoch is always the first.
 const FIXED_EPOCH_BIT: i64 = 1 << 51;
-/// The feature level from which nodes accept ids with that bit.
-const FIXED_EPOCH_LEVEL: u32 = 3;
 
 /// Gives out producer ids. Each node has its own blocks.
 pub(crate) struct ProducerIds {

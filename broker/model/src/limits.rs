@@ -46,6 +46,11 @@ pub const UNPACKED_BYTES_MAX: usize = 64 << 20;
 /// Most records of one request whose response is complete (JSON, record batches), since each needs space in it. NDJSON has no
 /// such limit.
 pub const REQUEST_RECORDS_MAX: usize = 100_000;
+/// How many times `--max-body-bytes` the records of a body of `…/values` may have. Each row of CSV repeats the names of the columns, and each
+/// record the headers.
+pub const GROWTH_FACTOR_MAX: usize = 4;
+/// Longest time for the volume of a topic. It is longer than the wait for a leader, whose error is more exact.
+pub const VOLUME_MS_MAX: u64 = 15_000;
 /// Most entries in the `errors` of a problem.
 pub const PROBLEM_ERRORS_MAX: usize = 100;
 /// Most characters that a problem quotes of a name or value in the request.
@@ -54,8 +59,13 @@ pub const ECHO_CHARS_MAX: usize = 100;
 pub const DETAIL_CHARS_MAX: usize = 1_000;
 /// Most headers of one record.
 pub const RECORD_HEADERS_MAX: usize = 1_000;
-/// Largest window of a compressed stream (zstd): 8 MiB.
+/// Largest window of a compressed HTTP body (zstd), and of a batch that declares no larger one: 8 MiB.
 pub const ZSTD_WINDOW_LOG_MAX: u32 = 23;
+/// Largest window of a batch: that of zstd's highest level, and the largest that Kafka's consumers accept.
+pub const BATCH_WINDOW_LOG_MAX: u32 = 27;
+/// Most bytes of a decompressed stream for each compressed byte, beyond `--max-body-bytes`. Real data stays far below it, and
+/// without it a few kilobytes could fill the disk.
+pub const COMPRESSION_RATIO_MAX: u64 = 200;
 /// Default `max_records` of a read.
 pub const READ_RECORDS_DEFAULT: usize = 500;
 /// Largest `max_records` of a read; larger values are reduced to it.
@@ -123,7 +133,7 @@ pub const TRANSACTIONAL_ID_CHARS_MAX: usize = 255;
 pub const TRANSACTIONAL_IDS_MAX: usize = 100_000;
 /// How long an unused transactional id is kept (`transactional.id.expiration.ms`): 7 days.
 pub const TRANSACTIONAL_ID_EXPIRATION_MS: u64 = 7 * 24 * 60 * 60 * 1000;
-/// Allowed transaction time-outs; the largest is Kafka's `transaction.max.timeout.ms`.
+/// Allowed transaction time-outs; the largest is the default of `--transaction-max-timeout-ms`.
 pub const TRANSACTION_TIMEOUT_MS: RangeInclusive<u64> = 100..=15 * 60 * 1000;
 /// Default transaction time-out (Kafka's `transaction.timeout.ms`).
 pub const TRANSACTION_TIMEOUT_MS_DEFAULT: u64 = 60_000;
@@ -250,6 +260,12 @@ pub const DRY_RUN_PARTITIONS_MAX: u64 = 100_000;
 pub const DRY_RUN_BYTES_MAX: usize = 16 << 20;
 /// Most bytes of records and reasons in the result of a processor's dry run. Above it, the dry run ends and reports this.
 pub const DRY_RUN_OUTPUT_BYTES_MAX: usize = 32 << 20;
+/// Most dry runs and explanations at once, of modules and processors together; the others wait.
+pub const DRY_RUNS_AT_ONCE_MAX: usize = 2;
+/// Most of them that wait; more are rejected.
+pub const DRY_RUNS_WAITING_MAX: usize = 64;
+/// How long one of them waits; then it is rejected.
+pub const DRY_RUN_WAIT_MS_MAX: u64 = 30_000;
 /// Most memory of the windows of a processor's dry run. Above it, the dry run ends and reports this.
 pub const DRY_RUN_STATE_BYTES_MAX: usize = 64 << 20;
 /// Most records that the explanation of a window lists.
@@ -341,7 +357,8 @@ pub const PROCESSOR_SEGMENT_BYTES: u64 = 16 << 20;
 pub const PROCESSOR_REGROUPED_BYTES_MAX: u64 = 1 << 30;
 /// Most lines in the log of a processor; newer ones replace the oldest.
 pub const PROCESSOR_LOG_LINES_MAX: usize = 1_000;
-/// Most hopping or sliding windows that one record may change.
+/// Most hopping or sliding windows that one record may change. For final rows of sliding windows with a built-in aggregate, it is
+/// [`WINDOW_PLAN_ROWS_MAX`].
 pub const WINDOWS_PER_RECORD_MAX: usize = 10_000;
 /// Rows and accumulators at which one plan of the window operator ends. The next plan continues.
 pub const WINDOW_PLAN_ROWS_MAX: usize = 100_000;

@@ -64,6 +64,10 @@ impl Server {
     /// When an option or the clock is invalid, or the address cannot be listened on.
     pub async fn start(options: &ServerOptions, engine: Arc<SetOnce<Engine>>) -> Result<Self, StartError> {
         options.check()?;
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the Date header reads the system's clock, whatever the broker's is"
+        )]
         check_clock(SystemTime::now())?;
         let head_rules = HeadRules::new(options)?;
         let connections_max = u32::try_from(options.max_connections).expect("the options were checked");

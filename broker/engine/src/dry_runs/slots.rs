@@ -1,6 +1,7 @@
 //! The memory of all dry runs together. Each one has limits for its input, its windows and its results, so a limit for their
 //! number is a limit for their memory.
 
+use levada_model::limits::{DRY_RUN_WAIT_MS_MAX, DRY_RUNS_AT_ONCE_MAX, DRY_RUNS_WAITING_MAX};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,13 +10,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::processors::return_free_memory;
-
-/// Most dry runs and explanations at once, of modules and processors together; the others wait.
-const DRY_RUNS_AT_ONCE_MAX: usize = 2;
-/// Most of them that wait; more are rejected.
-const DRY_RUNS_WAITING_MAX: usize = 64;
-/// How long one of them waits; then it is rejected.
-const DRY_RUN_WAIT_MS_MAX: u64 = 30_000;
 
 /// The permissions to run.
 pub(crate) struct DryRunSlots {

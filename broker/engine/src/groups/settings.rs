@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use levada_cluster::GROUP_SETTINGS_LEVEL;
 use levada_coordinator::CONFIGURED_GROUPS_MAX;
 use levada_model::{GroupName, limits};
 use thiserror::Error;
@@ -9,8 +10,6 @@ use thiserror::Error;
 use super::Groups;
 use crate::error::GroupError;
 
-/// The feature level from which coordinators know the calls and the record for settings.
-const GROUP_SETTINGS_LEVEL: u32 = 3;
 /// A session lasts at least two heartbeats.
 const CONSUMER_SESSION_TIMEOUTS_MS: RangeInclusive<u64> =
     2 * limits::CONSUMER_HEARTBEAT_INTERVAL_MS..=*limits::SESSION_TIMEOUT_MS.end();

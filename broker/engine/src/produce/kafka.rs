@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use levada_cluster::LARGE_WINDOWS_LEVEL;
 use levada_coordinator::KafkaTransaction;
 use levada_extension::TopicPartition;
 use levada_log::{BatchBuf, BatchHeader, SequenceCheck};
@@ -25,8 +26,6 @@ use crate::error::{KafkaProduceError, ProduceError, RecordFault};
 
 /// Most invalid records that the response to one Produce names (KIP-467), besides the first one of each batch.
 pub const KAFKA_RECORD_ERRORS_MAX: usize = 10_000;
-/// The feature level from which nodes read the windows of all zstd levels.
-const LARGE_WINDOWS_LEVEL: u32 = 3;
 /// The waits of a producer while its partition's queue is full.
 const FULL_QUEUE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(20));
 /// The timestamp of a record that has none.

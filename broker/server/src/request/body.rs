@@ -14,6 +14,7 @@ use http_body_util::BodyExt;
 use levada_api::media::{OCTET_STREAM, WASM};
 use levada_api::{ErrorCode, Problem};
 use levada_engine::{Work, compute};
+use levada_model::limits::COMPRESSION_RATIO_MAX;
 use levada_model::limits::INCOMING_BYTES_A_SECOND_MIN;
 use levada_model::{ByteBudget, HeldBytes};
 
@@ -27,9 +28,6 @@ use crate::state::{AppState, BodyLimits};
 const AHEAD_FACTOR: usize = 4;
 /// Most bytes of one piece of a decompressed stream.
 const PIECE_BYTES: usize = 64 << 10;
-/// Most bytes of a decompressed stream for each compressed byte, beyond `--max-body-bytes`. Real data stays far below it, and
-/// without it a few kilobytes could fill the disk.
-const COMPRESSION_RATIO_MAX: u64 = 200;
 
 /// A whole body, decompressed: at most `--max-body-bytes`. Keep its share of the memory for all bodies as long as the bytes are
 /// used.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use levada_cluster::SKIP_ASSIGNMENT_LEVEL;
 use levada_coordinator::{
     AddOffsetsError, ClassicJoin, ClassicJoined, ClassicResult, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat,
     Coordinator, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember, MatchedTopics, Producer, Step, TopicsView,
@@ -14,9 +15,6 @@ use super::{GroupCoordinator, KafkaResult, Offsets, delete_error, refresh_soon};
 use crate::error::GroupError;
 use crate::pattern::{PatternError, select_by_pattern};
 use crate::shards::{LastChange, OrderedReply};
-
-/// The feature level from which nodes know [`ClassicJoined::skip_assignment`].
-const SKIP_ASSIGNMENT_LEVEL: u32 = 3;
 
 impl GroupCoordinator {
     pub(super) async fn classic_join(

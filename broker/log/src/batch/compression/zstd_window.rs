@@ -7,8 +7,6 @@ use levada_model::{Compression, limits};
 
 use crate::batch::{BatchBuf, HEADER_BYTES};
 
-/// Largest window of a batch: that of zstd's highest level, and the largest that Kafka's consumers accept.
-const BATCH_WINDOW_LOG_MAX: u32 = 27;
 /// zstd's message for a window above the limit; it has no error kind of its own.
 pub(super) const TOO_LARGE: &str = "Frame requires too much memory for decoding";
 /// In the descriptor of a frame: the window is the whole content.
@@ -34,7 +32,7 @@ pub(super) fn allowed_log(stream: &[u8]) -> u32 {
             u64::BITS - content_bytes.saturating_sub(1).leading_zeros()
         }
     };
-    needed.clamp(limits::ZSTD_WINDOW_LOG_MAX, BATCH_WINDOW_LOG_MAX)
+    needed.clamp(limits::ZSTD_WINDOW_LOG_MAX, limits::BATCH_WINDOW_LOG_MAX)
 }
 
 #[cfg(test)]

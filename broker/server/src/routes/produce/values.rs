@@ -13,7 +13,7 @@ use levada_api::media::JSON;
 use levada_api::{AcksWord, ErrorCode, Problem, ProduceAnswer};
 use levada_engine::{Idempotence, ProduceError, ProduceRecord, ProduceRequest, Work, compute};
 use levada_input::{Door, Entry, ErrorKind, InputError};
-use levada_model::limits::{PROBLEM_ERRORS_MAX, REQUEST_RECORDS_MAX};
+use levada_model::limits::{GROWTH_FACTOR_MAX, PROBLEM_ERRORS_MAX, REQUEST_RECORDS_MAX};
 use levada_model::{Header, HeldBytes, Record};
 
 use super::digest::digest;
@@ -25,10 +25,6 @@ use crate::request::{BodyBytes, Params, TopicPath, accepts, compression_of, memo
 use crate::response::ProblemResponse;
 use crate::state::{AppState, Caller, OpenEngine};
 use reading::{Reading, ReadingParams};
-
-/// How many times `--max-body-bytes` the records of a body may have. Each row of CSV repeats the names of the columns, and each
-/// record the headers.
-const GROWTH_FACTOR_MAX: usize = 4;
 
 /// Store plain values
 ///

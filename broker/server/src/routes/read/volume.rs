@@ -7,6 +7,7 @@ use levada_api::media::JSON;
 use levada_api::{ErrorCode, Problem, TopicVolume};
 use levada_engine::{Volume, VolumeRequest};
 use levada_model::Timestamp;
+use levada_model::limits::VOLUME_MS_MAX;
 use levada_model::limits::{VOLUME_BUCKETS_DEFAULT, VOLUME_BUCKETS_MAX};
 use tokio::time::timeout;
 
@@ -14,9 +15,6 @@ use crate::problems::fetch;
 use crate::request::{Params, TopicPath, accepts, invalid_value};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{Caller, OpenEngine};
-
-/// Longest time for a volume. It is longer than the wait for a leader, whose error is more exact.
-const VOLUME_MS_MAX: u64 = 15_000;
 
 /// Read the volume of a topic over time
 ///
