@@ -954,8 +954,9 @@ export interface paths {
          * @description `application/json`: stores all records of the body, or none if one of them is invalid. `application/x-ndjson`: one record in
          *     each line, a stream of any length, with one result for each line; an invalid line is rejected alone, and the last line of the
          *     response has the totals. Read the response while you send, or reduce it with `results`: the broker stops reading if the
-         *     client does not read. If a body with a Content-Length has no line that is stored, or none among its first 10,000, the response
-         *     is a problem. `application/jsonl` and `application/ndjson` are the same. `application/vnd.levada.record-batch`: Kafka v2 batches, stored as they are.
+         *     client does not read. If a body with a Content-Length has fewer than 10,000 lines and none is stored, the response
+         *     is a problem. `application/jsonl` and `application/ndjson` are the same.
+         *     `application/vnd.levada.record-batch`: Kafka v2 batches, stored as they are.
          *
          *     Records as a read returns them are accepted too; their topic, partition and offset are ignored. For plain values, see
          *     `/v1/topics/{topic}/values`.
