@@ -6,5 +6,5 @@ mod failover;
 mod gate;
 mod history;
 mod links;
-mod nodes;
+pub(crate) mod nodes;
 mod operation;

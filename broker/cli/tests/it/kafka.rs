@@ -11,6 +11,7 @@ use rustix::process::{Resource, Signal, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::cluster::nodes::until;
 use crate::program::{Running, http_client, levada, program};
 
 const LISTEN: &str = "--kafka-listen=127.0.0.1:0";
@@ -151,7 +152,7 @@ async fn a_hostile_frame_ends_its_connection_with_a_clear_log_line() {
         let mut client = broker.client().await;
         client.send_bytes(bytes).await;
         assert_eq!(client.receive_frame().await, None);
-        assert!(broker.log().contains(words), "{words}: {}", broker.log());
+        until(words, async || broker.log().contains(words)).await;
     }
     broker.client().await.call(&api_versions::Request::default()).await;
 }

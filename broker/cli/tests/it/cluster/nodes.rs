@@ -163,7 +163,7 @@ impl Drop for Nodes {
 }
 
 /// Waits until a condition is true.
-pub(super) async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
     let begun = Instant::now();
     while !is_true().await {
         assert!(begun.elapsed() < PATIENCE, "it never happened: {what}");
