@@ -28,7 +28,7 @@ async fn each_wrong_field_of_an_aggregation_has_its_pointer() {
         (json!({ "window": null, "emit": "final" }), "/emit"),
         (json!({ "window": null, "idle_ms": 5 }), "/idle_ms"),
         (json!({ "idle_ms": 0 }), "/idle_ms"),
-        (json!({ "group_by": { "json": [] } }), "/group_by/json"),
+        (json!({ "group_by": { "json": "a", "of": "key" } }), "/group_by/json"),
         (json!({ "group_by": { "json": ["/a", "b"] } }), "/group_by/json/1"),
         (json!({ "aggregate": { "count": {}, "module": "counter" } }), "/aggregate"),
         (json!({ "aggregate": { "count": {}, "config": {} } }), "/aggregate/config"),
@@ -57,7 +57,7 @@ async fn each_wrong_field_of_an_aggregation_has_its_pointer() {
 #[tokio::test]
 async fn records_without_a_valid_time_or_a_group_are_skipped_and_move_no_time() {
     let harness = start().await;
-    let times = ["1", r#""500""#, "-1", "9007199254740992", "1e400", "null", "[]", "2"];
+    let times = ["1", r#""500ms""#, "-1", "9007199254740992", "1e400", "null", "[]", "2"];
     produce(&harness, "in", &times.map(|time| format!(r#"k@900={{"g":"a","t":{time}}}"#)).join(" ")).await;
     produce(&harness, "in", r#"k@900=words k@900={"t":500} k@900={"g":null,"t":500} k@900={"g":"a","t":3}"#).await;
     let more = json!({ "timestamp": { "json": "/t" }, "group_by": { "json": "/g" } });
@@ -79,7 +79,7 @@ async fn a_time_far_in_the_future_makes_no_other_record_late() {
 #[tokio::test]
 async fn sums_are_exact_beyond_2_to_the_53_and_other_values_are_counted() {
     let harness = start().await;
-    produce(&harness, "in", r#"a@1=9007199254740993 a@1="7" a@1=true a@1=words a@1=2 b@1=1 b@1=0.5"#).await;
+    produce(&harness, "in", r#"a@1=9007199254740993 a@1="7,5" a@1=true a@1=words a@1=2 b@1=1 b@1=0.5"#).await;
     put(&harness, "p", &counting(json!({ "aggregate": { "sum": { "json": "" } } }))).await.expect(201);
     assert_eq!(task_at(&harness, "p", 7).await["not_numbers"], 3);
     assert_eq!(state(&harness, "").await, "a@0=9007199254740995 b@0=1.5");

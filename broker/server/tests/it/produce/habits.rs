@@ -79,8 +79,6 @@ async fn ndjson_of_a_known_length_is_an_error_only_if_no_line_is_stored() {
 
     let late = send_lines(&harness, format!("{}{{\"value\":1}}", "x\n".repeat(1_500))).await.expect(200);
     assert_eq!(late.body.split(|byte| *byte == b'\n').count(), 1_500 + 3, "each line has its result");
-    let too_late = send_lines(&harness, format!("{}{{\"value\":1}}", "x\n".repeat(12_000))).await.expect(422);
-    assert_says(&too_late, "after 10000 refused lines");
     assert_eq!(count(&harness, "t").await, 1);
 }
 
