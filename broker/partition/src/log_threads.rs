@@ -1,7 +1,8 @@
 //! The log threads: they write and sync for all partitions of a directory. The topics take turns.
 //!
-//! A sync waits for the device and not for a core, so there are more threads than cores (decision 10 has the measurements). In
-//! a [simulation](crate::Simulation) no thread runs: each job has a task, and a caller that waits for a job runs it itself.
+//! A sync waits for the device and not for a core, so there are more threads than cores
+//! (`broker/docs/design/log.md#one-writer-for-each-partition`).
+//! In a [simulation](crate::Simulation) no thread runs: each job has a task, and a caller that waits for a job runs it itself.
 
 mod fair_queue;
 

@@ -129,7 +129,7 @@ impl Member {
     /// The last entry of a candidate, as this node counts it for its vote.
     ///
     /// A node that is no voter in its own log cannot lead, but others can need its vote during a change of the voters. So it must not
-    /// reject them only because it has more uncommitted entries. Decision 104 says why this is safe.
+    /// reject them only because it has more uncommitted entries. Why this is safe: `broker/docs/design/cluster.md#voting`.
     fn credited_last(&self, last: Option<LogId>) -> Option<LogId> {
         let (node, machine, log) = (self.status.read(|status| status.node), self.machine(), self.log.lock());
         let applied = machine.progress.last;
