@@ -1,6 +1,6 @@
-//! Dependencies of crates and modules, module docs, the README's table of the code and the pages for developers, compared with the
-//! repository.
+//! Dependencies of crates and modules, module docs and the pages, compared with the repository.
 
+mod markdown;
 mod module_order;
 mod pages;
 
@@ -231,29 +231,6 @@ fn every_file_opens_with_its_duty() {
         })
         .collect();
     assert!(silent.is_empty(), "without a first line that says what they are for: {silent:?}");
-}
-
-#[test]
-fn the_readmes_map_of_the_code_is_true() {
-    let readme = fs::read_to_string(root().join("README.md")).expect("there is a README");
-    let map =
-        readme.split("## The code").nth(1).expect("a section \"The code\"").split("\n## ").next().expect("its text");
-    let named: BTreeSet<&str> = map
-        .lines()
-        .filter_map(|line| line.strip_prefix("| `")?.split('`').next())
-        .map(|path| path.trim_end_matches('/'))
-        .collect();
-    for path in &named {
-        assert!(root().join(path).exists(), "the README names {path}, which is not there");
-    }
-    let mut crates: Vec<PathBuf> = Vec::new();
-    for entry in fs::read_dir(root().join("broker")).expect("the broker") {
-        crates.push(entry.expect("an entry").path());
-    }
-    for folder in crates.iter().filter(|folder| folder.is_dir()) {
-        let path = folder.strip_prefix(root()).expect("below the root").to_str().expect("plain text");
-        assert!(named.contains(path), "the README's map lacks {path}");
-    }
 }
 
 #[test]
