@@ -1,4 +1,5 @@
-//! Builds the example modules, and lists them for the crate.
+//! Builds the example modules, and lists them for the crate. Without Rust's target for WebAssembly the list is empty: the broker
+//! works without them, and its demo says what to add.
 
 use std::env;
 use std::fmt::Write as _;
@@ -26,11 +27,10 @@ const EXAMPLES: &[&str] = &[
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let mut list = String::from("&[\n");
-    if env::var_os("CARGO_FEATURE_MODULES").is_some() {
+    if env::var_os("CARGO_FEATURE_MODULES").is_some() && can_build() {
         let arguments: Vec<_> = EXAMPLES.iter().map(|name| format!("--package={name}")).collect();
         let sources: Vec<_> = EXAMPLES.iter().map(|name| format!("plugins/examples/{name}")).collect();
-        let hint = ", or build with --no-default-features";
-        let built = wasm::build("the example modules", hint, &arguments, &sources);
+        let built = wasm::build("the example modules", "", &arguments, &sources);
         for name in EXAMPLES {
             let file = format!("{}.wasm", name.replace('-', "_"));
             let copy = wasm::out_dir().join(&file);
@@ -39,4 +39,12 @@ fn main() {
         }
     }
     fs::write(wasm::out_dir().join("examples.rs"), list + "]\n").expect("the output directory is writable");
+}
+
+fn can_build() -> bool {
+    let has_target = wasm::ensure_target();
+    if !has_target {
+        println!("cargo::warning=the demo gets no example modules: run `rustup target add wasm32-unknown-unknown`");
+    }
+    has_target
 }

@@ -27,7 +27,7 @@ pub(crate) fn build(subject: &str, hint: &str, arguments: &[String], sources: &[
         println!("cargo::rerun-if-changed={}", root.join(source).display());
     }
     println!("cargo::rerun-if-changed={}", root.join("plugins/bundle/wasm.rs").display());
-    if !(has_target() || (add_target() && has_target())) {
+    if !ensure_target() {
         fail(&format!(
             "{subject} need Rust's {TARGET} target, and rustup could not add it: run \
              `rustup target add {TARGET}`{hint}"
@@ -45,6 +45,19 @@ pub(crate) fn build(subject: &str, hint: &str, arguments: &[String], sources: &[
         Err(error) => fail(&format!("cargo could not be started for {subject}: {error}")),
     }
     target_dir.join(TARGET).join(PROFILE)
+}
+
+/// Adds Rust's target for WebAssembly if it is missing, and returns whether it is there now. If it is not, the build script runs
+/// again when the toolchain gets a target.
+pub(crate) fn ensure_target() -> bool {
+    if has_target() || (add_target() && has_target()) {
+        return true;
+    }
+    // The libraries are in rustlib/TARGET/lib.
+    if let Some(targets) = target_libraries().ancestors().nth(2) {
+        println!("cargo::rerun-if-changed={}", targets.display());
+    }
+    false
 }
 
 /// The directory for the output of the build script. It is read at run time, because the target directory may move after the
@@ -70,10 +83,14 @@ fn add_target() -> bool {
 }
 
 fn has_target() -> bool {
+    fs::read_dir(target_libraries()).is_ok_and(|mut entries| entries.next().is_some())
+}
+
+fn target_libraries() -> PathBuf {
     let mut rustc = command(cargo_variable("RUSTC"));
     let output = rustc.args(["--print", "target-libdir", "--target", TARGET]).output();
     let folder = output.ok().and_then(|output| String::from_utf8(output.stdout).ok()).unwrap_or_default();
-    fs::read_dir(folder.trim()).is_ok_and(|mut entries| entries.next().is_some())
+    PathBuf::from(folder.trim())
 }
 
 /// Creates a command without the variables that configure the outer build: flags, profiles, wrappers (such as clippy), targets.

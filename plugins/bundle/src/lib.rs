@@ -10,7 +10,8 @@ pub struct Example {
     pub wasm: &'static [u8],
 }
 
-/// Returns all example modules, sorted by name. Without the feature `modules` the list is empty.
+/// Returns all example modules, sorted by name. The list is empty without the feature `modules`, and if the build had no Rust
+/// target for WebAssembly.
 #[must_use]
 pub const fn examples() -> &'static [Example] {
     EXAMPLES
