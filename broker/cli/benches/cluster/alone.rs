@@ -49,9 +49,9 @@ fn start(what: &str, filled: u32, turns: u64) {
         broker.server.stop();
         seen
     });
-    print(&format!("one node, 1,000 partitions, {what}: start"), &ready, "ms", "≤ 20 ms");
-    print("… start until the first record is acknowledged", &stored, "ms", "");
-    print("… resident memory then", &resident, "MiB", "as before");
+    print(&format!("one node, 1,000 partitions, {what}: start"), &ready, "ms");
+    print("… start until the first record is acknowledged", &stored, "ms");
+    print("… resident memory then", &resident, "MiB");
 }
 
 fn produce(durability: &str, turns: u64) {
@@ -66,7 +66,7 @@ fn produce(durability: &str, turns: u64) {
         let [rates] = in_turns(&brokers, turns, |broker| {
             [run_command(broker, &line)["records_per_second"].as_f64().expect("a rate") / 1e3]
         });
-        print(&format!("one node, {durability}, 1 KiB, {what}"), &rates, "thousand records/s", "as before");
+        print(&format!("one node, {durability}, 1 KiB, {what}"), &rates, "thousand records/s");
     }
 }
 
@@ -84,10 +84,10 @@ fn builds() -> Vec<Build> {
         .collect()
 }
 
-fn print(what: &str, medians: &[f64], unit: &str, target: &str) {
+fn print(what: &str, medians: &[f64], unit: &str) {
     let now = format!("{:.1} {unit}", medians[0]);
     match medians.get(1) {
-        Some(before) => table::row(what, &now, &format!("{before:.1} {unit}"), medians[0] / before, target),
-        None => table::figure(what, &now, target),
+        Some(before) => table::row(what, &now, &format!("{before:.1} {unit}"), medians[0] / before),
+        None => table::figure(what, &now),
     }
 }

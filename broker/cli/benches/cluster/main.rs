@@ -58,10 +58,10 @@ fn produce(turns: u64) {
     let [single, _, batched] = LOADS.map(|(what, flags)| {
         let line = format!("bench produce --acks all --seconds 2 {flags}");
         let speeds = compare(&both, turns, |nodes| nodes.levada(&line)["records_per_second"].as_f64().expect("a rate"));
-        compare_rates(&format!("three nodes against one, `acks=all`, 1 KiB, {what}"), speeds, "");
+        compare_rates(&format!("three nodes against one, `acks=all`, 1 KiB, {what}"), speeds);
         speeds
     });
-    compare_rates("three nodes, linger 20 ms against linger 0", [batched[0], single[0]], "≥ 2");
+    compare_rates("three nodes, linger 20 ms against linger 0", [batched[0], single[0]]);
     for (what, is_at_leader, has_key) in [
         ("at the leader", true, false),
         ("at a follower", false, false),
@@ -93,21 +93,20 @@ fn in_turns<T, const N: usize>(subjects: &[T], turns: u64, measure: impl Fn(&T) 
 
 fn compare_p50(what: &str, [three, one]: [f64; 2]) {
     let what = format!("three nodes against one, `acks=all`, 1 KiB, p50 of a request {what}");
-    table::row(&what, &format!("{three:.2} ms"), &format!("{one:.2} ms"), three / one, "≤ 3");
+    table::row(&what, &format!("{three:.2} ms"), &format!("{one:.2} ms"), three / one);
 }
 
-fn compare_rates(what: &str, [ours, theirs]: [f64; 2], target: &str) {
-    table::row(what, &format!("{ours:.0} records/s"), &format!("{theirs:.0} records/s"), ours / theirs, target);
+fn compare_rates(what: &str, [ours, theirs]: [f64; 2]) {
+    table::row(what, &format!("{ours:.0} records/s"), &format!("{theirs:.0} records/s"), ours / theirs);
 }
 
 fn failover(turns: u64) {
-    for (is_controller, what, target) in [
-        (false, "leader killed to the next acknowledgement", "≤ 2 s"),
-        (true, "the same if the leader is also the controller", "≤ 4 s"),
-    ] {
+    for (is_controller, what) in
+        [(false, "leader killed to the next acknowledgement"), (true, "the same if the leader is also the controller")]
+    {
         let seconds: Vec<_> = (0..turns).map(|_| Nodes::start(3).with_topic(6).kill_leader(is_controller).1).collect();
         let longest = seconds.iter().copied().fold(0.0, f64::max);
-        table::figure(what, &format!("{:.2} s (longest {longest:.2} s)", median(seconds)), target);
+        table::figure(what, &format!("{:.2} s (longest {longest:.2} s)", median(seconds)));
     }
 }
 
@@ -116,16 +115,16 @@ fn many_partitions(partitions: u64) {
     let (empty_kib, begun) = (nodes.any().server.resident_kib(), Instant::now());
     let mut nodes = nodes.with_topic(partitions);
     let (created_s, full_kib) = (begun.elapsed().as_secs_f64(), nodes.any().server.resident_kib());
-    table::figure(&format!("{partitions} partitions, 3 replicas each: create"), &format!("{created_s:.1} s"), "");
+    table::figure(&format!("{partitions} partitions, 3 replicas each: create"), &format!("{created_s:.1} s"));
     let each_kib = full_kib.saturating_sub(empty_kib) as f64 / partitions as f64;
     let memory = format!("{} MiB ({each_kib:.1} KiB a partition)", full_kib / 1024);
-    table::figure("… memory of a node: metadata and open replicas", &memory, "");
+    table::figure("… memory of a node: metadata and open replicas", &memory);
     let (killed, seconds) = nodes.kill_leader(false);
     assert_eq!(nodes.any().get("/v1/cluster")["partitions"]["leaderless"], 0);
-    table::figure("… node killed to all elections and the next acknowledgement", &format!("{seconds:.2} s"), "");
+    table::figure("… node killed to all elections and the next acknowledgement", &format!("{seconds:.2} s"));
     let begun = Instant::now();
     nodes.start_node(killed);
-    table::figure("… its start", &format!("{:.2} s", begun.elapsed().as_secs_f64()), "");
+    table::figure("… its start", &format!("{:.2} s", begun.elapsed().as_secs_f64()));
     nodes.wait_until_in_sync();
-    table::figure("… its start until all replicas are in sync", &format!("{:.2} s", begun.elapsed().as_secs_f64()), "");
+    table::figure("… its start until all replicas are in sync", &format!("{:.2} s", begun.elapsed().as_secs_f64()));
 }

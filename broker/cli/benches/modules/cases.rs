@@ -79,7 +79,6 @@ pub(crate) fn partitioner(setting: &Setting<'_>) {
                     pick(&|it| it.1.server_cpu_us)
                 ),
                 pick(&|it| it.0.rate() / it.1.rate()),
-                "at least 0.90",
             );
         }
         let fallbacks = &broker.get("/v1/modules/keys/stats")["fallbacks"];
@@ -115,7 +114,6 @@ pub(crate) fn topic_to_topic(setting: &Setting<'_>) {
             &format!("{:.0}/s ({:.0}/s of wall time)", pick(&|it| it.0.a_cpu_second), pick(&|it| it.0.a_second)),
             &format!("native closure in memory {:.0}/s", pick(&|it| it.1)),
             pick(&|it| it.0.a_cpu_second / it.1),
-            "at least 0.45; 1 million/s",
         );
     }
 }
@@ -173,7 +171,7 @@ pub(crate) fn upload(setting: &Setting<'_>) {
     }
     let kib = EVERYTHING.len() / 1024;
     let text = format!("{:.0} ms, {:.0} ms of it the upload", median(seconds) * 1e3, median(of_upload) * 1e3);
-    table::figure(&format!("upload of {kib} KiB to its first record through a processor"), &text, "under 1 s (300 KB)");
+    table::figure(&format!("upload of {kib} KiB to its first record through a processor"), &text);
 }
 
 /// The same module with a custom section of its own, so that it is another.
@@ -197,7 +195,6 @@ pub(crate) fn start(setting: &Setting<'_>) {
         &format!("{a:.1} ms"),
         &format!("without any {b:.1} ms"),
         a / b,
-        "30 ms more at most",
     );
 }
 
@@ -234,7 +231,6 @@ pub(crate) fn neighbours(setting: &Setting<'_>) {
             &latency_text(ours(50.0), ours(99.0), pick(&|it| it.0.0.rate())),
             &format!("alone {}", latency_text(theirs(50.0), theirs(99.0), pick(&|it| it.1.rate()))),
             pick(&|it| it.0.0.percentile_us(50.0) / it.1.percentile_us(50.0)),
-            "reported (p50)",
         );
     }
 }

@@ -40,33 +40,33 @@ struct Loaded {
 pub(crate) fn filter(setting: &Setting<'_>) {
     let loaded = Loaded::new(setting);
     let mut document = json!({ "steps": [{ "filter": { "json": "/amount", "greater": 499 } }] });
-    let plain = loaded.rate("filter", &document, orders::filter, "1,000,000/s");
+    let plain = loaded.rate("filter", &document, orders::filter);
     document["timestamp"] = json!({ "json": "/time" });
-    let timed = loaded.rate("filter with `timestamp`", &document, orders::filter, "");
-    ratio("CPU time with `timestamp` to that without", plain / timed, "at most 1.3");
+    let timed = loaded.rate("filter with `timestamp`", &document, orders::filter);
+    ratio("CPU time with `timestamp` to that without", plain / timed);
 }
 
 /// A count with a row for each record, built in and as a module.
 pub(crate) fn tumbling(setting: &Setting<'_>) {
     let loaded = Loaded::new(setting);
-    let native = loaded.count("tumbling count, 10,000 keys, every change", TUMBLING, "300,000/s");
+    let native = loaded.count("tumbling count, 10,000 keys, every change", TUMBLING);
     loaded.broker.module("count", levada_examples::example("record-count").expect("an example").wasm);
     let mut document = counting(TUMBLING);
     document["aggregate"] = json!({ "module": "count" });
-    let module = loaded.rate("the same with a Wasm aggregator", &document, |values| TUMBLING.fold(values), "");
-    ratio("rate of the Wasm aggregator to the built-in one", module / native, "at least 0.6");
+    let module = loaded.rate("the same with a Wasm aggregator", &document, |values| TUMBLING.fold(values));
+    ratio("rate of the Wasm aggregator to the built-in one", module / native);
 }
 
 /// Records that are in 2 and in 60 windows.
 pub(crate) fn hopping(setting: &Setting<'_>) {
     let loaded = Loaded::new(setting);
     let finals = Count { is_final: true, ..HOPPING };
-    let two = loaded.count("hopping 10 s / 5 s, 100 keys, final rows", Count { size_ms: 10_000, ..finals }, "");
-    let sixty = loaded.count("hopping 5 min / 5 s, final rows", finals, "");
-    ratio("CPU time with 60 windows a record to that with 2", two / sixty, "at most 1.3");
+    let two = loaded.count("hopping 10 s / 5 s, 100 keys, final rows", Count { size_ms: 10_000, ..finals });
+    let sixty = loaded.count("hopping 5 min / 5 s, final rows", finals);
+    ratio("CPU time with 60 windows a record to that with 2", two / sixty);
     drop(loaded);
     let fewer = Loaded::new(&Setting { dir: &setting.dir.join("changes"), records: setting.records / 25, ..*setting });
-    fewer.count("hopping 5 min / 5 s, every change (60 rows a record)", HOPPING, "20,000/s");
+    fewer.count("hopping 5 min / 5 s, every change (60 rows a record)", HOPPING);
 }
 
 /// The duration of commits, from the broker's own histogram.
@@ -92,7 +92,7 @@ pub(crate) fn commit(setting: &Setting<'_>) {
     let [p50, p99] =
         [0.5, 0.99].map(|part| buckets.iter().find(|it| it.1 >= part * all).expect("the last has all").0 * 1e3);
     let what = format!("{all} commits of a tumbling count, with up to {each} records each");
-    table::figure(&what, &format!("p50 at most {p50:.0} ms, p99 at most {p99:.0} ms"), "p99 under 100 ms");
+    table::figure(&what, &format!("p50 at most {p50:.0} ms, p99 at most {p99:.0} ms"));
 }
 
 /// From the start of the program after kill -9 until it has all open windows again: one for each record.
@@ -121,11 +121,7 @@ pub(crate) fn restore(setting: &Setting<'_>) {
     }
     let mib = broker.server.resident_kib() / 1024;
     let figure = format!("{:.2} s ({:.2} s of CPU), {mib} MiB resident", median(wall), median(cpu));
-    table::figure(
-        &format!("start after kill -9 with {} open windows", setting.records),
-        &figure,
-        "under 2 s for a million",
-    );
+    table::figure(&format!("start after kill -9 with {} open windows", setting.records), &figure);
 }
 
 /// The same count in more and more partitions.
@@ -139,7 +135,7 @@ pub(crate) fn tasks(setting: &Setting<'_>) {
         let mut document = counting(TUMBLING);
         document["group_by"] = json!("key");
         let what = format!("tumbling count by key, number of tasks {partitions}, with their creation");
-        Loaded { broker, values, partitions, turns: 1 }.rate(&what, &document, |values| TUMBLING.fold(values), "");
+        Loaded { broker, values, partitions, turns: 1 }.rate(&what, &document, |values| TUMBLING.fold(values));
     }
 }
 
@@ -151,12 +147,12 @@ impl Loaded {
         Self { broker, values, partitions: 1, turns: setting.turns }
     }
 
-    fn count(&self, what: &str, count: Count, target: &str) -> f64 {
-        self.rate(what, &counting(count), |values| count.fold(values), target)
+    fn count(&self, what: &str, count: Count) -> f64 {
+        self.rate(what, &counting(count), |values| count.fold(values))
     }
 
     /// Runs a processor and a plain loop by turns, and prints a row. Returns the rate of the processor.
-    fn rate(&self, what: &str, document: &Value, plain: impl Fn(&[String]) -> u64, target: &str) -> f64 {
+    fn rate(&self, what: &str, document: &Value, plain: impl Fn(&[String]) -> u64) -> f64 {
         let Self { broker, values, .. } = self;
         let (mut cpu, mut wall, mut looped) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..self.turns {
@@ -177,7 +173,7 @@ impl Loaded {
         }
         let [cpu, wall, looped] = [cpu, wall, looped].map(|seconds| values.len() as f64 / median(seconds));
         let ours = format!("{cpu:.0}/s ({wall:.0}/s of wall time)");
-        table::row(what, &ours, &format!("plain loop {looped:.0}/s"), cpu / looped, target);
+        table::row(what, &ours, &format!("plain loop {looped:.0}/s"), cpu / looped);
         cpu
     }
 }
@@ -235,6 +231,6 @@ fn total(processor: &Value, field: &str) -> u64 {
     processor["tasks"].as_array().expect("tasks").iter().filter_map(|task| task[field].as_u64()).sum()
 }
 
-fn ratio(what: &str, ratio: f64, target: &str) {
-    table::row(what, "", "", ratio, target);
+fn ratio(what: &str, ratio: f64) {
+    table::row(what, "", "", ratio);
 }

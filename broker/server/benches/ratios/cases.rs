@@ -130,7 +130,6 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
             &format!("{a:.0} requests/s, {:.1} µs CPU", cpu[0]),
             &format!("bare server {b:.0} requests/s, {:.1} µs CPU", cpu[1]),
             ratio,
-            "at least 0.70",
         );
     }
     let (a, b, ratio, _) = by_turns(
@@ -144,7 +143,6 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
         &format!("{a:.0} µs"),
         &format!("bare server {b:.0} µs"),
         ratio,
-        "at most 1.4",
     );
 }
 
@@ -168,13 +166,13 @@ pub(crate) fn json_hundred(setting: &Setting<'_>) {
         );
         let what = format!("100 JSON records of 1 KiB a request, page-cache, {connections} connections");
         let us = format!("{a:.0} MB/s, {:.0} µs CPU", cpu[0]);
-        table::row(&what, &us, &format!("bare server {b:.0} MB/s, {:.0} µs CPU", cpu[1]), ratio, "at least 0.70, or");
+        table::row(&what, &us, &format!("bare server {b:.0} MB/s, {:.0} µs CPU", cpu[1]), ratio);
         let plain = median(
             (0..setting.turns)
                 .map(|_| disk::plain_writes(setting.dir, body.len(), setting.duration, false) / 1e6)
                 .collect(),
         );
-        table::row("— the same", &us, &format!("plain buffered writes {plain:.0} MB/s"), a / plain, "0.90");
+        table::row("— the same", &us, &format!("plain buffered writes {plain:.0} MB/s"), a / plain);
     }
     let (a, b, ratio, _) = by_turns(
         setting,
@@ -183,11 +181,11 @@ pub(crate) fn json_hundred(setting: &Setting<'_>) {
         rate,
     );
     let us = format!("{a:.0} MB/s");
-    table::row("the same, fsync, 16 connections", &us, &format!("page-cache {b:.0} MB/s"), ratio, "at least 0.60, or");
+    table::row("the same, fsync, 16 connections", &us, &format!("page-cache {b:.0} MB/s"), ratio);
     let plain = median(
         (0..setting.turns).map(|_| disk::plain_writes(setting.dir, body.len(), setting.duration, true) / 1e6).collect(),
     );
-    table::row("— the same", &us, &format!("plain write + fdatasync {plain:.0} MB/s"), a / plain, "0.80");
+    table::row("— the same", &us, &format!("plain write + fdatasync {plain:.0} MB/s"), a / plain);
 }
 
 /// Record batches in, and out of a warm page cache.
@@ -221,7 +219,6 @@ pub(crate) fn batches(setting: &Setting<'_>) {
             &format!("{a:.0} MB/s, {:.0} µs CPU", cpu[0]),
             &format!("bare: read, CRC-32C, write {b:.0} MB/s, {:.0} µs CPU", cpu[1]),
             ratio,
-            "at least 0.70",
         );
     }
     for connections in [1, 16] {
@@ -236,7 +233,6 @@ pub(crate) fn batches(setting: &Setting<'_>) {
             &format!("{a:.0} MB/s, {:.0} µs CPU", cpu[0]),
             &format!("ServeFile {b:.0} MB/s, {:.0} µs CPU", cpu[1]),
             ratio,
-            "at least 1.0",
         );
     }
 }
@@ -260,7 +256,6 @@ pub(crate) fn fsync_one(setting: &Setting<'_>) {
         &format!("{p50:.0} - {floor:.0} = {:.0} µs", p50 - floor),
         &format!("fdatasync of zero-filled bytes {sync_us:.0} µs"),
         (p50 - floor) / sync_us,
-        "at most 2.0",
     );
     let four = run("sync", 4);
     table::row(
@@ -268,7 +263,6 @@ pub(crate) fn fsync_one(setting: &Setting<'_>) {
         &format!("{:.0} requests/s", four.rate()),
         &format!("one connection {:.0} requests/s", one.rate()),
         four.rate() / one.rate(),
-        "at least 2.0",
     );
     let (many, cache) = (run("sync", 64), run("cache", 64));
     let us = format!("{:.0} requests/s", many.rate());
@@ -278,15 +272,8 @@ pub(crate) fn fsync_one(setting: &Setting<'_>) {
         &us,
         &format!("one fdatasync a record {disk_bound:.0}/s"),
         many.rate() / disk_bound,
-        "at least 20, or",
     );
-    table::row(
-        "— the same",
-        &us,
-        &format!("page-cache {:.0} requests/s", cache.rate()),
-        many.rate() / cache.rate(),
-        "0.50",
-    );
+    table::row("— the same", &us, &format!("page-cache {:.0} requests/s", cache.rate()), many.rate() / cache.rate());
     let targeted: Vec<_> = (0..200)
         .map(|partition| {
             let pinned = body.strip_suffix(b"}]}").expect("our own body");
@@ -307,7 +294,6 @@ pub(crate) fn fsync_one(setting: &Setting<'_>) {
             ),
             &format!("one partition {:.0} requests/s", together.rate()),
             spread.rate() / together.rate(),
-            "reported",
         );
     }
 }
@@ -316,11 +302,7 @@ pub(crate) fn fsync_one(setting: &Setting<'_>) {
 pub(crate) fn footprint(setting: &Setting<'_>) {
     let dir = setting.fresh("levada");
     let levada = Server::start("levada", &dir);
-    table::figure(
-        "idle, empty: resident memory",
-        &format!("{:.1} MiB", levada.resident_kib() as f64 / 1024.0),
-        "under 30 MiB",
-    );
+    table::figure("idle, empty: resident memory", &format!("{:.1} MiB", levada.resident_kib() as f64 / 1024.0));
     create(&levada, "thousand", 1000, "fsync");
     levada.stop();
     let mut starts: Vec<_> = (0..setting.turns.max(5))
@@ -333,8 +315,8 @@ pub(crate) fn footprint(setting: &Setting<'_>) {
         .collect();
     starts.sort_by(|a, b| a.0.total_cmp(&b.0));
     let (ready_ms, resident) = starts[starts.len() / 2];
-    table::figure("start to readyz with 1,000 partitions, clean", &format!("{ready_ms:.0} ms"), "under 150 ms");
-    table::figure("idle with 1,000 partitions: resident memory", &format!("{resident:.1} MiB"), "under 30 MiB");
+    table::figure("start to readyz with 1,000 partitions, clean", &format!("{ready_ms:.0} ms"));
+    table::figure("idle with 1,000 partitions: resident memory", &format!("{resident:.1} MiB"));
     for mebibytes in [64, 1024] {
         let dir = setting.fresh("recovery");
         let levada = Server::start("levada", &dir);
@@ -347,7 +329,7 @@ pub(crate) fn footprint(setting: &Setting<'_>) {
         levada.kill();
         let levada = Server::start("levada", &dir);
         let what = format!("start to readyz after kill -9 with {mebibytes} MiB in one partition");
-        table::figure(&what, &format!("{:.0} ms", levada.ready_seconds * 1e3), "does not grow with the log");
+        table::figure(&what, &format!("{:.0} ms", levada.ready_seconds * 1e3));
         levada.stop();
     }
 }
@@ -376,11 +358,7 @@ pub(crate) fn readers(setting: &Setting<'_>) {
     let before = levada.resident_kib();
     let idle = open(follow("latest"), 1000);
     let grown = levada.resident_kib().saturating_sub(before);
-    table::figure(
-        "1,000 idle SSE readers: resident memory each",
-        &format!("{:.1} KiB", grown as f64 / 1000.0),
-        "bounded, said",
-    );
+    table::figure("1,000 idle SSE readers: resident memory each", &format!("{:.1} KiB", grown as f64 / 1000.0));
     drop(idle);
     let body = records_json(100);
     for _ in 0..2000 {
@@ -397,7 +375,6 @@ pub(crate) fn readers(setting: &Setting<'_>) {
     table::figure(
         "20 SSE readers that stopped reading with 200 MB before them: resident memory each, at most",
         &format!("{:.0} KiB", most as f64 / 20.0),
-        "bounded, said",
     );
     drop(stalled);
 }
@@ -432,7 +409,6 @@ pub(crate) fn ws_push(setting: &Setting<'_>) {
                 pick(&|t| t.1.server_cpu_us)
             ),
             pick(&|t| t.0.megabytes_a_second / t.1.megabytes_a_second),
-            "at least 0.60",
         );
     }
 }
@@ -448,7 +424,6 @@ pub(crate) fn ws_latency(setting: &Setting<'_>) {
             table::figure(
                 &format!("produce to push at 1,000 records/s, {durability}, {subscribers} subscribers"),
                 &format!("p50 {:.0} µs, p99 {:.0} µs ({} records)", at(50), at(99), all.len()),
-                "reported",
             );
         }
     }
@@ -476,7 +451,6 @@ pub(crate) fn ws_idle(setting: &Setting<'_>) {
                 grown / count as f64,
                 grown / count as f64 * 10_000.0 / 1024.0
             ),
-            "10,000 under 400 MiB",
         );
         drop(open);
     }

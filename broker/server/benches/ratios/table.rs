@@ -9,16 +9,16 @@ fn line(text: &str) {
 
 /// Prints the head of the table.
 pub(crate) fn head() {
-    line("| what | Levada | against | ratio | target |");
-    line("|---|---|---|---|---|");
+    line("| what | Levada | against | ratio |");
+    line("|---|---|---|---|");
 }
 
 /// Prints a comparison.
-pub(crate) fn row(what: &str, ours: &str, theirs: &str, ratio: f64, target: &str) {
-    line(&format!("| {what} | {ours} | {theirs} | {ratio:.2} | {target} |"));
+pub(crate) fn row(what: &str, ours: &str, theirs: &str, ratio: f64) {
+    line(&format!("| {what} | {ours} | {theirs} | {ratio:.2} |"));
 }
 
 /// Prints a figure without a baseline.
-pub(crate) fn figure(what: &str, ours: &str, target: &str) {
-    line(&format!("| {what} | {ours} | | | {target} |"));
+pub(crate) fn figure(what: &str, ours: &str) {
+    line(&format!("| {what} | {ours} | | |"));
 }

@@ -146,7 +146,6 @@ pub(crate) fn produce(setting: &Setting<'_>) {
             &format!("{a:.0} records/s, {:.0} µs CPU a transaction", cpu[0]),
             &format!("idempotent producers, the same requests {b:.0} records/s, {:.0} µs CPU a request", cpu[1]),
             ratio,
-            if durability == "fsync" { "at least 0.60" } else { "reported" },
         );
     }
 }
@@ -162,7 +161,7 @@ pub(crate) fn commit(setting: &Setting<'_>) {
             (measured, disk::syncs_of_zeros_us(setting.dir, 1100, 2000))
         })
         .collect();
-    for (percent, target) in [(50_u32, "reported"), (99, "under 5")] {
+    for percent in [50_u32, 99] {
         let commits = turns.iter().map(|(measured, _)| measured.percentile_us(f64::from(percent)));
         let syncs = turns.iter().map(|(_, all)| all[(all.len() - 1) * percent as usize / 100]);
         let ratios = commits.clone().zip(syncs.clone()).map(|(commit, sync)| commit / sync);
@@ -171,7 +170,6 @@ pub(crate) fn commit(setting: &Setting<'_>) {
             &format!("{:.0} µs", median(commits.collect())),
             &format!("fdatasync of zero-filled bytes {:.0} µs", median(syncs.collect())),
             median(ratios.collect()),
-            target,
         );
     }
 }
@@ -203,7 +201,6 @@ pub(crate) fn execute(setting: &Setting<'_>) {
             &format!("{a:.0} requests/s, {:.0} µs CPU", cpu[0]),
             &format!("plain produce {b:.0} requests/s, {:.0} µs CPU", cpu[1]),
             ratio,
-            "reported",
         );
     }
 }
