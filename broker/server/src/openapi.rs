@@ -1,4 +1,4 @@
-//! The OpenAPI document: the descriptions of the handlers, completed with what is common to all, and the page `/docs`.
+//! The OpenAPI document: the descriptions of the handlers, completed with what is common to all.
 
 mod router;
 
@@ -7,12 +7,9 @@ pub(crate) use router::{ApiRouter, Operation, operation};
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::Request;
-use axum::middleware::{self, Next};
-use axum::response::Response;
 use axum::routing::get;
 use bytes::Bytes;
-use http::{HeaderValue, header};
+use http::header;
 use levada_api::media::{JSON, PROBLEM, TEXT};
 use levada_api::{ErrorCode, Problem};
 use levada_engine::{Work, compute};
@@ -24,15 +21,9 @@ use utoipa::openapi::tag::TagBuilder;
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema};
 use utoipa::{OpenApi, PartialSchema, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_swagger_ui::{Config, SwaggerUi};
 
 use crate::state::AppState;
 use router::Describe;
-
-/// The page may load only its own files, and use styles and images that its scripts create.
-const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; \
-    img-src 'self' data:; font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
-    frame-ancestors 'none'";
 
 /// The allowed names as a pattern. It does not exclude `.` and `..`, which cannot be segments of a URL anyway.
 const NAME_PATTERN: &str = "^[a-zA-Z0-9._-]{1,249}$";
@@ -226,27 +217,18 @@ fn open_free_objects(value: &mut Value) {
     }
 }
 
-/// The routes of the API, with their document at `/openapi.json` and its page at `/docs`; both work offline. The first request
-/// for the document builds it.
+/// The routes of the API, with their document at `/openapi.json`. The first request for the document builds it.
 pub(crate) fn with_document(api: ApiRouter) -> Router<AppState> {
     let (descriptions, text) = (api.descriptions, Arc::new(OnceCell::new()));
     let document = get(move || async move {
         let text = text.get_or_init(|| compute(Work::Parse, usize::MAX, move || build_document(&descriptions))).await;
         ([(header::CONTENT_TYPE, JSON)], text.clone())
     });
-    let page: Router<AppState> = SwaggerUi::new("/docs").config(Config::from("/openapi.json")).into();
-    api.router.merge(page.layer(middleware::from_fn(with_policy))).route("/openapi.json", document)
+    api.router.route("/openapi.json", document)
 }
 
 fn build_document(descriptions: &[Describe]) -> Bytes {
     let described = descriptions.iter().map(|describe| describe());
     let document = described.fold(OpenApiRouter::with_openapi(skeleton()), OpenApiRouter::routes).into_openapi();
     serde_json::to_vec(&complete(&document)).expect("a document is plain data").into()
-}
-
-async fn with_policy(request: Request, next: Next) -> Response {
-    let mut response = next.run(request).await;
-    let policy = HeaderValue::from_static(CONTENT_SECURITY_POLICY);
-    response.headers_mut().insert(header::CONTENT_SECURITY_POLICY, policy);
-    response
 }

@@ -1,10 +1,11 @@
 //! The routes: a folder or file for each subject, and the router of all of them.
 //!
 //! They depend on each other in one direction, from the bottom: `read`, `produce`, `groups`, `topics`, `modules`,
-//! `processors`, `transactions`, `cluster`, `activity`, `pages`, `ws`.
+//! `processors`, `transactions`, `cluster`, `activity`, `pages`, `docs`, `ws`.
 
 mod activity;
 mod cluster;
+mod docs;
 mod groups;
 mod log_stream;
 mod modules;
@@ -39,6 +40,7 @@ pub(crate) fn router(state: AppState, dashboard: WebFiles) -> Router {
         .merge(ws::routes());
     openapi::with_document(api)
         .merge(pages::routes(dashboard))
+        .merge(docs::routes())
         .fallback(no_route)
         .layer(middleware::from_fn(note_route))
         .with_state(state)

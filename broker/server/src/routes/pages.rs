@@ -1,6 +1,6 @@
 //! The files for browsers: the dashboard, or a plain page if the program has none.
 //!
-//! Not here: how the dashboard is built (`levada_dashboard`), and `/docs` (`openapi`).
+//! Not here: how the dashboard is built (`levada_dashboard`), and `/docs` (`docs`).
 
 use std::io::Write;
 use std::sync::Arc;
@@ -111,7 +111,7 @@ fn accepts_gzip(headers: &HeaderMap) -> bool {
     })
 }
 
-fn media_type(path: &str) -> &'static str {
+pub(super) fn media_type(path: &str) -> &'static str {
     match path.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",
         Some("js") => "text/javascript; charset=utf-8",

@@ -128,6 +128,7 @@ const ORDERS: &[Order] = &[
             "cluster",
             "activity",
             "pages",
+            "docs",
             "ws",
         ],
     },

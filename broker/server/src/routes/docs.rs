@@ -1,0 +1,73 @@
+//! `/docs`: Swagger UI, which shows the OpenAPI document. It works offline.
+//!
+//! Its files are unpacked from the archive of its release for each request. Not here: the document (`openapi`).
+
+use std::io::Read;
+
+use axum::Router;
+use axum::extract::Path;
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::get;
+use flate2::bufread::DeflateDecoder;
+use http::header;
+use levada_engine::{Work, compute};
+use rawzip::{CompressionMethod, ZipArchive};
+use utoipa_swagger_ui_vendored::SWAGGER_UI_VENDORED as ARCHIVE;
+
+use super::pages::media_type;
+use crate::connection::no_route;
+use crate::state::AppState;
+
+/// The page may load only its own files, and use styles and images that its scripts create.
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; \
+    img-src 'self' data:; font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
+    frame-ancestors 'none'";
+
+/// Replaces the script of the archive, which shows an example from the internet.
+const INITIALIZER: &str = r##"window.onload = () => {
+  window.ui = SwaggerUIBundle({
+    url: "/openapi.json",
+    dom_id: "#swagger-ui",
+    deepLinking: true,
+    layout: "StandaloneLayout",
+    presets: [SwaggerUIBundle.presets.apis, SwaggerUIStandalonePreset],
+    plugins: [SwaggerUIBundle.plugins.DownloadUrl],
+  });
+};
+"##;
+
+pub(super) fn routes() -> Router<AppState> {
+    Router::new()
+        .route("/docs", get(async || Redirect::to("/docs/")))
+        .route("/docs/", get(async || respond(Path("index.html".to_owned())).await))
+        .route("/docs/{*rest}", get(respond))
+}
+
+async fn respond(Path(name): Path<String>) -> Response {
+    let headers =
+        [(header::CONTENT_TYPE, media_type(&name)), (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY)];
+    if name == "swagger-initializer.js" {
+        return (headers, INITIALIZER).into_response();
+    }
+    match compute(Work::Parse, ARCHIVE.len(), move || unpack(&name)).await {
+        Some(content) => (headers, content).into_response(),
+        None => no_route().await,
+    }
+}
+
+/// A file of the folder `swagger-ui-VERSION/dist`.
+fn unpack(name: &str) -> Option<Vec<u8>> {
+    let archive = ZipArchive::from_slice(ARCHIVE).ok()?;
+    let wanted = format!("dist/{name}");
+    let file = archive.entries().map_while(Result::ok).find(|file| {
+        let path = str::from_utf8(file.file_path().as_bytes()).unwrap_or_default();
+        path.split_once('/').is_some_and(|(_, path)| path == wanted)
+    })?;
+    let packed = archive.get_entry(file.wayfinder()).ok()?.data();
+    if file.compression_method() == CompressionMethod::STORE {
+        return Some(packed.to_vec());
+    }
+    let mut content = Vec::new();
+    DeflateDecoder::new(packed).read_to_end(&mut content).ok()?;
+    Some(content)
+}
