@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use levada_log::{CompactionPass, CompactionState, UncompactedReason};
 use levada_model::{PartitionIndex, TopicName, Vital};
-use levada_partition::{CompactError, Partition, remedy, run_blocking};
+use levada_partition::{CompactError, Partition, remedy};
+use levada_threads::run_blocking;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};

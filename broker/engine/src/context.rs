@@ -12,7 +12,8 @@ use levada_model::{
     Authorizer, ClusterError, Denied, Incarnation, NodeId, Offset, Operation, PartitionIndex, Principal, Resource,
     TopicName, Vital,
 };
-use levada_partition::{LogDirectory, WatchedValue};
+use levada_partition::LogDirectory;
+use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 

@@ -21,7 +21,8 @@ use levada_model::{
     GroupName, MemberId, Operation, PartitionIndex, Principal, Record, Resource, Sequence, Timestamp, TopicName,
     dead_letter,
 };
-use levada_partition::{CpuWork, NewAppend, PartitionError, run_cpu_work};
+use levada_partition::{NewAppend, PartitionError};
+use levada_threads::{CpuWork, run_cpu_work};
 
 use crate::catalog::{PartitionHandle, Topic, TopicState};
 use crate::context::Context;

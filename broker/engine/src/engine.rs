@@ -12,7 +12,8 @@ use std::time::Duration;
 use levada_extension::ModuleHost;
 use levada_log::Storage;
 use levada_model::{Authorizer, Clock, ClusterId, NodeId, Operation, Principal, Resource};
-use levada_partition::{DirectoryOptions, LogThreads, StopReason, run_blocking, run_in_parallel, run_to_completion};
+use levada_partition::{DirectoryOptions, LogThreads, StopReason};
+use levada_threads::{run_blocking, run_in_parallel, run_to_completion};
 use parking_lot::Mutex;
 
 use crate::cluster::Heartbeats;

@@ -84,8 +84,9 @@ pub use levada_coordinator::{
 };
 pub use levada_extension::TopicPartition;
 pub use levada_metadata::NodeRefusal;
-pub use levada_partition::{CpuWork as Work, Isolation, PartitionError, PartitionUnavailable, run_cpu_work as compute};
+pub use levada_partition::{Isolation, PartitionError, PartitionUnavailable};
 pub use levada_streams::{StateEntry, StateQuery};
+pub use levada_threads::{CpuWork as Work, run_cpu_work as compute};
 pub use metadata::{
     AggregateSpec, AggregationSpec, EmitSpec, FieldSource, Guarantee, KeyPointers, ModuleUse, OnError, ProcessorSpec,
     ProcessorStep, RecoveredCluster, SinkKey, SourceSpec, StartPosition, Then, WindowShape, WindowSpec,

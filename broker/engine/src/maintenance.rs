@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_partition::{LogDirectory, run_blocking};
+use levada_partition::LogDirectory;
+use levada_threads::run_blocking;
 use tokio::time::{self, Instant, MissedTickBehavior, sleep_until};
 
 use crate::context::Context;

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_model::{ClusterId, NodeId};
-use levada_partition::{WatchedValue, run_blocking};
+use levada_threads::{WatchedValue, run_blocking};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::broadcast::CatchUp;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use levada_model::{ClusterError, Incarnation, NodeId, Vital};
-use levada_partition::{WatchedValue, run_blocking};
+use levada_threads::{WatchedValue, run_blocking};
 use thiserror::Error;
 use tokio::time::timeout;
 

@@ -12,7 +12,7 @@ use levada_extension::{
     ModuleConfigError, ModuleDescription, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWorld,
 };
 use levada_model::{ModuleName, ModuleRef, Principal, ProcessorName, Timestamp, TopicConfig};
-use levada_partition::run_blocking;
+use levada_threads::run_blocking;
 use serde_json::Value;
 use tokio::time::timeout;
 

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_model::{ModuleDigest, ModuleName, Offset, PartitionIndex, Record, limits};
-use levada_partition::{Isolation, NewAppend, PartitionError, random_id, run_blocking};
+use levada_partition::{Isolation, NewAppend, PartitionError};
+use levada_threads::{random_id, run_blocking};
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 

@@ -1,7 +1,7 @@
 //! Regular expressions with which Kafka clients select topics or transactional ids.
 
 use levada_model::limits;
-use levada_partition::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_cpu_work};
 use regex::RegexBuilder;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_model::{Compression, Operation, Principal, Resource, Timestamp, TopicName, limits};
-use levada_partition::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_cpu_work};
 
 use crate::catalog::{Topic, TopicState};
 use crate::context::Context;

@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use levada_model::NodeId;
-use levada_partition::{LogDirectory, Partition, PartitionKey, WatchedValue};
+use levada_partition::{LogDirectory, Partition, PartitionKey};
+use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
 use levada_model::{ConfigError, ConfigKey, NodeId, TopicConfig, TopicId, TopicName, limits};
-use levada_partition::{WriteFailure, random_id, run_blocking, run_to_completion};
+use levada_partition::WriteFailure;
+use levada_threads::{random_id, run_blocking, run_to_completion};
 use serde_json::Value;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 

@@ -1,14 +1,11 @@
 //! The running partitions of a node. Each has an owner that appends, a queue before it, marks that say what is committed, a tail
 //! cache, waiting readers and compaction passes. The partitions of a directory share log threads, open files, memory and clock.
 //!
-//! Here is also the one seam to threads and random numbers for the engine and this crate: see [`Simulation`].
-//!
 //! Not here: topics, groups, transactions (the engine), and the format of the files (`levada_log`).
 
 mod clock_guard;
 mod counted_storage;
 mod counters;
-mod cpu_work;
 mod directory;
 mod error;
 mod hang;
@@ -17,13 +14,9 @@ mod latency;
 mod log_threads;
 mod open_files;
 mod partition;
-mod simulation;
-mod threads;
-mod watched;
 
 pub use clock_guard::ClockGuard;
 pub use counters::{AppendCounters, Counter, PartitionCounters};
-pub use cpu_work::{CpuWork, run_cpu_work};
 pub use directory::{DirectoryOptions, LogDirectory, WriteFailure};
 pub use error::PartitionError;
 pub use isolation::Isolation;
@@ -34,6 +27,3 @@ pub use partition::{
     LeaderMarks, NewAppend, Partition, PartitionKey, PartitionSpec, PartitionUnavailable, PassFailure, PendingAppend,
     Repeat, StopReason, WaitingReader, WaitingReaders, remedy,
 };
-pub use simulation::{Simulation, is_simulated, random_id};
-pub use threads::{run_blocking, run_in_parallel, run_to_completion};
-pub use watched::WatchedValue;

@@ -2,7 +2,7 @@
 //!
 //! A sync waits for the device and not for a core, so there are more threads than cores
 //! (`broker/docs/design/log.md#one-writer-for-each-partition`).
-//! In a [simulation](crate::Simulation) no thread runs: each job has a task, and a caller that waits for a job runs it itself.
+//! In a [simulation](levada_threads::Simulation) no thread runs: each job has a task, and a caller that waits for a job runs it itself.
 
 mod fair_queue;
 
@@ -13,12 +13,12 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use levada_model::{TopicId, Vital};
+use levada_threads::is_simulated;
 use parking_lot::{Condvar, Mutex};
 use tokio::time;
 
 use crate::hang::HangChecks;
 use crate::partition::ReceivedReply;
-use crate::simulation::is_simulated;
 use crate::{LogDirectory, Partition};
 use fair_queue::FairQueue;
 

@@ -27,6 +27,7 @@ use levada_log::{
     StorageError,
 };
 use levada_model::{Durability, LeaderEpoch, Offset, PartitionIndex, TimestampType, TopicConfig, TopicId};
+use levada_threads::{WatchedValue, is_simulated, run_blocking, run_to_completion};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub use compaction::{CompactError, PassFailure, remedy};
@@ -40,8 +41,7 @@ pub(crate) use tail_cache::TailCacheBudget;
 pub use waiters::{WaitingReader, WaitingReaders};
 
 use crate::open_files::LogUse;
-use crate::simulation::is_simulated;
-use crate::{AppendCounters, Isolation, LogDirectory, PartitionError, WatchedValue, run_blocking, run_to_completion};
+use crate::{AppendCounters, Isolation, LogDirectory, PartitionError};
 use committing::Committing;
 use compaction::Compaction;
 use misplaced::MisplacedLog;

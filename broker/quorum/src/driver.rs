@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_model::Vital;
-use levada_partition::random_id;
+use levada_threads::random_id;
 use openraft::{Config, EmptyNode, RaftMetrics, SnapshotPolicy};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;

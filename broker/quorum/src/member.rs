@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_partition::{WatchedValue, run_blocking};
+use levada_threads::{WatchedValue, run_blocking};
 use openraft::{EntryPayload, LogIdOptionExt};
 use parking_lot::Mutex;
 use tokio::time::Instant;

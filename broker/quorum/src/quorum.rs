@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_model::NodeId;
-use levada_partition::run_to_completion;
+use levada_threads::run_to_completion;
 use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, StoredMembership};
 use tokio::time::{Instant, sleep_until, timeout};
 

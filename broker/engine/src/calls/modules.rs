@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use levada_extension::{HostUsage, LogPage, ModuleDigest, ModuleStats};
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, limits};
-use levada_partition::run_to_completion;
+use levada_threads::run_to_completion;
 
 use crate::dry_runs::{DryRun, DryRunReport, dry_run_module};
 use crate::engine::Engine;

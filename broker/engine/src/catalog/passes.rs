@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use levada_partition::run_to_completion;
+use levada_threads::run_to_completion;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_model::{NodeId, limits};
-use levada_partition::{LogDirectory, WatchedValue};
+use levada_partition::LogDirectory;
+use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;

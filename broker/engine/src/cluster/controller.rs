@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use levada_cluster::{BrokenLinks, Controller, TopicRows};
 use levada_model::Tick;
-use levada_partition::WatchedValue;
+use levada_threads::WatchedValue;
 use tokio::time::{Instant, sleep};
 
 use crate::context::Context;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use levada_cluster::{BrokenLinks, Sessions};
 use levada_model::{Incarnation, NodeId};
-use levada_partition::WatchedValue;
+use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, sleep_until};

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use levada_model::{
     GroupName, Header, ModuleRef, Offset, PartitionIndex, Record, Timestamp, TopicId, TopicName, dead_letter, limits,
 };
-use levada_partition::{CpuWork, Isolation, run_cpu_work};
+use levada_partition::Isolation;
+use levada_threads::{CpuWork, run_cpu_work};
 
 use crate::context::Context;
 use crate::error::{FetchError, GroupError};

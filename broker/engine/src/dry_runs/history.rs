@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use levada_extension::{CallBatch, Moment};
 use levada_model::{ModuleDigest, Offset, PartitionIndex, Timestamp};
-use levada_partition::{Isolation, run_blocking};
+use levada_partition::Isolation;
+use levada_threads::run_blocking;
 
 use crate::catalog::Topic;
 use crate::context::Context;

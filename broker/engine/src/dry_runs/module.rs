@@ -11,7 +11,8 @@ use levada_extension::{
     ModuleVersion, ModuleWork, ModuleWorld, Moment, OutputRoom, Partitioner, StopCause, Transform, Verdict,
 };
 use levada_model::{ModuleName, ModuleRef, Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
-use levada_partition::{Isolation, run_blocking};
+use levada_partition::Isolation;
+use levada_threads::run_blocking;
 use tokio::time::Instant;
 
 use super::assignor::AssignorRun;

@@ -1,7 +1,7 @@
 //! Dry runs of processors' documents on stored records. Not here: their windows (`windows`).
 
 use levada_model::{Offset, Principal, limits};
-use levada_partition::run_blocking;
+use levada_threads::run_blocking;
 
 use super::history::{History, MOMENT, Steps};
 use super::report::{Report, RowId};

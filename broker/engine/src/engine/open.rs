@@ -7,7 +7,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_log::Storage;
-use levada_partition::{LogDirectory, WatchedValue, run_blocking};
+use levada_partition::LogDirectory;
+use levada_threads::{WatchedValue, run_blocking};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 

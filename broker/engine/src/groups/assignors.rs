@@ -9,7 +9,8 @@ use levada_extension::{
     ModuleDigest, ModuleWork, TopicPartition, native_assignor,
 };
 use levada_model::{GroupName, ModuleRef};
-use levada_partition::{CpuWork, Isolation, run_cpu_work};
+use levada_partition::Isolation;
+use levada_threads::{CpuWork, run_cpu_work};
 use serde::{Deserialize, Serialize};
 
 use super::Groups;

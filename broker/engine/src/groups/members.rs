@@ -7,7 +7,7 @@ use levada_coordinator::{
 };
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, MemberId, Offset, PartitionIndex, Tick, Timestamp, TopicName};
-use levada_partition::random_id;
+use levada_threads::random_id;
 
 use super::types::{CommitWhat, GroupCursor, GroupPosition, JoinGroup, Membership};
 use super::{Groups, assignors};

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use levada_cluster::NodeDetails;
 use levada_metadata::Registration;
 use levada_model::{ClusterId, DirectoryId, NodeId, RegistrationId};
-use levada_partition::random_id;
+use levada_threads::random_id;
 use serde::{Deserialize, Serialize};
 
 use super::Membership;

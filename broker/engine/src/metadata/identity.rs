@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use levada_model::{ClusterId, DirectoryId, Incarnation, NodeId, RegistrationId, limits};
-use levada_partition::random_id;
+use levada_threads::random_id;
 use serde::{Deserialize, Serialize};
 
 /// One incarnation. Two copies of a directory can reach the same number, but not the same id.

@@ -12,8 +12,8 @@ use levada_cluster::FIRST_NODE;
 use levada_log::Storage;
 use levada_metadata::{NodeRefusal, Registration, decode_result};
 use levada_model::{ClusterCause, ClusterError, ClusterId, Incarnation, NodeId, PartitionIndex, TopicName};
-use levada_partition::{WatchedValue, random_id, run_blocking};
 use levada_quorum::{Quorum, QuorumError, QuorumOptions, Stored};
+use levada_threads::{WatchedValue, random_id, run_blocking};
 use parking_lot::Mutex;
 
 use super::host::{OnWriteError, QuorumHost, image_of, state_of};

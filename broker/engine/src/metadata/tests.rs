@@ -9,7 +9,7 @@ use flate2::read::GzDecoder;
 use levada_cluster::FIRST_NODE;
 use levada_log::{CrashPlan, SimStorage, Storage};
 use levada_model::{ManualClock, ProducerId, Timestamp, TopicId, TopicName, limits};
-use levada_partition::Simulation;
+use levada_threads::Simulation;
 use proptest::collection::vec;
 use proptest::prelude::proptest;
 use proptest::test_runner::Config;

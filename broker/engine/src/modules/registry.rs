@@ -16,7 +16,8 @@ use futures_util::future::BoxFuture;
 use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion, Moment};
 use levada_log::StorageError;
 use levada_model::{ByteBudget, ModuleName, ModuleRef, Tick, limits};
-use levada_partition::{LogDirectory, random_id, run_blocking};
+use levada_partition::LogDirectory;
+use levada_threads::{random_id, run_blocking};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_extension::{ModuleConfigError, ModuleDigest, ModuleVersion};
 use levada_model::{ModuleRef, TopicConfig, TopicModule};
-use levada_partition::run_blocking;
+use levada_threads::run_blocking;
 
 use super::extension::config_error;
 use super::registry::Modules;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use levada_extension::{Aggregator, ModuleDigest, ModuleVersion, ModuleWork, NativeAggregator, is_json_number};
 use levada_model::ModuleRef;
-use levada_partition::run_blocking;
 use levada_streams::{Calls, Emit, KeyedRecord, Outcome, SkipCause, WindowOptions, Windows};
+use levada_threads::run_blocking;
 
 use super::findings::WarningRule;
 use super::outcome::Output;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use levada_extension::ModuleDigest;
 use levada_model::{Backoff, GroupName, ModuleRef, Principal, ProcessorName, limits};
-use levada_partition::run_to_completion;
+use levada_threads::run_to_completion;
 use tokio::time::{sleep, timeout};
 
 use super::Processors;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use levada_model::PartitionIndex;
-use levada_partition::WatchedValue;
+use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use levada_model::{GroupName, PartitionIndex, Principal, ProcessorName, TopicId};
-use levada_partition::random_id;
+use levada_threads::random_id;
 
 use super::Processors;
 use super::definition::Definition;

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use levada_extension::{CallBatch, CallRecord, Moment};
 use levada_model::{Offset, TopicName};
-use levada_partition::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_cpu_work};
 
 use crate::read::{Fetched, Sections, unpacking_bytes};
 

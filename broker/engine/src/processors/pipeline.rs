@@ -13,7 +13,7 @@ use levada_extension::{
     ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, OutputRoom, Transform, Verdict,
 };
 use levada_model::ModuleRef;
-use levada_partition::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_cpu_work};
 
 use super::outcome::{BatchOutcome, Output, Rejection, StepError};
 use super::scan::Scan;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use levada_cluster::STREAM_TIME_LEVEL;
 use levada_extension::TopicPartition;
 use levada_model::{PartitionIndex, Record, Timestamp, TopicName, limits};
-use levada_partition::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_cpu_work};
 use tokio::time::Instant;
 
 use super::Processors;

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use levada_extension::LogLevel;
 use levada_model::ProcessorName;
-use levada_partition::{WaitingReader, WatchedValue};
+use levada_partition::WaitingReader;
+use levada_threads::WatchedValue;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 

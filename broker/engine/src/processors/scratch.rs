@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use levada_log::{File, Storage};
-use levada_partition::random_id;
 use levada_streams::{Scratch, ScratchError};
+use levada_threads::random_id;
 use redb::{Database, ReadableDatabase, TableDefinition};
 
 use crate::context::Context;

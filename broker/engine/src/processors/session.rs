@@ -10,7 +10,8 @@ use levada_coordinator::{Committed, Producer, TransactionHandle, TransactionOutc
 use levada_extension::{ModuleCallError, TopicPartition};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_model::{GroupName, Principal, ProcessorName, Record, Sequence, Timestamp, limits};
-use levada_partition::{CpuWork, NewAppend, run_cpu_work};
+use levada_partition::NewAppend;
+use levada_threads::{CpuWork, run_cpu_work};
 
 use super::Processors;
 use super::definition::{Definition, TaskId};

@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use levada_extension::{ModuleWork, TopicPartition};
 use levada_model::{Offset, Record, limits};
-use levada_partition::{Isolation, run_blocking};
+use levada_partition::Isolation;
 use levada_streams::{
     Changes, CommitReader, Emit, ProcessError, RestoreError, WindowOperator, Windows, supports_merge,
 };
+use levada_threads::run_blocking;
 
 use super::Processors;
 use super::aggregation::Aggregation;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use levada_extension::{ModuleWork, Moment};
 use levada_model::{Offset, PartitionIndex, ProcessorName, TopicId, TopicName};
-use levada_partition::run_blocking;
 use levada_streams::{Calls, ScratchError, WindowOperator};
+use levada_threads::run_blocking;
 use tokio::sync::{Mutex, OwnedMappedMutexGuard, OwnedMutexGuard};
 use tokio::time::timeout;
 

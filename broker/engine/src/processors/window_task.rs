@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use levada_extension::{LogLevel, ModuleDigest, Moment};
 use levada_model::{Offset, Timestamp, limits};
-use levada_partition::run_blocking;
 use levada_streams::{Calls, ProcessError};
+use levada_threads::run_blocking;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 

@@ -7,7 +7,8 @@ use bytes::BytesMut;
 use levada_coordinator::TransactionHandle;
 use levada_log::{AppendNumbers, BatchBuf, BatchHeader, CompressionError, RecordsError, SequenceCheck};
 use levada_model::{Compression, PartitionIndex, Timestamp, TimestampType, TopicConfig, limits};
-use levada_partition::{AppendResult, CpuWork, NewAppend, run_cpu_work};
+use levada_partition::{AppendResult, NewAppend};
+use levada_threads::{CpuWork, run_cpu_work};
 
 use super::append::{placed, stored_time};
 use super::checks::{check_partition, check_record, check_replicas};

@@ -14,7 +14,8 @@ use levada_log::{BatchBuf, BatchHeader, SequenceCheck};
 use levada_model::{
     Backoff, Compression, Offset, PartitionIndex, Principal, Timestamp, TopicConfig, TopicName, limits,
 };
-use levada_partition::{CpuWork, NewAppend, run_cpu_work};
+use levada_partition::NewAppend;
+use levada_threads::{CpuWork, run_cpu_work};
 use tokio::time::{Instant, sleep_until};
 
 use super::batches::{check_header, numbers, unpacked_bytes_max};

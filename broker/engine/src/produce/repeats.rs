@@ -11,7 +11,8 @@ use std::sync::atomic::Ordering;
 use futures_util::future::join_all;
 use levada_log::{AppendError, AppendNumbers, Batch, SequenceCheck, is_derived};
 use levada_model::{PartitionIndex, Record, Timestamp};
-use levada_partition::{AppendResult, CpuWork, Isolation, PartitionError, run_cpu_work};
+use levada_partition::{AppendResult, Isolation, PartitionError};
+use levada_threads::{CpuWork, run_cpu_work};
 
 use super::append::Producer;
 use super::checks::one_partition;

@@ -4,7 +4,7 @@
 
 use levada_log::{AbortedBatches, AbortedTransaction, Batch, ReadChunk};
 use levada_model::{Compression, Offset};
-use levada_partition::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_cpu_work};
 
 /// The batches with the first `max_records` records from `from` on, and the next offset after these: `end` if there are
 /// no more. Batches without such a record are removed, except control batches.

@@ -7,10 +7,10 @@ use std::vec;
 
 use levada_log::{AbortedTransaction, Batch, Damage, RecordRef, Records, RecordsError};
 use levada_model::{HeldBytes, LeaderEpoch, Offset, PartitionIndex};
+use levada_threads::{CpuWork, run_cpu_work};
 
 use super::counting;
 use super::filter::Piece;
-use levada_partition::{CpuWork, run_cpu_work};
 
 /// Bytes that are unpacked at once to find the first record of a read: on the calling thread, and on a blocking one.
 const SEEK_BYTES_IN_PLACE: usize = 256 << 10;

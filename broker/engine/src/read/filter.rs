@@ -13,7 +13,7 @@ use levada_extension::{
 };
 use levada_log::{Batch, RecordRef};
 use levada_model::{HeldBytes, ModuleRef, Offset, Record, TimestampType, TopicName, limits};
-use levada_partition::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_cpu_work};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 

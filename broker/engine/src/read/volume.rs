@@ -6,7 +6,8 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use levada_log::Batch;
 use levada_model::{Offset, Timestamp, limits};
-use levada_partition::{CpuWork, Isolation, run_cpu_work};
+use levada_partition::Isolation;
+use levada_threads::{CpuWork, run_cpu_work};
 
 use super::counting::unpacking_bytes;
 use super::partition_reader::{PartitionReader, offset_for_time};

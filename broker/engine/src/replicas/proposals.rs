@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use levada_cluster::RowChange;
 use levada_model::Vital;
-use levada_partition::{PartitionKey, run_blocking};
+use levada_partition::PartitionKey;
+use levada_threads::run_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Replica, Replicas};

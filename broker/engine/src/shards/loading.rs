@@ -7,7 +7,8 @@ use std::time::Duration;
 use levada_coordinator::Producer;
 use levada_log::{Batch, BatchHeader, ReadError, StorageError};
 use levada_model::{ClusterError, LeaderEpoch, Offset};
-use levada_partition::{Isolation, Partition, PartitionError, WatchedValue};
+use levada_partition::{Isolation, Partition, PartitionError};
+use levada_threads::WatchedValue;
 use tokio::time::{sleep, timeout};
 
 use super::ShardSet;

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use levada_log::AppendError;
 use levada_model::Offset;
-use levada_partition::{PartitionError, PendingAppend, WatchedValue};
+use levada_partition::{PartitionError, PendingAppend};
+use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_coordinator::{Producer, TransactionHandle, TransactionOutcome};
 use levada_log::{SimStorage, Storage};
 use levada_model::{GroupName, ManualClock, Offset, PartitionIndex, Principal, Record, Timestamp, TransactionalId};
-use levada_partition::run_blocking;
+use levada_threads::run_blocking;
 
 use super::{create_topic, open_on, topic};
 use crate::engine::Engine;

@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use levada_cluster::{Nodes, RowView, TopicRules};
 use levada_model::{Incarnation, NodeId, PartitionIndex, TopicConfig, TopicId, TopicName};
-use levada_partition::{Assignment, LogDirectory, Partition, PartitionSpec, StopReason, run_in_parallel};
+use levada_partition::{Assignment, LogDirectory, Partition, PartitionSpec, StopReason};
+use levada_threads::run_in_parallel;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::directories;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use levada_log::ReadError;
 use levada_model::{Offset, PartitionIndex, TopicConfig, TopicId, TopicName};
-use levada_partition::random_id;
+use levada_threads::random_id;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 use uuid::Uuid;

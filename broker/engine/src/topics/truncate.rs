@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use levada_model::{Offset, PartitionIndex, TopicName};
-use levada_partition::{PartitionError, run_to_completion};
+use levada_partition::PartitionError;
+use levada_threads::run_to_completion;
 
 use super::{PARTITIONS_AT_ONCE, TopicChanges, Truncated};
 use crate::catalog::{PartitionHandle, refresh_marks};

@@ -26,7 +26,7 @@ use std::sync::Once;
 use std::time::Duration;
 use std::{fmt, panic};
 
-use levada_partition::Simulation;
+use levada_threads::Simulation;
 use tokio::runtime::Builder;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing_subscriber::EnvFilter;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use levada_engine::{CommitWhat, CreateTopic, Engine, GroupError, GroupFetch};
 use levada_history::Workload;
 use levada_log::PlantedFaults;
-use levada_partition::Simulation;
+use levada_threads::Simulation;
 use tokio::runtime::Builder;
 use tokio::time::{Instant, advance};
 

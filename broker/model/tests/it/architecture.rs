@@ -16,9 +16,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levada-model", &[]),
     ("levada-cluster", &["levada-model"]),
     ("levada-metadata", &["levada-cluster", "levada-model"]),
-    ("levada-quorum", &["levada-model", "levada-partition"]),
+    ("levada-threads", &[]),
+    ("levada-quorum", &["levada-model", "levada-threads"]),
     ("levada-log", &["levada-model"]),
-    ("levada-partition", &["levada-cluster", "levada-log", "levada-model"]),
+    ("levada-partition", &["levada-cluster", "levada-log", "levada-model", "levada-threads"]),
     ("levada-extension", &["levada-model"]),
     ("levada-coordinator", &["levada-extension", "levada-model"]),
     ("levada-history", &["levada-coordinator", "levada-model"]),
@@ -38,6 +39,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-partition",
             "levada-quorum",
             "levada-streams",
+            "levada-threads",
         ],
     ),
     ("levada-client", &["levada-api", "levada-model"]),
@@ -102,6 +104,7 @@ const RESERVED: &[(&str, &[&str])] = &[
     (
         "tokio",
         &[
+            "levada-threads",
             "levada-partition",
             "levada-quorum",
             "levada-engine",

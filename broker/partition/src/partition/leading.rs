@@ -8,9 +8,10 @@ use bytes::{Bytes, BytesMut};
 use levada_cluster::{Fetch, FetchVerdict, IsrProposal, LeaderLog};
 use levada_log::{Batch, ReadError};
 use levada_model::Offset;
+use levada_threads::run_blocking;
 
 use super::role::{Replica, Role};
-use crate::{ChangedPartitions, FetchPosition, FetchReply, Fetcher, LeaderMarks, Partition, run_blocking};
+use crate::{ChangedPartitions, FetchPosition, FetchReply, Fetcher, LeaderMarks, Partition};
 
 /// After so many replies with a wrong checksum the leader distrusts its memory. Reads of its files check each batch.
 const BAD_REPLIES_MAX: u8 = 3;

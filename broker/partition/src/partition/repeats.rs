@@ -5,10 +5,11 @@ use std::sync::atomic::Ordering;
 
 use levada_log::{AppendError, AppendNumbers, PartitionLog};
 use levada_model::{ClusterCause, ClusterError};
+use levada_threads::run_blocking;
 use tokio::time::timeout;
 
 use super::role::{Role, SETTLE_WAIT};
-use crate::{AppendResult, Partition, run_blocking};
+use crate::{AppendResult, Partition};
 
 /// The first result of an append, if a partition has it. The error is [`AppendError::KeyReused`].
 pub type Repeat = Result<Option<AppendResult>, AppendError>;

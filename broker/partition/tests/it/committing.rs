@@ -5,7 +5,8 @@ use std::sync::Arc;
 use levada_cluster::PartitionImage;
 use levada_log::CrashPlan;
 use levada_model::Offset;
-use levada_partition::{Isolation, PartitionError, Simulation, StopReason};
+use levada_partition::{Isolation, PartitionError, StopReason};
+use levada_threads::Simulation;
 use tokio::sync::Notify;
 
 use crate::support::{Node, commit, earlier, idle, record, row, stored, transactional};

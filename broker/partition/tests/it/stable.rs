@@ -3,7 +3,7 @@
 //! The model of `levada_cluster` cannot check this, because it needs real logs. They cannot be cloned, so each run begins again.
 
 use levada_log::CrashPlan;
-use levada_partition::Simulation;
+use levada_threads::Simulation;
 use serde_json::json;
 
 use crate::support::{Node, commit, idle, row, transactional};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use levada_extension::{JsonPointerError, LogLevel};
 use levada_model::{GroupName, Offset, PartitionIndex, TopicId, TopicName, limits};
-use levada_partition::{Isolation, random_id};
+use levada_partition::Isolation;
+use levada_threads::random_id;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::task::JoinSet;

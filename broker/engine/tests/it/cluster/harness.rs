@@ -11,7 +11,7 @@ use levada_engine::{ClusterDescription, Engine, EngineOptions, PartitionReplicas
 use levada_history::Dice;
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{Clock, NodeId, Tick, Timestamp};
-use levada_partition::random_id;
+use levada_threads::random_id;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};

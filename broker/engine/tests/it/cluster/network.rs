@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use levada_engine::{Engine, PeerError, PeerFuture, PeerMessage, PeerRejection, Peers};
 use levada_history::Dice;
-use levada_partition::WatchedValue;
+use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;

@@ -9,7 +9,7 @@ use levada_engine::{Engine, EngineOptions, GroupOptions};
 use levada_history::{Event, History, Refusal};
 use levada_log::{CrashPlan, PlantedFaults, SimStorage};
 use levada_model::Timestamp;
-use levada_partition::WatchedValue;
+use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -1,7 +1,7 @@
 //! Where work runs that blocks or must not be dropped half-way: on threads, or in a [simulation](crate::Simulation) as tasks
 //! of its one thread.
 //!
-//! Not here: the limit for heavy computing (`cpu_work`), and the log threads (`directory`).
+//! Not here: the limit for heavy computing (`cpu_work`).
 
 use std::num::NonZero;
 use std::thread;

@@ -1,0 +1,15 @@
+//! Where work runs: blocking work, heavy computing, and work that must not be dropped half-way.
+//!
+//! This is the one seam to threads and random numbers, so that a test can repeat a run: see [`Simulation`].
+//!
+//! Not here: the log threads (`levada_partition`), and the threads of modules (the host).
+
+mod blocking;
+mod cpu_work;
+mod simulation;
+mod watched;
+
+pub use blocking::{run_blocking, run_in_parallel, run_to_completion};
+pub use cpu_work::{CpuWork, run_cpu_work};
+pub use simulation::{Simulation, is_simulated, random_id};
+pub use watched::WatchedValue;
