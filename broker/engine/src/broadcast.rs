@@ -12,7 +12,7 @@ use crate::error::ClusterError;
 use crate::peers::PeerCall;
 
 /// How long a caller waits for an answer that a node has in memory.
-pub(crate) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(3);
+pub const ANSWER_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Returns when the node's image and catalog have all changes that were made before the call.
 #[derive(Serialize, Deserialize)]

@@ -7,7 +7,6 @@ mod kafka_groups;
 mod kafka_records;
 mod kafka_transactions;
 mod modules;
-mod processors;
 mod records;
 mod replicas;
 mod topics;

@@ -32,10 +32,12 @@ use levada_partition::{Counter, LogDirectory, Partition, WaitingReaders};
 use passes::PassQueue;
 use routes::Routes;
 
-pub(crate) use handle::{Leader, PartitionHandle, leader_deadline};
+pub(crate) use handle::Leader;
+pub use handle::{PartitionHandle, leader_deadline};
 pub(crate) use messages::PartitionCalls;
-pub(crate) use outbox::AcceptedAppend;
-pub(crate) use queries::{SearchDepth, refresh_marks};
+pub use outbox::AcceptedAppend;
+pub(crate) use queries::SearchDepth;
+pub use queries::refresh_marks;
 pub(crate) use serving::KEY_HOLD;
 pub(crate) use watch::WatchMarks;
 
@@ -59,7 +61,7 @@ pub(crate) struct Catalog {
 }
 
 /// A topic that runs.
-pub(crate) struct Topic {
+pub struct Topic {
     name: TopicName,
     id: TopicId,
     state: ArcSwap<TopicState>,
@@ -76,13 +78,14 @@ pub(crate) struct Topic {
 }
 
 /// What changes of a topic, replaced as a whole.
-pub(crate) struct TopicState {
+pub struct TopicState {
     pub(crate) image: Arc<TopicImage>,
-    pub(crate) config: TopicConfig,
+    /// Its settings.
+    pub config: TopicConfig,
     /// `min.insync.replicas`, if it is set.
     pub(crate) min_insync_replicas: Option<u32>,
     /// Active partitions; they are the first ones.
-    pub(crate) active_count: u32,
+    pub active_count: u32,
     /// By number; none where it was dropped.
     pub(crate) partitions: Vec<Option<Arc<PartitionHandle>>>,
     /// The module that is its partitioner, if one is.
@@ -245,11 +248,13 @@ impl Topic {
         }
     }
 
-    pub(crate) fn name(&self) -> &TopicName {
+    /// A later topic may have the same name.
+    pub fn name(&self) -> &TopicName {
         &self.name
     }
 
-    pub(crate) fn id(&self) -> TopicId {
+    /// No other topic ever has this id.
+    pub fn id(&self) -> TopicId {
         self.id
     }
 
@@ -267,12 +272,12 @@ impl Topic {
     }
 
     /// The current state, for a short use without an await.
-    pub(crate) fn state(&self) -> Guard<Arc<TopicState>> {
+    pub fn state(&self) -> Guard<Arc<TopicState>> {
         self.state.load()
     }
 
     /// The current state, to keep.
-    pub(crate) fn state_full(&self) -> Arc<TopicState> {
+    pub fn state_full(&self) -> Arc<TopicState> {
         self.state.load_full()
     }
 
@@ -291,7 +296,8 @@ impl Topic {
         self.watchers.wake_all();
     }
 
-    pub(crate) fn watchers(&self) -> &Arc<WaitingReaders> {
+    /// Readers of the whole topic, which are woken when partitions come or go.
+    pub fn watchers(&self) -> &Arc<WaitingReaders> {
         &self.watchers
     }
 
@@ -304,7 +310,8 @@ impl Topic {
         &self.switching
     }
 
-    pub(crate) fn is_deleted(&self) -> bool {
+    /// Whether it was deleted, as far as this node knows.
+    pub fn is_deleted(&self) -> bool {
         self.deleted.load(Ordering::Acquire)
     }
 
@@ -373,7 +380,7 @@ impl TopicState {
     }
 
     /// Those that there are, by number.
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = &Arc<PartitionHandle>> {
+    pub fn partitions(&self) -> impl Iterator<Item = &Arc<PartitionHandle>> {
         self.partitions.iter().flatten()
     }
 
@@ -382,13 +389,18 @@ impl TopicState {
         self.partitions.iter().skip(self.active_count as usize).any(Option::is_some)
     }
 
+    /// Whether a produce calls a module: a partitioner or a validator.
+    pub fn has_modules(&self) -> bool {
+        self.validator.is_some() || self.partitioner.is_some()
+    }
+
     /// The replicas on this node, by number.
     pub(crate) fn replicas(&self) -> impl Iterator<Item = Arc<Partition>> {
         self.partitions().filter_map(|partition| partition.replica())
     }
 
     /// The partition of this number.
-    pub(crate) fn partition(&self, index: PartitionIndex) -> Option<&Arc<PartitionHandle>> {
+    pub fn partition(&self, index: PartitionIndex) -> Option<&Arc<PartitionHandle>> {
         self.partitions.get(index.0 as usize)?.as_ref()
     }
 

@@ -33,7 +33,7 @@ use crate::topics::{CreateTopic, TopicChanges};
 use crate::transactions::Transactions;
 use source::Letter;
 
-pub(crate) use source::{Origin, RecordLocation};
+pub use source::{Origin, RecordLocation};
 
 /// Bytes of letters that are built and stored at once, except a single larger one.
 const PORTION_BYTES: usize = 4 << 20;
@@ -48,7 +48,7 @@ pub(crate) struct DeadLetters {
 
 /// Why a processor's dead letter was not stored.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DeadLetterError {
+pub enum DeadLetterError {
     /// The topic could not be created.
     #[error(transparent)]
     Topic(#[from] TopicError),

@@ -20,17 +20,15 @@ use crate::cluster::Heartbeats;
 use crate::compaction::Compaction;
 use crate::context::Context;
 use crate::dead_letters::DeadLetters;
-use crate::dry_runs::DryRunSlots;
 use crate::error::{CloseError, NodeFailure};
 use crate::execute::Executor;
 use crate::groups::{GroupOptions, Groups};
 use crate::membership::Membership;
 use crate::module_changes::ModuleChanges;
-use crate::node_reports::NodeReports;
 use crate::options::ClusterOptions;
-use crate::processors::Processors;
 use crate::produce::RecordWriter;
 use crate::replicas::Replicas;
+use crate::service::Service;
 use crate::topics::TopicChanges;
 use crate::transactions::Transactions;
 use crate::{maintenance, start};
@@ -60,8 +58,6 @@ pub struct EngineOptions {
     pub maintenance_interval: Duration,
     /// Most memory for the keys of the log that is being compacted. If there are more keys, it takes further passes.
     pub compaction_memory_bytes: usize,
-    /// Most memory for the state of all processors. Above it, those with more than their share stop reading.
-    pub streams_memory_bytes: u64,
     /// Most files that the logs keep open; working threads may exceed it for a moment. The least recently used logs are
     /// closed first.
     pub log_files_max: usize,
@@ -79,6 +75,30 @@ pub struct EngineOptions {
 }
 
 impl EngineOptions {
+    /// Options for unit tests, with the data directory `data`.
+    #[cfg(feature = "sim")]
+    #[must_use]
+    pub fn for_tests(storage: Arc<dyn Storage>, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            storage,
+            data_dir: "data".into(),
+            clock,
+            authorizer: Arc::new(levada_model::AllowAll),
+            auto_create_topics: false,
+            num_partitions: 1,
+            transaction_timeout_max: Duration::from_mins(15),
+            producer_expiration: Duration::from_secs(60),
+            maintenance_interval: Duration::from_secs(60),
+            compaction_memory_bytes: 1 << 20,
+            log_files_max: usize::MAX,
+            cluster: Default::default(),
+            file_bytes_max: None,
+            linger: Duration::ZERO,
+            groups: GroupOptions::default(),
+            modules: None,
+        }
+    }
+
     fn directory_options(&self) -> DirectoryOptions {
         DirectoryOptions {
             storage: self.storage.clone(),
@@ -127,9 +147,7 @@ pub(crate) struct Parts {
     pub(crate) dead_letters: Arc<DeadLetters>,
     pub(crate) executor: Executor,
     pub(crate) module_changes: Arc<ModuleChanges>,
-    pub(crate) processors: Arc<Processors>,
-    pub(crate) dry_runs: DryRunSlots,
-    pub(crate) reports: NodeReports,
+    pub(crate) service: Arc<dyn Service>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) heartbeats: Arc<Heartbeats>,
     pub(crate) membership: Arc<Membership>,
@@ -224,7 +242,7 @@ impl Engine {
             return Ok(());
         }
         self.hand_over().await;
-        self.parts.processors.stop().await;
+        self.parts.service.stop().await;
         self.parts.context.catalog.routes().drain().await;
         let result = run_to_completion(self.parts.clone().close()).await;
         *closed = true;
@@ -298,7 +316,7 @@ impl Drop for Parts {
         self.context.metadata.close();
         let tasks = self.context.tasks.lock().take();
         drop(tasks);
-        self.processors.abort();
+        self.service.abort();
         self.stop_work();
         for topic in self.context.catalog.topics().iter() {
             topic.state().replicas().for_each(|partition| partition.cancel_compaction());

@@ -6,7 +6,6 @@
 mod admin;
 mod groups;
 mod modules;
-mod processors;
 mod records;
 mod topics;
 mod transactions;
@@ -20,7 +19,6 @@ pub use admin::AdminError;
 pub use groups::{GroupCommitted, GroupError};
 pub use levada_model::{ClusterCause, ClusterError};
 pub use modules::ModuleError;
-pub use processors::ProcessorError;
 pub(crate) use records::QueryError;
 pub use records::{FetchError, FilteredAt, KafkaProduceError, KafkaReadError, ProduceError, RecordFault, StoreError};
 pub use topics::TopicError;

@@ -38,7 +38,7 @@ pub use kafka::KafkaGroupError;
 pub(crate) use kind::GroupKind;
 pub use members::new_member_id;
 pub(crate) use members::split;
-pub(crate) use resets::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
+pub use resets::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use settings::GroupSettingError;
 pub(crate) use transaction_offsets::{EndTransactionError, PendingOffsets, PendingOffsetsError};
 pub use types::{

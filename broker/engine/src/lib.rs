@@ -1,7 +1,7 @@
-//! The engine of one node: topics, records, consumer groups, transactions, modules and processors.
+//! The engine of one node: topics, records, consumer groups, transactions and modules.
 //!
-//! Every call names its [`Principal`](levada_model::Principal) and asks the authorizer. Not here: HTTP, wire types, and
-//! WebAssembly (modules are called through the traits of `levada_extension`).
+//! Every call names its [`Principal`](levada_model::Principal) and asks the authorizer. Not here: HTTP, wire types,
+//! WebAssembly (modules are called through the traits of `levada_extension`), and processors (a [`Service`] above the engine).
 //!
 //! Each group of modules uses only the groups above it. A good place to start is `calls`: every call of [`Engine`]
 //! begins there.
@@ -19,6 +19,7 @@ mod options;
 mod pattern;
 mod peers;
 mod producer_ids;
+mod service;
 mod start;
 
 // Topics and their logs.
@@ -39,16 +40,14 @@ mod execute;
 mod module_changes;
 mod module_topic;
 
-// Processors, and what runs without a call.
+// What runs without a call.
 mod cluster;
-mod dry_runs;
 mod maintenance;
-mod node_reports;
-mod processors;
 
 // The engine as a whole, and its calls.
 mod calls;
 mod engine;
+mod handle;
 mod peer_dispatch;
 
 #[cfg(test)]
@@ -56,16 +55,11 @@ mod tests;
 
 pub use cluster::{ClusterDescription, Election, ElectionOutcome, NodeDescription, PartitionReplicas};
 pub use compaction::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
-pub use counters::Durations;
-pub use dry_runs::{
-    CompareWith, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,
-    DryRunTopic, ExplainedRecord, Explanation, ProcessorDryRun,
-};
 pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicActivity};
 pub use error::{
     AdminError, CloseError, ClusterCause, ClusterError, FetchError, FilteredAt, GroupCommitted, GroupError,
-    KafkaProduceError, KafkaReadError, ModuleError, NodeFailure, OpenError, ProcessorError, ProduceError, RecordFault,
-    StoreError, TopicError, TransactionError,
+    KafkaProduceError, KafkaReadError, ModuleError, NodeFailure, OpenError, ProduceError, RecordFault, StoreError,
+    TopicError, TransactionError,
 };
 pub use execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
 pub use groups::{
@@ -85,19 +79,12 @@ pub use levada_coordinator::{
 pub use levada_extension::TopicPartition;
 pub use levada_metadata::NodeRefusal;
 pub use levada_partition::{Isolation, PartitionError, PartitionUnavailable};
-pub use levada_streams::{StateEntry, StateQuery};
 pub use levada_threads::{CpuWork as Work, run_cpu_work as compute};
-pub use metadata::{
-    AggregateSpec, AggregationSpec, EmitSpec, FieldSource, Guarantee, KeyPointers, ModuleUse, OnError, ProcessorSpec,
-    ProcessorStep, RecoveredCluster, SinkKey, SourceSpec, StartPosition, Then, WindowShape, WindowSpec,
-};
+pub use metadata::{ModuleUse, RecoveredCluster, StartPosition};
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
 pub use options::ClusterOptions;
 pub use pattern::{PatternError, select_by_pattern};
 pub use peers::{PeerError, PeerFuture, PeerMessage, PeerRejection, Peers};
-pub use processors::{
-    FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting, ResetOutcome,
-};
 pub use produce::{
     Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, Placed,
     ProduceRecord, ProduceRequest, Produced, StoredBatch,
@@ -112,3 +99,16 @@ pub use topics::{
     AlterTopic, CreateTopic, PartitionDescription, PartitionState, TopicDescription, TopicPage, Truncated,
 };
 pub use transactions::OpenTransactions;
+
+// For a service above the engine: the two ends of its seam, and the types and functions that go with them.
+pub use broadcast::ANSWER_WAIT_MAX;
+pub use catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_deadline, refresh_marks};
+pub use dead_letters::{DeadLetterError, Origin, RecordLocation};
+pub use groups::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
+pub use handle::{CommandError, EngineHandle};
+pub use metadata::{Change, FileBackend};
+pub use modules::{Extension, FromModule, TimeSlice, config_error, host_error, in_parts, judge, run_on_host};
+pub use peers::PeerCall;
+pub use produce::choose_partitions;
+pub use read::Sections;
+pub use service::Service;

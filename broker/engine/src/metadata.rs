@@ -22,16 +22,13 @@ use levada_threads::{WatchedValue, run_blocking};
 use thiserror::Error;
 use tokio::time::timeout;
 
-pub(crate) use backend::FileBackend;
+pub use backend::FileBackend;
 pub(crate) use host::{QuorumCall, QuorumResponse};
-pub use levada_metadata::{
-    AggregateSpec, AggregationSpec, EmitSpec, FieldSource, Guarantee, KeyPointers, ModuleUse, OnError, ProcessorSpec,
-    ProcessorStep, SinkKey, SourceSpec, StartPosition, Then, WindowShape, WindowSpec,
-};
 pub(crate) use levada_metadata::{
-    Applied, Command, Image, ModuleImage, ModuleSetting, ModuleVersionImage, PartitionImage, ProcessorImage, Refusal,
-    ResetImage, SourcePosition, Stage, StateImage, StateLayout, TopicImage, find_cycle, module_uses, topic_modules,
+    Applied, Command, Image, ModuleImage, ModuleSetting, ModuleVersionImage, PartitionImage, Refusal, Stage,
+    TopicImage, module_uses, topic_modules,
 };
+pub use levada_metadata::{ModuleUse, StartPosition};
 pub use replicated::RecoveredCluster;
 pub(crate) use replicated::ReplicatedMetadata;
 
@@ -110,11 +107,11 @@ pub(crate) type Condition<'a> = &'a (dyn Fn(&Image) -> bool + Sync);
 
 /// A command that was applied.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Change {
+pub struct Change {
     /// Its result.
-    pub(crate) applied: Applied,
+    pub applied: Applied,
     /// An image that has the change. Later commands may be in it too.
-    pub(crate) image: Arc<Image>,
+    pub image: Arc<Image>,
 }
 
 /// Why a command was not applied.
@@ -142,7 +139,7 @@ pub(crate) enum MetadataError {
 /// of this node proposed it. `follow` may block. It returns whether the part matches the image; if not, it is called again later.
 ///
 /// The task does not keep the part alive.
-pub(crate) fn follow_image<T: Send + Sync + 'static>(
+pub(crate) fn follow_image<T: ?Sized + Send + Sync + 'static>(
     metadata: &dyn Metadata,
     part: &Arc<T>,
     follow: fn(&Arc<T>) -> bool,
@@ -151,7 +148,7 @@ pub(crate) fn follow_image<T: Send + Sync + 'static>(
 }
 
 /// As [`follow_image`], for work that waits and does not block.
-pub(crate) fn follow_image_async<T: Send + Sync + 'static, F: Future<Output = bool> + Send>(
+pub(crate) fn follow_image_async<T: ?Sized + Send + Sync + 'static, F: Future<Output = bool> + Send>(
     metadata: &dyn Metadata,
     part: &Arc<T>,
     follow: impl Fn(Arc<T>) -> F + Send + 'static,

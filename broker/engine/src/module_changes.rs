@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use levada_extension::{
     ModuleConfigError, ModuleDescription, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWorld,
 };
@@ -25,6 +24,7 @@ use crate::metadata::{
 };
 use crate::module_topic::{ModuleTopic, Upload};
 use crate::modules::{ModuleSource, config_error, host_error};
+use crate::service::Service;
 use crate::topics::{ProposeError, TopicChanges};
 
 /// A module of the registry.
@@ -70,25 +70,12 @@ pub struct PutModule {
     pub created: bool,
 }
 
-/// The processors whose state a module has made.
-pub(crate) trait Aggregations: Send + Sync {
-    /// Tests whether a version can take over the state of a processor.
-    fn check_version<'a>(
-        &'a self,
-        name: &'a ProcessorName,
-        version: Arc<ModuleVersionImage>,
-    ) -> BoxFuture<'a, Result<(), ModuleError>>;
-
-    /// Waits until the tasks of a processor no longer use the earlier version.
-    fn follow_version(self: Arc<Self>, name: &ProcessorName) -> BoxFuture<'static, ()>;
-}
-
 /// Changes the modules of the registry.
 pub(crate) struct ModuleChanges {
     context: Arc<Context>,
     topics: Arc<TopicChanges>,
     groups: Arc<Groups>,
-    aggregations: Arc<dyn Aggregations>,
+    service: Arc<dyn Service>,
     pub(crate) topic: Arc<ModuleTopic>,
 }
 
@@ -115,14 +102,8 @@ struct Follower {
 }
 
 impl ModuleChanges {
-    pub(crate) fn new(topics: Arc<TopicChanges>, groups: Arc<Groups>, aggregations: Arc<dyn Aggregations>) -> Self {
-        Self {
-            context: topics.context().clone(),
-            topic: ModuleTopic::new(topics.clone()),
-            topics,
-            groups,
-            aggregations,
-        }
+    pub(crate) fn new(topics: Arc<TopicChanges>, groups: Arc<Groups>, service: Arc<dyn Service>) -> Self {
+        Self { context: topics.context().clone(), topic: ModuleTopic::new(topics.clone()), topics, groups, service }
     }
 
     /// Adds a version.
@@ -283,7 +264,7 @@ impl ModuleChanges {
         let Change { name, version, number, active, wasm, upload } = &*change;
         let processors: Vec<_> = checked.iter().filter_map(aggregating).collect();
         for processor in &processors {
-            self.aggregations.check_version(processor, version.clone()).await?;
+            self.service.check_version(processor, version.clone()).await?;
         }
         let (no_joins, votes) = match active {
             Some(_) => (Some(self.context.modules.joins.write().await), self.votes().await?),
@@ -310,7 +291,7 @@ impl ModuleChanges {
         let Some(image) = changed.await? else { return Ok(None) };
         drop(no_joins);
         for processor in &processors {
-            self.aggregations.clone().follow_version(processor).await;
+            self.service.follow_version(processor).await;
         }
         Ok(Some(image))
     }

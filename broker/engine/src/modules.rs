@@ -9,7 +9,9 @@ mod registry;
 mod topic_settings;
 mod verdicts;
 
-pub(crate) use extension::{Extension, FromModule, config_error, run_on_host};
-pub(crate) use registry::{ModuleSource, Modules, host_error};
+pub use extension::{Extension, FromModule, config_error, run_on_host};
+pub use registry::host_error;
+pub(crate) use registry::{ModuleSource, Modules};
 pub(crate) use topic_settings::CheckedSettings;
-pub(crate) use verdicts::{JudgedFront, TimeSlice, in_parts, judge, judge_front};
+pub(crate) use verdicts::{JudgedFront, judge_front};
+pub use verdicts::{TimeSlice, in_parts, judge};

@@ -6,9 +6,7 @@ use crate::cluster::{Heartbeat, Ping};
 use crate::compaction::{CompactReplicas, CompactionStates};
 use crate::engine::Engine;
 use crate::groups::{GroupKind, ReadGroupActivity};
-use crate::node_reports::{ReadLog, ReadModuleStats};
 use crate::peers::{PeerCall, PeerMessage, PeerRejection};
-use crate::processors::{NotifyRunner, ReadTasks, ReadWindows};
 use crate::replicas::FetchCall;
 use crate::shards::{LeaderEpochs, ShardCall};
 use crate::transactions::TransactionKind;
@@ -36,15 +34,6 @@ impl Engine {
             CompactionStates::NAME => peers.serve(message, |call| parts.compaction.serve_states(call)).await,
             WatchMarks::NAME => peers.serve(message, |call| parts.context.catalog.serve_watch(call)).await,
             CatchUp::NAME => peers.serve(message, |CatchUp| parts.context.catch_up()).await,
-            NotifyRunner::NAME => peers.serve(message, |call| parts.processors.serve_notice(call)).await,
-            ReadTasks::NAME => {
-                peers.serve(message, |call: ReadTasks| async move { parts.processors.serve_tasks(&call) }).await
-            }
-            ReadWindows::NAME => peers.serve(message, |call| parts.processors.serve_windows(call)).await,
-            ReadLog::NAME => peers.serve(message, |call| parts.reports.serve_log(call)).await,
-            ReadModuleStats::NAME => {
-                peers.serve(message, |call: ReadModuleStats| async move { parts.reports.serve_stats(&call) }).await
-            }
             FetchCall::NAME => {
                 peers
                     .serve_with_parts(message, |request| {
@@ -62,7 +51,7 @@ impl Engine {
             LeaderEpochs::NAME => {
                 peers.serve(message, |call: LeaderEpochs| async move { call.answer(&parts.context) }).await
             }
-            _ => Err(PeerRejection::UnknownCall(name.to_owned())),
+            _ => parts.service.serve_peer(name, message).await,
         }
     }
 }

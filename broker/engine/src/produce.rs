@@ -30,7 +30,7 @@ pub use append::Accepted;
 pub(crate) use append::keyed_producer;
 pub(crate) use checks::check_replicas;
 pub use kafka::{AcceptedBatch, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, StoredBatch};
-pub(crate) use modules::choose_partitions;
+pub use modules::choose_partitions;
 #[cfg(test)]
 pub(crate) use transaction::{TransactionErrors, add_partitions};
 pub use types::{Acks, BatchesRequest, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};

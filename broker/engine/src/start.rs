@@ -78,3 +78,18 @@ pub(crate) fn sync_dir(storage: &dyn Storage, path: &Path) -> Result<(), Storage
 fn list(storage: &dyn Storage, path: &Path) -> Result<Vec<String>, StorageError> {
     storage.list(path).map_err(StorageError::at("list", path))
 }
+
+/// The folder for temporary files.
+pub(crate) fn scratch_dir(data_dir: &Path) -> PathBuf {
+    data_dir.join("scratch")
+}
+
+/// Removes the temporary files that a crash has left. After an error, a file stays until the next start. Blocks.
+pub(crate) fn remove_scratch_files(storage: &dyn Storage, data_dir: &Path) {
+    let folder = scratch_dir(data_dir);
+    for path in storage.list(&folder).unwrap_or_default().iter().map(|name| folder.join(name)) {
+        if let Err(error) = storage.remove_file(&path) {
+            tracing::warn!(path = %path.display(), %error, "a scratch file was not removed");
+        }
+    }
+}

@@ -4,7 +4,6 @@ mod execute;
 mod follow;
 mod group_offsets;
 mod markers;
-mod processors;
 mod produce;
 mod read;
 mod reconcile;
@@ -13,13 +12,11 @@ mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use levada_log::{SimStorage, Storage};
-use levada_model::{AllowAll, ManualClock, Principal, Timestamp, TopicName};
+use levada_model::{ManualClock, Principal, Timestamp, TopicName};
 
 use crate::engine::{Engine, EngineOptions};
-use crate::groups::GroupOptions;
 use crate::topics::CreateTopic;
 
 /// An engine on a simulated disk of its own, with a clock that only tests move.
@@ -30,29 +27,7 @@ fn open() -> Engine {
 
 /// An engine on this disk, with this clock.
 fn open_on(storage: Arc<dyn Storage>, clock: Arc<ManualClock>) -> Engine {
-    Engine::open(options(storage, clock)).expect("it opens")
-}
-
-fn options(storage: Arc<dyn Storage>, clock: Arc<ManualClock>) -> EngineOptions {
-    EngineOptions {
-        storage,
-        data_dir: "data".into(),
-        clock,
-        authorizer: Arc::new(AllowAll),
-        auto_create_topics: false,
-        num_partitions: 1,
-        transaction_timeout_max: Duration::from_mins(15),
-        producer_expiration: Duration::from_secs(60),
-        maintenance_interval: Duration::from_secs(60),
-        compaction_memory_bytes: 1 << 20,
-        streams_memory_bytes: 1 << 30,
-        log_files_max: usize::MAX,
-        cluster: Default::default(),
-        file_bytes_max: None,
-        linger: Duration::ZERO,
-        groups: GroupOptions::default(),
-        modules: None,
-    }
+    Engine::open(EngineOptions::for_tests(storage, clock)).expect("it opens")
 }
 
 /// The name of the topic in most tests.

@@ -1,5 +1,5 @@
-//! The life of a node: lock the data directory, listen, open the engine, join the cluster, serve, and shut down without
-//! losing anything.
+//! The life of a node: lock the data directory, listen, open the engine and the processors, join the cluster, serve, and shut
+//! down without losing anything.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,7 +13,8 @@ use levada_engine::{
 use levada_extension::ModuleHost;
 use levada_kafka::{KafkaListener, KafkaOptions};
 use levada_model::{AllowAll, SystemClock};
-use levada_server::{OptionError, Server, ServerOptions};
+use levada_processors::ProcessorService;
+use levada_server::{Backend, OptionError, Server, ServerOptions};
 use thiserror::Error;
 use tokio::sync::{SetOnce, oneshot};
 use tokio::task::JoinHandle;
@@ -103,12 +104,19 @@ pub struct Node {
     lock: Arc<DirectoryLock>,
 }
 
+/// Where the listeners find what they call, once the engine is ready.
+#[derive(Default)]
+struct ForClients {
+    http: Arc<SetOnce<Backend>>,
+    kafka: Arc<SetOnce<Engine>>,
+}
+
 /// Starts a node without modules. It listens when this returns, and responds with 503 `starting` until the engine is open.
 ///
 /// # Errors
 /// When an option is invalid, the data directory cannot be used, or the address cannot be listened on.
 pub async fn start(options: NodeOptions) -> Result<Node, StartError> {
-    start_with(options, Engine::open).await
+    start_with(options, Ok).await
 }
 
 /// Starts a node with modules. `open_host` opens their host once the data directory is locked; it gets the directory, and may
@@ -122,18 +130,18 @@ pub async fn start_with_modules(
 ) -> Result<Node, StartError> {
     let node = start_with(options, move |options| {
         let host = open_host(&options.data_dir).map_err(|detail| OpenError::Modules { detail })?;
-        Engine::open(EngineOptions { modules: Some(host), ..options })
+        Ok(EngineOptions { modules: Some(host), ..options })
     });
     node.await
 }
 
-/// Starts a node whose engine is opened by `open`, for example on another storage. `open` may block.
+/// Starts a node whose engine has the options that `prepare` returns, for example with another storage. `prepare` may block.
 ///
 /// # Errors
-/// As [`start`].
+/// As [`start`]. [`Node::opened`] returns the error of `prepare`.
 pub async fn start_with(
     options: NodeOptions,
-    open: impl FnOnce(EngineOptions) -> Result<Engine, OpenError> + Send + 'static,
+    prepare: impl FnOnce(EngineOptions) -> Result<EngineOptions, OpenError> + Send + 'static,
 ) -> Result<Node, StartError> {
     options.check()?;
     let lock = Arc::new(DirectoryLock::acquire(&options.data_dir)?);
@@ -151,17 +159,19 @@ pub async fn start_with(
         );
     }
     let connections_max = (connections_max / listeners).max(1);
-    let for_clients = Arc::new(SetOnce::new());
-    let kafka = options.kafka_options()?.map(|kafka| start_kafka(kafka, connections_max, &for_clients)).transpose()?;
+    let for_clients = ForClients::default();
+    let kafka =
+        options.kafka_options()?.map(|kafka| start_kafka(kafka, connections_max, &for_clients.kafka)).transpose()?;
     let server_options = ServerOptions { max_connections: connections_max, ..options.server.clone() };
-    let server = Server::start(&server_options, Arc::clone(&for_clients)).await?;
+    let server = Server::start(&server_options, Arc::clone(&for_clients.http)).await?;
     if let Some(kafka) = &kafka {
         server.add_metrics(kafka.metrics());
     }
     let cluster = options.cluster.options(&server, kafka.as_ref(), options.kafka.advertise.clone());
     let engine_options = engine_options(&options, cluster, &lock, logs_max)?;
     let (engine, (waits, gives_up)) = (server.engine_for_peers(), oneshot::channel());
-    let opening = tokio::task::spawn_blocking(move || open(engine_options));
+    let streams_memory_bytes = options.engine.streams_memory_bytes as u64;
+    let opening = tokio::task::spawn_blocking(move || open(prepare(engine_options)?, streams_memory_bytes));
     let opening = Some(tokio::spawn(publish_engine(opening, Arc::clone(&engine), for_clients, gives_up)));
     let shutdown_timeout = options.shutdown_timeout;
     Ok(Node { server, kafka, engine, opening, waits_for_cluster: Some(waits), shutdown_timeout, lock })
@@ -188,21 +198,32 @@ fn start_kafka(
         .map_err(|error| StartError::Kafka { address, error })
 }
 
+/// Opens the engine with the processors above it. Blocks.
+fn open(options: EngineOptions, streams_memory_bytes: u64) -> Result<Backend, OpenError> {
+    let (engine, processors) =
+        Engine::open_with(options, |engine| ProcessorService::new(engine, streams_memory_bytes))?;
+    Ok(Backend { engine, processors })
+}
+
 /// Gives the engine to other nodes when it is open, and to clients when it is ready.
 async fn publish_engine(
-    opening: JoinHandle<Result<Engine, OpenError>>,
+    opening: JoinHandle<Result<Backend, OpenError>>,
     for_peers: Arc<SetOnce<Engine>>,
-    for_clients: Arc<SetOnce<Engine>>,
+    for_clients: ForClients,
     gives_up: oneshot::Receiver<()>,
 ) -> Result<(), ReadyError> {
-    let engine = opening.await.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
+    let backend = opening.await.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
+    let engine = backend.engine.clone();
     assert!(for_peers.set(engine.clone()).is_ok(), "the engine is opened once");
     tokio::select! {
         biased;
         ready = engine.ready() => ready?,
         _ = gives_up => return Ok(()),
     }
-    assert!(for_clients.set(engine).is_ok(), "the engine is opened once");
+    assert!(
+        for_clients.kafka.set(engine).is_ok() && for_clients.http.set(backend).is_ok(),
+        "the engine is opened once"
+    );
     tracing::info!("ready");
     Ok(())
 }
@@ -225,7 +246,6 @@ fn engine_options(
         producer_expiration: settings.producer_expiration,
         maintenance_interval: settings.maintenance_interval,
         compaction_memory_bytes: settings.compaction_memory_bytes,
-        streams_memory_bytes: settings.streams_memory_bytes as u64,
         log_files_max,
         file_bytes_max: raise_file_size_limit(),
         linger: settings.linger,
@@ -250,6 +270,12 @@ impl Node {
     #[must_use]
     pub fn kafka_address(&self) -> Option<SocketAddr> {
         self.kafka.as_ref().map(KafkaListener::address)
+    }
+
+    /// The engine, once it is open.
+    #[must_use]
+    pub fn engine(&self) -> Option<&Engine> {
+        self.engine.get()
     }
 
     /// Waits until the engine is open, has recovered, and is a member of its cluster. That needs a quorum of the cluster.

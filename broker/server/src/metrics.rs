@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use axum::extract::MatchedPath;
 use http::{Method, StatusCode};
-use levada_engine::{Durations, Engine, GroupStats, Health};
+use levada_engine::{GroupStats, Health};
+use levada_processors::Durations;
 use parking_lot::Mutex;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::encoding::{
@@ -22,6 +23,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+
+use crate::backend::Backend;
 
 /// Upper ends of the latency buckets, in seconds: from a page-cache append to a long poll.
 const BUCKETS: [f64; 14] =
@@ -198,25 +201,25 @@ impl Metrics {
     }
 
     /// All metrics in the text format of Prometheus; without those of the engine until it is open.
-    pub(crate) fn page(&self, engine: Option<&Engine>) -> String {
+    pub(crate) fn page(&self, backend: Option<&Backend>) -> String {
         let mut page = String::new();
         encode_registry(&mut page, &self.registry).expect("writing to a string never fails");
         for registry in &*self.others.lock() {
             encode_registry(&mut page, registry).expect("writing to a string never fails");
         }
-        if let Some(engine) = engine {
-            encode_registry(&mut page, &engine_registry(engine)).expect("writing to a string never fails");
+        if let Some(backend) = backend {
+            encode_registry(&mut page, &backend_registry(backend)).expect("writing to a string never fails");
         }
         encode_eof(&mut page).expect("writing to a string never fails");
         page
     }
 }
 
-/// A histogram that the engine has filled.
+/// A histogram that the processors have filled.
 #[derive(Debug)]
-struct EngineHistogram(Durations);
+struct FilledHistogram(Durations);
 
-impl EncodeMetric for EngineHistogram {
+impl EncodeMetric for FilledHistogram {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
         let buckets = self.0.buckets();
         let count = buckets.iter().map(|(_, count)| count).sum();
@@ -228,8 +231,8 @@ impl EncodeMetric for EngineHistogram {
     }
 }
 
-fn engine_registry(engine: &Engine) -> Registry {
-    let (stats, replication) = (engine.stats(), engine.replication_stats());
+fn backend_registry(Backend { engine, processors }: &Backend) -> Registry {
+    let (stats, replication, streams) = (engine.stats(), engine.replication_stats(), processors.stats());
     let modules = engine.module_usage().unwrap_or_default();
     let serving = u64::from(engine.health() == Health::Serving);
     let mut registry = Registry::with_prefix("levada");
@@ -257,10 +260,10 @@ fn engine_registry(engine: &Engine) -> Registry {
         ("module_memory_bytes_max", "Limit of module_memory_bytes", modules.memory_bytes_max),
         ("module_jobs_running", "Running calls of modules", modules.running),
         ("module_jobs_waiting", "Waiting calls of modules", modules.waiting),
-        ("processors", "Processors", stats.processors),
-        ("processors_failed", "Processors that stopped because of an error", stats.processors_failed),
-        ("processor_state_bytes", "Memory of the state of processors", stats.processor_state_bytes),
-        ("processor_state_bytes_max", "Limit of processor_state_bytes", stats.processor_state_bytes_max),
+        ("processors", "Processors", streams.processors),
+        ("processors_failed", "Processors that stopped because of an error", streams.processors_failed),
+        ("processor_state_bytes", "Memory of the state of processors", streams.processor_state_bytes),
+        ("processor_state_bytes_max", "Limit of processor_state_bytes", streams.processor_state_bytes_max),
     ] {
         registry.register(name, help, gauge(value));
     }
@@ -269,7 +272,7 @@ fn engine_registry(engine: &Engine) -> Registry {
     registry.register(
         "processor_commit_seconds",
         "Duration of commits of processors",
-        EngineHistogram(stats.processor_commits),
+        FilledHistogram(streams.processor_commits),
     );
     for (name, help, value) in [
         ("appended_records", "Records appended", stats.appended_records),
@@ -299,11 +302,11 @@ fn engine_registry(engine: &Engine) -> Registry {
             stats.partitioner_fallbacks,
         ),
         ("records_rejected", "Records rejected by validators", stats.records_rejected),
-        ("processor_records_in", "Records read by processors", stats.processor_records_in),
-        ("processor_records_out", "Records written by processors", stats.processor_records_out),
-        ("processor_records_skipped", "Records skipped by processors", stats.processor_skipped),
-        ("processor_records_late", "Records that came too late, once for each window", stats.processor_late),
-        ("processor_errors", "Records that failed in processors", stats.processor_errors),
+        ("processor_records_in", "Records read by processors", streams.processor_records_in),
+        ("processor_records_out", "Records written by processors", streams.processor_records_out),
+        ("processor_records_skipped", "Records skipped by processors", streams.processor_skipped),
+        ("processor_records_late", "Records that came too late, once for each window", streams.processor_late),
+        ("processor_errors", "Records that failed in processors", streams.processor_errors),
         ("transactions_begun", "Transactions begun", stats.transactions_begun),
         ("transactions_committed", "Transactions committed", stats.transactions_committed),
         ("transactions_aborted", "Transactions aborted for any reason", stats.transactions_aborted),

@@ -16,6 +16,7 @@ use tokio::sync::{SetOnce, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::backend::Backend;
 use crate::connection::{Acceptor, HeadRules, HttpService, Permits, Phase};
 use crate::options::{OptionError, ServerOptions};
 use crate::peers::{HttpPeers, PeerEndpoint};
@@ -58,11 +59,11 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a server. It listens when this returns, and responds with 503 `starting` until `engine` is set.
+    /// Starts a server. It listens when this returns, and responds with 503 `starting` until `backend` is set.
     ///
     /// # Errors
     /// When an option or the clock is invalid, or the address cannot be listened on.
-    pub async fn start(options: &ServerOptions, engine: Arc<SetOnce<Engine>>) -> Result<Self, StartError> {
+    pub async fn start(options: &ServerOptions, backend: Arc<SetOnce<Backend>>) -> Result<Self, StartError> {
         options.check()?;
         #[expect(
             clippy::disallowed_methods,
@@ -74,7 +75,7 @@ impl Server {
         let listener =
             listen(options.listen).map_err(|source| StartError::Listen { address: options.listen, source })?;
         let address = listener.local_addr().map_err(|source| StartError::Listen { address: options.listen, source })?;
-        let state = AppState::new(options, engine);
+        let state = AppState::new(options, backend);
         let service = HttpService::new(router(state.clone(), options.dashboard), head_rules, state.clone());
         let (phase, phase_changes) = watch::channel(Phase::Serving);
         let permits = Arc::new(Permits::new(connections_max, state.metrics().connections().clone()));

@@ -12,9 +12,11 @@ use levada_model::limits::{
     ANSWER_BYTES_FREE, ANSWERS_BYTES_MAX, INCOMING_BYTES_FREE, INCOMING_BYTES_MAX, WINDOWS_BYTES_MAX,
 };
 use levada_model::{ByteBudget, Principal};
+use levada_processors::ProcessorService;
 use tokio::sync::{SetOnce, watch};
 use tokio::time::timeout;
 
+use crate::backend::Backend;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::readers::LiveReaders;
@@ -46,7 +48,7 @@ pub(crate) struct WsTimes {
 pub(crate) struct AppState(Arc<Shared>);
 
 struct Shared {
-    engine: Arc<SetOnce<Engine>>,
+    backend: Arc<SetOnce<Backend>>,
     engine_for_peers: Arc<SetOnce<Engine>>,
     limits: BodyLimits,
     module_limits: BodyLimits,
@@ -63,10 +65,10 @@ struct Shared {
 }
 
 impl AppState {
-    pub(crate) fn new(options: &ServerOptions, engine: Arc<SetOnce<Engine>>) -> Self {
+    pub(crate) fn new(options: &ServerOptions, backend: Arc<SetOnce<Backend>>) -> Self {
         let (body_timeout, ping_interval) = (options.body_timeout, options.ws_ping_interval);
         Self(Arc::new(Shared {
-            engine,
+            backend,
             engine_for_peers: Arc::default(),
             limits: BodyLimits {
                 bytes_max: options.max_body_bytes,
@@ -94,12 +96,12 @@ impl AppState {
     /// Returns when the engine is open, or after the heartbeat interval, in which an event stream has to send something.
     pub(crate) async fn wait_until_open(&self) {
         // If the engine is still not open, the request gets an error.
-        let _ = timeout(self.0.heartbeat, self.0.engine.wait()).await;
+        let _ = timeout(self.0.heartbeat, self.0.backend.wait()).await;
     }
 
-    /// The engine, when it is open.
-    pub(crate) async fn opened_engine(&self) -> &Engine {
-        self.0.engine.wait().await
+    /// The backend, when it is open.
+    pub(crate) async fn opened_backend(&self) -> &Backend {
+        self.0.backend.wait().await
     }
 
     /// It is set before clients get the engine: a node must respond to its peers while it joins them.
@@ -120,7 +122,12 @@ impl AppState {
 
     /// The engine, or 503 while it opens.
     pub(crate) fn engine(&self) -> Result<&Engine, Problem> {
-        self.0.engine.get().ok_or_else(|| {
+        Ok(&self.backend()?.engine)
+    }
+
+    /// The engine and the processors, or 503 while they open.
+    pub(crate) fn backend(&self) -> Result<&Backend, Problem> {
+        self.0.backend.get().ok_or_else(|| {
             let waiting_for = self.0.engine_for_peers.get().and_then(Engine::waiting_for);
             let reason = waiting_for.as_deref().unwrap_or("the broker is recovering its logs");
             Problem::new(ErrorCode::Starting, format!("{reason}; GET /readyz returns 200 when it is ready"))
@@ -198,6 +205,28 @@ impl FromRequestParts<AppState> for OpenEngine {
 
     async fn from_request_parts(_: &mut Parts, state: &AppState) -> Result<Self, ProblemResponse> {
         Ok(Self(state.engine()?.clone()))
+    }
+}
+
+/// Extracts the processors; 503 `starting` while the engine opens.
+pub(crate) struct OpenProcessors(pub(crate) Arc<ProcessorService>);
+
+impl FromRequestParts<AppState> for OpenProcessors {
+    type Rejection = ProblemResponse;
+
+    async fn from_request_parts(_: &mut Parts, state: &AppState) -> Result<Self, ProblemResponse> {
+        Ok(Self(Arc::clone(&state.backend()?.processors)))
+    }
+}
+
+/// Extracts both; 503 `starting` while the engine opens.
+pub(crate) struct OpenBackend(pub(crate) Backend);
+
+impl FromRequestParts<AppState> for OpenBackend {
+    type Rejection = ProblemResponse;
+
+    async fn from_request_parts(_: &mut Parts, state: &AppState) -> Result<Self, ProblemResponse> {
+        Ok(Self(state.backend()?.clone()))
     }
 }
 

@@ -1,15 +1,13 @@
 //! Modules: the calls of authors and operators.
 
 use bytes::Bytes;
-use levada_extension::{HostUsage, LogPage, ModuleDigest, ModuleStats};
+use levada_extension::HostUsage;
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, limits};
 use levada_threads::run_to_completion;
 
-use crate::dry_runs::{DryRun, DryRunReport, dry_run_module};
 use crate::engine::Engine;
 use crate::error::ModuleError;
 use crate::module_changes::{ModuleInfo, PutModule};
-use crate::node_reports::LogName;
 use crate::read::RecordFilter;
 
 impl Engine {
@@ -112,47 +110,10 @@ impl Engine {
         modules.wasm(&version).await
     }
 
-    /// Lines of the log of a version (none: of the active one) from number `from` on.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
-    pub async fn module_logs(
-        &self,
-        who: &Principal,
-        module: &ModuleRef,
-        from: u64,
-        lines_max: usize,
-    ) -> Result<LogPage, ModuleError> {
-        let name = LogName::Module(self.visible_version(who, module).await?);
-        Ok(self.parts.reports.log(name, from, lines_max).await?)
-    }
-
-    /// The statistics of a version (none: the active one) since it was loaded, on all nodes that answer.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
-    pub async fn module_stats(&self, who: &Principal, module: &ModuleRef) -> Result<ModuleStats, ModuleError> {
-        Ok(self.parts.reports.module_stats(self.visible_version(who, module).await?).await)
-    }
-
     /// What all modules together use now; none if this broker runs none.
     #[must_use]
     pub fn module_usage(&self) -> Option<HostUsage> {
         self.parts.context.modules.usage()
-    }
-
-    /// Runs a version on records without any effect. The same dry run returns the same outputs, logs and instructions.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
-    pub async fn dry_run_module(
-        &self,
-        who: &Principal,
-        name: &ModuleName,
-        request: DryRun,
-    ) -> Result<DryRunReport, ModuleError> {
-        self.parts.context.authorize(who, Operation::Read, Resource::Module(name))?;
-        dry_run_module(&self.parts.context, &self.parts.dry_runs, who, name, request).await
     }
 
     /// A filter for reads. `config` is JSON text.
@@ -170,11 +131,5 @@ impl Engine {
             return Err(ModuleError::ConfigTooLong { limit: limits::MODULE_CONFIG_BYTES_MAX });
         }
         RecordFilter::new(&self.parts.context.modules, module, config).await
-    }
-
-    /// Loads a version that `who` may see.
-    async fn visible_version(&self, who: &Principal, module: &ModuleRef) -> Result<ModuleDigest, ModuleError> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Module(&module.name))?;
-        Ok(self.parts.context.modules.version(module).await?.describe().digest)
     }
 }

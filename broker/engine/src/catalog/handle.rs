@@ -29,7 +29,7 @@ const REPLACED_LEADER_WAIT: Duration = Duration::from_millis(250);
 ///
 /// Its marks are committed, but on a node that does not lead they can be old. Call [`refresh`](Self::refresh) before saying
 /// that something is not there.
-pub(crate) struct PartitionHandle {
+pub struct PartitionHandle {
     topic: TopicId,
     index: PartitionIndex,
     pub(super) this: Weak<Self>,
@@ -83,7 +83,7 @@ pub(crate) struct Leader {
 }
 
 /// When a request that begins now stops waiting for leaders.
-pub(crate) fn leader_deadline() -> Instant {
+pub fn leader_deadline() -> Instant {
     Instant::now() + Duration::from_millis(limits::LEADER_WAIT_MS)
 }
 
@@ -191,11 +191,13 @@ impl PartitionHandle {
         self.view.read().has_ended
     }
 
-    pub(crate) fn topic_id(&self) -> TopicId {
+    /// Its topic.
+    pub fn topic_id(&self) -> TopicId {
         self.topic
     }
 
-    pub(crate) fn index(&self) -> PartitionIndex {
+    /// Its number in the topic.
+    pub fn index(&self) -> PartitionIndex {
         self.index
     }
 
@@ -207,7 +209,8 @@ impl PartitionHandle {
         self.view.read().row.leader
     }
 
-    pub(crate) fn leader_epoch(&self) -> LeaderEpoch {
+    /// The epoch in the metadata, as far as this node knows them.
+    pub fn leader_epoch(&self) -> LeaderEpoch {
         self.view.read().row.leader_epoch
     }
 
@@ -238,11 +241,13 @@ impl PartitionHandle {
             && (view.is_led_here() || view.row.live_leader(&self.routes.metadata.image().nodes).is_some())
     }
 
-    pub(crate) fn high_watermark(&self) -> Offset {
+    /// The end of the committed appends. It can be old before a [`refresh`](Self::refresh).
+    pub fn high_watermark(&self) -> Offset {
         self.bound(Isolation::ReadUncommitted)
     }
 
-    pub(crate) fn last_stable_offset(&self) -> Offset {
+    /// The end of the decided transactions. It can be old before a [`refresh`](Self::refresh).
+    pub fn last_stable_offset(&self) -> Offset {
         self.bound(Isolation::ReadCommitted)
     }
 
@@ -255,26 +260,27 @@ impl PartitionHandle {
         })
     }
 
-    pub(crate) fn log_start(&self) -> Offset {
+    /// The first offset that is not removed, as far as this node knows.
+    pub fn log_start(&self) -> Offset {
         let view = self.view.read();
         view.current().map(|replica| replica.log_start()).unwrap_or_default().max(view.reported.log_start)
     }
 
     /// Offsets between a reader's position and its bound, without removed ones.
-    pub(crate) fn lag(&self, next: Offset, isolation: Isolation) -> u64 {
+    pub fn lag(&self, next: Offset, isolation: Isolation) -> u64 {
         // A caller that cannot wait for the leader asks again and again.
         self.watch();
         self.bound(isolation).0.saturating_sub(next.max(self.log_start()).0)
     }
 
     /// The bytes of one replica.
-    pub(crate) fn size_bytes(&self) -> u64 {
+    pub fn size_bytes(&self) -> u64 {
         let view = self.view.read();
         view.current().map_or(view.reported.size_bytes, |replica| replica.size_bytes())
     }
 
     /// Checks that the leader has its own log, as far as this node knows.
-    pub(crate) fn check_available(&self) -> Result<(), PartitionUnavailable> {
+    pub fn check_available(&self) -> Result<(), PartitionUnavailable> {
         let view = self.view.read();
         match view.current() {
             Some(replica) => replica.check_available(),
@@ -282,12 +288,13 @@ impl PartitionHandle {
         }
     }
 
-    pub(crate) fn is_available(&self) -> bool {
+    /// As [`check_available`](Self::check_available), without the reason.
+    pub fn is_available(&self) -> bool {
         self.check_available().is_ok()
     }
 
     /// The readers that wait on this node. They are also notified of records on other nodes, and of a new row.
-    pub(crate) fn waiters(&self) -> &Arc<WaitingReaders> {
+    pub fn waiters(&self) -> &Arc<WaitingReaders> {
         self.watch();
         &self.waiters
     }

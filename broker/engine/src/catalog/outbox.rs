@@ -24,7 +24,7 @@ use crate::error::{ClusterCause, ClusterError};
 const CONFIRM_WAIT: Duration = Duration::from_secs(5);
 
 /// An append that this node has accepted. It is stored even if this is dropped.
-pub(crate) struct AcceptedAppend {
+pub struct AcceptedAppend {
     wait: Wait,
     /// A partition with several replicas, and its epoch before any leader got the append.
     replicated: Option<(Weak<PartitionHandle>, LeaderEpoch)>,
@@ -81,7 +81,7 @@ impl AcceptedAppend {
     }
 
     /// Waits for the result of an append of one batch.
-    pub(crate) async fn result(self) -> Result<AppendResult, PartitionError> {
+    pub async fn result(self) -> Result<AppendResult, PartitionError> {
         self.results().await.pop().expect("one result a batch")
     }
 }
@@ -149,7 +149,7 @@ impl PartitionHandle {
     }
 
     /// Appends that wait on this node.
-    pub(crate) fn waiting_appends(&self) -> usize {
+    pub fn waiting_appends(&self) -> usize {
         let unsent = self.outbox.lock().unsent;
         unsent + self.leading().map_or(0, |replica| replica.waiting_appends())
     }

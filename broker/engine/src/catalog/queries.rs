@@ -47,7 +47,7 @@ pub(crate) enum SearchDepth {
 ///
 /// # Errors
 /// The first error. The other partitions are still refreshed.
-pub(crate) fn refresh_marks<'a>(
+pub fn refresh_marks<'a>(
     partitions: impl IntoIterator<Item = &'a Arc<PartitionHandle>>,
 ) -> BoxFuture<'static, Result<(), ClusterError>> {
     let stale: Vec<_> = partitions.into_iter().filter(|partition| !partition.is_fresh()).cloned().collect();
@@ -60,7 +60,7 @@ impl PartitionHandle {
     ///
     /// # Errors
     /// When no leader answers in time.
-    pub(crate) async fn refresh(&self) -> Result<(), ClusterError> {
+    pub async fn refresh(&self) -> Result<(), ClusterError> {
         if self.is_fresh() {
             return Ok(());
         }
@@ -201,7 +201,7 @@ impl PartitionHandle {
     }
 
     /// Whether an unclean election came after `epoch`. Kafka clients can commit without an epoch, which is -1.
-    pub(crate) fn is_unclean_since(&self, epoch: LeaderEpoch) -> bool {
+    pub fn is_unclean_since(&self, epoch: LeaderEpoch) -> bool {
         epoch.0 >= 0 && self.view.read().row.unclean > Some(epoch)
     }
 

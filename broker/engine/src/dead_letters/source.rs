@@ -15,27 +15,27 @@ use levada_threads::{CpuWork, run_cpu_work};
 use crate::context::Context;
 use crate::error::{FetchError, GroupError};
 use crate::groups::RejectRecords;
-use crate::read::{Fetched, PartitionReader, unpacking_bytes};
+use crate::read::{Fetched, PartitionReader};
 
 /// The topic, partition and offset of a record.
-pub(crate) type RecordLocation = (TopicName, PartitionIndex, Offset);
+pub type RecordLocation = (TopicName, PartitionIndex, Offset);
 
 /// The origin of a dead letter, and the reason.
-pub(crate) struct Origin<'a> {
+pub struct Origin<'a> {
     /// The location of the record.
-    pub(crate) location: &'a RecordLocation,
+    pub location: &'a RecordLocation,
     /// The record's timestamp.
-    pub(crate) timestamp: Timestamp,
+    pub timestamp: Timestamp,
     /// The group that could not process it.
-    pub(crate) group: &'a GroupName,
+    pub group: &'a GroupName,
     /// Why not.
-    pub(crate) error: &'a str,
+    pub error: &'a str,
     /// The module that failed.
-    pub(crate) module: Option<&'a ModuleRef>,
+    pub module: Option<&'a ModuleRef>,
     /// The number of attempts.
-    pub(crate) attempts: Option<u32>,
+    pub attempts: Option<u32>,
     /// The index of the step that failed.
-    pub(crate) step: Option<usize>,
+    pub step: Option<usize>,
 }
 
 /// A dead letter that is not stored yet.
@@ -121,7 +121,7 @@ async fn read_batch(
     match reader.read(offsets[0], usize::MAX, 1).await {
         Ok(fetched) => {
             let count = offsets.iter().take_while(|offset| **offset < fetched.next_offset).count().max(1);
-            let bytes = fetched.batches.iter().map(unpacking_bytes).fold(0, usize::saturating_add);
+            let bytes = fetched.unpacking_bytes();
             let found = run_cpu_work(CpuWork::Unpack, bytes, move || copy_records(fetched, &offsets[..count])).await;
             Ok((found, count))
         }
@@ -157,7 +157,7 @@ fn copy_bytes(bytes: &Option<Bytes>) -> Option<Bytes> {
 
 impl Origin<'_> {
     /// Adds the headers of a dead letter to its record. Replaces those of an earlier letter.
-    pub(crate) fn add_to(&self, mut record: Record) -> Record {
+    pub fn add_to(&self, mut record: Record) -> Record {
         let added = dead_letter::added_count(record.headers.iter().map(|header| header.name.as_str()));
         record.headers.truncate(record.headers.len() - added);
         let (topic, partition, offset) = self.location;

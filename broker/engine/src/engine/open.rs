@@ -19,26 +19,28 @@ use crate::compaction::Compaction;
 use crate::context::Context;
 use crate::counters::Counters;
 use crate::dead_letters::DeadLetters;
-use crate::dry_runs::DryRunSlots;
 use crate::error::{NodeFailure, OpenError};
 use crate::execute::Executor;
 use crate::groups::{GroupKind, Groups};
+use crate::handle::EngineHandle;
 use crate::maintenance;
 use crate::membership::{Membership, resignation_of_lost};
 use crate::metadata::{RecoveredCluster, ReplicatedMetadata, follow_image, follow_image_async};
 use crate::module_changes::ModuleChanges;
 use crate::module_topic::ModuleTopic;
 use crate::modules::Modules;
-use crate::node_reports::NodeReports;
 use crate::options::ClusterOptions;
-use crate::processors::{Processors, remove_scratch_files};
 use crate::produce::RecordWriter;
 use crate::producer_ids::ProducerIds;
 use crate::replicas::Replicas;
+use crate::service::{NoService, Service};
 use crate::shards::{start_ticker, update_topic_config};
 use crate::start::{self, Start};
 use crate::topics::{Reconciler, Reserve, TopicChanges};
 use crate::transactions::{TransactionKind, Transactions};
+
+/// Creates the service of an engine.
+type NewService<'a> = Box<dyn FnOnce(EngineHandle) -> Arc<dyn Service> + 'a>;
 
 impl Engine {
     /// Opens the data directory, or creates a new one. Blocks, but never waits for another node.
@@ -53,7 +55,24 @@ impl Engine {
     /// Outside of a Tokio runtime.
     pub fn open(options: EngineOptions) -> Result<Self, OpenError> {
         let directory = LogDirectory::new(options.directory_options());
-        Self::open_in(&options, Arc::new(directory))
+        Self::open_in(&options, Arc::new(directory), Box::new(|_| Arc::new(NoService)))
+    }
+
+    /// As [`open`](Self::open), with a service above the engine. `new_service` creates it before any part of the engine starts.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub fn open_with<S: Service>(
+        options: EngineOptions,
+        new_service: impl FnOnce(EngineHandle) -> S,
+    ) -> Result<(Self, Arc<S>), OpenError> {
+        let (directory, mut service) = (LogDirectory::new(options.directory_options()), None);
+        let engine = Self::open_in(
+            &options,
+            Arc::new(directory),
+            Box::new(|handle| Arc::<S>::clone(service.insert(Arc::new(new_service(handle))))),
+        )?;
+        Ok((engine, service.expect("an open engine has created its service")))
     }
 
     /// As [`open`](Self::open), with planted bugs in its logs that a test must find.
@@ -63,7 +82,7 @@ impl Engine {
     #[cfg(feature = "sim")]
     pub fn open_with_faults(options: EngineOptions, faults: levada_log::PlantedFaults) -> Result<Self, OpenError> {
         let directory = LogDirectory::new(options.directory_options()).with_faults(faults);
-        Self::open_in(&options, Arc::new(directory))
+        Self::open_in(&options, Arc::new(directory), Box::new(|_| Arc::new(NoService)))
     }
 
     /// Makes the directory of a stopped node the only node of a new cluster. What only other nodes had is lost. Blocks.
@@ -75,14 +94,29 @@ impl Engine {
             .recover(data_dir)
     }
 
-    fn open_in(options: &EngineOptions, directory: Arc<LogDirectory>) -> Result<Self, OpenError> {
+    /// Gives the directory of a stopped single node metadata that no command can create, as an earlier version may have stored
+    /// them. Blocks.
+    ///
+    /// # Panics
+    /// When the metadata cannot be read or written.
+    #[cfg(feature = "sim")]
+    pub fn put_unchecked(storage: &dyn Storage, data_dir: &Path, change: impl Fn(&mut levada_metadata::Image)) {
+        let metadata = ReplicatedMetadata::load(storage, data_dir, false, ClusterOptions::default(), Box::new(|_| ()));
+        metadata.expect("the metadata open").put_unchecked(change);
+    }
+
+    fn open_in(
+        options: &EngineOptions,
+        directory: Arc<LogDirectory>,
+        new_service: NewService<'_>,
+    ) -> Result<Self, OpenError> {
         // Through the directory, so that it also notices a write of the metadata that hangs.
         let counted = directory.storage().clone();
         let (storage, data_dir) = (&*counted, &options.data_dir);
         let start = start::prepare(storage, data_dir, &directory)?;
         directory.clock().load(storage, data_dir, || start.newest_change(storage, &directory))?;
         // Before the reserve, which may need their space.
-        remove_scratch_files(storage, data_dir);
+        start::remove_scratch_files(storage, data_dir);
         let reserve = Reserve::new(counted.clone(), data_dir);
         match reserve.take() {
             Err(error) if error.is_out_of_space() => drop(directory.fence(&error)),
@@ -98,7 +132,7 @@ impl Engine {
         )?;
         let is_registered =
             metadata.start_alone(data_dir, start.clean, &|image, node| resignation_of_lost(&directory, image, node))?;
-        let parts = Arc::new(Parts::new(options, directory, Arc::new(metadata), reserve));
+        let parts = Arc::new(Parts::new(options, directory, Arc::new(metadata), reserve, new_service));
         parts.are_logs_sound.store(start.clean, Ordering::Release);
         if is_registered {
             parts.start(&start, options.maintenance_interval)?;
@@ -152,6 +186,7 @@ impl Parts {
         directory: Arc<LogDirectory>,
         metadata: Arc<ReplicatedMetadata>,
         reserve: Reserve,
+        new_service: NewService<'_>,
     ) -> Self {
         let context = Arc::new(context(options, directory.clone(), &metadata));
         let throttle = options.cluster.catch_up_bytes_per_second;
@@ -168,23 +203,21 @@ impl Parts {
             options.num_partitions,
         ));
         let dead_letters = Arc::new(DeadLetters::new(topics.clone(), groups.clone(), transactions.clone()));
-        let processors = Arc::new(Processors::new(
-            topics.clone(),
-            groups.clone(),
-            transactions.clone(),
-            writer.clone(),
-            dead_letters.clone(),
-            options.streams_memory_bytes,
-        ));
+        let service = new_service(EngineHandle {
+            context: context.clone(),
+            topics: topics.clone(),
+            groups: groups.clone(),
+            transactions: transactions.clone(),
+            writer: writer.clone(),
+            dead_letters: dead_letters.clone(),
+        });
         Self {
             compaction: Compaction::start(&context, options.maintenance_interval),
             executor: Executor::new(groups.clone(), transactions.clone(), writer.clone()),
-            module_changes: Arc::new(ModuleChanges::new(topics.clone(), groups.clone(), processors.clone())),
-            dry_runs: DryRunSlots::new(),
-            reports: NodeReports::new(context.clone(), processors.clone()),
+            module_changes: Arc::new(ModuleChanges::new(topics.clone(), groups.clone(), service.clone())),
             heartbeats: Arc::new(Heartbeats::new(context.clone())),
             membership: Arc::new(Membership::new(context.clone(), metadata)),
-            processors,
+            service,
             replicas,
             context,
             topics,
@@ -227,7 +260,7 @@ impl Parts {
         follow_image_async(metadata, &self.topics, |topics| async move { topics.follow_image().await });
         follow_image_async(metadata, &context.modules, Modules::follow_image);
         follow_image_async(metadata, &self.module_changes.topic, ModuleTopic::follow_image);
-        follow_image(metadata, &self.processors, Processors::follow_image);
+        follow_image(metadata, &self.service, |service| service.follow_image());
         self.membership.set_ready();
         Ok(())
     }

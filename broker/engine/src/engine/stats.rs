@@ -1,7 +1,6 @@
 //! Numbers for the metrics page.
 
 use super::Engine;
-use crate::counters::Durations;
 use crate::groups::GroupStats;
 
 /// Numbers since the start, and current sizes. Counters only grow.
@@ -66,26 +65,6 @@ pub struct Stats {
     pub partitioner_fallbacks: u64,
     /// Records that validators rejected.
     pub records_rejected: u64,
-    /// Processors.
-    pub processors: u64,
-    /// Processors that stopped because of an error.
-    pub processors_failed: u64,
-    /// Records that processors have read, with their positions committed.
-    pub processor_records_in: u64,
-    /// Records that they have stored in their sinks.
-    pub processor_records_out: u64,
-    /// Records that they skipped.
-    pub processor_skipped: u64,
-    /// Records that failed.
-    pub processor_errors: u64,
-    /// How often a record came too late for a window.
-    pub processor_late: u64,
-    /// How long the commits of processors took.
-    pub processor_commits: Durations,
-    /// The memory of the state of all processors.
-    pub processor_state_bytes: u64,
-    /// Its limit.
-    pub processor_state_bytes_max: u64,
     /// Transactions that are open or being ended, of the coordinators that are loaded.
     pub transactions_open: u64,
     /// Transactions that began. One without records before a restart counts again.
@@ -105,7 +84,6 @@ impl Engine {
         let context = &self.parts.context;
         let (logs, engine) = (context.directory.counters(), &context.counters);
         let (topics, metadata) = (context.catalog.topics(), context.metadata.image());
-        let (processor_state_bytes, processor_state_bytes_max) = self.parts.processors.state_memory();
         let mut stats = Stats {
             topics: topics.len() as u64,
             appended_records: logs.appended_records.get(),
@@ -130,16 +108,6 @@ impl Engine {
             modules: metadata.modules.len() as u64,
             partitioner_fallbacks: engine.partitioner_fallbacks.get(),
             records_rejected: engine.records_rejected.get(),
-            processors: metadata.processors.len() as u64,
-            processors_failed: self.parts.processors.failed_count(),
-            processor_records_in: engine.processor_records_in.get(),
-            processor_records_out: engine.processor_records_out.get(),
-            processor_skipped: engine.processor_skipped.get(),
-            processor_errors: engine.processor_errors.get(),
-            processor_late: engine.processor_late.get(),
-            processor_commits: engine.processor_commits.get(),
-            processor_state_bytes,
-            processor_state_bytes_max,
             transactions_open: self.parts.transactions.open_count(),
             transactions_begun: engine.transactions_begun.get(),
             transactions_committed: engine.transactions_committed.get(),

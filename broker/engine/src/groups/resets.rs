@@ -6,17 +6,17 @@ use levada_extension::TopicPartition;
 use levada_model::GroupName;
 
 /// Adds a reset epoch to the metadata of a position.
-pub(crate) fn with_reset_epoch(metadata: String, epoch: u64) -> String {
+pub fn with_reset_epoch(metadata: String, epoch: u64) -> String {
     if epoch == 0 { metadata } else { format!("{metadata}#{epoch}") }
 }
 
 /// The metadata of a position without its reset epoch, and that epoch.
-pub(crate) fn split_reset_epoch(Committed { metadata, .. }: &Committed) -> (&str, u64) {
+pub fn split_reset_epoch(Committed { metadata, .. }: &Committed) -> (&str, u64) {
     metadata.split_once('#').and_then(|(rest, epoch)| Some((rest, epoch.parse().ok()?))).unwrap_or((metadata, 0))
 }
 
 /// The highest reset epoch of these positions.
-pub(crate) fn highest_reset_epoch<'a>(positions: impl Iterator<Item = &'a Committed>) -> u64 {
+pub fn highest_reset_epoch<'a>(positions: impl Iterator<Item = &'a Committed>) -> u64 {
     positions.map(|position| split_reset_epoch(position).1).max().unwrap_or(0)
 }
 

@@ -11,7 +11,7 @@ use redb::StorageBackend;
 const PAGE_BYTES: u64 = 4096;
 
 /// A file as redb wants it.
-pub(crate) struct FileBackend(pub(crate) Arc<dyn File>);
+pub struct FileBackend(pub Arc<dyn File>);
 
 impl fmt::Debug for FileBackend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

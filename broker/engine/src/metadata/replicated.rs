@@ -220,6 +220,19 @@ impl ReplicatedMetadata {
     }
 }
 
+#[cfg(feature = "sim")]
+impl ReplicatedMetadata {
+    /// Stores a state that no command can create.
+    pub(crate) fn put_unchecked(&self, change: impl Fn(&mut Image)) {
+        let changed = self.lead_alone(FIRST_NODE, |image| {
+            change(image);
+            Ok(())
+        });
+        changed.expect("the log can be read");
+        self.quorum.flush().expect("written");
+    }
+}
+
 impl Metadata for ReplicatedMetadata {
     fn propose(&self, command: Command) -> Proposal {
         let change = self.submit(&command, None);

@@ -52,17 +52,6 @@ fn started(disk: &SimStorage) -> Image {
     Image { nodes: Arc::default(), ..Image::clone(&open(disk).image()) }
 }
 
-/// Stores a state that no command can create, as an earlier version of the broker may have stored it.
-pub(crate) fn put_unchecked(disk: &SimStorage, change: impl Fn(&mut Image)) {
-    let metadata = load(disk).expect("the metadata open");
-    let changed = metadata.lead_alone(FIRST_NODE, |image| {
-        change(image);
-        Ok(())
-    });
-    changed.expect("the log can be read");
-    metadata.quorum.flush().expect("written");
-}
-
 pub(crate) fn disk() -> SimStorage {
     let disk = SimStorage::new(Arc::new(ManualClock::at(Timestamp(0))));
     disk.create_dir("data".as_ref()).expect("created");

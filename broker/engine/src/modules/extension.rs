@@ -18,7 +18,7 @@ use super::verdicts::{JudgedFront, judge_front};
 use crate::error::ModuleError;
 
 /// An extension point that a module can have.
-pub(crate) trait FromModule: Send + Sync + 'static {
+pub trait FromModule: Send + Sync + 'static {
     /// Creates the extension from a version of a module. Blocks.
     fn create(version: &dyn ModuleVersion, module: &ModuleRef, config: &str) -> Result<Arc<Self>, ModuleConfigError>;
 }
@@ -48,7 +48,7 @@ impl FromModule for dyn Assignor {
 }
 
 /// A module with a config.
-pub(crate) struct Extension<E: ?Sized> {
+pub struct Extension<E: ?Sized> {
     module: ModuleRef,
     config: Box<str>,
     /// The last one that was created, and from which version.
@@ -56,11 +56,13 @@ pub(crate) struct Extension<E: ?Sized> {
 }
 
 impl<E: FromModule + ?Sized> Extension<E> {
-    pub(crate) fn new(module: ModuleRef, config: &str) -> Self {
+    /// Loads nothing: the first call does.
+    pub fn new(module: ModuleRef, config: &str) -> Self {
         Self { module, config: config.into(), created: Mutex::default() }
     }
 
-    pub(crate) fn module(&self) -> &ModuleRef {
+    /// The module as it was named, with or without a version.
+    pub fn module(&self) -> &ModuleRef {
         &self.module
     }
 
@@ -110,7 +112,7 @@ impl<E: FromModule + ?Sized> Extension<E> {
     }
 
     /// Creates the extension from a version. Blocks, so it runs on a thread of the host.
-    pub(crate) fn create(&self, version: &dyn ModuleVersion) -> Result<Arc<E>, ModuleConfigError> {
+    pub fn create(&self, version: &dyn ModuleVersion) -> Result<Arc<E>, ModuleConfigError> {
         let digest = version.describe().digest;
         if let Some((of, created)) = &*self.created.lock()
             && *of == digest
@@ -171,7 +173,7 @@ async fn within_wait<R>(result: impl Future<Output = Result<R, ModuleCallError>>
 }
 
 /// Runs a job on a thread of the host, and waits for its result. If the future is dropped before the job begins, it does not run.
-pub(crate) async fn run_on_host<R: Send + 'static>(
+pub async fn run_on_host<R: Send + 'static>(
     version: &Arc<dyn ModuleVersion>,
     work: ModuleWork,
     job: impl FnOnce() -> R + Send + 'static,
@@ -189,7 +191,7 @@ pub(crate) async fn run_on_host<R: Send + 'static>(
 }
 
 /// The error for a version that does not have the extension point, or rejects the config.
-pub(crate) fn config_error(module: ModuleRef, error: ModuleConfigError) -> ModuleError {
+pub fn config_error(module: ModuleRef, error: ModuleConfigError) -> ModuleError {
     match error {
         ModuleConfigError::Busy(busy) => ModuleError::Busy(busy.reason),
         error => ModuleError::Config { module, error },

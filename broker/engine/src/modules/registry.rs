@@ -391,7 +391,7 @@ impl Modules {
 }
 
 /// The error for a version that the host refuses.
-pub(crate) fn host_error(refusal: ModuleLoadError) -> ModuleError {
+pub fn host_error(refusal: ModuleLoadError) -> ModuleError {
     match refusal {
         ModuleLoadError::Host { reason } => ModuleError::Busy(reason),
         refusal => ModuleError::Invalid(refusal),

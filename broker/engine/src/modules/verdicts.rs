@@ -25,7 +25,7 @@ const GROWTH_MAX: usize = 16;
 ///
 /// # Errors
 /// When a call returns no usable result.
-pub(crate) fn judge(transform: &dyn Transform, batch: &CallBatch) -> Result<Vec<Verdict>, ModuleCallError> {
+pub fn judge(transform: &dyn Transform, batch: &CallBatch) -> Result<Vec<Verdict>, ModuleCallError> {
     let count = batch.record_count();
     let bytes: usize = batch.sections.iter().map(|section| section.records.len()).sum();
     // Half, since the module gets the records in a slightly larger form.
@@ -109,7 +109,7 @@ fn emitted_memory(verdict: &Verdict) -> usize {
 
 /// Calls `call` for `count` records. A call that fails is repeated for each half, and so on. Returns the parts with their
 /// results, in order. A fault is about one record; only [`ModuleCallError::Busy`] is about a part, which is not repeated.
-pub(crate) fn in_parts<R>(
+pub fn in_parts<R>(
     count: usize,
     mut call: impl FnMut(Range<usize>) -> Result<R, ModuleCallError>,
 ) -> impl Iterator<Item = (Range<usize>, Result<R, ModuleCallError>)> {
@@ -129,7 +129,7 @@ pub(crate) fn in_parts<R>(
 }
 
 /// The records of one job, in calls that grow while the records take little time.
-pub(crate) struct TimeSlice<'a> {
+pub struct TimeSlice<'a> {
     /// The CPU time of this thread.
     cpu: &'a dyn Fn() -> Duration,
     /// The CPU time at the beginning; none until it is needed.
@@ -139,7 +139,8 @@ pub(crate) struct TimeSlice<'a> {
 }
 
 impl<'a> TimeSlice<'a> {
-    pub(crate) fn new(cpu: &'a dyn Fn() -> Duration, batch: CallBatch) -> Self {
+    /// `cpu` returns the CPU time of this thread.
+    pub fn new(cpu: &'a dyn Fn() -> Duration, batch: CallBatch) -> Self {
         Self { cpu, began: None, judged: 0, rest: Some(batch) }
     }
 
@@ -147,7 +148,7 @@ impl<'a> TimeSlice<'a> {
     ///
     /// # Errors
     /// When one of them is malformed.
-    pub(crate) fn next(&mut self) -> Result<Option<CallBatch>, MalformedRecord> {
+    pub fn next(&mut self) -> Result<Option<CallBatch>, MalformedRecord> {
         let Some(rest) = self.rest.take() else { return Ok(None) };
         let records_max = match self.began {
             Some(began) => {
@@ -188,7 +189,7 @@ impl<'a> TimeSlice<'a> {
     }
 
     /// The records that are left.
-    pub(crate) fn into_rest(self) -> Option<CallBatch> {
+    pub fn into_rest(self) -> Option<CallBatch> {
         self.rest
     }
 }

@@ -222,7 +222,7 @@ async fn choose_by_module(
 }
 
 /// Calls a partitioner; with halves of the keys if they are too large for one call.
-pub(crate) fn choose_partitions(
+pub fn choose_partitions(
     module: &dyn Partitioner,
     keys: &Keys<'_>,
     partition_count: u32,

@@ -72,6 +72,12 @@ pub struct Filtered {
 }
 
 impl Fetched {
+    /// The size of the work of reading all its records.
+    #[must_use]
+    pub fn unpacking_bytes(&self) -> usize {
+        self.batches.iter().map(counting::unpacking_bytes).fold(0, usize::saturating_add)
+    }
+
     /// The same, unpacked up to its first record, so that the caller gets this record at once. If a packed batch begins
     /// long before it, much has to be unpacked. This is done in pieces on threads that may block, so that other
     /// requests run in between.

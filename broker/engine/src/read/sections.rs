@@ -12,15 +12,15 @@ const SECTIONS_BYTES_MAX: usize = limits::MODULE_CALL_BYTES_MAX / 2;
 
 /// Creates sections of stored batches, until the unpacked records of compressed batches reach the limit.
 #[derive(Default)]
-pub(crate) struct Sections {
+pub struct Sections {
     pub(super) unpacked_bytes: usize,
     /// The first record that does not fit.
-    pub(crate) rest: Option<Offset>,
+    pub rest: Option<Offset>,
 }
 
 impl Sections {
     /// The section of a batch; without records if the first does not fit, and none if the batch cannot be read.
-    pub(crate) fn next(
+    pub fn next(
         &mut self,
         topic: &TopicName,
         partition: PartitionIndex,

@@ -9,7 +9,6 @@ use levada_model::{Offset, Timestamp, limits};
 use levada_partition::Isolation;
 use levada_threads::{CpuWork, run_cpu_work};
 
-use super::counting::unpacking_bytes;
 use super::partition_reader::{PartitionReader, offset_for_time};
 use crate::catalog::{PartitionHandle, Topic, refresh_marks};
 use crate::context::Context;
@@ -103,7 +102,7 @@ async fn count_partition(reader: PartitionReader<'_>, mut tally: Tally) -> Resul
             match reader.peek(passed, usize::MAX, PASS_BYTES).await {
                 Ok(fetched) => {
                     passed = fetched.next_offset;
-                    let bytes = fetched.batches.iter().map(unpacking_bytes).fold(0, usize::saturating_add);
+                    let bytes = fetched.unpacking_bytes();
                     tally = run_cpu_work(CpuWork::Unpack, bytes, move || {
                         // The whole read moves here, with its share of the memory.
                         let fetched = fetched;

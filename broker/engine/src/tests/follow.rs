@@ -1,4 +1,4 @@
-//! Commands that no call of this engine has proposed, as those of another node: topics, modules and processors follow them.
+//! Commands that no call of this engine has proposed, as those of another node: topics and modules follow them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,18 +8,15 @@ use std::time::Duration;
 use levada_doubles::{HostHandle, module};
 use levada_extension::{ModuleDigest, ModuleHost, ModuleWorld};
 use levada_log::{SimStorage, Storage};
-use levada_model::{ManualClock, ModuleName, Principal, Record, Timestamp, TopicId, TopicName};
+use levada_model::{ManualClock, ModuleName, Principal, Timestamp, TopicId};
 use serde_json::json;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::processors::{between, end_of, processor};
-use super::{create_topic, open, options, topic};
+use super::{create_topic, open, topic};
 use crate::engine::{Engine, EngineOptions};
 use crate::metadata::{Command, ModuleVersionImage};
-use crate::processors::ProcessorState;
-use crate::produce::{ProduceRecord, ProduceRequest};
 
 async fn propose(engine: &Engine, command: Command) {
     engine.parts.context.metadata.propose(command).await.expect("the command is applied");
@@ -66,7 +63,10 @@ fn partition_count(engine: &Engine) -> u32 {
 async fn modules_are_loaded_and_removed_but_not_during_an_upload() {
     let clock = Arc::new(ManualClock::at(Timestamp(1)));
     let (disk, host) = (SimStorage::new(clock.clone()), HostHandle::default());
-    let options = EngineOptions { modules: Some(Arc::new(host.clone())), ..options(Arc::new(disk.clone()), clock) };
+    let options = EngineOptions {
+        modules: Some(Arc::new(host.clone())),
+        ..EngineOptions::for_tests(Arc::new(disk.clone()), clock)
+    };
     let engine = Engine::open(options).expect("it opens");
     let modules = &engine.parts.context.modules;
     let (name, wasm) = (ModuleName::new("m").expect("a name"), module(&["transform"], json!({})));
@@ -98,57 +98,6 @@ async fn modules_are_loaded_and_removed_but_not_during_an_upload() {
     assert!(host.0.artifacts.lock().contains(&digest), "it is being uploaded");
     modules.end_upload(digest);
     assert!(host.0.artifacts.lock().is_empty(), "no version has it");
-}
-
-/// Stores a record in the topic `a`.
-async fn produce_to_source(engine: &Engine) {
-    let record = ProduceRecord { record: Record::default(), ..ProduceRecord::default() };
-    let request = ProduceRequest { records: vec![record], ..ProduceRequest::default() };
-    let source = TopicName::new("a").expect("a name");
-    engine.produce(&Principal::anonymous(), &source, request).await.expect("stored");
-}
-
-/// Creates or changes the processor `p`, which reads the topic `a`.
-async fn put_processor(engine: &Engine, sink: &str) {
-    let (owner, spec) = (Principal::anonymous(), between("a", sink).spec.clone());
-    propose(engine, Command::PutProcessor { name: processor("p"), owner, spec, layout: None }).await;
-}
-
-/// The state of the processor `p`.
-fn state(engine: &Engine) -> Option<ProcessorState> {
-    engine.parts.processors.control(&processor("p")).map(|control| control.state())
-}
-
-#[tokio::test]
-async fn processors_are_started_changed_paused_and_removed() {
-    let engine = open();
-    for topic in ["a", "b", "c"] {
-        create_topic(&engine, &TopicName::new(topic).expect("a name"), 1).await;
-    }
-    produce_to_source(&engine).await;
-    put_processor(&engine, "b").await;
-    until("it runs", || end_of(&engine, "b") == 1).await;
-    propose(&engine, Command::PauseProcessor { name: processor("p"), paused: true }).await;
-    until("it is paused", || state(&engine) == Some(ProcessorState::Paused)).await;
-    produce_to_source(&engine).await;
-    put_processor(&engine, "c").await;
-    propose(&engine, Command::PauseProcessor { name: processor("p"), paused: false }).await;
-    until("it continues with its new document", || end_of(&engine, "c") == 1).await;
-    assert_eq!(end_of(&engine, "b"), 1);
-    // So that the old document does not process the next record.
-    propose(&engine, Command::PauseProcessor { name: processor("p"), paused: true }).await;
-    until("it is paused again", || state(&engine) == Some(ProcessorState::Paused)).await;
-    propose(&engine, Command::DeleteProcessor { name: processor("p"), keep_state: false }).await;
-    put_processor(&engine, "b").await;
-    // Until the runner has followed, it copies records as before.
-    let created_again = async {
-        while end_of(&engine, "b") == 1 {
-            produce_to_source(&engine).await;
-        }
-    };
-    timeout(Duration::from_secs(30), created_again).await.expect("it runs after it was created again");
-    propose(&engine, Command::DeleteProcessor { name: processor("p"), keep_state: false }).await;
-    until("it is removed", || state(&engine).is_none()).await;
 }
 
 #[tokio::test]

@@ -11,14 +11,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use levada_doubles::{HostHandle, module};
-use levada_engine::{Engine, Idempotence, ModuleUse, PartitionState, ProcessorState, ProduceRequest, StartPosition};
+use levada_engine::{Idempotence, ModuleUse, PartitionState, ProduceRequest, StartPosition};
 use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion};
 use levada_log::{SimStorage, Storage};
 use levada_model::{GroupName, ManualClock, ModuleName, Offset, ProcessorName, Timestamp};
+use levada_processors::ProcessorState;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use crate::support::{Bench, all, fetch, me, name, produce, record, request, set, until, values};
+use crate::support::{Bench, Node, all, fetch, me, name, produce, record, request, set, until, values};
 
 const ARCHIVE: &[u8] = include_bytes!("../fixtures/data-directory-1.tar.gz");
 /// A moment after the last record was stored.
@@ -73,9 +74,9 @@ fn unpack() -> (Bench, SimStorage) {
     (Bench { clock, storage: Arc::new(disk.clone()), data_dir: "data-directory".into() }, disk)
 }
 
-fn open(bench: &Bench) -> Engine {
+fn open(bench: &Bench) -> Node {
     let modules: Option<Arc<dyn ModuleHost>> = Some(Arc::new(Host(HostHandle::default())));
-    Engine::open(levada_engine::EngineOptions { modules, ..bench.options() }).expect("the directory opens")
+    Node::open(levada_engine::EngineOptions { modules, ..bench.options() }).expect("the directory opens")
 }
 
 /// A record as it was sent over HTTP, with its idempotency key.
@@ -90,7 +91,7 @@ fn orders(records: &[(u64, u32)]) -> Vec<(u64, String)> {
     records.iter().map(|(offset, number)| (*offset, format!(r#"{{"order":{number}}}"#))).collect()
 }
 
-async fn check_topics(engine: &Engine) {
+async fn check_topics(engine: &Node) {
     let page = engine.list_topics(&me(), None, 100).expect("topics");
     let names: Vec<_> = page.topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.as_str()).collect();
     assert_eq!(names, ["customers", "large", "orders", "readings"]);
@@ -111,11 +112,11 @@ async fn check_topics(engine: &Engine) {
     assert_eq!((values(&customers).len(), customers.next_offset), (2, Offset(3)), "compacted");
 }
 
-fn describe(engine: &Engine, topic: &str) -> levada_engine::TopicDescription {
+fn describe(engine: &Node, topic: &str) -> levada_engine::TopicDescription {
     engine.describe_topic(&me(), &name(topic)).expect("it is there")
 }
 
-async fn check_groups(engine: &Engine) {
+async fn check_groups(engine: &Node) {
     for (group, expected) in [("billing", vec![(0, 0), (1, 2), (2, 4)]), ("invoicing", vec![(1, 1)])] {
         let group = GroupName::new(group).expect("a group's name");
         let mut offsets = Vec::new();
@@ -133,7 +134,7 @@ async fn check_groups(engine: &Engine) {
     }
 }
 
-async fn check_retries(engine: &Engine) {
+async fn check_retries(engine: &Node) {
     let stored = all(engine, "orders", 2, 0).await;
     for (number, partition, offset) in [(1, 2, 0), (2, 2, 1), (3, 2, 2), (4, 1, 0), (5, 1, 1), (6, 2, 3)] {
         let produced = engine.produce(&me(), &name("orders"), order(number)).await.expect("the request is accepted");
@@ -144,20 +145,20 @@ async fn check_retries(engine: &Engine) {
     assert_eq!(all(engine, "orders", 2, 0).await, stored, "no retry was stored again");
 }
 
-async fn check_module_and_processor(engine: &Engine) {
+async fn check_module_and_processor(engine: &Node) {
     let keep = engine.module(&me(), &ModuleName::new("keep").expect("a name")).await.expect("it is there");
     let copy = ProcessorName::new(PROCESSOR).expect("a name");
     assert_eq!((keep.active_version, keep.versions.len()), (1, 1));
     assert_eq!(keep.used_by, [ModuleUse::Processor(copy.clone())]);
     let mut tasks = Vec::new();
     until("the positions are loaded", async || {
-        let info = engine.processor(&me(), &copy).await.expect("it is there");
+        let info = engine.processors.processor(&me(), &copy).await.expect("it is there");
         assert_eq!((info.version, info.state), (1, ProcessorState::Paused));
         tasks = info.tasks;
         !tasks.is_empty()
     })
     .await;
-    engine.pause_processor(&me(), &copy, false).await.expect("it is there");
+    engine.processors.pause_processor(&me(), &copy, false).await.expect("it is there");
     produce(engine, "orders", vec![record("user-2", r#"{"order":2}"#), record("user-7", r#"{"order":7}"#)]).await;
     until("the new record has passed", async || all(engine, "large", 0, 0).await.len() > 3).await;
     let copied: Vec<_> = all(engine, "large", 0, 0).await.into_iter().map(|(_, value)| value).collect();

@@ -19,16 +19,16 @@ use levada_model::{ModuleName, ModuleRef};
 pub(crate) use levada_doubles::{HostHandle, module};
 
 use crate::cluster::Cluster;
-use crate::support::{Bench, me};
+use crate::support::{Bench, Node, me};
 
 /// An engine with a host.
-pub(crate) fn open(bench: &Bench, host: &HostHandle) -> Engine {
+pub(crate) fn open(bench: &Bench, host: &HostHandle) -> Node {
     let options = EngineOptions { modules: Some(Arc::new(host.clone())), ..bench.options() };
-    Engine::open(options).expect("the engine opens")
+    Node::open(options).expect("the engine opens")
 }
 
 /// An engine on a simulated disk, with a host.
-pub(crate) fn engine() -> (Engine, HostHandle) {
+pub(crate) fn engine() -> (Node, HostHandle) {
     let (bench, _) = Bench::sim();
     let host = HostHandle::default();
     (open(&bench, &host), host)

@@ -11,16 +11,17 @@ mod once;
 mod steps;
 mod windows;
 
-use levada_engine::{
-    Engine, Guarantee, OnError, ProcessorError, ProcessorInfo, ProcessorSpec, ProcessorState, ProcessorStep,
-    ProcessorTask, SourceSpec, StartPosition, Then,
-};
+use levada_engine::StartPosition;
 use levada_extension::JsonTest;
 use levada_model::{GroupName, ProcessorName};
+use levada_processors::{
+    Guarantee, OnError, ProcessorError, ProcessorInfo, ProcessorSpec, ProcessorState, ProcessorStep, ProcessorTask,
+    SourceSpec, Then,
+};
 use serde_json::Value;
 
 use crate::modules::of;
-use crate::support::{all, me, name, until};
+use crate::support::{Node, all, me, name, until};
 
 /// The name of the processor of most tests.
 const P: &str = "p";
@@ -66,31 +67,31 @@ fn filter(pointer: &str, test: JsonTest) -> ProcessorStep {
     ProcessorStep::Filter { pointer: pointer.to_owned(), tests: vec![test] }
 }
 
-pub(crate) async fn put(engine: &Engine, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
+pub(crate) async fn put(engine: &Node, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
     put_as(engine, P, spec).await
 }
 
 /// The same for another processor.
-async fn put_as(engine: &Engine, name: &str, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
-    engine.put_processor(&me(), &called(name), spec).await.expect("the processor is taken")
+async fn put_as(engine: &Node, name: &str, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
+    engine.processors.put_processor(&me(), &called(name), spec).await.expect("the processor is taken")
 }
 
-async fn info(engine: &Engine) -> ProcessorInfo {
-    engine.processor(&me(), &called(P)).await.expect("the processor is there")
+async fn info(engine: &Node) -> ProcessorInfo {
+    engine.processors.processor(&me(), &called(P)).await.expect("the processor is there")
 }
 
-async fn pause(engine: &Engine, paused: bool) -> ProcessorInfo {
-    engine.pause_processor(&me(), &called(P), paused).await.expect("it is there")
+async fn pause(engine: &Node, paused: bool) -> ProcessorInfo {
+    engine.processors.pause_processor(&me(), &called(P), paused).await.expect("it is there")
 }
 
 /// Waits until all existing records are processed and committed.
-async fn caught_up(engine: &Engine) {
+async fn caught_up(engine: &Node) {
     caught_up_as(engine, P).await;
 }
 
 /// The same for another processor.
-async fn caught_up_as(engine: &Engine, name: &str) {
-    until("the processor has caught up", async || match engine.processor(&me(), &called(name)).await {
+async fn caught_up_as(engine: &Node, name: &str) {
+    until("the processor has caught up", async || match engine.processors.processor(&me(), &called(name)).await {
         Ok(info) => {
             assert_eq!(info.state, ProcessorState::Running);
             !info.tasks.is_empty() && info.tasks.iter().all(|task| task.lag == 0)
@@ -108,13 +109,13 @@ async fn caught_up_as(engine: &Engine, name: &str) {
 }
 
 /// Returns the first task when it has counted this number of records, which happens just after their commit.
-async fn counted(engine: &Engine, records_in: u64) -> ProcessorTask {
+async fn counted(engine: &Node, records_in: u64) -> ProcessorTask {
     until("the records are counted", async || info(engine).await.tasks[0].records_in == records_in).await;
     info(engine).await.tasks.remove(0)
 }
 
 /// Waits until the processor has failed. Returns the reason and the offset.
-async fn failed(engine: &Engine) -> (String, Option<u64>) {
+async fn failed(engine: &Node) -> (String, Option<u64>) {
     let mut found = None;
     until("the processor has failed", async || {
         if let ProcessorState::Failed { reason, at } = info(engine).await.state {
@@ -127,7 +128,7 @@ async fn failed(engine: &Engine) -> (String, Option<u64>) {
 }
 
 /// Committed values of a partition, in order.
-async fn out(engine: &Engine, topic: &str, partition: u32) -> Vec<String> {
+async fn out(engine: &Node, topic: &str, partition: u32) -> Vec<String> {
     all(engine, topic, partition, 0).await.into_iter().map(|(_, value)| value).collect()
 }
 

@@ -62,7 +62,7 @@ async fn open() -> Engine {
     let (engine, _) = engine_with_modules();
     put(&engine, "judge", module(&["transform", "partitioner"], json!({}))).await;
     create(&engine, "t", 2, &[]).await;
-    engine
+    engine.engine
 }
 
 /// Two records with times, of which one is in the future; both for partition 1.

@@ -109,14 +109,15 @@ async fn consume_until_failure(
 }
 
 /// Crates whose code runs in a simulation.
-const SIMULATED: [&str; 6] = ["coordinator", "engine", "extension", "log", "partition", "quorum"];
+const SIMULATED: [&str; 8] =
+    ["coordinator", "engine", "extension", "log", "partition", "processors", "quorum", "threads"];
 /// The seam itself, a thread that only calls the allocator, and tests of an engine.
 const SEAM: [&str; 6] = [
     "partition/src/hang.rs",
     "partition/src/log_threads.rs",
-    "partition/src/simulation.rs",
-    "partition/src/threads.rs",
-    "engine/src/processors/memory/allocator.rs",
+    "threads/src/simulation.rs",
+    "threads/src/blocking.rs",
+    "processors/src/processors/memory/allocator.rs",
     "engine/src/tests/shards.rs",
 ];
 /// What makes a run differ from the one before.
@@ -138,7 +139,7 @@ fn only_the_seam_starts_threads_reads_clocks_and_draws_random_numbers() {
     for folder in SIMULATED {
         check(&broker.join(folder).join("src"), broker, &mut found);
     }
-    assert!(found.is_empty(), "use the functions of levada_partition and tokio's time instead:\n{}", found.join("\n"));
+    assert!(found.is_empty(), "use the functions of levada_threads and tokio's time instead:\n{}", found.join("\n"));
 }
 
 /// Adds the forbidden lines of all files in a folder.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,11 +11,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use levada_engine::{
-    CreateTopic, Engine, EngineOptions, FetchError, FetchRequest, Fetched, GroupOptions, Isolation, ProduceRecord,
-    ProduceRequest, Produced, StartPosition, TopicDescription,
+    CreateTopic, Engine, EngineOptions, FetchError, FetchRequest, Fetched, GroupOptions, Isolation, OpenError,
+    ProduceRecord, ProduceRequest, Produced, StartPosition, TopicDescription,
 };
 use levada_log::{SimStorage, Storage};
 use levada_model::{AllowAll, ManualClock, Offset, PartitionIndex, Principal, Record, Timestamp, TopicName};
+use levada_processors::ProcessorService;
 use serde_json::Value;
 
 /// The time at which tests begin.
@@ -59,7 +61,6 @@ impl Bench {
             producer_expiration: Duration::from_secs(24 * 60 * 60),
             maintenance_interval: Duration::from_secs(60 * 60),
             compaction_memory_bytes: 1 << 20,
-            streams_memory_bytes: 1 << 30,
             log_files_max: usize::MAX,
             cluster: Default::default(),
             file_bytes_max: None,
@@ -71,6 +72,37 @@ impl Bench {
 
     pub(crate) fn open(&self) -> Engine {
         Engine::open(self.options()).expect("the engine opens")
+    }
+
+    pub(crate) fn open_node(&self) -> Node {
+        Node::open(self.options()).expect("the engine opens")
+    }
+}
+
+/// An engine with the processors above it.
+#[derive(Clone)]
+pub(crate) struct Node {
+    pub(crate) processors: Arc<ProcessorService>,
+    pub(crate) engine: Engine,
+}
+
+impl Node {
+    pub(crate) fn open(options: EngineOptions) -> Result<Self, OpenError> {
+        Self::open_with_memory(options, 1 << 30)
+    }
+
+    /// With this much memory for the state of processors.
+    pub(crate) fn open_with_memory(options: EngineOptions, bytes: u64) -> Result<Self, OpenError> {
+        let (engine, processors) = Engine::open_with(options, |engine| ProcessorService::new(engine, bytes))?;
+        Ok(Self { processors, engine })
+    }
+}
+
+impl Deref for Node {
+    type Target = Engine;
+
+    fn deref(&self) -> &Engine {
+        &self.engine
     }
 }
 

@@ -63,7 +63,6 @@ impl Broker {
             compaction_memory_bytes: 1 << 20,
             log_files_max: usize::MAX,
             file_bytes_max: None,
-            streams_memory_bytes: 1 << 30,
             modules: None,
             cluster,
         };

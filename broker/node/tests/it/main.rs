@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use levada_engine::{Engine, EngineOptions};
+use levada_engine::EngineOptions;
 use levada_node::{EngineSettings, NodeOptions, StartError, start, start_with};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -73,7 +73,7 @@ async fn the_settings_reach_the_engine() {
             options.data_dir.clone(),
         );
         sender.send(settings).expect("the test receives them");
-        Engine::open(options)
+        Ok(options)
     };
     let mut node = start_with(options, open).await.expect("it starts");
     node.opened().await.expect("it opens");

@@ -1,7 +1,7 @@
 //! Errors of calls on processors.
 
 use levada_api::{ErrorCode, Problem};
-use levada_engine::ProcessorError;
+use levada_processors::ProcessorError;
 
 use super::{cluster, denied, effect};
 

@@ -43,6 +43,6 @@ async fn ready(State(state): State<AppState>, _: NoParams) -> Result<Json<Health
     responses((status = 200, description = "OpenMetrics text", body = String,
         content_type = "application/openmetrics-text")))]
 async fn metrics(State(state): State<AppState>, _: NoParams) -> Result<Response, ProblemResponse> {
-    let page = state.metrics().page(state.engine().ok());
+    let page = state.metrics().page(state.backend().ok());
     Ok(([(header::CONTENT_TYPE, METRICS_TEXT)], page).into_response())
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::Method;
-use levada_engine::{Engine, EngineOptions};
+use levada_engine::EngineOptions;
 use levada_log::{BatchBuilder, NewBatch, SimStorage};
 use levada_model::{LeaderEpoch, Offset, Record, SystemClock, Timestamp};
 use serde_json::{Value, json};
@@ -262,7 +262,7 @@ async fn a_damaged_segment_fails_compaction_of_its_topic_until_it_is_repaired() 
     let mut harness = Harness::start_with(
         Arc::new(Contract::load()),
         |_| {},
-        move |options| Engine::open(EngineOptions { storage: Arc::new(storage), data_dir: "data".into(), ..options }),
+        move |options| Ok(EngineOptions { storage: Arc::new(storage), data_dir: "data".into(), ..options }),
     )
     .await;
     harness.node.opened().await.expect("it opens");
@@ -314,7 +314,7 @@ async fn damaged_records_are_deleted_if_the_loss_is_accepted_and_remain_a_gap() 
     let mut harness = Harness::start_with(
         Arc::new(Contract::load()),
         |_| {},
-        move |options| Engine::open(EngineOptions { storage: Arc::new(storage), data_dir: "data".into(), ..options }),
+        move |options| Ok(EngineOptions { storage: Arc::new(storage), data_dir: "data".into(), ..options }),
     )
     .await;
     harness.node.opened().await.expect("it opens");

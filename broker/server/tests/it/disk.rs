@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use http::Method;
-use levada_engine::{Engine, EngineOptions, OpenError};
+use levada_engine::{EngineOptions, OpenError};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::SystemClock;
 use serde_json::{Value, json};
@@ -24,9 +24,9 @@ fn new_disk() -> SimStorage {
 }
 
 /// Opens the engine with another storage.
-fn on(disk: &SimStorage) -> impl FnOnce(EngineOptions) -> Result<Engine, OpenError> + Send + 'static {
+fn on(disk: &SimStorage) -> impl FnOnce(EngineOptions) -> Result<EngineOptions, OpenError> + Send + 'static {
     let disk = disk.clone();
-    move |options| Engine::open(EngineOptions { storage: Arc::new(disk), data_dir: "data".into(), ..options })
+    move |options| Ok(EngineOptions { storage: Arc::new(disk), data_dir: "data".into(), ..options })
 }
 
 async fn start_on(disk: &SimStorage) -> Result<Harness, levada_node::ReadyError> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
 use levada_doubles::HostHandle;
-use levada_engine::{Engine, EngineOptions, OpenError};
+use levada_engine::{EngineOptions, OpenError};
 use levada_node::{Node, NodeOptions, ServerOptions};
 use serde::Deserialize;
 use serde_json::Value;
@@ -79,10 +79,10 @@ pub(crate) fn options(dir: PathBuf) -> NodeOptions {
     NodeOptions { data_dir: dir, server, ..NodeOptions::default() }
 }
 
-/// Opens engines that run modules in this host.
-fn hosting(modules: &HostHandle) -> impl FnOnce(EngineOptions) -> Result<Engine, OpenError> + Send + 'static {
+/// Gives engines this host for their modules.
+fn hosting(modules: &HostHandle) -> impl FnOnce(EngineOptions) -> Result<EngineOptions, OpenError> + Send + 'static {
     let host = modules.clone();
-    move |options| Engine::open(EngineOptions { modules: Some(Arc::new(host)), ..options })
+    move |options| Ok(EngineOptions { modules: Some(Arc::new(host)), ..options })
 }
 
 impl Harness {
@@ -100,16 +100,16 @@ impl Harness {
         harness
     }
 
-    /// Starts a node that opens its engine with `open`, without waiting for it.
+    /// Starts a node that prepares the options of its engine with `prepare`, without waiting for it.
     pub(crate) async fn start_with(
         contract: Arc<Contract>,
         change: impl FnOnce(&mut NodeOptions),
-        open: impl FnOnce(EngineOptions) -> Result<Engine, OpenError> + Send + 'static,
+        prepare: impl FnOnce(EngineOptions) -> Result<EngineOptions, OpenError> + Send + 'static,
     ) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let mut options = options(dir.path().to_owned());
         change(&mut options);
-        let node = levada_node::start_with(options, open).await.expect("the node starts");
+        let node = levada_node::start_with(options, prepare).await.expect("the node starts");
         let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
         let (client, modules) = (client.build().expect("a client"), HostHandle::default());
         Self { node, contract, modules, client, dir: Arc::new(dir) }
@@ -117,21 +117,21 @@ impl Harness {
 
     /// Shuts the node down and starts another one with the same directory.
     pub(crate) async fn restart(self, change: impl FnOnce(&mut NodeOptions)) -> Self {
-        let open = hosting(&self.modules);
-        self.restart_with(change, open).await
+        let prepare = hosting(&self.modules);
+        self.restart_with(change, prepare).await
     }
 
-    /// The same, with an engine that is opened with `open`.
+    /// The same, with options of the engine from `prepare`.
     pub(crate) async fn restart_with(
         self,
         change: impl FnOnce(&mut NodeOptions),
-        open: impl FnOnce(EngineOptions) -> Result<Engine, OpenError> + Send + 'static,
+        prepare: impl FnOnce(EngineOptions) -> Result<EngineOptions, OpenError> + Send + 'static,
     ) -> Self {
         let (dir, contract, modules) = (self.dir, self.contract, self.modules);
         self.node.shutdown().await.expect("clean");
         let mut options = options(dir.path().to_owned());
         change(&mut options);
-        let mut node = levada_node::start_with(options, open).await.expect("the node starts");
+        let mut node = levada_node::start_with(options, prepare).await.expect("the node starts");
         node.opened().await.expect("the engine opens");
         Self { node, contract, modules, client: self.client, dir }
     }

@@ -4,7 +4,6 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use http::Method;
-use levada_engine::Engine;
 use serde_json::json;
 
 use crate::contract::Contract;
@@ -89,15 +88,15 @@ async fn a_shutdown_ends_reads_that_wait() {
 const EVENTS: &str = "/v1/topics/t/records?from=earliest";
 
 /// An engine that opens when the test sends a message.
-fn opened_later() -> (mpsc::Sender<()>, impl FnOnce(levada_engine::EngineOptions) -> OpenedEngine + Send + 'static) {
+fn opened_later() -> (mpsc::Sender<()>, impl FnOnce(levada_engine::EngineOptions) -> Prepared + Send + 'static) {
     let (open_now, opened) = mpsc::channel();
     (open_now, move |options| {
         opened.recv().expect("the test sends a message, or has ended");
-        Engine::open(options)
+        Ok(options)
     })
 }
 
-type OpenedEngine = Result<Engine, levada_engine::OpenError>;
+type Prepared = Result<levada_engine::EngineOptions, levada_engine::OpenError>;
 
 #[tokio::test]
 async fn an_event_stream_before_the_engine_is_open_waits_for_it() {

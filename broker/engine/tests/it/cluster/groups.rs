@@ -43,10 +43,10 @@ async fn work(cluster: &Cluster, members: &mut [Member]) {
     eventually("the members have read everything", async || {
         let mut is_done = true;
         for member in &mut *members {
-            let fetched = member.at(nodes.next().expect("a node")).fetch().await;
+            let fetched = member.at(nodes.next().expect("a node").engine).fetch().await;
             assert_eq!(fetched.resets, []);
             is_done &= fetched.parts.is_empty() && fetched.membership.state == MemberState::Stable;
-            member.at(nodes.next().expect("a node")).commit().await.expect("committed");
+            member.at(nodes.next().expect("a node").engine).commit().await.expect("committed");
         }
         is_done
     })
@@ -107,7 +107,7 @@ fn a_group_reads_the_records_that_have_the_offsets_of_lost_ones() {
             fill(&engine, "t", 1, 5..12).await;
             assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 0)]);
 
-            let member = members[0].at(engine.clone());
+            let member = members[0].at(engine.engine.clone());
             member.cursor.take_if(|_| !keeps_cursor);
             let two = GroupFetch { max_records: 2, ..member.fetching(SECOND) };
             assert_eq!(member.try_fetch(two).await.expect("a fetch").resets[0].to, Offset(0));
@@ -128,7 +128,7 @@ fn a_waiting_fetch_learns_of_a_rebalance_at_the_next_coordinator() {
         let mut members = [Member::join(&cluster.node(1), &of, &["t"]).await];
         work(&cluster, &mut members).await;
         let next = cluster.replicas(1, "__consumer_offsets", partition_of(&of)).row.replicas[1].0;
-        let waiting = members[0].at(cluster.node(cluster.other_than(&[3, next]))).fetch_waiting();
+        let waiting = members[0].at(cluster.node(cluster.other_than(&[3, next])).engine).fetch_waiting();
         let (fetched, joined_at) = tokio::join!(waiting, async {
             pass(SECOND).await;
             cluster.kill(3);
@@ -153,7 +153,7 @@ fn a_rebalance_continues_after_a_failover_in_each_of_its_phases() {
             work(&cluster, &mut members).await;
             let victim = coordinator(&cluster, &of).await;
             let entry = cluster.node(cluster.other_than(&[victim]));
-            members[0].at(entry.clone());
+            members[0].at(entry.engine.clone());
             if phase == 0 {
                 // The join is stored, and its node does not learn that.
                 cluster.block(Calls::all().to(victim).named("groups"), Effect::LoseResponse);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use levada_engine::{ClusterDescription, Engine, EngineOptions, PartitionReplicas};
+use levada_engine::{ClusterDescription, EngineOptions, PartitionReplicas};
 use levada_history::Dice;
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{Clock, NodeId, Tick, Timestamp};
@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use super::network::{Calls, Effect, Network, Process, RuleId, address};
 use super::{PATIENCE, pause_since};
-use crate::support::{Bench, START, name, p};
+use crate::support::{Bench, Node, START, name, p};
 
 /// Changes the options of a node at each of its starts.
 type Configure = Box<dyn Fn(u32, &mut EngineOptions) + Send + Sync>;
@@ -125,7 +125,7 @@ impl Cluster {
         options.cluster.peers = Some(Arc::new(process.clone()));
         let before = self.with(node, |machine| machine.process.replace(process.clone()));
         assert!(before.is_none(), "node {node} still runs");
-        let opened = Engine::open(options).inspect(|engine| process.serve(engine.clone()));
+        let opened = Node::open(options).inspect(|engine| process.serve(engine.clone()));
         let machines = self.machines.clone();
         tokio::spawn(async move {
             let engine = opened.map_err(|error| error.to_string())?;
@@ -240,8 +240,8 @@ impl Cluster {
 
 /// The state of the cluster.
 impl Cluster {
-    /// The engine of a node that was started, ready or not.
-    pub(crate) fn node(&self, node: u32) -> Engine {
+    /// A node that was started, ready or not.
+    pub(crate) fn node(&self, node: u32) -> Node {
         self.process(node).and_then(|process| process.engine()).unwrap_or_else(|| panic!("node {node} is down"))
     }
 

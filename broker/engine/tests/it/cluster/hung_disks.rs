@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::any_node::{keyed, stored};
 use super::availability::create_on;
 use super::{Cluster, PATIENCE, eventually, pass};
-use crate::support::{me, name, p, produce, set, to};
+use crate::support::{Node, me, name, p, produce, set, to};
 
 /// A disk that hangs until this is dropped, also by a failed test.
 struct Hang(SimStorage);
@@ -45,7 +45,7 @@ async fn start(replicas: [&[u32]; 2]) -> Cluster {
 }
 
 /// Stores a value once in both partitions.
-async fn write(engine: Engine, value: &'static str) {
+async fn write(engine: Node, value: &'static str) {
     while !try_write(&engine, value).await {
         pass(Duration::from_millis(20)).await;
     }

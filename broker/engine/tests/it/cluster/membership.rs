@@ -12,9 +12,9 @@ use tokio::time::Instant;
 
 use super::network::address;
 use super::{Calls, Cluster, Effect, eventually, pass, simulate};
-use crate::support::{all, create, me, name, offsets, produce, set, to};
+use crate::support::{Node, all, create, me, name, offsets, produce, set, to};
 
-async fn try_create(engine: Engine, topic: &str) -> Result<TopicDescription, TopicError> {
+async fn try_create(engine: Node, topic: &str) -> Result<TopicDescription, TopicError> {
     engine.create_topic(&me(), CreateTopic { name: name(topic), partitions: 1, config: set(&[]) }).await
 }
 

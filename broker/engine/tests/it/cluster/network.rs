@@ -5,7 +5,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{Engine, PeerError, PeerFuture, PeerMessage, PeerRejection, Peers};
+use levada_engine::{PeerError, PeerFuture, PeerMessage, PeerRejection, Peers};
 use levada_history::Dice;
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::pass;
+use crate::support::Node;
 
 /// Calls that nodes make all the time. They are logged at a lower level.
 const ROUTINE: [&str; 3] = ["fetch", "heartbeat", "quorum-raft"];
@@ -67,7 +68,7 @@ pub(super) struct Process {
 enum ProcessState {
     #[default]
     Starting,
-    Serving(Engine),
+    Serving(Node),
     Ended,
 }
 
@@ -264,7 +265,7 @@ impl Network {
 }
 
 impl ProcessState {
-    fn engine(&self) -> Option<Engine> {
+    fn engine(&self) -> Option<Node> {
         match self {
             Self::Serving(engine) => Some(engine.clone()),
             Self::Starting | Self::Ended => None,
@@ -274,11 +275,11 @@ impl ProcessState {
 
 impl Process {
     /// Begins to answer calls.
-    pub(super) fn serve(&self, engine: Engine) {
+    pub(super) fn serve(&self, engine: Node) {
         self.state.modify(|state| *state = ProcessState::Serving(engine));
     }
 
-    pub(super) fn engine(&self) -> Option<Engine> {
+    pub(super) fn engine(&self) -> Option<Node> {
         self.state.read(ProcessState::engine)
     }
 

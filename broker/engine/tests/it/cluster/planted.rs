@@ -222,7 +222,7 @@ async fn ask_after_failover<T>(cluster: &Cluster, leader: u32, ask: impl AsyncFn
         pass(Duration::from_secs(1)).await;
         cluster.heal();
     };
-    tokio::join!(ask(cluster.node(cluster.other_than(&[]))), healed).0
+    tokio::join!(ask(cluster.node(cluster.other_than(&[])).engine), healed).0
 }
 
 #[test]

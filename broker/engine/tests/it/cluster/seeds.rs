@@ -14,9 +14,10 @@ use std::panic::catch_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{ClusterTiming, Engine, EngineOptions, ProcessorSpec, StartPosition};
+use levada_engine::{ClusterTiming, Engine, EngineOptions, StartPosition};
 use levada_history::{Setting, View, Workload};
 use levada_model::{GroupName, Offset};
+use levada_processors::ProcessorSpec;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -31,7 +32,7 @@ use super::{Cluster, eventually, simulate};
 use crate::history::client::Client;
 use crate::history::run::partition_of;
 use crate::processors;
-use crate::support::{all, create, name, produce, to};
+use crate::support::{Node, all, create, name, produce, to};
 
 const SEEDS: u64 = 2;
 /// The numbers of nodes and voters. The length is odd, so that each size also ends with a dead node.
@@ -153,7 +154,7 @@ async fn work(cluster: &Arc<Cluster>, load: &Arc<Load>, invariants: &Invariants,
 }
 
 /// Starts a processor that copies the records of one writer exactly once.
-async fn start_copying(engine: &Engine) {
+async fn start_copying(engine: &Node) {
     create(engine, "copies", 1, &[]).await;
     let sources = vec![processors::from(FSYNC, StartPosition::Earliest)];
     let spec = ProcessorSpec { sources, sink: name("copies"), commit_interval_ms: 500, ..processors::spec(Vec::new()) };

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use levada_engine::{
-    Acks, BatchesRequest, Idempotence, ModuleError, ModuleUse, ProduceError, ProduceRecord, ProduceRequest, Produced,
+    Acks, BatchesRequest, Engine, Idempotence, ModuleError, ModuleUse, ProduceError, ProduceRecord, ProduceRequest,
+    Produced,
 };
 use levada_extension::ModuleWorld;
 use levada_log::Storage;
@@ -50,7 +51,7 @@ fn a_module_works_at_every_node_right_after_its_upload() {
             engine.record_filter(&me(), &of("m"), "{}").await.expect("a filter");
         }
         for node in cluster.running() {
-            let stats = cluster.node(node).module_stats(&me(), &of("m")).await.expect("statistics");
+            let stats = cluster.node(node).processors.module_stats(&me(), &of("m")).await.expect("statistics");
             assert_eq!(stats.calls, 16, "two requests with two calls at each node");
         }
     });
@@ -116,7 +117,14 @@ fn every_node_can_try_a_new_module_and_knows_the_group_that_uses_it() {
         cluster.node(3).join_group(&me(), &group(), joining("m")).await.expect("joined");
         for engine in cluster.running().into_iter().map(|node| cluster.node(node)) {
             let request = dry_run(ModuleWorld::Transform, given(&[("k", "v")]));
-            engine.dry_run_module(&me(), &named("m"), request).await.expect("a report").tried.output.expect("verdicts");
+            engine
+                .processors
+                .dry_run_module(&me(), &named("m"), request)
+                .await
+                .expect("a report")
+                .tried
+                .output
+                .expect("verdicts");
             assert_eq!(engine.module(&me(), &named("m")).await.expect("there").used_by, [ModuleUse::Assignor(group())]);
             assert!(matches!(engine.delete_module(&me(), &named("m")).await, Err(ModuleError::InUse { .. })));
         }

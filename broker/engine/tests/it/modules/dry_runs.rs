@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use levada_engine::{DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunTopic, Engine, ModuleError, StartPosition};
+use levada_engine::{ModuleError, StartPosition};
 use levada_extension::{ModuleCallError, ModuleWorld, Verdict};
 use levada_model::{InstanceId, MemberId, Offset, PartitionIndex, limits};
+use levada_processors::{DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunTopic};
 use serde_json::json;
 
 use super::{HostHandle, engine, module, named, of, put};
-use crate::support::{LONG, START, all, create, me, name, p, produce, record, to};
+use crate::support::{LONG, Node, START, all, create, me, name, p, produce, record, to};
 
 pub(super) fn given(records: &[(&str, &str)]) -> DryRunInput {
     DryRunInput::Records(records.iter().map(|(key, value)| (START, record(key, value).record)).collect())
@@ -21,7 +22,7 @@ pub(super) fn dry_run(world: ModuleWorld, input: DryRunInput) -> DryRun {
 }
 
 /// An engine with two versions of a module of all worlds. The second writes upper case and is active.
-async fn two_versions() -> (Engine, HostHandle) {
+async fn two_versions() -> (Node, HostHandle) {
     let (engine, host) = engine();
     let worlds = ["transform", "partitioner", "aggregator", "assignor"];
     put(&engine, "m", module(&worlds, json!({}))).await;
@@ -34,17 +35,17 @@ async fn a_dry_run_compares_transforms_on_given_records() {
     let (engine, _) = two_versions().await;
     let input = given(&[("k", "a"), ("k", "drop"), ("k", "reject"), ("k", "B")]);
     let asked = DryRun { version: Some(1), compare_with: Some(2), ..dry_run(ModuleWorld::Transform, input) };
-    let report = engine.dry_run_module(&me(), &named("m"), asked.clone()).await.expect("tried");
+    let report = engine.processors.dry_run_module(&me(), &named("m"), asked.clone()).await.expect("tried");
     let Ok(DryRunOutput::Verdicts(verdicts)) = &report.tried.output else { panic!("{report:?}") };
     let rejected = Verdict::Reject("reject is not for us".to_owned());
     assert_eq!(verdicts[..], [Verdict::Pass, Verdict::Drop, rejected, Verdict::Pass]);
     assert_eq!((report.tried.version, report.compared.as_ref().map(|side| side.version)), (1, Some(2)));
     assert_eq!(report.differences, [0, 3], "for these the second emits another");
     assert_eq!((report.tried.instructions, report.tried.logs.len(), report.records.len()), (40, 1, 4));
-    let again = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
+    let again = engine.processors.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
     assert_eq!(format!("{:?}", again.tried.output), format!("{:?}", report.tried.output));
     assert_eq!((again.tried.instructions, &again.tried.logs), (report.tried.instructions, &report.tried.logs));
-    let stats = engine.module_stats(&me(), &of("m@1")).await.expect("there");
+    let stats = engine.processors.module_stats(&me(), &of("m@1")).await.expect("there");
     assert_eq!(stats.calls, 0, "the version itself has seen nothing of it");
 }
 
@@ -53,7 +54,7 @@ async fn a_dry_run_works_after_the_host_has_lost_the_compiled_module() {
     let (engine, host) = two_versions().await;
     host.0.artifacts.lock().clear();
     let asked = dry_run(ModuleWorld::Transform, given(&[("k", "a")]));
-    engine.dry_run_module(&me(), &named("m"), asked).await.expect("it is compiled again from the upload");
+    engine.processors.dry_run_module(&me(), &named("m"), asked).await.expect("it is compiled again from the upload");
     assert_eq!(host.0.artifacts.lock().len(), 1);
 }
 
@@ -67,7 +68,7 @@ async fn a_dry_run_on_stored_records_returns_their_positions_and_stores_nothing(
     let input = |from, max_records| DryRunInput::Topic { topic: name("t"), from, max_records };
     let tried = async |from, max_records| {
         let asked = DryRun { version: Some(1), ..dry_run(ModuleWorld::Transform, input(from, max_records)) };
-        let report = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
+        let report = engine.processors.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
         report.records.iter().map(|record| record.place.expect("it is stored")).collect::<Vec<_>>()
     };
     assert_eq!(tried(StartPosition::Tail(2), 100).await, positions(&[(0, 3), (0, 4), (1, 3), (1, 4)]));
@@ -79,7 +80,7 @@ async fn a_dry_run_on_stored_records_returns_their_positions_and_stores_nothing(
     assert_eq!(tried(StartPosition::Latest, 4).await, []);
     assert_eq!((all(&engine, "t", 0, 0).await.len(), engine.stats().topics), (5, 1));
     let missing = DryRunInput::Topic { topic: name("none"), from: StartPosition::Earliest, max_records: 1 };
-    let missing = engine.dry_run_module(&me(), &named("m"), dry_run(ModuleWorld::Transform, missing)).await;
+    let missing = engine.processors.dry_run_module(&me(), &named("m"), dry_run(ModuleWorld::Transform, missing)).await;
     assert!(matches!(missing, Err(ModuleError::Fetch(_))), "{missing:?}");
 }
 
@@ -96,8 +97,11 @@ async fn a_module_gets_the_positions_of_stored_records() {
     }
     engine.compact_topic(&me(), &name("t"), LONG, false).await.expect("compacted");
     let input = DryRunInput::Topic { topic: name("t"), from: StartPosition::Earliest, max_records: 10 };
-    let report =
-        engine.dry_run_module(&me(), &named("m"), dry_run(ModuleWorld::Transform, input)).await.expect("tried");
+    let report = engine
+        .processors
+        .dry_run_module(&me(), &named("m"), dry_run(ModuleWorld::Transform, input))
+        .await
+        .expect("tried");
     let Ok(DryRunOutput::Verdicts(verdicts)) = &report.tried.output else { panic!("{report:?}") };
     let shown = format!("{verdicts:?}");
     let offsets: Vec<_> = report.records.iter().map(|record| record.place.expect("it is stored").1).collect();
@@ -111,10 +115,10 @@ async fn partitioners_and_aggregators_have_dry_runs() {
     let (engine, _) = two_versions().await;
     let keys = [("a", "v"), ("bb", "v"), ("a", "v")];
     let asked = DryRun { partition_count: Some(2), ..dry_run(ModuleWorld::Partitioner, given(&keys)) };
-    let report = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
+    let report = engine.processors.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
     assert_eq!(report.tried.output, Ok(DryRunOutput::Partitions([1, 0, 1].map(PartitionIndex).into())));
     let asked = DryRun { compare_with: Some(1), ..dry_run(ModuleWorld::Aggregator, given(&keys)) };
-    let report = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
+    let report = engine.processors.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
     let Ok(DryRunOutput::Values(values)) = &report.tried.output else { panic!("{report:?}") };
     let wanted = [("a", "2"), ("bb", "1")].map(|(key, value)| (key.to_owned(), value.to_owned()));
     assert_eq!((by_key(values), report.differences), (wanted.into(), vec![]));
@@ -126,7 +130,7 @@ async fn a_dry_run_of_an_assignor_uses_members_and_topics() {
     // Static members come first in the assignor's input. The result has the order of the request.
     let members = vec![dry_run_member("m1", None, Some(&["a"])), dry_run_member("m2", Some("i"), None)];
     let asked = DryRun { compare_with: Some(1), ..dry_run(ModuleWorld::Assignor, group_input(members)) };
-    let report = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
+    let report = engine.processors.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
     let shares = vec![vec![(name("a"), p(1))], vec![(name("a"), p(0)), (name("b"), p(0))]];
     assert_eq!(report.tried.output, Ok(DryRunOutput::Assignment(shares)));
     assert_eq!((report.inputs, report.differences.len(), report.records.len()), (2, 0, 0));
@@ -137,7 +141,7 @@ async fn a_dry_run_of_an_assignor_uses_members_and_topics() {
             group_input(vec![dry_run_member("m1", None, Some(&["a"])), dry_run_member("m2", Some("i"), Some(&["a"]))]),
         )
     };
-    let report = engine.dry_run_module(&me(), &named("m"), only).await.expect("tried");
+    let report = engine.processors.dry_run_module(&me(), &named("m"), only).await.expect("tried");
     let Err(ModuleCallError::Failed { reason }) = &report.tried.output else { panic!("no member reads b: {report:?}") };
     assert!(reason.contains("topic b"), "{reason}");
     for members in [
@@ -145,12 +149,14 @@ async fn a_dry_run_of_an_assignor_uses_members_and_topics() {
         vec![dry_run_member("m1", None, None), dry_run_member("m1", None, None)],
         vec![dry_run_member("m1", None, Some(&["none"]))],
     ] {
-        let refused =
-            engine.dry_run_module(&me(), &named("m"), dry_run(ModuleWorld::Assignor, group_input(members))).await;
+        let refused = engine
+            .processors
+            .dry_run_module(&me(), &named("m"), dry_run(ModuleWorld::Assignor, group_input(members)))
+            .await;
         assert!(matches!(refused, Err(ModuleError::DryRun(_))), "{refused:?}");
     }
     let other = dry_run(ModuleWorld::Transform, group_input(vec![dry_run_member("m1", None, None)]));
-    assert!(matches!(engine.dry_run_module(&me(), &named("m"), other).await, Err(ModuleError::DryRun(_))));
+    assert!(matches!(engine.processors.dry_run_module(&me(), &named("m"), other).await, Err(ModuleError::DryRun(_))));
 }
 
 fn dry_run_member(id: &str, instance: Option<&str>, topics: Option<&[&str]>) -> DryRunMember {
@@ -175,7 +181,7 @@ async fn records_on_which_a_module_fails_are_named_and_all_others_have_results()
     let (engine, _) = two_versions().await;
     let try_out = async |world, records: &[(&str, &str)]| {
         let asked = DryRun { compare_with: Some(1), ..dry_run(world, given(records)) };
-        let report = engine.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
+        let report = engine.processors.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
         let places: Vec<_> = report.tried.faults.iter().map(|(place, _)| *place).collect();
         assert!(report.tried.faults.iter().all(|(_, fault)| fault.to_string() == "it trapped"), "{report:?}");
         (places, report.tried.output, report.differences)
@@ -215,8 +221,8 @@ async fn an_invalid_dry_run_is_rejected() {
     assert!(matches!(dry_run_error(&engine, dry_run(ModuleWorld::Transform, many)).await, ModuleError::DryRun(_)));
 }
 
-async fn dry_run_error(engine: &Engine, dry_run: DryRun) -> ModuleError {
-    engine.dry_run_module(&me(), &named("m"), dry_run).await.expect_err("refused")
+async fn dry_run_error(engine: &Node, dry_run: DryRun) -> ModuleError {
+    engine.processors.dry_run_module(&me(), &named("m"), dry_run).await.expect_err("refused")
 }
 
 fn one_record() -> DryRunInput {

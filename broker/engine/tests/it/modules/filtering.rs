@@ -33,7 +33,7 @@ async fn holding(values: &[&str], compression: &str) -> (Engine, super::HostHand
     for value in values {
         produce(&engine, "t", vec![record("k", value)]).await;
     }
-    (engine, host)
+    (engine.engine, host)
 }
 
 fn at(found: &[(u64, &str)]) -> Vec<(u64, String)> {

@@ -61,12 +61,12 @@ async fn an_activated_partitioner_applies_from_the_next_request_on() {
     assert_eq!(placed(&engine, &["a"]).await, [1]);
     put(&engine, "m", module(&["transform", "partitioner"], json!({"rev": 2}))).await;
     assert_eq!(placed(&engine, &["a"]).await, [1]);
-    assert_eq!(engine.module_stats(&me(), &of("m@1")).await.expect("there").calls, 1);
-    assert_eq!(engine.module_stats(&me(), &of("m")).await.expect("there").calls, 1);
+    assert_eq!(engine.processors.module_stats(&me(), &of("m@1")).await.expect("there").calls, 1);
+    assert_eq!(engine.processors.module_stats(&me(), &of("m")).await.expect("there").calls, 1);
     engine.activate_module(&me(), &named("m"), 1).await.expect("rolled back");
     placed(&engine, &["a"]).await;
-    assert_eq!(engine.module_stats(&me(), &of("m@1")).await.expect("there").calls, 2);
-    let log = engine.module_logs(&me(), &of("m@1"), 1, 10).await.expect("there");
+    assert_eq!(engine.processors.module_stats(&me(), &of("m@1")).await.expect("there").calls, 2);
+    let log = engine.processors.module_logs(&me(), &of("m@1"), 1, 10).await.expect("there");
     assert_eq!((log.lines.len(), log.next), (1, 2));
 }
 

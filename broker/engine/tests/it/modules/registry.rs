@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use levada_engine::{AlterTopic, CreateTopic, Engine, EngineOptions, ModuleError, ModuleUse, TopicError};
+use levada_engine::{AlterTopic, CreateTopic, EngineOptions, ModuleError, ModuleUse, TopicError};
 use levada_extension::{ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleWorld};
 use levada_model::{Authorizer, Denied, Operation, Principal, Resource, limits};
 use serde_json::{Value, json};
 
 use super::{HostHandle, engine, module, named, of, open, put};
-use crate::support::{Bench, LONG, START, create, me, name, set, until};
+use crate::support::{Bench, LONG, Node, START, create, me, name, set, until};
 
 const TRANSFORM: [&str; 1] = ["transform"];
 
-async fn alter(engine: &Engine, topic: &str, setting: &str, value: Value) -> Result<(), TopicError> {
+async fn alter(engine: &Node, topic: &str, setting: &str, value: Value) -> Result<(), TopicError> {
     let config = BTreeMap::from([(setting.to_owned(), (!value.is_null()).then_some(value))]);
     engine.alter_topic(&me(), &name(topic), AlterTopic { config, ..AlterTopic::default() }).await.map(drop)
 }
@@ -154,7 +154,7 @@ async fn settings_that_name_modules_are_checked() {
     assert!(matches!(engine.create_topic(&me(), new).await, Err(TopicError::Module { setting: "partitioner", .. })));
 }
 
-async fn setting_error(engine: &Engine, setting: &str, value: Value) -> ModuleError {
+async fn setting_error(engine: &Node, setting: &str, value: Value) -> ModuleError {
     match alter(engine, "t", setting, value.clone()).await {
         Err(TopicError::Module { setting: named, error }) if named == setting => *error,
         other => panic!("{setting}={value}: {other:?}"),
@@ -194,7 +194,7 @@ async fn modules_survive_a_restart_and_those_in_use_are_loaded_after_it() {
     let engine = open(&bench.with(disk.restart()), &host);
     assert_eq!(engine.modules(&me()).await.expect("listed"), before);
     until("what is in use is loaded", async || host.0.loaded.load(Ordering::SeqCst) == 2).await;
-    let stats = engine.module_stats(&me(), &of("m@2")).await.expect("it is loaded when it is asked for");
+    let stats = engine.processors.module_stats(&me(), &of("m@2")).await.expect("it is loaded when it is asked for");
     assert_eq!((stats.calls, host.0.loaded.load(Ordering::SeqCst)), (0, 3));
 }
 
@@ -213,14 +213,14 @@ async fn a_lost_or_damaged_module_stops_nothing_and_an_upload_repairs_it() {
     let engine = open(&bench, &HostHandle::default());
     assert_eq!(engine.modules(&me()).await.expect("listed").len(), 2);
     for module in ["lost", "damaged"] {
-        let stats = engine.module_stats(&me(), &of(module)).await;
+        let stats = engine.processors.module_stats(&me(), &of(module)).await;
         assert!(matches!(stats, Err(ModuleError::Busy(_))), "{stats:?}");
         let bytes = engine.module_wasm(&me(), &named(module), 1).await;
         assert!(matches!(bytes, Err(ModuleError::Storage(_))), "{bytes:?}");
     }
     let mended = put(&engine, "lost", wasm.clone()).await;
     assert_eq!((mended.version, mended.created), (1, false));
-    engine.module_stats(&me(), &of("lost")).await.expect("it is there again");
+    engine.processors.module_stats(&me(), &of("lost")).await.expect("it is there again");
     assert_eq!(engine.module_wasm(&me(), &named("lost"), 1).await.expect("there"), wasm);
 }
 
@@ -236,12 +236,12 @@ async fn a_module_that_could_not_be_loaded_is_retried_after_a_while() {
     disk.corrupt(&path, 0, 1);
     let host = HostHandle::default();
     let engine = open(&bench.with(disk.clone()), &host);
-    assert!(engine.module_stats(&me(), &of("m")).await.is_err());
+    assert!(engine.processors.module_stats(&me(), &of("m")).await.is_err());
     disk.corrupt(&path, 0, 1);
-    assert!(engine.module_stats(&me(), &of("m")).await.is_err(), "not at once");
+    assert!(engine.processors.module_stats(&me(), &of("m")).await.is_err(), "not at once");
     assert_eq!(host.0.loaded.load(Ordering::SeqCst), 1);
     bench.clock.advance(limits::MODULE_LOAD_RETRY_MS as i64);
-    engine.module_stats(&me(), &of("m")).await.expect("it was tried again");
+    engine.processors.module_stats(&me(), &of("m")).await.expect("it was tried again");
 }
 
 #[tokio::test]
@@ -251,11 +251,11 @@ async fn a_broker_without_a_host_keeps_modules_and_runs_none() {
     let wasm = module(&TRANSFORM, json!({}));
     put(&engine, "m", wasm.clone()).await;
     engine.close().await.expect("closed");
-    let engine = bench.with(disk.restart()).open();
+    let engine = bench.with(disk.restart()).open_node();
     assert_eq!(engine.module_wasm(&me(), &named("m"), 1).await.expect("there"), wasm);
     let put = engine.put_module(&me(), &named("m"), wasm, true).await;
     assert!(matches!(put, Err(ModuleError::NoHost)), "{put:?}");
-    assert!(matches!(engine.module_stats(&me(), &of("m")).await, Err(ModuleError::NoHost)));
+    assert!(matches!(engine.processors.module_stats(&me(), &of("m")).await, Err(ModuleError::NoHost)));
     assert_eq!(engine.module_usage(), None);
     engine.delete_module(&me(), &named("m")).await.expect("that needs none");
 }
@@ -293,15 +293,15 @@ async fn every_call_asks_the_authorizer() {
         authorizer: Arc::new(DenyAll),
         ..bench.options()
     };
-    let engine = Engine::open(options).expect("the engine opens");
+    let engine = Node::open(options).expect("the engine opens");
     let (who, m) = (me(), named("m"));
     assert_denied(engine.put_module(&who, &m, module(&TRANSFORM, json!({})), true).await.expect_err("denied"));
     assert_denied(engine.module(&who, &m).await.expect_err("denied"));
     assert_denied(engine.activate_module(&who, &m, 1).await.expect_err("denied"));
     assert_denied(engine.delete_module(&who, &m).await.expect_err("denied"));
     assert_denied(engine.module_wasm(&who, &m, 1).await.expect_err("denied"));
-    assert_denied(engine.module_logs(&who, &of("m"), 0, 1).await.expect_err("denied"));
-    assert_denied(engine.module_stats(&who, &of("m")).await.expect_err("denied"));
+    assert_denied(engine.processors.module_logs(&who, &of("m"), 0, 1).await.expect_err("denied"));
+    assert_denied(engine.processors.module_stats(&who, &of("m")).await.expect_err("denied"));
     assert_eq!(engine.modules(&who).await.expect("those that it may see"), []);
 }
 

@@ -1,11 +1,11 @@
 //! A kill or power cut at any write of an upload leaves the active version or the complete new one.
 
-use levada_engine::{Engine, ModuleInfo};
+use levada_engine::ModuleInfo;
 use levada_log::{CrashPlan, SimStorage};
 use serde_json::json;
 
 use super::{HostHandle, module, named, of, open};
-use crate::support::{Bench, me};
+use crate::support::{Bench, Node, me};
 
 const TRANSFORM: [&str; 1] = ["transform"];
 
@@ -15,7 +15,7 @@ type Stop = fn(&SimStorage, u64) -> SimStorage;
 /// Runs `change` on a disk that fails at its `n`th operation, for every `n` until it succeeds. Calls `judge` with each
 /// disk that a stop then leaves, and with whether the change was acknowledged.
 async fn at_every_write(
-    change: impl AsyncFn(&Engine) -> bool,
+    change: impl AsyncFn(&Node) -> bool,
     stop: Stop,
     judge: impl AsyncFn(&Bench, SimStorage, bool),
 ) {
@@ -55,7 +55,7 @@ async fn found(bench: &Bench, disk: SimStorage) -> ModuleInfo {
     for info in &modules {
         for version in &info.versions {
             let module = of(&format!("{}@{}", info.name, version.version));
-            engine.module_stats(&me(), &module).await.expect("it can be loaded");
+            engine.processors.module_stats(&me(), &module).await.expect("it can be loaded");
             engine.module_wasm(&me(), &info.name, version.version).await.expect("it is there");
             blobs.push(format!("{}.wasm", version.digest.hex()));
         }
@@ -79,7 +79,7 @@ const STOPS: [(&str, Stop); 2] = [
 #[tokio::test]
 async fn an_upload_is_atomic() {
     for (what, stop) in STOPS {
-        let change = async |engine: &Engine| engine.put_module(&me(), &named("m"), second(), true).await.is_ok();
+        let change = async |engine: &Node| engine.put_module(&me(), &named("m"), second(), true).await.is_ok();
         at_every_write(change, stop, async |bench, disk, answered| {
             let info = found(bench, disk).await;
             let now = (info.versions.len(), info.active_version);
@@ -92,7 +92,7 @@ async fn an_upload_is_atomic() {
 #[tokio::test]
 async fn an_activation_is_atomic() {
     for (what, stop) in STOPS {
-        let change = async |engine: &Engine| {
+        let change = async |engine: &Node| {
             engine.activate_module(&me(), &named("m"), 1).await.expect("that changes nothing");
             engine.put_module(&me(), &named("m"), second(), false).await.is_ok()
                 && engine.activate_module(&me(), &named("m"), 2).await.is_ok()

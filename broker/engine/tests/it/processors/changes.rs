@@ -7,17 +7,17 @@ use serde_json::json;
 
 use super::*;
 use crate::modules::{self, HostHandle, module};
-use crate::support::{Bench, create, poll_times, produce, record};
+use crate::support::{Bench, Node, create, poll_times, produce, record};
 
-async fn prepared() -> Engine {
+async fn prepared() -> Node {
     let (engine, _) = modules::engine();
     create(&engine, "in", 1, &[]).await;
     create(&engine, "out", 1, &[]).await;
     engine
 }
 
-async fn is_there(engine: &Engine) -> bool {
-    !matches!(engine.processor(&me(), &called(P)).await, Err(ProcessorError::NotFound(_)))
+async fn is_there(engine: &Node) -> bool {
+    !matches!(engine.processors.processor(&me(), &called(P)).await, Err(ProcessorError::NotFound(_)))
 }
 
 #[tokio::test]
@@ -27,7 +27,7 @@ async fn a_deletion_whose_request_is_dropped_leaves_nothing() {
         put(&engine, spec(vec![])).await;
         produce(&engine, "in", vec![record("k", "a")]).await;
         caught_up(&engine).await;
-        drop(poll_times(engine.delete_processor(&me(), &called(P), false), polls).await);
+        drop(poll_times(engine.processors.delete_processor(&me(), &called(P), false), polls).await);
         until("it is deleted", async || !is_there(&engine).await).await;
         let (info, is_new) = put(&engine, documented(json!(polls), spec(vec![]))).await;
         assert_eq!((is_new, &*info.document), (true, &*polls.to_string()));
@@ -48,7 +48,7 @@ async fn a_deletion_dropped_during_a_batch_is_completed() {
     host.hold(true);
     produce(&engine, "in", vec![record("k", "a")]).await;
     until("a batch is worked on", async || !host.0.calls.lock().is_empty()).await;
-    let deleted = poll_times(engine.delete_processor(&me(), &called(P), false), 1).await;
+    let deleted = poll_times(engine.processors.delete_processor(&me(), &called(P), false), 1).await;
     assert!(deleted.is_none(), "it waits for the batch");
     until("it is deleted", async || !is_there(&engine).await).await;
     host.hold(false);
@@ -64,14 +64,14 @@ async fn a_put_or_pause_whose_request_is_dropped_is_atomic() {
     for polls in 1..3 {
         let engine = prepared().await;
         produce(&engine, "in", vec![record("k", "a")]).await;
-        drop(poll_times(engine.put_processor(&me(), &called(P), spec(vec![])), polls).await);
+        drop(poll_times(engine.processors.put_processor(&me(), &called(P), spec(vec![])), polls).await);
         put(&engine, spec(vec![])).await;
         caught_up(&engine).await;
         assert_eq!(out(&engine, "out", 0).await, ["a"]);
         // Another document, whose request is dropped.
         create(&engine, "other", 1, &[]).await;
         let other = documented(json!("other"), ProcessorSpec { sink: name("other"), ..spec(vec![]) });
-        drop(poll_times(engine.put_processor(&me(), &called(P), other), 1).await);
+        drop(poll_times(engine.processors.put_processor(&me(), &called(P), other), 1).await);
         until("it is put", async || info(&engine).await.version == 2).await;
         // The change takes effect without a later pause or put.
         until("the other document is followed", async || {
@@ -79,7 +79,7 @@ async fn a_put_or_pause_whose_request_is_dropped_is_atomic() {
             !out(&engine, "other", 0).await.is_empty()
         })
         .await;
-        drop(poll_times(engine.pause_processor(&me(), &called(P), true), polls).await);
+        drop(poll_times(engine.processors.pause_processor(&me(), &called(P), true), polls).await);
         until("it is paused", async || info(&engine).await.state == ProcessorState::Paused).await;
     }
 }
@@ -120,8 +120,8 @@ async fn a_processor_that_is_deleted_and_put_at_once_runs() {
         let name = called(P);
         let who = me();
         let (deleted, _) = tokio::join!(
-            engine.delete_processor(&who, &name, round % 2 == 0),
-            engine.put_processor(&who, &name, next.clone())
+            engine.processors.delete_processor(&who, &name, round % 2 == 0),
+            engine.processors.put_processor(&who, &name, next.clone())
         );
         deleted.expect("it was there");
         put(&engine, next).await;

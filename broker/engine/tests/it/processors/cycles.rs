@@ -1,10 +1,11 @@
 //! Processors that form a cycle.
 
-use levada_engine::{ProcessorSpec, StartPosition, Then};
+use levada_engine::StartPosition;
+use levada_processors::{ProcessorSpec, Then};
 
 use super::*;
 use crate::modules;
-use crate::support::create;
+use crate::support::{Node, create};
 
 /// A processor from one topic to another that skips failed records.
 fn between(source: &str, sink: &str) -> ProcessorSpec {
@@ -12,7 +13,7 @@ fn between(source: &str, sink: &str) -> ProcessorSpec {
     failing(Then::Skip, one)
 }
 
-async fn with_topics(topics: &[&str]) -> Engine {
+async fn with_topics(topics: &[&str]) -> Node {
     let (engine, _) = modules::engine();
     for topic in topics {
         create(&engine, topic, 1, &[]).await;
@@ -21,8 +22,8 @@ async fn with_topics(topics: &[&str]) -> Engine {
 }
 
 /// The pointer into the document and the reason for its rejection.
-async fn refused(engine: &Engine, spec: ProcessorSpec) -> (String, String) {
-    match engine.put_processor(&me(), &called(P), spec).await {
+async fn refused(engine: &Node, spec: ProcessorSpec) -> (String, String) {
+    match engine.processors.put_processor(&me(), &called(P), spec).await {
         Err(ProcessorError::Document(mut faults)) if faults.len() == 1 => faults.remove(0),
         other => panic!("{other:?}"),
     }
@@ -35,7 +36,7 @@ async fn a_processor_that_closes_a_cycle_is_rejected_and_the_cycle_is_named() {
     let way = "the processors form a cycle: from b to a by processor p, from a to b by processor q";
     assert_eq!(refused(&engine, between("b", "a")).await, ("/sink/topic".to_owned(), way.to_owned()));
     // A paused processor counts too, since it may be resumed.
-    engine.pause_processor(&me(), &called("q"), true).await.expect("paused");
+    engine.processors.pause_processor(&me(), &called("q"), true).await.expect("paused");
     refused(&engine, between("b", "a")).await;
     put_as(&engine, "r", between("b", "c")).await;
     let (_, way) = refused(&engine, between("c", "a")).await;
@@ -51,7 +52,7 @@ async fn a_processor_that_closes_a_cycle_is_rejected_and_the_cycle_is_named() {
     assert_eq!(info(&engine).await.version, 1);
     // Paths that only meet form no cycle.
     put_as(&engine, "s", between("a", "d")).await;
-    engine.delete_processor(&me(), &called("q"), false).await.expect("deleted");
+    engine.processors.delete_processor(&me(), &called("q"), false).await.expect("deleted");
     put(&engine, between("c", "a")).await;
 }
 
@@ -74,7 +75,7 @@ async fn one_of_two_processors_that_form_a_cycle_and_are_put_at_once_is_rejected
         let engine = with_topics(&["a", "b"]).await;
         let put = |name: &'static str, spec| {
             let engine = engine.clone();
-            tokio::spawn(async move { engine.put_processor(&me(), &called(name), spec).await })
+            tokio::spawn(async move { engine.processors.put_processor(&me(), &called(name), spec).await })
         };
         let (one, other) = (put("q", between("a", "b")), put("r", between("b", "a")));
         let taken = [one.await.expect("no panic"), other.await.expect("no panic")];

@@ -3,8 +3,9 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use levada_engine::{ProcessorDryRun, StartPosition};
+use levada_engine::StartPosition;
 use levada_model::Offset;
+use levada_processors::ProcessorDryRun;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -30,7 +31,7 @@ async fn a_dry_run_returns_the_output_and_stores_nothing() {
     produce(&engine, "in", values.map(|value| to(0, value)).into()).await;
     produce(&engine, "in", vec![to(1, "c")]).await;
     let trial = async |start, max| {
-        engine.dry_run_processor(&me(), spec(vec![transform("f")]), start, max, None).await.expect("tried")
+        engine.processors.dry_run_processor(&me(), spec(vec![transform("f")]), start, max, None).await.expect("tried")
     };
     let tried = trial(StartPosition::Earliest, 100).await;
     let wanted = [(0, 0, "A"), (0, 2, "twice/1"), (0, 2, "twice/2"), (0, 5, "B"), (1, 0, "C")];
@@ -46,7 +47,7 @@ async fn a_dry_run_returns_the_output_and_stores_nothing() {
     );
     assert_eq!(trial(StartPosition::Earliest, 2).await.records_in, 2, "one of each partition");
     assert!(out(&engine, "out", 0).await.is_empty());
-    assert!(engine.processors(&me(), None, 9).await.expect("a list").0.is_empty());
+    assert!(engine.processors.processors(&me(), None, 9).await.expect("a list").0.is_empty());
 }
 
 #[tokio::test]
@@ -60,11 +61,16 @@ async fn a_dry_run_with_too_much_output_stops_and_reports_it() {
         produce(&engine, "in", vec![to(0, &large)]).await;
     }
     let twice = vec![transform("f"); 3];
-    let tried = engine.dry_run_processor(&me(), spec(twice), StartPosition::Earliest, 100, None).await.expect("tried");
+    let tried = engine
+        .processors
+        .dry_run_processor(&me(), spec(twice), StartPosition::Earliest, 100, None)
+        .await
+        .expect("tried");
     let bytes: usize = tried.rows.iter().map(|(.., record)| record.size_bytes()).sum();
     assert!(tried.truncated);
     assert!(bytes > 16 << 20 && bytes <= levada_model::limits::DRY_RUN_OUTPUT_BYTES_MAX, "{bytes}");
     let few = engine
+        .processors
         .dry_run_processor(&me(), spec(vec![transform("f")]), StartPosition::Earliest, 2, None)
         .await
         .expect("tried");
@@ -82,7 +88,9 @@ async fn two_dry_runs_work_at_once_while_many_wait_and_the_rest_are_rejected() {
     let mut runs = JoinSet::new();
     for _ in 0..2 + 64 + 1 {
         let (engine, spec) = (engine.clone(), spec(vec![transform("f")]));
-        runs.spawn(async move { engine.dry_run_processor(&me(), spec, StartPosition::Earliest, 1, None).await });
+        runs.spawn(
+            async move { engine.processors.dry_run_processor(&me(), spec, StartPosition::Earliest, 1, None).await },
+        );
     }
     until("dry runs call the module", async || host.0.waiting.load(Ordering::SeqCst) >= 2).await;
     let rejected = timeout(Duration::from_secs(20), runs.join_next()).await;

@@ -2,16 +2,17 @@
 
 use std::sync::atomic::Ordering;
 
-use levada_engine::{Guarantee, ProcessorSpec, ProcessorState, StartPosition, Then};
+use levada_engine::StartPosition;
 use levada_model::{Offset, limits};
+use levada_processors::{Guarantee, ProcessorSpec, ProcessorState, Then};
 use serde_json::json;
 
 use super::*;
 use crate::modules::{self, HostHandle, module};
-use crate::support::{START, create, fetch, produce, record, request};
+use crate::support::{Node, START, create, fetch, produce, record, request};
 
 /// An engine whose topic `in` holds these values in one batch, with a module `f`.
-pub(super) async fn holding(values: &[&str]) -> (Engine, HostHandle) {
+pub(super) async fn holding(values: &[&str]) -> (Node, HostHandle) {
     let (engine, host) = modules::engine();
     modules::put(&engine, "f", module(&["transform"], json!({}))).await;
     create(&engine, "in", 1, &[]).await;
@@ -23,7 +24,7 @@ pub(super) async fn holding(values: &[&str]) -> (Engine, HostHandle) {
 }
 
 /// Values of the dead letters, and the headers of the last one.
-pub(super) async fn letters(engine: &Engine, topic: &str) -> (Vec<String>, Vec<(String, String)>) {
+pub(super) async fn letters(engine: &Node, topic: &str) -> (Vec<String>, Vec<(String, String)>) {
     let fetched = fetch(engine, topic, 0, StartPosition::Earliest).await.expect("a read");
     let records: Vec<_> = fetched.records().map(|record| record.expect("sound").record).collect();
     let last = records.last().map(|record| record.headers.clone()).unwrap_or_default();
@@ -141,7 +142,7 @@ async fn a_record_with_a_transient_failure_passes_after_retries() {
 async fn a_processor_waits_for_a_busy_host_and_loses_nothing() {
     let (engine, host) = holding(&["a"]).await;
     host.0.busy.store(true, Ordering::SeqCst);
-    let refused = engine.put_processor(&me(), &called(P), spec(vec![transform("f")])).await;
+    let refused = engine.processors.put_processor(&me(), &called(P), spec(vec![transform("f")])).await;
     assert!(matches!(refused, Err(ProcessorError::Busy { .. })), "the document cannot be checked: {refused:?}");
     host.0.busy.store(false, Ordering::SeqCst);
     put(&engine, spec(vec![transform("f")])).await;
@@ -168,7 +169,7 @@ async fn without_a_host_a_processor_waits_for_the_next_start() {
     caught_up(&engine).await;
     engine.close().await.expect("closed");
     drop(engine);
-    let engine = bench.open();
+    let engine = bench.open_node();
     produce(&engine, "in", vec![record("k", "a")]).await;
     assert_eq!((info(&engine).await.state, info(&engine).await.tasks[0].lag), (ProcessorState::Running, 1));
     engine.close().await.expect("closed");

@@ -3,16 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use levada_engine::{
-    Guarantee, ModuleError, ModuleUse, ProcessorError, ProcessorSpec, ProcessorState, StartPosition, Then,
-};
+use levada_engine::{ModuleError, ModuleUse, StartPosition};
 use levada_extension::JsonTest;
 use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, limits};
+use levada_processors::{Guarantee, ProcessorError, ProcessorSpec, ProcessorState, Then};
 use serde_json::json;
 
 use super::*;
 use crate::modules::{self, module};
-use crate::support::{START, create, fetch, produce, record, to};
+use crate::support::{Node, START, create, fetch, produce, record, to};
 
 #[tokio::test]
 async fn records_that_pass_a_filter_go_to_the_sink_as_they_are_and_in_order() {
@@ -40,7 +39,7 @@ async fn records_that_pass_a_filter_go_to_the_sink_as_they_are_and_in_order() {
         let task = counted(&engine, 4).await;
         assert_eq!((task.position, task.records_in, task.records_out), (Offset(4), 4, 2));
         assert_eq!((task.skipped, task.errors, task.stream_time), (0, 0, Some(START)));
-        let stats = engine.stats();
+        let stats = engine.processors.stats();
         assert_eq!((stats.processors, stats.processor_records_in, stats.processor_records_out), (1, 4, 2));
     }
 }
@@ -66,7 +65,7 @@ async fn modules_and_filters_follow_one_another_in_one_call_for_many_small_batch
     assert_eq!(uses, [ModuleUse::Processor(called(P))]);
     let refused = engine.delete_module(&me(), &modules::named("f")).await;
     assert!(matches!(refused, Err(ModuleError::InUse { .. })), "{refused:?}");
-    engine.delete_processor(&me(), &called(P), false).await.expect("deleted");
+    engine.processors.delete_processor(&me(), &called(P), false).await.expect("deleted");
     engine.delete_module(&me(), &modules::named("f")).await.expect("nothing uses it");
 }
 
@@ -101,7 +100,7 @@ async fn a_processor_begins_where_its_document_says_and_new_partitions_at_their_
     engine.alter_topic(&me(), &name("in"), more).await.expect("grown");
     produce(&engine, "in", vec![to(2, "of a new partition")]).await;
     caught_up(&engine).await;
-    until("the new partition is read", async || engine.stats().processor_records_in == 2).await;
+    until("the new partition is read", async || engine.processors.stats().processor_records_in == 2).await;
     let mut found = out(&engine, "out", 0).await;
     found.sort();
     assert_eq!(found, ["behind", "of a new partition"]);
@@ -116,14 +115,14 @@ async fn a_deleted_processor_leaves_no_positions_unless_they_are_kept() {
     produce(&engine, "in", vec![record("k", "a")]).await;
     put(&engine, spec(vec![])).await;
     caught_up(&engine).await;
-    engine.delete_processor(&me(), &called(P), true).await.expect("deleted");
-    let gone = engine.processor(&me(), &called(P)).await;
+    engine.processors.delete_processor(&me(), &called(P), true).await.expect("deleted");
+    let gone = engine.processors.processor(&me(), &called(P)).await;
     assert!(matches!(gone, Err(ProcessorError::NotFound(_))), "{gone:?}");
     produce(&engine, "in", vec![record("k", "b")]).await;
     assert!(put(&engine, spec(vec![])).await.1, "it is new");
     caught_up(&engine).await;
     assert_eq!(out(&engine, "out", 0).await, ["a", "b"], "it went on");
-    engine.delete_processor(&me(), &called(P), false).await.expect("deleted");
+    engine.processors.delete_processor(&me(), &called(P), false).await.expect("deleted");
     assert!(engine.group_offsets(&me(), &group()).await.is_err(), "the group is gone");
     put(&engine, spec(vec![])).await;
     caught_up(&engine).await;
@@ -217,11 +216,11 @@ async fn an_invalid_document_is_rejected_with_pointers() {
     );
     assert_eq!(error_pointers(&engine, spec(vec![transform("f"); 17])).await, ["/steps"]);
     assert_eq!(error_pointers(&engine, documented(json!("x".repeat(300_000)), valid_spec())).await, [""]);
-    assert!(engine.processors(&me(), None, 9).await.expect("a list").0.is_empty());
+    assert!(engine.processors.processors(&me(), None, 9).await.expect("a list").0.is_empty());
 }
 
-async fn error_pointers(engine: &levada_engine::Engine, spec: ProcessorSpec) -> Vec<String> {
-    match engine.put_processor(&me(), &called(P), spec).await {
+async fn error_pointers(engine: &Node, spec: ProcessorSpec) -> Vec<String> {
+    match engine.processors.put_processor(&me(), &called(P), spec).await {
         Err(ProcessorError::Document(faults)) => faults.into_iter().map(|(at, _)| at).collect::<Vec<_>>(),
         other => panic!("{other:?}"),
     }
@@ -242,7 +241,7 @@ async fn the_deletion_of_a_source_or_sink_is_reported() {
         caught_up(&engine).await;
         engine.delete_topic(&me(), &name(deleted)).await.expect("deleted");
         assert_eq!(failed(&engine).await, (format!("the {what} topic {deleted} was deleted"), None));
-        assert_eq!(engine.stats().processors_failed, 1);
+        assert_eq!(engine.processors.stats().processors_failed, 1);
         create(&engine, deleted, 1, &[]).await;
         assert_eq!(pause(&engine, false).await.state, ProcessorState::Running, "it can continue with the new one");
         produce(&engine, "in", vec![record("k", "b")]).await;
@@ -275,7 +274,9 @@ async fn a_check_of_a_module_does_not_count_for_a_version_that_became_active_mea
     let engine = Arc::new(engine);
     let puts = {
         let engine = engine.clone();
-        tokio::spawn(async move { engine.put_processor(&me(), &called(P), spec(vec![transform("m")])).await })
+        tokio::spawn(
+            async move { engine.processors.put_processor(&me(), &called(P), spec(vec![transform("m")])).await },
+        )
     };
     until("the module is asked", async || host.0.waiting.load(Ordering::SeqCst) > 0).await;
     engine.activate_module(&me(), &modules::named("m"), 2).await.expect("it is not used yet");

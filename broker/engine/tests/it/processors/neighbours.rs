@@ -8,21 +8,21 @@ use serde_json::json;
 
 use super::*;
 use crate::modules::{self, HostHandle, module};
-use crate::support::{create, produce, record, spin_until, to};
+use crate::support::{Node, create, produce, record, spin_until, to};
 
 /// More partitions than batches may run at once.
 const MANY: u32 = 20;
 
 /// From topic `other` to topic `beside`, without steps.
-async fn put_beside(engine: &Engine, commit_interval_ms: u64) {
+async fn put_beside(engine: &Node, commit_interval_ms: u64) {
     create(engine, "other", 1, &[]).await;
     create(engine, "beside", 1, &[]).await;
     let sources = vec![from("other", StartPosition::Earliest)];
     let beside = ProcessorSpec { sources, sink: name("beside"), commit_interval_ms, ..spec(vec![]) };
-    engine.put_processor(&me(), &called("q"), beside).await.expect("taken");
+    engine.processors.put_processor(&me(), &called("q"), beside).await.expect("taken");
 }
 
-async fn many(values: &str, more: serde_json::Value) -> (Engine, HostHandle) {
+async fn many(values: &str, more: serde_json::Value) -> (Node, HostHandle) {
     let (engine, host) = modules::engine();
     modules::put(&engine, "f", module(&["transform"], more)).await;
     create(&engine, "in", MANY, &[]).await;
@@ -69,7 +69,7 @@ async fn at_the_limit_of_batches_finished_work_is_committed_and_a_pause_works() 
     until("there is no room", async || host.0.calls.lock().len() == limits::PROCESSOR_BATCHES_AT_ONCE_MAX).await;
     produce(&engine, "other", vec![record("k", "b")]).await;
     until("what is done is committed", async || out(&engine, "beside", 0).await == ["a"]).await;
-    let paused = engine.pause_processor(&me(), &called("q"), true).await.expect("there");
+    let paused = engine.processors.pause_processor(&me(), &called("q"), true).await.expect("there");
     assert_eq!((paused.state, paused.tasks[0].position), (ProcessorState::Paused, Offset(1)));
     host.hold(false);
     caught_up(&engine).await;
@@ -87,7 +87,7 @@ async fn a_slow_processor_of_many_partitions_blocks_no_other_and_is_deleted_at_o
     assert_eq!(out(&engine, "beside", 0).await, ["a"]);
     assert_eq!(host.0.calls.lock().len(), limits::PROCESSOR_BATCHES_EACH_MAX, "and no more");
     // No call of the module has returned yet.
-    engine.delete_processor(&me(), &called(P), false).await.expect("deleted");
+    engine.processors.delete_processor(&me(), &called(P), false).await.expect("deleted");
     host.hold(false);
 }
 
@@ -165,7 +165,7 @@ async fn a_sink_deleted_during_a_batch_is_not_created_again() {
         auto_create_topics: true,
         ..bench.options()
     };
-    let engine = Engine::open(options).expect("the engine opens");
+    let engine = Node::open(options).expect("the engine opens");
     modules::put(&engine, "f", module(&["transform"], json!({"gated": true}))).await;
     create(&engine, "in", 1, &[]).await;
     create(&engine, "out", 1, &[]).await;

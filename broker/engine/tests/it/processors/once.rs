@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use levada_engine::Guarantee;
 use levada_log::{CrashPlan, SimStorage};
+use levada_processors::Guarantee;
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::*;
 use crate::modules::{self, HostHandle, module};
-use crate::support::{Bench, create, pause_between_checks, produce, spin_until, to};
+use crate::support::{Bench, Node, create, pause_between_checks, produce, spin_until, to};
 
 const PARTITIONS: u32 = 3;
 const CUTS: u64 = 6;
@@ -47,7 +47,7 @@ fn native(value: &str) -> (Vec<String>, bool) {
     }
 }
 
-async fn prepare(engine: &Engine, guarantee: Guarantee) {
+async fn prepare(engine: &Node, guarantee: Guarantee) {
     modules::put(engine, "f", module(&["transform"], json!({"upper": true}))).await;
     create(engine, "in", PARTITIONS, &[("segment.bytes", json!(16_384))]).await;
     create(engine, "out", 2, &[("segment.bytes", json!(16_384))]).await;
@@ -56,10 +56,10 @@ async fn prepare(engine: &Engine, guarantee: Guarantee) {
 }
 
 /// Produces values until it is stopped, with a bounded backlog.
-async fn feed(engine: Engine, next: Arc<AtomicU64>, stop: Arc<AtomicBool>) {
-    let (began, from) = (engine.stats(), next.load(Ordering::Relaxed));
+async fn feed(engine: Node, next: Arc<AtomicU64>, stop: Arc<AtomicBool>) {
+    let (began, from) = (engine.processors.stats(), next.load(Ordering::Relaxed));
     while !stop.load(Ordering::Relaxed) {
-        let stats = engine.stats();
+        let stats = engine.processors.stats();
         let fed = (next.load(Ordering::Relaxed) - from) * u64::from(PARTITIONS);
         if fed > stats.processor_records_in - began.processor_records_in + WAITING_MAX {
             pause_between_checks().await;
@@ -74,7 +74,7 @@ async fn feed(engine: Engine, next: Arc<AtomicU64>, stop: Arc<AtomicBool>) {
     }
 }
 
-async fn counts(engine: &Engine, topic: &str, partitions: u32) -> Counts {
+async fn counts(engine: &Node, topic: &str, partitions: u32) -> Counts {
     let mut counts = Counts::new();
     for partition in 0..partitions {
         if engine.describe_topic(&me(), &name(topic)).is_err() {
@@ -88,7 +88,7 @@ async fn counts(engine: &Engine, topic: &str, partitions: u32) -> Counts {
 }
 
 /// Waits until all records are processed, and checks the output. Returns the number of source records.
-async fn check(engine: &Engine, guarantee: Guarantee, at: &str) -> usize {
+async fn check(engine: &Node, guarantee: Guarantee, at: &str) -> usize {
     caught_up(engine).await;
     let (mut wanted, mut wanted_letters) = (Counts::new(), Counts::new());
     let source = counts(engine, "in", PARTITIONS).await;
@@ -120,7 +120,7 @@ async fn crashed_disks(guarantee: Guarantee, seed: u64) -> (Bench, Vec<SimStorag
     let mut crashed_disks = Vec::new();
     for cut in 0..CUTS {
         let goal = (cut + 1) * GOAL;
-        until("enough is processed", async || engine.stats().processor_records_in >= goal).await;
+        until("enough is processed", async || engine.processors.stats().processor_records_in >= goal).await;
         let plan = if cut == 0 { CrashPlan::all_lost() } else { CrashPlan::seeded(seed * CUTS + cut, 512) };
         crashed_disks.push(disk.crash(&plan));
     }
@@ -162,7 +162,7 @@ async fn a_broker_that_is_closed_at_any_moment_continues_where_it_was() {
             let mut feeders = JoinSet::new();
             feeders.spawn(feed(engine.clone(), next.clone(), stop.clone()));
             let goal = u64::from(round * 13 % 50);
-            spin_until("something is processed", async || engine.stats().processor_records_in >= goal).await;
+            spin_until("something is processed", async || engine.processors.stats().processor_records_in >= goal).await;
             engine.close().await.expect("closed");
             stop.store(true, Ordering::Relaxed);
             feeders.join_all().await;
@@ -200,7 +200,7 @@ async fn a_restarted_task_aborts_the_open_transaction_of_its_predecessor() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_records_at_the_offsets_of_lost_ones_are_processed() {
     let (bench, disk) = Bench::sim();
-    let engine = bench.open();
+    let engine = bench.open_node();
     create(&engine, "in", 1, &[("durability", json!("page-cache"))]).await;
     create(&engine, "out", 1, &[]).await;
     produce(&engine, "in", vec![to(0, "lost")]).await;
@@ -208,7 +208,7 @@ async fn new_records_at_the_offsets_of_lost_ones_are_processed() {
     caught_up(&engine).await;
     pause(&engine, true).await;
 
-    let engine = bench.with(disk.crash(&CrashPlan::all_lost())).open();
+    let engine = bench.with(disk.crash(&CrashPlan::all_lost())).open_node();
     produce(&engine, "in", vec![to(0, "a"), to(0, "b")]).await;
     assert_eq!(out(&engine, "in", 0).await, ["a", "b"]);
     pause(&engine, false).await;

@@ -1,6 +1,6 @@
 //! The built-in steps that change records.
 
-use levada_engine::{FieldSource, KeyPointers};
+use levada_processors::{FieldSource, KeyPointers};
 use serde_json::json;
 
 use super::failing::{holding, letters};

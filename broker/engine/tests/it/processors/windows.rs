@@ -19,17 +19,18 @@ mod warnings;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use levada_engine::{
-    AggregateSpec, AggregationSpec, AlterTopic, EmitSpec, EngineOptions, KeyPointers, ProcessorReset, ProduceRecord,
-    ResetOutcome, SinkKey, StateQuery, TransactionOutcome, WindowShape, WindowSpec,
-};
+use levada_engine::{AlterTopic, EngineOptions, ProduceRecord, TransactionOutcome};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{Offset, Record, Timestamp};
+use levada_processors::{
+    AggregateSpec, AggregationSpec, EmitSpec, KeyPointers, ProcessorReset, ResetOutcome, SinkKey, StateQuery,
+    WindowShape, WindowSpec,
+};
 use serde_json::json;
 
 use super::*;
 use crate::modules::{self, HostHandle, module};
-use crate::support::{Bench, START, create, fetch, offsets, p, produce, record};
+use crate::support::{Bench, Node, START, create, fetch, offsets, p, produce, record};
 
 const STATE: &str = "__processor.p.state";
 const GROUPS: &str = "__processor.p.groups";
@@ -37,16 +38,16 @@ const TUMBLING: WindowShape = WindowShape::Tumbling { size_ms: 10 };
 
 /// An engine with the topics `in`, `out` and `late`, on a disk whose power can be cut.
 struct Broker {
-    engine: Engine,
+    engine: Node,
     bench: Bench,
     disk: SimStorage,
     host: HostHandle,
 }
 
 impl std::ops::Deref for Broker {
-    type Target = Engine;
+    type Target = Node;
 
-    fn deref(&self) -> &Engine {
+    fn deref(&self) -> &Node {
         &self.engine
     }
 }
@@ -80,8 +81,13 @@ impl Broker {
     /// Another engine with the same clock.
     fn start_on(&self, disk: SimStorage, streams_memory_bytes: u64) -> Self {
         let (bench, host) = (self.bench.with(disk.clone()), self.host.clone());
-        let options = EngineOptions { modules: Some(Arc::new(host.clone())), streams_memory_bytes, ..bench.options() };
-        Self { engine: Engine::open(options).expect("the engine opens"), bench, disk, host }
+        let options = EngineOptions { modules: Some(Arc::new(host.clone())), ..bench.options() };
+        Self {
+            engine: Node::open_with_memory(options, streams_memory_bytes).expect("the engine opens"),
+            bench,
+            disk,
+            host,
+        }
     }
 
     fn cut_power(&mut self) {
@@ -118,7 +124,7 @@ impl Broker {
     /// The entries of a query, written like rows.
     async fn query(&self, query: StateQuery) -> (Vec<String>, bool) {
         eventually("the state is restored", async || !info(self).await.tasks.is_empty()).await;
-        let (entries, has_more) = self.processor_state(&me(), &called(P), query).await.expect("an answer");
+        let (entries, has_more) = self.processors.processor_state(&me(), &called(P), query).await.expect("an answer");
         let entries = entries.into_iter().map(|entry| {
             let (window, value) = (entry.window.expect("a window"), entry.value.expect("a value"));
             format!("{}[{},{})={}", entry.key, window.start.0, window.end.0, String::from_utf8_lossy(&value))
@@ -136,7 +142,7 @@ impl Broker {
     }
 
     async fn reset(&self, start: StartPosition, dry_run: bool) -> Result<ResetOutcome, ProcessorError> {
-        self.reset_processor(&me(), &called(P), ProcessorReset { start, dry_run }).await
+        self.processors.reset_processor(&me(), &called(P), ProcessorReset { start, dry_run }).await
     }
 
     /// Aborts the open transactions, as an operator can. Returns how many it aborted.
@@ -164,7 +170,7 @@ impl Broker {
     }
 }
 
-async fn rows(engine: &Engine) -> Vec<String> {
+async fn rows(engine: &Node) -> Vec<String> {
     let rows = out(engine, "out", 0).await.into_iter().map(|value| {
         let row: Value = serde_json::from_str(&value).expect("JSON");
         format!(
@@ -178,7 +184,7 @@ async fn rows(engine: &Engine) -> Vec<String> {
     rows.collect()
 }
 
-async fn has_caught_up(engine: &Engine) -> bool {
+async fn has_caught_up(engine: &Node) -> bool {
     let info = info(engine).await;
     assert_eq!(info.state, ProcessorState::Running);
     !info.tasks.is_empty() && info.tasks.iter().all(|task| task.lag == 0)

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 
 use axum::extract::State;
 use levada_api::{Reader, ReaderKind, ReaderList};
-use levada_engine::{GroupActivity, ProcessorInfo};
+use levada_engine::GroupActivity;
 use levada_model::limits::READERS_LISTED_MAX;
 use levada_model::{GroupName, TopicName};
+use levada_processors::ProcessorInfo;
 
+use crate::backend::Backend;
 use crate::problems::{denied, processors, topic_name};
 use crate::readers::LiveReader;
 use crate::request::Params;
 use crate::response::{Json, ProblemResponse};
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, Caller, OpenBackend};
 
 /// List the readers of topics
 ///
@@ -23,7 +25,7 @@ use crate::state::{AppState, Caller, OpenEngine};
     responses((status = 200, description = "The readers", body = ReaderList)))]
 pub(super) async fn list(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
+    OpenBackend(Backend { engine, processors }): OpenBackend,
     Caller(who): Caller,
     mut params: Params,
 ) -> Result<Json<ReaderList>, ProblemResponse> {
@@ -31,7 +33,7 @@ pub(super) async fn list(
         params.text("topic").map(|name| TopicName::new(&name)).transpose().map_err(|error| topic_name(&error))?;
     params.finish()?;
     engine.authorize_activity(&who).map_err(|error| denied(&error))?;
-    let (processors, _) = engine.processors(&who, None, usize::MAX).await.map_err(processors::problem)?;
+    let (processors, _) = processors.processors(&who, None, usize::MAX).await.map_err(processors::problem)?;
     let (groups, streams) = (engine.group_activity().await, state.readers().all());
     let mut all = groups
         .iter()

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::{BrokerSample, GroupSample, OmittedSamples, ProcessorSample, ProcessorState, Sample, TopicSample};
-use levada_engine::{Activity, Engine, GroupActivity, ProcessorInfo};
+use levada_engine::{Activity, Engine, GroupActivity};
 use levada_model::limits::{SAMPLE_ENTRIES_MAX, SAMPLE_INTERVAL_MS};
 use levada_model::{Principal, ProcessorName, Vital};
+use levada_processors::ProcessorInfo;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
+use crate::backend::Backend;
 use crate::routes::groups::group_state;
 use crate::state::AppState;
 
@@ -29,14 +31,14 @@ struct Snapshot {
 /// Adds a sample to the ring in each interval, also without viewers: the first viewer wants to see the past. Never returns.
 pub(crate) async fn take_samples(state: AppState) {
     let _vital = Vital;
-    let engine = state.opened_engine().await;
-    let mut before = Snapshot::take(engine, &ProcessorTotals::default()).await;
+    let backend = state.opened_backend().await;
+    let mut before = Snapshot::take(backend, &ProcessorTotals::default()).await;
     let mut ticks = interval_at(before.at + INTERVAL, INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let now = Snapshot::take(engine, &before.processors).await;
-        let sample = sample(&state, engine, &before, &now);
+        let now = Snapshot::take(backend, &before.processors).await;
+        let sample = sample(&state, &backend.engine, &before, &now);
         state.samples().push(sample.time, &serde_json::to_string(&sample).expect("a sample is plain data"));
         before = now;
     }
@@ -44,14 +46,15 @@ pub(crate) async fn take_samples(state: AppState) {
 
 impl Snapshot {
     /// The positions of processors wait for the disk. If it is slow, the `earlier` totals stay, and a later sample has the counts.
-    async fn take(engine: &Engine, earlier: &ProcessorTotals) -> Self {
+    async fn take(Backend { engine, processors }: &Backend, earlier: &ProcessorTotals) -> Self {
         let (activity, at) = (engine.activity().await, Instant::now());
-        let processors = match timeout(INTERVAL / 2, engine.processors(&Principal::broker(), None, usize::MAX)).await {
-            Ok(Ok((all, _))) => {
-                Arc::new(all.iter().map(|info| (info.name.clone(), processor_totals(info, earlier))).collect())
-            }
-            Ok(Err(_)) | Err(_) => Arc::clone(earlier),
-        };
+        let processors =
+            match timeout(INTERVAL / 2, processors.processors(&Principal::broker(), None, usize::MAX)).await {
+                Ok(Ok((all, _))) => {
+                    Arc::new(all.iter().map(|info| (info.name.clone(), processor_totals(info, earlier))).collect())
+                }
+                Ok(Err(_)) | Err(_) => Arc::clone(earlier),
+            };
         Self { at, activity, processors }
     }
 }
@@ -132,9 +135,9 @@ fn processors(before: &Snapshot, now: &Snapshot) -> Vec<ProcessorSample> {
 
 fn processor_totals(info: &ProcessorInfo, earlier: &ProcessorTotals) -> ProcessorSample {
     let state = match info.state {
-        levada_engine::ProcessorState::Running => ProcessorState::Running,
-        levada_engine::ProcessorState::Paused => ProcessorState::Paused,
-        levada_engine::ProcessorState::Failed { .. } => ProcessorState::Failed,
+        levada_processors::ProcessorState::Running => ProcessorState::Running,
+        levada_processors::ProcessorState::Paused => ProcessorState::Paused,
+        levada_processors::ProcessorState::Failed { .. } => ProcessorState::Failed,
     };
     // It has no tasks while its positions are loaded. Zeros would make the next sample count everything again.
     if let Some(earlier) = earlier.get(&info.name).filter(|_| info.tasks.is_empty()) {

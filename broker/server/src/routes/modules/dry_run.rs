@@ -7,10 +7,11 @@ use levada_api::{
     DryRunDifference, DryRunFault, DryRunModule, DryRunOutput, DryRunSide, DryRunVerdict, GroupPartition, ModuleDryRun,
     Problem, RecordOut, Rendering, VerdictWord, WorldWord, parse_record_list, write_pair,
 };
-use levada_engine::{DryRun, DryRunInput, DryRunRecord, DryRunReport, ModuleError, StartPosition, Work, compute};
+use levada_engine::{ModuleError, StartPosition, Work, compute};
 use levada_extension::{ModuleConfigError, Verdict};
 use levada_model::limits::{DRY_RUN_RECORDS_MAX, MODULE_CONFIG_BYTES_MAX};
 use levada_model::{Offset, PartitionIndex, Record, Timestamp, TimestampType, TopicName};
+use levada_processors::{DryRun, DryRunInput, DryRunRecord, DryRunReport};
 use serde_json::value::RawValue;
 
 use super::conversion::{log_line, world};
@@ -19,7 +20,7 @@ use crate::problems::{invalid_field, produce, topic_name};
 use crate::request::{JsonBody, ModulePath, NoParams};
 use crate::response::{Json, ProblemResponse, raw_json};
 use crate::routes::read::params::named_start;
-use crate::state::{Caller, OpenEngine};
+use crate::state::{Caller, OpenProcessors};
 
 /// Try a version of a module
 ///
@@ -36,14 +37,14 @@ use crate::state::{Caller, OpenEngine};
         (status = 422, description = "`invalid-field`; `invalid-module-config`: the module does not have this world, or does not accept the config"),
     ))]
 pub(super) async fn dry_run(
-    OpenEngine(engine): OpenEngine,
+    OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ModulePath(name): ModulePath,
     _: NoParams,
     JsonBody(request): JsonBody<DryRunModule>,
 ) -> Result<Json<ModuleDryRun>, ProblemResponse> {
     let world = request.world;
-    let report = engine.dry_run_module(&who, &name, engine_request(request).await?).await;
+    let report = processors.dry_run_module(&who, &name, engine_request(request).await?).await;
     let report = report.map_err(|error| match error {
         ModuleError::Config { module, error } => {
             let pointer = if matches!(error, ModuleConfigError::World { .. }) { "/world" } else { "/config" };
@@ -140,7 +141,7 @@ fn response(world: WorldWord, report: DryRunReport) -> ModuleDryRun {
 }
 
 /// The results of one version.
-fn side(records: &[DryRunRecord], side: levada_engine::DryRunSide) -> DryRunSide {
+fn side(records: &[DryRunRecord], side: levada_processors::DryRunSide) -> DryRunSide {
     let failed = side.faults.iter().map(|(input, fault)| {
         let (partition, offset) = position(&records[*input]);
         DryRunFault { input: *input as u64, partition, offset, reason: fault.to_string() }
@@ -151,18 +152,18 @@ fn side(records: &[DryRunRecord], side: levada_engine::DryRunSide) -> DryRunSide
     let (mut outputs, mut verdicts) = (Vec::new(), None);
     match side.output {
         Err(error) => fault = Some(error.to_string()),
-        Ok(levada_engine::DryRunOutput::Verdicts(results)) => {
+        Ok(levada_processors::DryRunOutput::Verdicts(results)) => {
             let results = answered.into_iter().zip(results).map(|(input, verdict)| (input, &records[input], verdict));
             verdicts = Some(write_verdicts(results, &mut outputs));
         }
-        Ok(levada_engine::DryRunOutput::Partitions(partitions)) => {
+        Ok(levada_processors::DryRunOutput::Partitions(partitions)) => {
             outputs.extend(answered.into_iter().zip(partitions).map(|(input, partition)| DryRunOutput {
                 input: Some(input as u64),
                 partition: Some(partition.0),
                 ..DryRunOutput::default()
             }));
         }
-        Ok(levada_engine::DryRunOutput::Assignment(assignments)) => {
+        Ok(levada_processors::DryRunOutput::Assignment(assignments)) => {
             outputs.extend((0..).zip(assignments).map(|(input, partitions)| {
                 DryRunOutput {
                     input: Some(input),
@@ -176,7 +177,7 @@ fn side(records: &[DryRunRecord], side: levada_engine::DryRunSide) -> DryRunSide
                 }
             }));
         }
-        Ok(levada_engine::DryRunOutput::Values(values)) => {
+        Ok(levada_processors::DryRunOutput::Values(values)) => {
             outputs.extend(values.into_iter().map(|(key, value)| key_output(key.as_deref(), value.as_deref())));
         }
     }

@@ -7,16 +7,17 @@ use axum::response::{IntoResponse, Response};
 use http::HeaderMap;
 use levada_api::media::{EVENT_STREAM, JSON};
 use levada_api::{ModuleLog, ModuleStats, Problem};
-use levada_engine::{Engine, ModuleError};
+use levada_engine::ModuleError;
 use levada_model::limits::MODULE_LOG_LINES_MAX;
 use levada_model::{ModuleName, ModuleRef, Principal};
 
 use super::conversion::log_line;
+use crate::backend::Backend;
 use crate::problems::modules::problem;
 use crate::request::{ModulePath, Params, accepts, digits};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::log_stream::{LogReader, last_event, page_params, respond, write_dropped, write_event};
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, Caller, OpenBackend};
 
 /// Read a module's log
 ///
@@ -43,7 +44,7 @@ use crate::state::{AppState, Caller, OpenEngine};
     ))]
 pub(super) async fn logs(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
+    OpenBackend(backend): OpenBackend,
     Caller(who): Caller,
     ModulePath(name): ModulePath,
     mut params: Params,
@@ -55,12 +56,12 @@ pub(super) async fn logs(
         params.finish()?;
         let position = last_event(&headers, position_after)?;
         // An error is returned before the stream begins, if there is one now.
-        page(&engine, &who, &name, version, 0, 0).await.map_err(problem)?;
-        return Ok(respond(state, Reader { engine, who, name, version, position, dropped: 0 }));
+        page(&backend, &who, &name, version, 0, 0).await.map_err(problem)?;
+        return Ok(respond(state, Reader { backend, who, name, version, position, dropped: 0 }));
     }
     let (from, limit) = page_params(&mut params)?;
     params.finish()?;
-    Ok(Json(page(&engine, &who, &name, version, from, limit).await.map_err(problem)?).into_response())
+    Ok(Json(page(&backend, &who, &name, version, from, limit).await.map_err(problem)?).into_response())
 }
 
 /// Read a module's statistics
@@ -77,16 +78,16 @@ pub(super) async fn logs(
         (status = 409, description = "`modules-off`"),
     ))]
 pub(super) async fn stats(
-    OpenEngine(engine): OpenEngine,
+    OpenBackend(backend): OpenBackend,
     Caller(who): Caller,
     ModulePath(name): ModulePath,
     mut params: Params,
 ) -> Result<Json<ModuleStats>, ProblemResponse> {
     let version = version(&mut params)?;
     params.finish()?;
-    let version = resolve(&engine, &who, &name, version).await.map_err(problem)?;
+    let version = resolve(&backend, &who, &name, version).await.map_err(problem)?;
     let module = ModuleRef { name, version: Some(version) };
-    let stats = engine.module_stats(&who, &module).await.map_err(problem)?;
+    let stats = backend.processors.module_stats(&who, &module).await.map_err(problem)?;
     Ok(Json(ModuleStats {
         version,
         calls: stats.calls,
@@ -116,26 +117,26 @@ fn version(params: &mut Params) -> Result<Option<u32>, Problem> {
 
 /// The requested version, or else the active one.
 async fn resolve(
-    engine: &Engine,
+    backend: &Backend,
     who: &Principal,
     name: &ModuleName,
     version: Option<u32>,
 ) -> Result<u32, ModuleError> {
-    let active = engine.module(who, name).await?.active_version;
+    let active = backend.engine.module(who, name).await?.active_version;
     Ok(version.unwrap_or(active))
 }
 
 async fn page(
-    engine: &Engine,
+    backend: &Backend,
     who: &Principal,
     name: &ModuleName,
     version: Option<u32>,
     from: u64,
     lines_max: usize,
 ) -> Result<ModuleLog, ModuleError> {
-    let version = resolve(engine, who, name, version).await?;
+    let version = resolve(backend, who, name, version).await?;
     let module = ModuleRef { name: name.clone(), version: Some(version) };
-    let page = engine.module_logs(who, &module, from, lines_max).await?;
+    let page = backend.processors.module_logs(who, &module, from, lines_max).await?;
     let lines = page.lines.into_iter().map(|line| log_line(version, line)).collect();
     Ok(ModuleLog { version, lines, next: page.next, dropped: page.dropped })
 }
@@ -150,7 +151,7 @@ fn position_after(id: &str) -> Position {
 }
 
 struct Reader {
-    engine: Engine,
+    backend: Backend,
     who: Principal,
     name: ModuleName,
     version: Option<u32>,
@@ -169,7 +170,7 @@ impl LogReader for Reader {
 impl Reader {
     /// Writes new lines.
     async fn read_new(&mut self, out: &mut String) -> Result<(), ModuleError> {
-        let version = resolve(&self.engine, &self.who, &self.name, self.version).await?;
+        let version = resolve(&self.backend, &self.who, &self.name, self.version).await?;
         let from = match self.position {
             Some((of, next)) if of == version => next,
             before => {
@@ -181,11 +182,11 @@ impl Reader {
                 0
             }
         };
-        let Self { engine, who, name, .. } = self;
-        let mut log = page(engine, who, name, Some(version), from, MODULE_LOG_LINES_MAX).await?;
+        let Self { backend, who, name, .. } = self;
+        let mut log = page(backend, who, name, Some(version), from, MODULE_LOG_LINES_MAX).await?;
         // If the broker has restarted since, its numbers begin at 0 again.
         if log.next < from {
-            log = page(engine, who, name, Some(version), 0, MODULE_LOG_LINES_MAX).await?;
+            log = page(backend, who, name, Some(version), 0, MODULE_LOG_LINES_MAX).await?;
             self.dropped = 0;
         }
         write_dropped(out, &mut self.dropped, log.dropped);
@@ -196,8 +197,8 @@ impl Reader {
 
     /// Writes the remaining lines of a version that was active before, if they can still be read.
     async fn read_rest(&mut self, version: u32, next: u64, out: &mut String) {
-        let Self { engine, who, name, .. } = self;
-        match page(engine, who, name, Some(version), next, MODULE_LOG_LINES_MAX).await {
+        let Self { backend, who, name, .. } = self;
+        match page(backend, who, name, Some(version), next, MODULE_LOG_LINES_MAX).await {
             Ok(log) => {
                 // Not if the broker has restarted since, and its numbers began at 0 again.
                 if log.next >= next {

@@ -1,7 +1,7 @@
 //! Converts the fields of a document about groups, windows and aggregates for the engine.
 
 use levada_api::{EmitWord, GroupBy, ProcessorAggregate, ProcessorDocument, ProcessorWindow, SinkKeyWord};
-use levada_engine::{AggregateSpec, AggregationSpec, EmitSpec, SinkKey, WindowShape, WindowSpec};
+use levada_processors::{AggregateSpec, AggregationSpec, EmitSpec, SinkKey, WindowShape, WindowSpec};
 
 use super::fields::{Errors, config_text, key_pointers};
 

@@ -1,17 +1,17 @@
 //! Converts the engine's types of processors for responses.
 
 use levada_api::{Processor, ProcessorFailure, ProcessorState, ProcessorTask, RecordOut, Rendering, TaskWaiting};
-use levada_engine::ProcessorInfo;
 use levada_model::{Offset, PartitionIndex, Record, Timestamp, TimestampType};
+use levada_processors::ProcessorInfo;
 use serde_json::value::RawValue;
 
 use crate::response::raw_json;
 
 pub(super) fn processor(info: ProcessorInfo) -> Processor {
     let (state, failure) = match info.state {
-        levada_engine::ProcessorState::Running => (ProcessorState::Running, None),
-        levada_engine::ProcessorState::Paused => (ProcessorState::Paused, None),
-        levada_engine::ProcessorState::Failed { reason, at } => {
+        levada_processors::ProcessorState::Running => (ProcessorState::Running, None),
+        levada_processors::ProcessorState::Paused => (ProcessorState::Paused, None),
+        levada_processors::ProcessorState::Failed { reason, at } => {
             let failure = ProcessorFailure {
                 reason,
                 topic: at.as_ref().map(|at| at.topic.to_string()),
@@ -37,7 +37,7 @@ pub(super) fn processor(info: ProcessorInfo) -> Processor {
     }
 }
 
-pub(super) fn task(task: levada_engine::ProcessorTask) -> ProcessorTask {
+pub(super) fn task(task: levada_processors::ProcessorTask) -> ProcessorTask {
     ProcessorTask {
         topic: task.topic.into(),
         partition: task.partition.0,

@@ -4,9 +4,9 @@
 use axum::extract::{FromRequest, Request};
 use levada_api::media::JSON;
 use levada_api::{ErrorCode, GuaranteeWord, Problem, ProcessorDocument, ProcessorTime, strict};
-use levada_engine::{Guarantee, ProcessorSpec, SourceSpec};
 use levada_extension::JsonPointer;
 use levada_model::limits::PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT;
+use levada_processors::{Guarantee, ProcessorSpec, SourceSpec};
 use serde_json::value::RawValue;
 
 use super::aggregation::aggregation;
@@ -127,8 +127,8 @@ pub(super) fn read(body: &[u8]) -> Result<Document, Problem> {
 
 #[cfg(test)]
 mod tests {
-    use levada_engine::Then;
     use levada_model::TopicName;
+    use levada_processors::Then;
 
     use super::*;
 
@@ -141,8 +141,8 @@ mod tests {
         assert_eq!(spec.sources[0].start, levada_engine::StartPosition::Tail(5));
         assert_eq!((spec.timestamp.as_deref(), spec.guarantee), (Some("/at"), Guarantee::AtLeastOnce));
         let dead = TopicName::new("dead").expect("a name");
-        assert_eq!(spec.on_error, levada_engine::OnError { attempts: 3, then: Then::DeadLetter(Some(dead)) });
-        assert!(matches!(&spec.steps[1], levada_engine::ProcessorStep::Transform { config, .. } if config == "{}"));
+        assert_eq!(spec.on_error, levada_processors::OnError { attempts: 3, then: Then::DeadLetter(Some(dead)) });
+        assert!(matches!(&spec.steps[1], levada_processors::ProcessorStep::Transform { config, .. } if config == "{}"));
         assert_eq!(spec.document.as_bytes(), body, "it is unchanged");
     }
 

@@ -3,9 +3,10 @@
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use levada_api::{DryRunFailure, DryRunProcessor, Problem, ProcessorDryRun, RowDifference};
-use levada_engine::{CompareWith, StartPosition, Work, compute};
+use levada_engine::{StartPosition, Work, compute};
 use levada_model::limits::{DRY_RUN_OUTPUT_BYTES_MAX, DRY_RUN_RECORDS_MAX};
 use levada_model::{Offset, PartitionIndex, ProcessorName, Record, Timestamp};
+use levada_processors::CompareWith;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -16,7 +17,7 @@ use crate::problems::processors::problem;
 use crate::request::{NoParams, ProcessorPath};
 use crate::response::{Json, ProblemResponse, ResponseMemory, to_line};
 use crate::routes::read::params::named_start;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, Caller, OpenProcessors};
 
 /// Records that a dry run reads if the request has no `max_records`.
 const RECORDS_DEFAULT: u64 = 1_000;
@@ -40,7 +41,7 @@ const ENVELOPE_BYTES: usize = 256;
     ))]
 pub(super) async fn dry_run(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
+    OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
@@ -56,7 +57,7 @@ pub(super) async fn dry_run(
     })?;
     let max_records = max_records.unwrap_or(RECORDS_DEFAULT).clamp(1, DRY_RUN_RECORDS_MAX as u64);
     let max_records = usize::try_from(max_records).expect("it is clamped to a small number");
-    let report = engine.dry_run_processor(&who, spec, from, max_records, compare_with).await.map_err(problem)?;
+    let report = processors.dry_run_processor(&who, spec, from, max_records, compare_with).await.map_err(problem)?;
     let others = report.differences.iter().flatten().filter_map(|(_, other)| other.as_ref());
     let size = report.rows.iter().chain(others).map(|row| size_of_val(row) + row.3.size_bytes()).sum();
     // The engine has begun the next dry run, so the report counts as a response while it waits for a thread.
@@ -86,7 +87,7 @@ fn compared(json: &RawValue, name: ProcessorName) -> Result<CompareWith, Problem
 }
 
 /// The report, up to [`DRY_RUN_OUTPUT_BYTES_MAX`] of JSON. The engine limits the bytes of its records, but JSON can be much longer.
-fn response(report: levada_engine::ProcessorDryRun) -> ProcessorDryRun {
+fn response(report: levada_processors::ProcessorDryRun) -> ProcessorDryRun {
     let mut room = ResponseRoom { bytes: ENVELOPE_BYTES + to_line(&report.warning).len() };
     let failed = report.failed.into_iter().map(|(partition, offset, reason)| DryRunFailure {
         partition: partition.0,

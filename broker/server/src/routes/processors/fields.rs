@@ -3,10 +3,10 @@
 use std::str::FromStr;
 
 use levada_api::{FilterStep, JsonKey, MapStep, OnError, Pointers, ProcessorStep, RecordPartWord, ThenWord};
-use levada_engine::{FieldSource, KeyPointers, Then};
 use levada_extension::{JsonPointer, JsonTest};
 use levada_model::limits::PROCESSOR_ATTEMPTS_DEFAULT;
 use levada_model::{ModuleRef, TopicName};
+use levada_processors::{FieldSource, KeyPointers, Then};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -36,20 +36,20 @@ impl Errors {
         self.value_of(pointer, ModuleRef::new(name))
     }
 
-    pub(super) fn step(&mut self, pointer: &str, step: ProcessorStep) -> Option<levada_engine::ProcessorStep> {
+    pub(super) fn step(&mut self, pointer: &str, step: ProcessorStep) -> Option<levada_processors::ProcessorStep> {
         match step {
             ProcessorStep::Filter(filter) => self.filter(&format!("{pointer}/filter"), filter),
             ProcessorStep::Map(step) => Some(map(step)),
-            ProcessorStep::Rekey(key) => Some(levada_engine::ProcessorStep::Rekey(key_pointers(key))),
+            ProcessorStep::Rekey(key) => Some(levada_processors::ProcessorStep::Rekey(key_pointers(key))),
             ProcessorStep::Transform(step) => {
                 let module = self.module(&format!("{pointer}/transform/module"), &step.module);
                 let config = config_text(step.config.as_deref());
-                module.map(|module| levada_engine::ProcessorStep::Transform { module, config })
+                module.map(|module| levada_processors::ProcessorStep::Transform { module, config })
             }
         }
     }
 
-    fn filter(&mut self, pointer: &str, filter: FilterStep) -> Option<levada_engine::ProcessorStep> {
+    fn filter(&mut self, pointer: &str, filter: FilterStep) -> Option<levada_processors::ProcessorStep> {
         let json_pointer = self.parse::<JsonPointer>(&format!("{pointer}/json"), &filter.json);
         let mut tests = Vec::new();
         for (name, operand, test) in [
@@ -69,12 +69,12 @@ impl Errors {
         if tests.is_empty() {
             self.push(pointer, "expected at least one of equals, not_equals, less, greater, exists and contains");
         }
-        json_pointer.map(|_| levada_engine::ProcessorStep::Filter { pointer: filter.json, tests })
+        json_pointer.map(|_| levada_processors::ProcessorStep::Filter { pointer: filter.json, tests })
     }
 
-    pub(super) fn on_error(&mut self, on_error: Option<OnError>) -> levada_engine::OnError {
+    pub(super) fn on_error(&mut self, on_error: Option<OnError>) -> levada_processors::OnError {
         let Some(OnError { attempts, then, topic }) = on_error else {
-            return levada_engine::OnError { attempts: PROCESSOR_ATTEMPTS_DEFAULT, then: Then::DeadLetter(None) };
+            return levada_processors::OnError { attempts: PROCESSOR_ATTEMPTS_DEFAULT, then: Then::DeadLetter(None) };
         };
         let attempts = attempts.unwrap_or(PROCESSOR_ATTEMPTS_DEFAULT);
         if topic.is_some() && then != ThenWord::DeadLetter {
@@ -85,7 +85,7 @@ impl Errors {
             ThenWord::Skip => Then::Skip,
             ThenWord::Pause => Then::Pause,
         };
-        levada_engine::OnError { attempts, then }
+        levada_processors::OnError { attempts, then }
     }
 }
 
@@ -102,9 +102,9 @@ pub(super) fn config_text(config: Option<&RawValue>) -> String {
     config.map_or("{}", RawValue::get).to_owned()
 }
 
-fn map(MapStep { pick, copy, set }: MapStep) -> levada_engine::ProcessorStep {
+fn map(MapStep { pick, copy, set }: MapStep) -> levada_processors::ProcessorStep {
     let copies = copy.into_iter().map(|(target, pointer)| (target, FieldSource::Pointer(pointer)));
     let constants = set.into_iter().map(|(target, value)| (target, FieldSource::Constant(value.get().to_owned())));
     let pick = (!pick.is_empty()).then_some(pick);
-    levada_engine::ProcessorStep::Map { pick, set: copies.chain(constants).collect() }
+    levada_processors::ProcessorStep::Map { pick, set: copies.chain(constants).collect() }
 }

@@ -3,8 +3,9 @@
 use axum::extract::{FromRequest, Request, State};
 use http::StatusCode;
 use levada_api::{Processor, ProcessorDocument, ProcessorList, ProcessorReset, ResetProcessor};
-use levada_engine::{ResetOutcome, StartPosition};
+use levada_engine::StartPosition;
 use levada_model::{Offset, ProcessorName};
+use levada_processors::ResetOutcome;
 
 use super::conversion::{processor, task};
 use super::document::{DocumentBody, without_option_names};
@@ -13,7 +14,7 @@ use crate::problems::processors::problem;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, ProcessorPath, json_integer, next_cursor};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::read::params::named_start;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, Caller, OpenProcessors};
 
 /// Create or replace a processor
 ///
@@ -31,7 +32,7 @@ use crate::state::{AppState, Caller, OpenEngine};
     ))]
 pub(super) async fn put(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
+    OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
@@ -40,7 +41,7 @@ pub(super) async fn put(
     let body = DocumentBody::from_request(request, &state).await;
     let DocumentBody(document) = body.map_err(|response| without_option_names(response.0))?;
     let spec = document.without_options()?;
-    let (info, is_new) = engine.put_processor(&who, &name, spec).await.map_err(problem)?;
+    let (info, is_new) = processors.put_processor(&who, &name, spec).await.map_err(problem)?;
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(processor(info))))
 }
 
@@ -49,13 +50,13 @@ pub(super) async fn put(
     params(PageParams),
     responses((status = 200, description = "A page of processors", body = ProcessorList)))]
 pub(super) async fn list(
-    OpenEngine(engine): OpenEngine,
+    OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     mut params: Params,
 ) -> Result<Json<ProcessorList>, ProblemResponse> {
     let page = Page::<ProcessorName>::read(&mut params)?;
     params.finish()?;
-    let (infos, has_more) = engine.processors(&who, page.after.as_ref(), page.limit).await.map_err(problem)?;
+    let (infos, has_more) = processors.processors(&who, page.after.as_ref(), page.limit).await.map_err(problem)?;
     let processors: Vec<_> = infos.into_iter().map(processor).collect();
     let next_cursor = processors.last().filter(|_| has_more).map(|last| next_cursor(&last.name));
     Ok(Json(ProcessorList { processors, next_cursor }))
@@ -69,12 +70,12 @@ pub(super) async fn list(
         (status = 404, description = "`processor-not-found`"),
     ))]
 pub(super) async fn describe(
-    OpenEngine(engine): OpenEngine,
+    OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
 ) -> Result<Json<Processor>, ProblemResponse> {
-    Ok(Json(processor(engine.processor(&who, &name).await.map_err(problem)?)))
+    Ok(Json(processor(processors.processor(&who, &name).await.map_err(problem)?)))
 }
 
 /// Delete a processor with its positions and its state
@@ -88,14 +89,14 @@ pub(super) async fn describe(
         (status = 404, description = "`processor-not-found`"),
     ))]
 pub(super) async fn delete(
-    OpenEngine(engine): OpenEngine,
+    OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
     mut params: Params,
 ) -> Result<StatusCode, ProblemResponse> {
     let keep_state = params.flag("keep_state")?;
     params.finish()?;
-    engine.delete_processor(&who, &name, keep_state).await.map_err(problem)?;
+    processors.delete_processor(&who, &name, keep_state).await.map_err(problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -109,12 +110,12 @@ pub(super) async fn delete(
         (status = 404, description = "`processor-not-found`"),
     ))]
 pub(super) async fn pause(
-    OpenEngine(engine): OpenEngine,
+    OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
 ) -> Result<Json<Processor>, ProblemResponse> {
-    Ok(Json(processor(engine.pause_processor(&who, &name, true).await.map_err(problem)?)))
+    Ok(Json(processor(processors.pause_processor(&who, &name, true).await.map_err(problem)?)))
 }
 
 /// Resume a processor
@@ -127,12 +128,12 @@ pub(super) async fn pause(
         (status = 404, description = "`processor-not-found`"),
     ))]
 pub(super) async fn resume(
-    OpenEngine(engine): OpenEngine,
+    OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
 ) -> Result<Json<Processor>, ProblemResponse> {
-    Ok(Json(processor(engine.pause_processor(&who, &name, false).await.map_err(problem)?)))
+    Ok(Json(processor(processors.pause_processor(&who, &name, false).await.map_err(problem)?)))
 }
 
 /// Change the positions of a paused processor, and discard its state
@@ -146,7 +147,7 @@ pub(super) async fn resume(
         (status = 422, description = "`invalid-field`"),
     ))]
 pub(super) async fn reset(
-    OpenEngine(engine): OpenEngine,
+    OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
@@ -155,8 +156,8 @@ pub(super) async fn reset(
     let start = named_start(&text)
         .or_else(|| Some(StartPosition::Offset(Offset(text.strip_prefix("offset:").and_then(json_integer)?))))
         .ok_or_else(|| invalid_field("/start", "expected earliest, latest, time:MS, time:DATE, tail:N or offset:N"))?;
-    let reset = levada_engine::ProcessorReset { start, dry_run };
+    let reset = levada_processors::ProcessorReset { start, dry_run };
     let ResetOutcome { tasks, discarded_entries } =
-        engine.reset_processor(&who, &name, reset).await.map_err(problem)?;
+        processors.reset_processor(&who, &name, reset).await.map_err(problem)?;
     Ok(Json(ProcessorReset { dry_run, discarded_entries, tasks: tasks.into_iter().map(task).collect() }))
 }

@@ -1,19 +1,21 @@
 //! The log of a processor, as a page or as an event stream.
 
+use std::sync::Arc;
+
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::HeaderMap;
 use levada_api::media::{EVENT_STREAM, JSON};
 use levada_api::{Problem, ProcessorLog, ProcessorLogLine};
-use levada_engine::Engine;
 use levada_model::limits::MODULE_LOG_LINES_MAX;
 use levada_model::{Principal, ProcessorName};
+use levada_processors::ProcessorService;
 
 use crate::problems::processors::problem;
 use crate::request::{Params, ProcessorPath, accepts, json_integer};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::log_stream::{LogReader, last_event, log_level, page_params, respond, write_dropped, write_event};
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, Caller, OpenProcessors};
 
 /// Read a processor's log
 ///
@@ -36,13 +38,13 @@ use crate::state::{AppState, Caller, OpenEngine};
     ))]
 pub(super) async fn logs(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
+    OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
     mut params: Params,
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
-    let mut reader = Reader { engine, who, name, next: 0, dropped: 0 };
+    let mut reader = Reader { processors, who, name, next: 0, dropped: 0 };
     if accepts(&headers, &[JSON, EVENT_STREAM])? == EVENT_STREAM {
         params.finish()?;
         reader.next = last_event(&headers, json_integer)?.map_or(0, |last| last + 1);
@@ -56,7 +58,7 @@ pub(super) async fn logs(
 }
 
 struct Reader {
-    engine: Engine,
+    processors: Arc<ProcessorService>,
     who: Principal,
     name: ProcessorName,
     /// The number of the next line.
@@ -66,7 +68,7 @@ struct Reader {
 
 impl Reader {
     async fn page(&self, from: u64, lines_max: usize) -> Result<ProcessorLog, Problem> {
-        let page = self.engine.processor_logs(&self.who, &self.name, from, lines_max).await.map_err(problem)?;
+        let page = self.processors.processor_logs(&self.who, &self.name, from, lines_max).await.map_err(problem)?;
         let lines = page.lines.into_iter().map(|line| ProcessorLogLine {
             number: line.number,
             timestamp: line.time.0,

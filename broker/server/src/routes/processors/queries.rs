@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 use levada_api::{ErrorCode, ExplainedModule, ExplainedRecord, Problem, StateEntry, StatePage, WindowExplanation};
-use levada_engine::StateQuery;
 use levada_extension::GroupWindow;
 use levada_model::Timestamp;
+use levada_processors::StateQuery;
 use serde_json::value::RawValue;
 
 use crate::problems::processors::problem;
 use crate::request::{Page, PageParams, Params, ProcessorPath, next_cursor};
 use crate::response::{Json, ProblemResponse, raw_json};
-use crate::state::{Caller, OpenEngine};
+use crate::state::{Caller, OpenProcessors};
 
 /// Query the state of a processor
 ///
@@ -36,14 +36,14 @@ use crate::state::{Caller, OpenEngine};
         (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
     ))]
 pub(super) async fn state(
-    OpenEngine(engine): OpenEngine,
+    OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
     params: Params,
 ) -> Result<Json<StatePage>, ProblemResponse> {
     let query = read_query(params)?;
     let has_pages = !query.largest_first;
-    let (entries, has_more) = engine.processor_state(&who, &name, query).await.map_err(problem)?;
+    let (entries, has_more) = processors.processor_state(&who, &name, query).await.map_err(problem)?;
     let entries: Vec<_> = entries.into_iter().map(entry).collect();
     let next_cursor = entries.last().filter(|_| has_pages && has_more).map(Cursor::after);
     Ok(Json(StatePage { entries, next_cursor }))
@@ -66,7 +66,7 @@ pub(super) async fn state(
         (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
     ))]
 pub(super) async fn explain(
-    OpenEngine(engine): OpenEngine,
+    OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
     mut params: Params,
@@ -74,7 +74,7 @@ pub(super) async fn explain(
     let (key, start) = (params.text("key"), params.time("window_start")?);
     params.finish()?;
     let key = key.ok_or_else(|| Problem::new(ErrorCode::InvalidParameter, "the query parameter key is missing"))?;
-    let explained = engine.explain_window(&who, &name, key, start).await.map_err(problem)?;
+    let explained = processors.explain_window(&who, &name, key, start).await.map_err(problem)?;
     let StateEntry { key, window_start, window_end, value, open, error: _ } = entry(explained.entry);
     let offsets = explained.records.into_iter().map(|record| ExplainedRecord {
         topic: record.topic.into(),
@@ -141,7 +141,7 @@ fn read_query(mut params: Params) -> Result<StateQuery, Problem> {
     Ok(query)
 }
 
-fn entry(entry: levada_engine::StateEntry) -> StateEntry {
+fn entry(entry: levada_processors::StateEntry) -> StateEntry {
     StateEntry {
         key: entry.key.to_string(),
         window_start: entry.window.map(|window| window.start.0),

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http::Method;
-use levada_engine::{Engine, EngineOptions};
+use levada_engine::EngineOptions;
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::SystemClock;
 use serde_json::json;
@@ -29,7 +29,7 @@ async fn start_on(disk: &SimStorage) -> Harness {
     let disk = disk.clone();
     let change = |options: &mut levada_node::NodeOptions| options.engine.group_initial_rebalance_delay = Duration::ZERO;
     let mut harness = Harness::start_with(Arc::new(Contract::load()), change, move |options| {
-        Engine::open(EngineOptions { storage: Arc::new(disk), data_dir: "data".into(), ..options })
+        Ok(EngineOptions { storage: Arc::new(disk), data_dir: "data".into(), ..options })
     })
     .await;
     harness.node.opened().await.expect("it opens");

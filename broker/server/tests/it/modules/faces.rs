@@ -247,7 +247,7 @@ async fn a_broker_without_modules_rejects_records_for_a_topic_with_a_validator()
     let harness = Harness::start(|_| {}).await;
     put_transform(&harness, "v", json!({})).await;
     topic(&harness, "t", 1, json!({ "validator": "module:v" })).await;
-    let harness = harness.restart_with(|_| {}, levada_engine::Engine::open).await;
+    let harness = harness.restart_with(|_| {}, Ok).await;
     let refused = json_produce(&harness, &["a"]).await.expect(409).json();
     assert_eq!((&refused["code"], &refused["retryable"]), (&json!("modules-off"), &json!(false)));
 }

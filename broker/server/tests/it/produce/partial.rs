@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use http::Method;
-use levada_engine::{Engine, EngineOptions, OpenError};
+use levada_engine::{EngineOptions, OpenError};
 use levada_log::SimStorage;
 use levada_model::SystemClock;
 use serde_json::json;
@@ -52,11 +52,11 @@ impl Damaged {
 fn on(
     disk: &SimStorage,
     files: Vec<(String, Vec<u8>)>,
-) -> impl FnOnce(EngineOptions) -> Result<Engine, OpenError> + Send + use<> {
+) -> impl FnOnce(EngineOptions) -> Result<EngineOptions, OpenError> + Send + use<> {
     let disk = disk.clone();
     move |options| {
         files.iter().for_each(|(path, bytes)| disk.overwrite(path, bytes));
-        Engine::open(EngineOptions { storage: Arc::new(disk), data_dir: PathBuf::from("data"), ..options })
+        Ok(EngineOptions { storage: Arc::new(disk), data_dir: PathBuf::from("data"), ..options })
     }
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use http::Method;
-use levada_engine::Engine;
 use serde_json::json;
 
 use crate::harness::Harness;
@@ -68,7 +67,7 @@ async fn without_a_host(harness: &Harness) {
     let topic = json!({ "name": "judged", "config": { "validator": "module:judge" } });
     with.json(Method::POST, "/v1/topics", &topic).await.expect(201);
     with.json(Method::POST, "/v1/topics", &json!({ "name": "out" })).await.expect(201);
-    let without = with.restart_with(|_| {}, Engine::open).await;
+    let without = with.restart_with(|_| {}, Ok).await;
     let settings = json!({ "config": { "validator.config": { "drop": "d" } } });
     let processor = json!({ "sources": [{ "topic": "judged" }], "sink": { "topic": "out" },
         "steps": [{ "transform": { "module": "judge" } }] });

@@ -65,7 +65,8 @@ impl Engines for RandomNodes {
             }
             let node = *self.dice.lock().pick(&running);
             let process = self.cluster.process(node).expect("it runs");
-            let result = process.run(Box::pin(work(self.cluster.node(node)))).await.unwrap_or(Err(Refusal::Unknown));
+            let result =
+                process.run(Box::pin(work(self.cluster.node(node).engine))).await.unwrap_or(Err(Refusal::Unknown));
             result.inspect_err(
                 |refusal| tracing::debug!(target: "sim", node, ?refusal, call = std::any::type_name::<F>()),
             )

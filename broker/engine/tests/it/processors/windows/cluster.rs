@@ -4,6 +4,7 @@ use levada_engine::ModuleError;
 
 use super::*;
 use crate::cluster::{Calls, Cluster, Effect, eventually, pass, simulate};
+use crate::support::Node;
 
 /// Nodes with the topics `in` and `out`.
 pub(super) async fn start(nodes: u32, partitions: u32) -> Cluster {
@@ -16,12 +17,12 @@ pub(super) async fn start(nodes: u32, partitions: u32) -> Cluster {
 }
 
 /// Produces records at a node, and waits until that node reports that they are processed.
-pub(super) async fn process(engine: &Engine, records: Vec<ProduceRecord>) {
+pub(super) async fn process(engine: &Node, records: Vec<ProduceRecord>) {
     offsets(&produce(engine, "in", records).await);
     catch_up(engine).await;
 }
 
-pub(super) async fn catch_up(engine: &Engine) {
+pub(super) async fn catch_up(engine: &Node) {
     eventually("the processor has caught up", async || has_caught_up(engine).await).await;
 }
 
@@ -31,19 +32,22 @@ pub(super) fn one_each(time: i64) -> Vec<ProduceRecord> {
 }
 
 /// The committed values of all windows.
-pub(super) async fn values(engine: &Engine) -> Vec<String> {
+pub(super) async fn values(engine: &Node) -> Vec<String> {
     let query = StateQuery { limit: 100, ..StateQuery::default() };
-    let (entries, _) = engine.processor_state(&me(), &called(P), query).await.expect("an answer");
+    let (entries, _) = engine.processors.processor_state(&me(), &called(P), query).await.expect("an answer");
     entries.into_iter().map(|entry| String::from_utf8_lossy(&entry.value.expect("a value")).into_owned()).collect()
 }
 
-async fn has_open_rows(engine: &Engine) -> bool {
+async fn has_open_rows(engine: &Node) -> bool {
     let end = fetch(engine, "out", 0, StartPosition::Latest).await.expect("a read");
     end.last_stable_offset < end.high_watermark
 }
 
-pub(super) async fn reset(engine: &Engine) -> Result<ResetOutcome, ProcessorError> {
-    engine.reset_processor(&me(), &called(P), ProcessorReset { start: StartPosition::Earliest, dry_run: false }).await
+pub(super) async fn reset(engine: &Node) -> Result<ResetOutcome, ProcessorError> {
+    engine
+        .processors
+        .reset_processor(&me(), &called(P), ProcessorReset { start: StartPosition::Earliest, dry_run: false })
+        .await
 }
 
 #[test]
@@ -77,13 +81,13 @@ fn a_task_that_is_cut_off_from_the_metadata_does_not_disturb_its_successor() {
         })
         .await;
         process(&engine, one_each(2)).await;
-        let before = engine.processor_logs(&me(), &called(P), 0, 1_000).await.expect("lines").next;
+        let before = engine.processors.processor_logs(&me(), &called(P), 0, 1_000).await.expect("lines").next;
         for time in 3..6 {
             pass(Duration::from_secs(5)).await;
             process(&engine, one_each(time)).await;
         }
-        assert_eq!(engine.processor_logs(&me(), &called(P), before, 1_000).await.expect("lines").lines, []);
-        let stale = cluster.node(cut).processor_state(&me(), &called(P), StateQuery::default()).await;
+        assert_eq!(engine.processors.processor_logs(&me(), &called(P), before, 1_000).await.expect("lines").lines, []);
+        let stale = cluster.node(cut).processors.processor_state(&me(), &called(P), StateQuery::default()).await;
         assert!(matches!(stale, Err(ProcessorError::Cluster(_) | ProcessorError::Busy { .. })), "{stale:?}");
         cluster.heal();
         eventually("the task is back", async || {
@@ -107,9 +111,10 @@ fn every_node_reports_the_state_the_log_and_the_explanations_of_all_tasks() {
         for engine in cluster.running().into_iter().map(|node| cluster.node(node)) {
             assert_eq!(values(&engine).await, ["2"; 3]);
             assert_eq!(Vec::from_iter(info(&engine).await.tasks.iter().map(|task| task.dropped_late)), [1; 3]);
-            let explained = engine.explain_window(&me(), &called(P), key_of_partition(1, 3), Some(Timestamp(10))).await;
+            let explained =
+                engine.processors.explain_window(&me(), &called(P), key_of_partition(1, 3), Some(Timestamp(10))).await;
             assert_eq!(explained.map(|it| (it.matches, it.records.len())).expect("a window"), (Some(true), 2));
-            let page = engine.processor_logs(&me(), &called(P), cursor, 1).await.expect("lines");
+            let page = engine.processors.processor_logs(&me(), &called(P), cursor, 1).await.expect("lines");
             cursor = page.next;
             lines.extend(page.lines.into_iter().map(|line| line.message));
         }
@@ -164,7 +169,7 @@ fn a_failure_on_one_node_stops_all_tasks_until_the_processor_is_resumed_at_any_n
         );
         assert!(out(&engine, "out", 0).await.is_empty());
         let last = ProcessorReset { start: StartPosition::Tail(1), dry_run: false };
-        engine.reset_processor(&me(), &called(P), last).await.expect("it has stopped");
+        engine.processors.reset_processor(&me(), &called(P), last).await.expect("it has stopped");
         assert_eq!(pause(&engine, false).await.state, ProcessorState::Running);
         catch_up(&engine).await;
         assert_eq!(out(&engine, "out", 0).await.len(), 3);
@@ -184,7 +189,7 @@ fn a_pause_or_a_deletion_ends_the_open_transaction_of_a_node_that_has_just_died(
             assert!(has_open_rows(&engine).await);
             cluster.kill(cluster.other_than(&[controller]));
             match deletes {
-                true => engine.delete_processor(&me(), &called(P), false).await.expect("deleted"),
+                true => engine.processors.delete_processor(&me(), &called(P), false).await.expect("deleted"),
                 false => drop(pause(&engine, true).await),
             }
             assert!(!has_open_rows(&engine).await);

@@ -131,7 +131,7 @@ async fn the_changes_of_an_aborted_transaction_do_not_stay_in_the_state() {
 async fn before_a_commit(broker: Broker, spec: ProcessorSpec) -> (Broker, Gate) {
     let disk = broker.disk.restart();
     let gate = Gate::before(disk.clone());
-    let broker = Broker { engine: broker.bench.with(gate.clone()).open(), disk, ..broker };
+    let broker = Broker { engine: broker.bench.with(gate.clone()).open_node(), disk, ..broker };
     put(&broker, ProcessorSpec { commit_interval_ms: 60_000, ..spec }).await;
     produce(&broker, "in", records("a@1")).await;
     broker.until_uncommitted_rows().await;

@@ -7,7 +7,7 @@ use levada_history::Dice;
 use super::cluster::{catch_up, start};
 use super::*;
 use crate::cluster::{Cluster, eventually, pass, simulate};
-use crate::support::request;
+use crate::support::{Node, request};
 
 /// Each round has one fault.
 const ROUNDS: i64 = 4;
@@ -88,7 +88,7 @@ async fn disturb(cluster: &Cluster, node: u32, dice: &mut Dice) {
 }
 
 /// Stores one record of this time for each of six keys, exactly once.
-async fn store(engine: &Engine, time: i64) {
+async fn store(engine: &Node, time: i64) {
     eventually("the records are stored", async || {
         let records = (0..6).map(|partition| event(&key_of_partition(partition, 6), time)).collect();
         let once = Idempotence::Key { key: time.to_string(), body_digest: [0; 32] };

@@ -6,6 +6,7 @@ use levada_model::TransactionalId;
 use super::cluster::{catch_up, process, start};
 use super::*;
 use crate::cluster::{Cluster, pass, simulate};
+use crate::support::Node;
 
 /// A cluster whose processor counts by the key in the value, and has no history to read.
 async fn running(nodes: u32, partitions: u32, aggregation: AggregationSpec) -> Cluster {
@@ -15,15 +16,15 @@ async fn running(nodes: u32, partitions: u32, aggregation: AggregationSpec) -> C
     cluster
 }
 
-async fn send(engine: &Engine, partition: u32, text: &str) {
+async fn send(engine: &Node, partition: u32, text: &str) {
     offsets(&produce(engine, "in", in_partition(partition, records(text))).await);
 }
 
-async fn late(engine: &Engine) -> u64 {
+async fn late(engine: &Node) -> u64 {
     info(engine).await.tasks.iter().map(|task| task.dropped_late).sum()
 }
 
-async fn sorted_rows(engine: &Engine) -> Vec<String> {
+async fn sorted_rows(engine: &Node) -> Vec<String> {
     let mut rows = rows(engine).await;
     rows.sort();
     rows
@@ -160,7 +161,7 @@ fn a_cluster_with_an_older_node_gets_no_release_record_and_no_newer_field() {
         }
         let spec = aggregating(by_pointer(final_count()));
         let newer = ProcessorSpec { time_unit: Some(levada_model::TimeUnit::Seconds), ..spec.clone() };
-        let refused = engine.put_processor(&me(), &called(P), newer).await;
+        let refused = engine.processors.put_processor(&me(), &called(P), newer).await;
         assert!(matches!(&refused, Err(ProcessorError::Document(at)) if at[0].0 == "/timestamp/unit"), "{refused:?}");
         put(&engine, spec).await;
         pass(Duration::from_secs(2)).await;

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use levada_log::{File, Storage};
 
+use crate::support::Node;
+
 use super::*;
 
 const LIMIT_BYTES: u64 = 100_000;
@@ -25,13 +27,13 @@ async fn a_state_of_five_times_the_limit_is_updated_queried_restored_and_closed(
     broker = broker.start_on(broker.disk.restart(), LIMIT_BYTES);
     assert!(!scratch_files(&broker).iter().any(|file| old_files.contains(file)), "a start removes them");
     check_state(&broker, 2).await;
-    let explained = broker.explain_window(&me(), &called(P), "k007".to_owned(), Some(Timestamp(0))).await;
+    let explained = broker.processors.explain_window(&me(), &called(P), "k007".to_owned(), Some(Timestamp(0))).await;
     let explained = explained.expect("an explanation");
     assert_eq!((explained.matches, explained.records.len()), (Some(true), 2));
 
     produce(&broker, "in", (0..KEYS).map(|key| event(&format!("k{key:03}"), 1_000)).collect()).await;
     check_final_rows(&broker, 2).await;
-    broker.delete_processor(&me(), &called(P), false).await.expect("deleted");
+    broker.processors.delete_processor(&me(), &called(P), false).await.expect("deleted");
     eventually("the files are removed", async || scratch_files(&broker).is_empty()).await;
 }
 
@@ -158,11 +160,8 @@ impl File for Filling<Arc<dyn File>> {
 fn restart_with_scratch_disk(broker: &Broker, is_full: &Arc<AtomicBool>) -> Broker {
     let disk = broker.disk.restart();
     let bench = broker.bench.with(Filling { inner: disk.clone(), is_full: is_full.clone() });
-    let engine = Engine::open(EngineOptions {
-        modules: Some(Arc::new(broker.host.clone())),
-        streams_memory_bytes: LIMIT_BYTES,
-        ..bench.options()
-    });
+    let options = EngineOptions { modules: Some(Arc::new(broker.host.clone())), ..bench.options() };
+    let engine = Node::open_with_memory(options, LIMIT_BYTES);
     Broker { engine: engine.expect("the engine opens"), bench, disk, host: broker.host.clone() }
 }
 

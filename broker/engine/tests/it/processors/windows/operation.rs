@@ -8,7 +8,7 @@ use super::*;
 use crate::cluster::simulate;
 
 async fn conflict(broker: &Broker, spec: ProcessorSpec) -> String {
-    match broker.put_processor(&me(), &called(P), spec).await {
+    match broker.processors.put_processor(&me(), &called(P), spec).await {
         Err(ProcessorError::StateConflict { field, .. }) => field,
         other => panic!("{other:?}"),
     }
@@ -105,14 +105,14 @@ async fn a_deleted_processor_leaves_its_state_only_on_request() {
     let spec = aggregating(by_pointer(count()));
     put(&broker, spec.clone()).await;
     broker.process("a@1").await;
-    broker.delete_processor(&me(), &called(P), true).await.expect("deleted");
+    broker.processors.delete_processor(&me(), &called(P), true).await.expect("deleted");
     broker.cut_power();
     assert_eq!(conflict(&broker, longer()).await, "/group_by");
     put(&broker, spec).await;
     broker.process("a@2").await;
     assert_eq!(broker.rows().await, ["a[0,10)=1", "a[0,10)=2"]);
     for keep_state in [true, false] {
-        broker.delete_processor(&me(), &called(P), keep_state).await.expect("deleted");
+        broker.processors.delete_processor(&me(), &called(P), keep_state).await.expect("deleted");
         assert_eq!([STATE, GROUPS].map(|topic| broker.has_topic(topic)), [keep_state; 2]);
     }
     put(&broker, longer()).await;
@@ -125,7 +125,7 @@ async fn a_processor_that_is_deleted_while_it_runs_leaves_no_open_transaction() 
     let broker = Broker::running(ProcessorSpec { commit_interval_ms: 60_000, ..aggregating(count()) }).await;
     produce(&broker, "in", records("a@1")).await;
     broker.until_uncommitted_rows().await;
-    broker.delete_processor(&me(), &called(P), false).await.expect("deleted");
+    broker.processors.delete_processor(&me(), &called(P), false).await.expect("deleted");
     assert!(!broker.has_uncommitted_rows());
     assert!(!broker.has_topic(STATE));
 }
@@ -192,7 +192,7 @@ fn deleting_a_processor_that_works_logs_no_warning() {
         for aggregation in [count(), by_pointer(count())] {
             put(&broker, ProcessorSpec { commit_interval_ms: 60_000, ..aggregating(aggregation) }).await;
             produce(&broker, "in", records("a@1 b@1 c@1")).await;
-            broker.delete_processor(&me(), &called(P), false).await.expect("deleted");
+            broker.processors.delete_processor(&me(), &called(P), false).await.expect("deleted");
         }
         tracing::warn!("the log is captured");
     });

@@ -5,6 +5,7 @@ use tokio::task::JoinHandle;
 use super::cluster::{catch_up, one_each, process, reset, start, values};
 use super::*;
 use crate::cluster::{Calls, Cluster, Effect, eventually, pass, simulate};
+use crate::support::Node;
 
 /// The node that is delayed. It has no replicas, so it has no tasks and no coordinators.
 const SLOW: u32 = 4;
@@ -15,7 +16,7 @@ fn documents() -> [ProcessorSpec; 3] {
 }
 
 /// A cluster with a paused processor that has written three records.
-async fn prepare(spec: &ProcessorSpec) -> (Cluster, Engine) {
+async fn prepare(spec: &ProcessorSpec) -> (Cluster, Node) {
     let cluster = start(3, 3).await;
     let engine = cluster.node(1);
     put(&engine, spec.clone()).await;
@@ -26,12 +27,12 @@ async fn prepare(spec: &ProcessorSpec) -> (Cluster, Engine) {
     (cluster, engine)
 }
 
-fn spawn_reset(engine: Engine) -> JoinHandle<Result<ResetOutcome, ProcessorError>> {
+fn spawn_reset(engine: Node) -> JoinHandle<Result<ResetOutcome, ProcessorError>> {
     tokio::spawn(async move { reset(&engine).await })
 }
 
 /// Starts the tasks again from their committed positions, and checks that they write only the new records.
-async fn check_positions(engine: &Engine, spec: &ProcessorSpec, written: usize) {
+async fn check_positions(engine: &Node, spec: &ProcessorSpec, written: usize) {
     pause(engine, true).await;
     pause(engine, false).await;
     process(engine, one_each(2)).await;
@@ -48,7 +49,8 @@ fn a_new_processor_has_its_own_positions_if_the_deletion_of_the_old_one_ends_lat
             let (cluster, engine) = prepare(spec).await;
             cluster.block(Calls::all().from(SLOW).named("groups"), effect);
             let slow = cluster.node(SLOW);
-            let deletion = tokio::spawn(async move { slow.delete_processor(&me(), &called(P), false).await });
+            let deletion =
+                tokio::spawn(async move { slow.processors.delete_processor(&me(), &called(P), false).await });
             pass(Duration::from_secs(1)).await;
             assert!(!deletion.is_finished());
             if matches!(effect, Effect::Lose) {

@@ -43,7 +43,7 @@ async fn a_late_record_is_counted_logged_and_stored_in_the_late_topic() {
         ["original_offset", "late_windows", "stream_time"].map(|name| header(late, name)),
         ["4", "[[0,10]]", "15"]
     );
-    let log = broker.processor_logs(&me(), &called(P), 0, 100).await.expect("a log");
+    let log = broker.processors.processor_logs(&me(), &called(P), 0, 100).await.expect("a log");
     assert!(log.lines.iter().any(|line| line.message.contains("its time 9 is 6 ms before")), "{log:?}");
     broker.cut_power();
     broker.process("a@8").await;

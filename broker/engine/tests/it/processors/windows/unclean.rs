@@ -1,13 +1,14 @@
 //! Processors after an unclean election, when new records have the offsets of lost ones.
 
-use levada_engine::Election;
+use levada_engine::{Election, Engine};
 
 use super::cluster::{catch_up, process, reset, start, values};
 use super::*;
 use crate::cluster::{Cluster, eventually, simulate};
+use crate::support::Node;
 
 /// Three nodes, and a source whose two partitions have one replica each.
-async fn start_unreplicated() -> (Cluster, Engine) {
+async fn start_unreplicated() -> (Cluster, Node) {
     let cluster = modules::start_cluster(3).await;
     let engine = cluster.node(cluster.controller().await);
     create(&engine, "in", 2, &[("retention.ms", json!(-1)), ("replication.factor", json!(1))]).await;
@@ -21,7 +22,7 @@ fn events(count: usize) -> Vec<ProduceRecord> {
 }
 
 /// Starts partition 1 of the source empty, on another node.
-async fn lose_records(cluster: &Cluster, engine: &Engine) {
+async fn lose_records(cluster: &Cluster, engine: &Node) {
     let (controller, lost) = (cluster.controller().await, cluster.leader("in", 1).await);
     cluster.kill(lost);
     eventually("it has no leader", async || cluster.replicas(controller, "in", 1).leader.is_none()).await;
@@ -42,7 +43,7 @@ fn all_new_records_are_counted_and_the_log_names_the_lost_ones() {
             pause(&engine, false).await;
             catch_up(&engine).await;
             assert_eq!(values(&engine).await, ["8"]);
-            let lines = engine.processor_logs(&me(), &called(P), 0, 1_000).await.expect("lines").lines;
+            let lines = engine.processors.processor_logs(&me(), &called(P), 0, 1_000).await.expect("lines").lines;
             assert!(
                 lines.iter().any(|line| line.message.ends_with("too: in partition 1, offsets 0 to 3")),
                 "{lines:?}"
@@ -59,7 +60,7 @@ fn the_position_of_a_reset_goes_back_too() {
         process(&engine, events(3)).await;
         pause(&engine, true).await;
         let latest = ProcessorReset { start: StartPosition::Latest, dry_run: false };
-        engine.reset_processor(&me(), &called(P), latest).await.expect("it is paused");
+        engine.processors.reset_processor(&me(), &called(P), latest).await.expect("it is paused");
         lose_records(&cluster, &engine).await;
         offsets(&produce(&engine, "in", events(5)).await);
         pause(&engine, false).await;

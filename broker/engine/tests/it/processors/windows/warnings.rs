@@ -10,7 +10,7 @@ async fn warning_for(spec: ProcessorSpec, values: &[Option<&str>]) -> String {
     produce(&broker, "in", values.iter().map(|value| keyless(*value)).collect()).await;
     broker.catch_up().await;
     let warning = pause(&broker, true).await.warning.unwrap_or_default();
-    let log = broker.processor_logs(&me(), &called(P), 0, 100).await.expect("a log");
+    let log = broker.processors.processor_logs(&me(), &called(P), 0, 100).await.expect("a log");
     assert!(warning.is_empty() || log.lines.iter().any(|line| line.message == warning), "{warning}: {log:?}");
     warning
 }

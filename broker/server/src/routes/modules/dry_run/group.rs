@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use levada_api::{DryRunMember, DryRunModule, Problem};
-use levada_engine::DryRunInput;
 use levada_model::limits::{DRY_RUN_MEMBERS_MAX, GROUP_TOPICS_MAX};
 use levada_model::{InstanceId, MemberId, PartitionIndex, TopicName};
+use levada_processors::DryRunInput;
 
 use crate::problems::invalid_field;
 
@@ -41,7 +41,7 @@ pub(super) fn group(request: &DryRunModule) -> Result<DryRunInput, Problem> {
             return Err(invalid_field(pointer, "the topic is there twice"));
         }
         let (partitions, lags) = (given.partitions, given.lags.clone());
-        engine_topics.push(levada_engine::DryRunTopic { topic, partitions, lags });
+        engine_topics.push(levada_processors::DryRunTopic { topic, partitions, lags });
     }
     let (mut ids, mut engine_members) = (HashSet::new(), Vec::with_capacity(members.len()));
     for (index, given) in members.iter().enumerate() {
@@ -58,7 +58,7 @@ fn member(
     index: usize,
     given: &DryRunMember,
     names: &HashSet<TopicName>,
-) -> Result<levada_engine::DryRunMember, Problem> {
+) -> Result<levada_processors::DryRunMember, Problem> {
     let member_id = MemberId::new(&given.member_id)
         .map_err(|error| invalid_field(format!("/members/{index}/member_id"), error.to_string()))?;
     let instance_id = given.instance_id.as_deref().map(InstanceId::new).transpose();
@@ -72,7 +72,7 @@ fn member(
         let topic = known_topic(names, &owned.topic, || format!("/members/{index}/owned/{at}/topic"))?;
         Ok((topic, PartitionIndex(owned.partition)))
     });
-    Ok(levada_engine::DryRunMember {
+    Ok(levada_processors::DryRunMember {
         member_id,
         instance_id,
         topics: topics.transpose()?,

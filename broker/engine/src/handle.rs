@@ -1,0 +1,453 @@
+//! All that a [`Service`](crate::Service) may do with the engine. Not here: the calls of clients (`calls`).
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_coordinator::{Committed, Producer, TransactionHandle, TransactionOutcome};
+use levada_extension::{
+    ModuleCallError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, Moment, TopicPartition,
+};
+use levada_log::Storage;
+use levada_model::{
+    ClusterError, Denied, GroupName, LeaderEpoch, ModuleRef, NodeId, Offset, Operation, PartitionIndex, Principal,
+    Record, Resource, Timestamp, TopicId, TopicName, TransactionalId,
+};
+use levada_partition::{Isolation, NewAppend, PartitionError};
+use thiserror::Error;
+
+use crate::catalog::{AcceptedAppend, PartitionHandle, Topic};
+use crate::context::Context;
+use crate::dead_letters::{DeadLetterError, DeadLetters};
+use crate::error::{FetchError, GroupError, ModuleError, ProduceError, TopicError, TransactionError};
+use crate::groups::Groups;
+use crate::metadata::{Change, Command, Image, ModuleVersionImage, Refusal, StartPosition};
+use crate::modules::{Extension, FromModule};
+use crate::peers::{PeerCall, PeerMessage, PeerRejection};
+use crate::produce::{Accepted, ProduceRequest, RecordWriter};
+use crate::read::{FetchRequest, Fetched, PartitionReader, fetch};
+use crate::start;
+use crate::topics::{ProposeError, TopicChanges};
+use crate::transactions::Transactions;
+
+/// What a [`Service`](crate::Service) gets from the engine. With it, the service reads, produces in a transaction, commits
+/// offsets, proposes commands, calls modules and calls other nodes.
+///
+/// It acts as the broker: it also reaches internal topics and groups, and only a method that takes a principal checks
+/// permissions. It does not keep the engine open.
+#[derive(Clone)]
+pub struct EngineHandle {
+    pub(crate) context: Arc<Context>,
+    pub(crate) topics: Arc<TopicChanges>,
+    pub(crate) groups: Arc<Groups>,
+    pub(crate) transactions: Arc<Transactions>,
+    pub(crate) writer: Arc<RecordWriter>,
+    pub(crate) dead_letters: Arc<DeadLetters>,
+}
+
+/// Why a command of a service was not applied.
+#[derive(Debug, Error)]
+pub enum CommandError {
+    /// The metadata do not allow it; nothing was changed.
+    #[error(transparent)]
+    Refused(Refusal),
+    /// There is no quorum.
+    #[error(transparent)]
+    Cluster(ClusterError),
+    /// The disk failed or is full.
+    #[error("{reason}")]
+    Fenced {
+        /// What happened.
+        reason: String,
+        /// Whether the change may be stored.
+        possible: bool,
+    },
+    /// The engine is closing.
+    #[error("the engine is closing")]
+    Closing,
+}
+
+/// The node.
+impl EngineHandle {
+    /// This node.
+    #[must_use]
+    pub fn node(&self) -> NodeId {
+        self.context.node()
+    }
+
+    /// Whether the engine is closing or closed.
+    #[must_use]
+    pub fn is_closing(&self) -> bool {
+        self.context.is_closing()
+    }
+
+    /// Whether the data directory refuses writes.
+    #[must_use]
+    pub fn is_fenced(&self) -> bool {
+        self.context.directory.fenced().is_some()
+    }
+
+    /// The time of day.
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        self.context.directory.now()
+    }
+
+    /// The time with which new data is stored: the latest that it may be, also while the clock is doubted.
+    #[must_use]
+    pub fn latest_time(&self) -> Timestamp {
+        self.context.directory.time_range().latest
+    }
+
+    /// Asks the authorizer.
+    pub fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
+        self.context.authorize(who, operation, resource)
+    }
+
+    /// The file system, and the folder for temporary files. The folder may not exist yet; each start empties it.
+    #[must_use]
+    pub fn scratch_dir(&self) -> (Arc<dyn Storage>, PathBuf) {
+        (self.context.directory.storage().clone(), start::scratch_dir(&self.context.data_dir))
+    }
+}
+
+/// The metadata.
+impl EngineHandle {
+    /// The metadata now, as far as this node knows them.
+    #[must_use]
+    pub fn image(&self) -> Arc<Image> {
+        self.context.metadata.image()
+    }
+
+    /// Waits until the image and the topics have every change that any node had completed before the call.
+    pub async fn catch_up(&self) -> Result<(), ClusterError> {
+        self.context.catch_up().await
+    }
+
+    /// Returns when the image meets a condition, or the metadata are closed.
+    pub async fn wait_for_image(&self, condition: impl Fn(&Image) -> bool) {
+        self.context.wait_for_image(condition).await;
+    }
+
+    /// Applies a command if the newest image meets a condition; no node changes topics, modules or processors in between. Returns
+    /// when the internal topics match the change.
+    pub async fn propose_if(
+        &self,
+        command: Command,
+        condition: &(dyn Fn(&Image) -> bool + Sync),
+    ) -> Result<Option<Change>, CommandError> {
+        let changes = self.topics.begin_change().await.map_err(|error| match error {
+            TopicError::Fenced { reason, possible } => CommandError::Fenced { reason, possible },
+            _ => CommandError::Closing,
+        })?;
+        let before = self.image();
+        let change = self.topics.propose_if(command, condition).await.map_err(|error| match error {
+            ProposeError::Refused(refusal) => CommandError::Refused(refusal),
+            ProposeError::Cluster(error) => CommandError::Cluster(error),
+            ProposeError::Fenced { reason, possible } => CommandError::Fenced { reason, possible },
+        })?;
+        drop(changes);
+        if change.as_ref().is_some_and(|change| change.image.states != before.states) {
+            self.topics.follow_image().await;
+        }
+        Ok(change)
+    }
+}
+
+/// Reading.
+impl EngineHandle {
+    /// The topic of this name, if it is open on this node.
+    #[must_use]
+    pub fn topic(&self, name: &TopicName) -> Option<Arc<Topic>> {
+        self.context.catalog.get(name)
+    }
+
+    /// The topic with this id, if it is open on this node.
+    #[must_use]
+    pub fn topic_by_id(&self, id: TopicId) -> Option<Arc<Topic>> {
+        self.context.catalog.topics().by_id(id).cloned()
+    }
+
+    /// As [`topic_by_id`](Self::topic_by_id). If the topic is not open, it first makes the topics match the image.
+    pub async fn open_topic(&self, id: TopicId) -> Option<Arc<Topic>> {
+        if self.topic_by_id(id).is_none() {
+            self.topics.follow_image().await;
+        }
+        self.topic_by_id(id)
+    }
+
+    /// The topic, if `who` may read it; also if another node has just created it.
+    pub async fn readable_topic(&self, who: &Principal, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
+        self.context.readable_topic(who, name).await
+    }
+
+    /// The partition, if this node knows it.
+    #[must_use]
+    pub fn partition_at(&self, at: TopicPartition) -> Option<Arc<PartitionHandle>> {
+        self.context.partition_at(at)
+    }
+
+    /// The offset of a start position, between the log start and the high watermark.
+    pub async fn resolve_position(
+        &self,
+        topic: &Topic,
+        partition: &Arc<PartitionHandle>,
+        start: StartPosition,
+    ) -> Result<Offset, FetchError> {
+        if let StartPosition::Offset(offset) = start {
+            self.context.learn_offset(partition, offset).await?;
+        }
+        let offset = self.reader(topic, partition).resolve(start).await?;
+        Ok(offset.min(partition.high_watermark()).max(partition.log_start()))
+    }
+
+    /// Where a reader continues that was at `next` in `epoch`. That is earlier if an unclean election has lost records that it has
+    /// read.
+    pub async fn surviving_position(
+        &self,
+        partition: &PartitionHandle,
+        next: Offset,
+        epoch: LeaderEpoch,
+    ) -> Result<Offset, FetchError> {
+        partition.surviving_position(next, epoch).await.map_err(|error| error.in_partition(partition.index()))
+    }
+
+    /// Reads committed records up to the marks that this node knows. Does not wait for records.
+    pub async fn read(
+        &self,
+        topic: &Topic,
+        partition: &Arc<PartitionHandle>,
+        from: Offset,
+        max_records: usize,
+        max_bytes: usize,
+    ) -> Result<Fetched, FetchError> {
+        self.reader(topic, partition).read(from, max_records, max_bytes).await
+    }
+
+    /// Reads a partition as a client does.
+    pub async fn fetch(
+        &self,
+        topic: &Topic,
+        partition: PartitionIndex,
+        request: FetchRequest,
+    ) -> Result<Fetched, FetchError> {
+        fetch(&self.context, topic, partition, request).await
+    }
+
+    fn reader<'a>(&'a self, topic: &'a Topic, partition: &'a Arc<PartitionHandle>) -> PartitionReader<'a> {
+        PartitionReader { context: &self.context, topic, partition, isolation: Isolation::ReadCommitted }
+    }
+}
+
+/// Producing, with and without a transaction.
+impl EngineHandle {
+    /// Produces to this topic, and not to a later one of its name. Does not wait until the records are stored. After an error,
+    /// nothing was stored.
+    pub async fn produce(
+        &self,
+        who: &Principal,
+        topic: &Arc<Topic>,
+        request: ProduceRequest,
+    ) -> Result<Accepted, ProduceError> {
+        self.writer.produce_to(who, topic, request).await
+    }
+
+    /// Gives batches to a partition of an internal topic, without the checks of a produce. After an error, nothing was stored.
+    pub fn append(&self, partition: &PartitionHandle, append: NewAppend) -> Result<AcceptedAppend, PartitionError> {
+        partition.push(append)
+    }
+
+    /// Removes the records below a committed offset. Returns the log start when all in-sync replicas have it.
+    pub async fn truncate_front(&self, partition: &PartitionHandle, before: Offset) -> Result<Offset, PartitionError> {
+        partition.truncate_front(before).await
+    }
+
+    /// Stores a dead letter, and creates its topic if it does not exist. `location` replaces the key of a record without one.
+    pub async fn store_dead_letter(
+        &self,
+        topic: &TopicName,
+        letter: &Record,
+        location: &str,
+        transaction: Option<TransactionHandle>,
+    ) -> Result<(), DeadLetterError> {
+        self.dead_letters.store(topic, letter, location, transaction).await
+    }
+
+    /// Adds dead letters to the engine's statistics, once they are committed.
+    pub fn count_dead_letters(&self, count: u64) {
+        self.context.counters.dead_letters.add(count);
+    }
+
+    /// Starts a producer. Earlier producers with this id are fenced, and their open transaction is aborted before this returns.
+    pub async fn start_producer(&self, id: &TransactionalId, timeout_ms: u64) -> Result<Producer, TransactionError> {
+        self.transactions.start_producer(id, timeout_ms).await
+    }
+
+    /// Begins a transaction. Repeated while the transaction is open, it returns the same one.
+    pub async fn begin_transaction(&self, producer: Producer) -> Result<TransactionHandle, TransactionError> {
+        self.transactions.begin(producer).await
+    }
+
+    /// Adds partitions to a transaction, durably. It must come before an [`append`](Self::append) in the transaction.
+    pub async fn add_partitions(
+        &self,
+        transaction: TransactionHandle,
+        partitions: &[TopicPartition],
+    ) -> Result<(), TransactionError> {
+        self.transactions.add_partitions(transaction, partitions).await
+    }
+
+    /// Adds the positions of a group to a transaction, which commits them.
+    pub async fn add_positions(
+        &self,
+        transaction: TransactionHandle,
+        group: &GroupName,
+        positions: Vec<(TopicPartition, Committed)>,
+    ) -> Result<(), TransactionError> {
+        let pending = self.groups.pending_positions(group, positions).await.map_err(TransactionError::Group)?;
+        self.transactions.add_offsets(transaction, pending).await
+    }
+
+    /// Ends a transaction. Returns when the outcome can be read, with the producer for the next transaction.
+    pub async fn end_transaction(
+        &self,
+        transaction: TransactionHandle,
+        outcome: TransactionOutcome,
+    ) -> Result<Producer, TransactionError> {
+        self.transactions.end(transaction, outcome).await
+    }
+
+    /// Waits until the last transaction of an id can be read, if its outcome is decided.
+    pub async fn wait_for_markers(&self, id: &TransactionalId) -> Result<(), TransactionError> {
+        self.transactions.wait_for_markers(id).await
+    }
+}
+
+/// The committed offsets of a group without members. See [`with_reset_epoch`](crate::with_reset_epoch) for their reset epoch.
+impl EngineHandle {
+    /// The committed positions; empty without a group.
+    pub async fn positions(&self, group: &GroupName) -> Result<BTreeMap<TopicPartition, Committed>, GroupError> {
+        self.groups.positions(group).await
+    }
+
+    /// Commits positions durably, all in one batch.
+    pub async fn commit_positions(
+        &self,
+        group: &GroupName,
+        positions: Vec<(TopicPartition, Committed)>,
+    ) -> Result<(), GroupError> {
+        self.groups.commit_positions(group, positions).await
+    }
+
+    /// The same for the partitions that have no position of this reset epoch, so that a late node moves no position back.
+    pub async fn commit_first_positions(
+        &self,
+        group: &GroupName,
+        positions: Vec<(TopicPartition, Committed)>,
+    ) -> Result<(), GroupError> {
+        self.groups.commit_first_positions(group, positions).await
+    }
+
+    /// Deletes the group, unless it has a position of this reset epoch or a later one.
+    pub async fn delete_positions(&self, group: &GroupName, epoch: u64) -> Result<(), GroupError> {
+        self.groups.delete_positions(group, epoch).await
+    }
+}
+
+/// Modules. A reference without a number means the active version.
+impl EngineHandle {
+    /// The number and the metadata of a version, as far as this node knows them.
+    pub fn resolve_module(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
+        self.context.modules.resolve(module)
+    }
+
+    /// The same, also for a version that another node has just stored.
+    pub async fn find_module(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
+        self.context.modules.find(module).await
+    }
+
+    /// Whether each reference still means the version with this digest.
+    #[must_use]
+    pub fn are_modules_active(&self, digests: &[(ModuleRef, ModuleDigest)]) -> bool {
+        self.context.modules.are_active(digests)
+    }
+
+    /// Loads a version, if it is not loaded.
+    pub async fn load_module(&self, module: &ModuleRef) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
+        self.context.modules.version(module).await
+    }
+
+    /// The same for a version that the metadata need not name yet.
+    pub async fn load_version(&self, version: &Arc<ModuleVersionImage>) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
+        self.context.modules.load_version(version).await
+    }
+
+    /// A version, if it is loaded.
+    #[must_use]
+    pub fn loaded_version(&self, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
+        self.context.modules.loaded(digest)
+    }
+
+    /// A separate instance of a version for one dry run. Blocks.
+    pub fn dry_run_version(&self, version: &dyn ModuleVersion) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {
+        self.context.modules.dry_run_version(version)
+    }
+
+    /// The time and the random seed for a call. With `text`, the seed depends only on it.
+    #[must_use]
+    pub fn moment(&self, text: Option<&[u8]>) -> Moment {
+        self.context.modules.moment(text)
+    }
+
+    /// Checks whether a module has this extension point and accepts the config. Returns the digest of its version.
+    pub async fn check_module<E: FromModule + ?Sized>(
+        &self,
+        extension: &Arc<Extension<E>>,
+        work: ModuleWork,
+    ) -> Result<ModuleDigest, ModuleError> {
+        extension.check(&self.context.modules, work).await
+    }
+
+    /// Calls a module in one job on a thread of the host. Waits for `MODULE_WAIT_MS_MAX` at most.
+    pub async fn call_module<E: FromModule + ?Sized, R: Send + 'static>(
+        &self,
+        extension: &Arc<Extension<E>>,
+        work: ModuleWork,
+        call: impl FnOnce(&E, &dyn ModuleVersion) -> Result<R, ModuleCallError> + Send + 'static,
+    ) -> Result<R, ModuleCallError> {
+        extension.call(&self.context.modules, work, call).await
+    }
+}
+
+/// Other nodes.
+impl EngineHandle {
+    /// The live nodes except this one, by id.
+    #[must_use]
+    pub fn other_nodes(&self) -> Vec<NodeId> {
+        self.context.other_nodes()
+    }
+
+    /// Calls a node once, for something that stores nothing. The wait ends early when the metadata say that the node is dead.
+    pub async fn ask<C: PeerCall>(&self, node: NodeId, call: &C, wait: Duration) -> Result<C::Response, ClusterError> {
+        self.context.ask(node, call, wait).await
+    }
+
+    /// Calls all other live nodes at the same time.
+    pub async fn ask_others<C: PeerCall>(
+        &self,
+        call: &C,
+        wait: Duration,
+    ) -> Vec<(NodeId, Result<C::Response, ClusterError>)> {
+        self.context.ask_others(call, wait).await
+    }
+
+    /// Reads and checks the call of another node, and returns the response of `handler`.
+    pub async fn serve<C: PeerCall, F: Future<Output = C::Response>>(
+        &self,
+        message: PeerMessage,
+        handler: impl FnOnce(C) -> F,
+    ) -> Result<PeerMessage, PeerRejection> {
+        self.context.peers.serve(message, handler).await
+    }
+}

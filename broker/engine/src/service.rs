@@ -1,0 +1,72 @@
+//! How the engine calls what stands above it, such as the processors. Not here: the calls in the other direction (`handle`).
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use levada_model::ProcessorName;
+
+use crate::error::ModuleError;
+use crate::metadata::ModuleVersionImage;
+use crate::peers::{PeerMessage, PeerRejection};
+
+/// A part of the node that stands above the engine, and that starts and stops with it. See
+/// [`Engine::open_with`](crate::Engine::open_with).
+///
+/// Duties: it uses the engine only through its [`EngineHandle`](crate::EngineHandle), and starts no work before the first
+/// [`follow_image`](Self::follow_image).
+pub trait Service: Send + Sync + 'static {
+    /// Makes its work match the metadata. The engine calls this when the node's topics are open, and after each change. It may
+    /// block. If it returns false, it is called again later.
+    fn follow_image(&self) -> bool;
+
+    /// Answers a call of another node that the engine does not know, once the node is ready. It rejects a call that it does not
+    /// know either with [`PeerRejection::UnknownCall`].
+    fn serve_peer<'a>(
+        &'a self,
+        name: &'a str,
+        message: PeerMessage,
+    ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>>;
+
+    /// Tests whether a version of a module can take over the state of a processor, before the version becomes active.
+    fn check_version<'a>(
+        &'a self,
+        name: &'a ProcessorName,
+        version: Arc<ModuleVersionImage>,
+    ) -> BoxFuture<'a, Result<(), ModuleError>>;
+
+    /// Waits until a processor no longer uses the version that was active before.
+    fn follow_version<'a>(&'a self, name: &'a ProcessorName) -> BoxFuture<'a, ()>;
+
+    /// Ends its work, and waits for that. The engine has handed over its partitions, and closes afterwards.
+    fn stop(&self) -> BoxFuture<'_, ()>;
+
+    /// Ends its work without waiting, because the engine is dropped.
+    fn abort(&self);
+}
+
+/// Takes the place of the service in an engine that runs alone.
+pub(crate) struct NoService;
+
+impl Service for NoService {
+    fn follow_image(&self) -> bool {
+        true
+    }
+
+    fn serve_peer<'a>(&'a self, name: &'a str, _: PeerMessage) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>> {
+        Box::pin(async { Err(PeerRejection::UnknownCall(name.to_owned())) })
+    }
+
+    fn check_version(&self, _: &ProcessorName, _: Arc<ModuleVersionImage>) -> BoxFuture<'_, Result<(), ModuleError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn follow_version(&self, _: &ProcessorName) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    fn abort(&self) {}
+}

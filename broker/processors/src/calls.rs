@@ -1,0 +1,4 @@
+//! The calls of clients. Each checks the permissions of the principal, and calls the part that does the work.
+
+mod modules;
+mod processors;

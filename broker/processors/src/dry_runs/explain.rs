@@ -1,0 +1,151 @@
+//! Explains a window: it reads the records between the window's offsets again, lists those that belong to it, and computes its
+//! value once more. It uses the present steps and modules, so the values can differ after a change of them.
+
+use std::ops::RangeInclusive;
+
+use levada_engine::EngineHandle;
+use levada_extension::{ModuleCallError, ModuleWork};
+use levada_model::{
+    ModuleDigest, ModuleName, Offset, Operation, Principal, ProcessorName, Resource, Timestamp, limits,
+};
+use levada_streams::{Calls, ProcessError, Recomputation, StateQuery};
+
+use super::history::{History, MOMENT, Steps, load_aggregator};
+use super::slots::DryRunSlots;
+use super::types::{ExplainedRecord, Explanation};
+use crate::error::ProcessorError;
+use crate::processors::{Aggregation, LoadedAggregator, Output, Pipeline, Processors, UsedModule, source_location};
+
+/// An explanation in progress.
+struct Replay {
+    aggregation: Aggregation,
+    recomputation: Recomputation,
+    explanation: Explanation,
+}
+
+/// Explains the committed value of the window with this start. Of two sessions with the same start, it takes the later one.
+///
+/// # Errors
+/// See [`ProcessorError`].
+pub(crate) async fn explain_window(
+    engine: &EngineHandle,
+    processors: &Processors,
+    slots: &DryRunSlots,
+    who: &Principal,
+    name: &ProcessorName,
+    key: String,
+    window_start: Option<Timestamp>,
+) -> Result<Explanation, ProcessorError> {
+    let image = processors.image(name)?;
+    for topic in image.spec.sources.iter().map(|source| &source.topic).chain([&image.spec.sink]) {
+        engine.authorize(who, Operation::Read, Resource::Topic(topic))?;
+    }
+    let (from, to, limit) = (window_start, window_start, limits::EXPLAINED_RECORDS_MAX);
+    let query = StateQuery { key: Some(key.clone()), from, to, limit, ..StateQuery::default() };
+    let mut found = processors.find_windows(name, query).await?;
+    let (Some((note, needs_merge)), Some(spec)) = (found.commit, &image.spec.aggregation) else {
+        return Err(ProcessorError::Stateless(name.clone()));
+    };
+    let (entry, aggregation) = (found.entries.pop(), Aggregation::new(spec));
+    let entry = entry.filter(|entry| entry.window.map(|window| window.start) == window_start);
+    let entry = entry.ok_or(ProcessorError::NoWindow { key })?;
+
+    let offsets = entry.offsets.clone();
+    let modules = modules_between(&note.modules, offsets.clone().unwrap_or(Offset(0)..=note.position()));
+    let mut explanation = Explanation {
+        entry,
+        recomputed: None,
+        matches: None,
+        records: Vec::new(),
+        modules,
+        truncated: false,
+        expired: true,
+    };
+    let topic = engine.topic_by_id(note.input().topic);
+    let partition = topic.as_ref().and_then(|topic| topic.state().partition(note.input().partition).cloned());
+    let (Some(offsets), Some(topic), Some(partition)) = (offsets, topic, partition) else { return Ok(explanation) };
+    partition.refresh().await?;
+    let _slot = slots.acquire().await.map_err(ProcessorError::busy)?;
+    let until = offsets.end().advance(1);
+    let mut history = History::new(topic, partition.index(), partition.log_start().clamp(*offsets.start(), until));
+    history
+        .read(engine, Some(until), limits::DRY_RUN_RECORDS_MAX, limits::DRY_RUN_BYTES_MAX)
+        .await
+        .map_err(ProcessorError::busy)?;
+    // Retention and compaction both delete the oldest record of a key first.
+    let first = history.batches.front().and_then(|batch| Some(batch.records().next()?.ok()?.offset));
+    (explanation.expired, explanation.truncated) = (first != Some(*offsets.start()), history.next < until);
+
+    let pipeline = match history.topic.name().is_internal() {
+        true => Pipeline::regrouped(&aggregation.spec),
+        false => Pipeline::new(&image.spec),
+    };
+    let steps = Steps::new(engine, pipeline).await?;
+    let aggregator = load_aggregator(engine, &aggregation.spec, note.aggregator()).await?;
+    let recomputation = Recomputation::new(aggregation.options, needs_merge, &explanation.entry);
+    Replay { aggregation, recomputation, explanation }.run(history, &steps, &aggregator).await
+}
+
+impl Replay {
+    async fn run(
+        mut self,
+        mut history: History,
+        steps: &Steps,
+        aggregator: &LoadedAggregator,
+    ) -> Result<Explanation, ProcessorError> {
+        let partition = history.partition;
+        loop {
+            let (judged, topic) = (steps.judge_next(&mut history.batches).await?, history.topic.clone());
+            let is_last = judged.is_none();
+            let job = aggregator.run(ModuleWork::Read, move |aggregator| {
+                let calls = Calls { aggregator, moment: MOMENT, topic: topic.name(), partition };
+                match judged {
+                    Some(judged) => self.add(calls, &judged.outputs).map(|()| self),
+                    None => self.compare(calls).map(|()| self),
+                }
+            });
+            self = job.await.map_err(ProcessorError::busy)?.map_err(ProcessorError::busy)?;
+            if is_last {
+                return Ok(self.explanation);
+            }
+        }
+    }
+
+    fn add(&mut self, calls: Calls<'_>, outputs: &[Output]) -> Result<(), ModuleCallError> {
+        for offset in self.recomputation.add(calls, &self.aggregation.keyed(outputs, i64::MAX))? {
+            let output = &outputs[outputs.partition_point(|output| output.offset < offset)];
+            let (topic, partition, offset) = source_location(output, calls);
+            self.explanation.records.push(ExplainedRecord { topic, partition, offset, time: output.timestamp });
+        }
+        Ok(())
+    }
+
+    fn compare(&mut self, calls: Calls<'_>) -> Result<(), ModuleCallError> {
+        let explanation = &mut self.explanation;
+        explanation.recomputed = match self.recomputation.value(calls).map_err(ProcessError::from) {
+            Err(ProcessError::Unavailable(error)) => return Err(error),
+            value => value.unwrap_or(None),
+        };
+        let is_complete = !explanation.expired && !explanation.truncated;
+        explanation.matches = is_complete.then_some(explanation.recomputed == explanation.entry.value);
+        explanation.truncated |= explanation.records.len() > limits::EXPLAINED_RECORDS_MAX;
+        explanation.records.truncate(limits::EXPLAINED_RECORDS_MAX);
+        Ok(())
+    }
+}
+
+/// The versions that a task used for a range of offsets, and the aggregator that computes the value now. Each one is listed once.
+fn modules_between(used: &[UsedModule], offsets: RangeInclusive<Offset>) -> Vec<(ModuleName, ModuleDigest)> {
+    let mut modules = Vec::new();
+    for (index, version) in used.iter().enumerate() {
+        let is_involved = match used[index + 1..].iter().find(|later| later.step == version.step) {
+            Some(next) => version.from <= *offsets.end() && next.from > version.from.max(*offsets.start()),
+            None => version.from <= *offsets.end() || version.step.is_none(),
+        };
+        let module = (version.module.clone(), version.digest);
+        if is_involved && !modules.contains(&module) {
+            modules.push(module);
+        }
+    }
+    modules
+}

@@ -1,0 +1,445 @@
+//! Dry runs of modules.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use levada_engine::{
+    EngineHandle, FetchRequest, ModuleError, choose_partitions, config_error, host_error, in_parts, judge, run_on_host,
+};
+use levada_extension::{
+    Aggregator, CallBatch, CallSection, Group, Groups, KeyRecord, Keys, ModuleCallError, ModuleConfigError,
+    ModuleVersion, ModuleWork, ModuleWorld, Moment, OutputRoom, Partitioner, StopCause, Transform, Verdict,
+};
+use levada_metadata::StartPosition;
+use levada_model::{ModuleName, ModuleRef, Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
+use levada_partition::Isolation;
+use levada_threads::run_blocking;
+use tokio::time::Instant;
+
+use super::assignor::AssignorRun;
+use super::slots::{DryRunSlot, DryRunSlots};
+use super::types::{DryRun, DryRunInput, DryRunOutput, DryRunRecord, DryRunReport, DryRunSide};
+
+/// The number of partitions for a partitioner, if neither a number nor a topic is given.
+const PARTITIONS: u32 = 12;
+/// The topic of records that are not stored.
+const NO_TOPIC: &str = "dry-run";
+
+/// A key, the accumulators of its earlier records, and the indexes of the records to add.
+type KeyGroup<'a> = (Option<Bytes>, Vec<Bytes>, &'a [usize]);
+
+/// The indexes of records on which a module fails, and why.
+type Faults = Vec<(usize, ModuleCallError)>;
+
+/// Keys, each with the value of all its records.
+type Values = Vec<(Option<Bytes>, Option<Bytes>)>;
+
+/// The input of a dry run, for all versions.
+struct ModuleRun {
+    world: ModuleWorld,
+    config: String,
+    /// For an assignor.
+    group: Option<AssignorRun>,
+    topic: TopicName,
+    records: Vec<DryRunRecord>,
+    partition_count: u32,
+    moment: Moment,
+    /// Here, because a job of the host continues after its request was dropped.
+    _slot: DryRunSlot,
+}
+
+/// Runs a version of a module on records or a group.
+///
+/// # Errors
+/// See [`ModuleError`].
+pub(crate) async fn dry_run_module(
+    engine: &EngineHandle,
+    slots: &DryRunSlots,
+    who: &Principal,
+    name: &ModuleName,
+    request: DryRun,
+) -> Result<DryRunReport, ModuleError> {
+    let group = match (request.world, &request.input) {
+        (ModuleWorld::Assignor, DryRunInput::Group { members, topics }) => Some(AssignorRun::new(members, topics)?),
+        (ModuleWorld::Assignor, DryRunInput::Records(_) | DryRunInput::Topic { .. }) => {
+            let detail = "a dry run of an assignor needs members and topics, not records";
+            return Err(ModuleError::DryRun(detail.to_owned()));
+        }
+        (_, DryRunInput::Group { .. }) => {
+            let detail = "only a dry run of an assignor has members and topics";
+            return Err(ModuleError::DryRun(detail.to_owned()));
+        }
+        _ => None,
+    };
+    let members = if let DryRunInput::Group { members, .. } = &request.input { members.len() } else { 0 };
+    let slot = slots.acquire().await.map_err(|busy| ModuleError::Busy(busy.to_string()))?;
+    let (topic, records, partitions) = read_input(engine, who, request.input).await?;
+    let inputs = members + records.len();
+    let time = records.iter().map(|record| record.timestamp).max().unwrap_or(Timestamp(0));
+    let partition_count = request.partition_count.or(partitions).unwrap_or(PARTITIONS);
+    if !(1..=limits::PARTITIONS_MAX).contains(&partition_count) {
+        let detail = format!("a topic has 1 to {} partitions, not {partition_count}", limits::PARTITIONS_MAX);
+        return Err(ModuleError::DryRun(detail));
+    }
+    let (world, config, moment) = (request.world, request.config, Moment { time, seed: 0 });
+    let run = Arc::new(ModuleRun { world, config, group, topic, records, partition_count, moment, _slot: slot });
+    let tried = run_version(engine, name, request.version, &run).await?;
+    let compared = match request.compare_with {
+        Some(version) => Some(run_version(engine, name, Some(version), &run).await?),
+        None => None,
+    };
+    let differences = compared.as_ref().map(|compared| differences(&run.records, inputs, &tried, compared));
+    let differences = differences.unwrap_or_default();
+    Ok(DryRunReport { inputs, records: run.records.clone(), tried, compared, differences })
+}
+
+/// The records of a dry run, their topic, and its number of partitions if it exists.
+async fn read_input(
+    engine: &EngineHandle,
+    who: &Principal,
+    input: DryRunInput,
+) -> Result<(TopicName, Vec<DryRunRecord>, Option<u32>), ModuleError> {
+    let no_topic = TopicName::new(NO_TOPIC).expect("a valid name");
+    match input {
+        DryRunInput::Records(given) if given.len() > limits::DRY_RUN_RECORDS_MAX => {
+            Err(ModuleError::DryRun(format!("a dry run has at most {} records", limits::DRY_RUN_RECORDS_MAX)))
+        }
+        DryRunInput::Records(given) => {
+            let given = given.into_iter();
+            let records = given.map(|(timestamp, record)| DryRunRecord { place: None, timestamp, record });
+            Ok((no_topic, records.collect(), None))
+        }
+        DryRunInput::Group { .. } => Ok((no_topic, Vec::new(), None)),
+        DryRunInput::Topic { topic, from, max_records } => {
+            let count = engine.readable_topic(who, &topic).await?.state().active_count;
+            let max_records = max_records.min(limits::DRY_RUN_RECORDS_MAX);
+            let records = read_stored(engine, who, &topic, from, max_records).await?;
+            Ok((topic, records, Some(count)))
+        }
+    }
+}
+
+/// Stored records, the same number from each partition.
+async fn read_stored(
+    engine: &EngineHandle,
+    who: &Principal,
+    name: &TopicName,
+    from: StartPosition,
+    max_records: usize,
+) -> Result<Vec<DryRunRecord>, ModuleError> {
+    let state = engine.readable_topic(who, name).await?.state_full();
+    let partitions: Vec<_> = state.partitions().map(|partition| partition.index()).collect();
+    let share = max_records.div_ceil(partitions.len().max(1));
+    let bytes = limits::DRY_RUN_BYTES_MAX / partitions.len().max(1);
+    let mut records = Vec::new();
+    for partition in partitions {
+        let (mut from, mut left, mut bytes_left) = (from, share.min(max_records - records.len()), bytes);
+        while left > 0 && bytes_left > 0 {
+            let request = FetchRequest {
+                from,
+                max_records: left,
+                max_bytes: bytes_left,
+                wait: Duration::ZERO,
+                isolation: Isolation::ReadCommitted,
+                filter: None,
+                as_stored: false,
+            };
+            let topic = engine.readable_topic(who, name).await?;
+            let mut fetched = engine.fetch(&topic, partition, request).await?;
+            if from == StartPosition::Offset(fetched.next_offset) {
+                break;
+            }
+            from = StartPosition::Offset(fetched.next_offset);
+            for record in fetched.take_records().filter_map(Result::ok) {
+                left = left.saturating_sub(1);
+                bytes_left = bytes_left.saturating_sub(record.record.size_bytes());
+                let place = Some((partition, record.offset));
+                records.push(DryRunRecord { place, timestamp: record.timestamp, record: record.record });
+            }
+        }
+    }
+    Ok(records)
+}
+
+async fn run_version(
+    engine: &EngineHandle,
+    name: &ModuleName,
+    version: Option<u32>,
+    run: &Arc<ModuleRun>,
+) -> Result<DryRunSide, ModuleError> {
+    let module = ModuleRef { name: name.clone(), version };
+    let (number, _) = engine.find_module(&module).await?;
+    let module = ModuleRef { version: Some(number), ..module };
+    let version = engine.load_module(&module).await?;
+    let engine = engine.clone();
+    let version = run_blocking(move || engine.dry_run_version(&*version)).await.map_err(host_error)?;
+    let started = Instant::now();
+    let (run, called) = (run.clone(), version.clone());
+    let output = run_on_host(&version, ModuleWork::Read, move || run.call(&*called)).await;
+    let elapsed = started.elapsed();
+    let output = output.map_err(|busy| ModuleError::Busy(busy.reason))?;
+    let (output, faults) = output.map_err(|error| config_error(module, error))?;
+    let stats = version.stats();
+    Ok(DryRunSide {
+        version: number,
+        output,
+        faults,
+        logs: version.logs(0, limits::MODULE_LOG_LINES_MAX).lines,
+        instructions: stats.instructions.unwrap_or(0),
+        memory_peak_bytes: stats.memory_peak_bytes,
+        elapsed,
+    })
+}
+
+impl ModuleRun {
+    /// Calls a version. Returns its results, and the records on which it fails. Runs on a thread of the host.
+    fn call(
+        &self,
+        version: &dyn ModuleVersion,
+    ) -> Result<(Result<DryRunOutput, ModuleCallError>, Faults), ModuleConfigError> {
+        let mut faults = Vec::new();
+        let output = match self.world {
+            ModuleWorld::Transform => {
+                let transform = version.transform(&self.config)?;
+                self.verdicts(version, &*transform, &mut faults).map(DryRunOutput::Verdicts)
+            }
+            ModuleWorld::Partitioner => {
+                let partitioner = version.partitioner(&self.config)?;
+                self.partitions(version, &*partitioner, &mut faults).map(DryRunOutput::Partitions)
+            }
+            ModuleWorld::Aggregator => {
+                let aggregator = version.aggregator(&self.config)?;
+                self.values(version, &*aggregator, &mut faults).map(DryRunOutput::Values)
+            }
+            ModuleWorld::Assignor => {
+                let group = self.group.as_ref().expect("a dry run of an assignor has a group");
+                group.call(version, &self.config)?.map(DryRunOutput::Assignment)
+            }
+        };
+        Ok((output, faults))
+    }
+
+    fn verdicts(
+        &self,
+        version: &dyn ModuleVersion,
+        transform: &dyn Transform,
+        faults: &mut Faults,
+    ) -> Result<Vec<Verdict>, ModuleCallError> {
+        // For all calls together.
+        let mut room = OutputRoom::default();
+        let parts = in_parts(self.records.len(), |part| {
+            check_budget(version)?;
+            let verdicts = judge(transform, &self.batch(&self.records[part.clone()]))?;
+            let mut left = room;
+            for (index, verdict) in part.zip(&verdicts) {
+                left.take(index, &self.records[index].record, verdict)?;
+            }
+            room = left;
+            Ok(verdicts)
+        });
+        collect(parts, faults)
+    }
+
+    fn partitions(
+        &self,
+        version: &dyn ModuleVersion,
+        partitioner: &dyn Partitioner,
+        faults: &mut Faults,
+    ) -> Result<Vec<PartitionIndex>, ModuleCallError> {
+        let keys: Vec<_> = self.records.iter().map(key_record).collect();
+        let parts = in_parts(keys.len(), |part| {
+            check_budget(version)?;
+            let keys = Keys { topic: &self.topic, moment: self.moment, records: &keys[part] };
+            choose_partitions(partitioner, &keys, self.partition_count)
+        });
+        collect(parts, faults)
+    }
+
+    /// The value of each key's records, without those on which the module fails.
+    fn values(
+        &self,
+        version: &dyn ModuleVersion,
+        aggregator: &dyn Aggregator,
+        faults: &mut Faults,
+    ) -> Result<Values, ModuleCallError> {
+        let mut by_key: BTreeMap<Option<Bytes>, Vec<usize>> = BTreeMap::new();
+        for (index, record) in self.records.iter().enumerate() {
+            by_key.entry(record.record.key.clone()).or_default().push(index);
+        }
+        let all: Vec<_> = by_key.into_iter().collect();
+        let parts = in_parts(all.len(), |part| {
+            check_budget(version)?;
+            let groups = all[part].iter().map(|(key, indexes)| (key.clone(), Vec::new(), indexes.as_slice()));
+            self.fold_to_values(aggregator, groups.collect())
+        });
+        let mut values = Vec::new();
+        for (part, result) in parts {
+            match result {
+                Ok(more) => values.extend(more),
+                Err(busy @ ModuleCallError::Busy(_)) => return Err(busy),
+                Err(fault) => {
+                    let (key, indexes) = &all[part.start];
+                    values.extend(self.value_without_faults(version, aggregator, key, indexes, fault, faults)?);
+                }
+            }
+        }
+        faults.sort_by_key(|(index, _)| *index);
+        Ok(values)
+    }
+
+    /// The value of one key whose records fail together with `fault`; empty if none of them are left.
+    fn value_without_faults(
+        &self,
+        version: &dyn ModuleVersion,
+        aggregator: &dyn Aggregator,
+        key: &Option<Bytes>,
+        indexes: &[usize],
+        fault: ModuleCallError,
+        faults: &mut Faults,
+    ) -> Result<Values, ModuleCallError> {
+        let mut accumulators = Vec::new();
+        let parts = in_parts(indexes.len(), |part| {
+            check_budget(version)?;
+            let group = (key.clone(), accumulators.clone(), &indexes[part]);
+            accumulators = self.fold(aggregator, &[group])?;
+            Ok(Vec::<()>::new())
+        });
+        let mut found = Vec::new();
+        collect(parts, &mut found)?;
+        if found.is_empty() {
+            // The records can be added, but the module fails on the result: report the last one.
+            found.push((indexes.len() - 1, fault));
+        }
+        let is_left = found.len() < indexes.len();
+        faults.extend(found.into_iter().map(|(at, fault)| (indexes[at], fault)));
+        if !is_left {
+            return Ok(Vec::new());
+        }
+        match self.results(aggregator, &[(key.clone(), accumulators, &[])]) {
+            Err(busy @ ModuleCallError::Busy(_)) => Err(busy),
+            values => Ok(values.unwrap_or_default()),
+        }
+    }
+
+    /// The values of groups with all their records.
+    fn fold_to_values(
+        &self,
+        aggregator: &dyn Aggregator,
+        mut groups: Vec<KeyGroup<'_>>,
+    ) -> Result<Values, ModuleCallError> {
+        let accumulators = self.fold(aggregator, &groups)?;
+        for (group, accumulator) in groups.iter_mut().zip(accumulators) {
+            (group.1, group.2) = (vec![accumulator], &[]);
+        }
+        self.results(aggregator, &groups)
+    }
+
+    fn fold(&self, aggregator: &dyn Aggregator, groups: &[KeyGroup<'_>]) -> Result<Vec<Bytes>, ModuleCallError> {
+        let indexes = groups.iter().flat_map(|(_, _, indexes)| *indexes);
+        let records: Vec<_> = indexes.map(|index| self.records[*index].clone()).collect();
+        aggregator.fold(&self.groups(groups), &self.batch(&records), false)
+    }
+
+    fn results(&self, aggregator: &dyn Aggregator, groups: &[KeyGroup<'_>]) -> Result<Values, ModuleCallError> {
+        let values = aggregator.result(&self.groups(groups))?;
+        Ok(groups.iter().map(|(key, ..)| key.clone()).zip(values).collect())
+    }
+
+    /// Groups in the form for a module. Their records follow one another in the batch.
+    fn groups(&self, groups: &[KeyGroup<'_>]) -> Groups {
+        let mut first = 0;
+        let groups = groups.iter().map(|(key, accumulators, indexes)| {
+            let key = String::from_utf8_lossy(key.as_deref().unwrap_or_default()).into_owned();
+            let records: Vec<u32> = (first..).take(indexes.len()).collect();
+            first += u32::try_from(indexes.len()).expect("a dry run has few records");
+            Group { key, window: None, accumulators: accumulators.clone(), records }
+        });
+        let groups = groups.collect();
+        Groups { moment: self.moment, groups }
+    }
+
+    /// Records in the form for a module: sections with dense offsets.
+    fn batch(&self, records: &[DryRunRecord]) -> CallBatch {
+        let sections = records.chunk_by(is_next).map(|records| {
+            let (partition, base_offset) = records[0].place.unwrap_or((PartitionIndex(0), Offset(0)));
+            let is_stored = records[0].place.is_some();
+            let given: Vec<_> = records.iter().map(|record| (record.timestamp, record.record.clone())).collect();
+            CallSection { base_offset, is_stored, ..CallSection::unstored(self.topic.clone(), partition, &given) }
+        });
+        CallBatch { moment: self.moment, sections: sections.collect() }
+    }
+}
+
+/// Whether `b` follows `a` in the same section.
+fn is_next(a: &DryRunRecord, b: &DryRunRecord) -> bool {
+    match (a.place, b.place) {
+        (None, None) => true,
+        (Some((p, a)), Some((q, b))) => p == q && a.advance(1) == b,
+        _ => false,
+    }
+}
+
+fn key_record(DryRunRecord { timestamp, record, .. }: &DryRunRecord) -> KeyRecord<'_> {
+    let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    KeyRecord { timestamp: *timestamp, key, value, headers: &record.headers }
+}
+
+/// The results for all records, without those on which the module fails.
+///
+/// # Errors
+/// When the host is busy.
+fn collect<R>(
+    parts: impl Iterator<Item = (Range<usize>, Result<Vec<R>, ModuleCallError>)>,
+    faults: &mut Faults,
+) -> Result<Vec<R>, ModuleCallError> {
+    let mut results = Vec::new();
+    for (part, result) in parts {
+        match result {
+            Ok(more) => results.extend(more),
+            Err(busy @ ModuleCallError::Busy(_)) => return Err(busy),
+            Err(fault) => faults.push((part.start, fault)),
+        }
+    }
+    Ok(results)
+}
+
+/// Checks that a dry run may continue: each call has its own limit, and the search for records that reach it needs many calls.
+fn check_budget(version: &dyn ModuleVersion) -> Result<(), ModuleCallError> {
+    match version.stats().instructions {
+        Some(used) if used > limits::DRY_RUN_INSTRUCTIONS_MAX => Err(ModuleCallError::Stopped {
+            cause: StopCause::Deadline,
+            reason: format!("not called: the dry run took more than {} instructions", limits::DRY_RUN_INSTRUCTIONS_MAX),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// The indexes of the records or members for which two versions differ.
+fn differences(records: &[DryRunRecord], inputs: usize, a: &DryRunSide, b: &DryRunSide) -> Vec<usize> {
+    match (by_input(records, a), by_input(records, b)) {
+        (Ok(a), Ok(b)) => (0..inputs).filter(|index| a[*index] != b[*index]).collect(),
+        (a, b) if a.as_ref().err() == b.as_ref().err() => Vec::new(),
+        _ => (0..inputs).collect(),
+    }
+}
+
+/// The result for each record or member, in a form that can be compared.
+fn by_input<'a>(records: &[DryRunRecord], side: &'a DryRunSide) -> Result<Vec<String>, &'a ModuleCallError> {
+    let results: Vec<String> = match side.output.as_ref()? {
+        DryRunOutput::Verdicts(verdicts) => verdicts.iter().map(|verdict| format!("{verdict:?}")).collect(),
+        DryRunOutput::Assignment(shares) => shares.iter().map(|share| format!("{share:?}")).collect(),
+        DryRunOutput::Partitions(partitions) => partitions.iter().map(PartitionIndex::to_string).collect(),
+        DryRunOutput::Values(values) => {
+            let values: BTreeMap<_, _> = values.iter().map(|(key, value)| (key, value)).collect();
+            let indexes = side.answered(records.len());
+            indexes.map(|index| format!("{:?}", values.get(&records[index].record.key))).collect()
+        }
+    };
+    let mut by_input: BTreeMap<usize, String> =
+        side.faults.iter().map(|(index, fault)| (*index, format!("fails: {fault}"))).collect();
+    by_input.extend(side.answered(results.len() + side.faults.len()).zip(results));
+    Ok(by_input.into_values().collect())
+}

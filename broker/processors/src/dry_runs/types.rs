@@ -1,0 +1,208 @@
+//! Requests and results of dry runs.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use levada_extension::{LogLine, ModuleCallError, ModuleWorld, Verdict};
+use levada_metadata::{ProcessorSpec, StartPosition};
+use levada_model::{
+    InstanceId, MemberId, ModuleDigest, ModuleName, Offset, PartitionIndex, ProcessorName, Record, Timestamp, TopicName,
+};
+use levada_streams::StateEntry;
+
+/// A dry run of a module.
+#[derive(Clone, Debug)]
+pub struct DryRun {
+    /// The world to run.
+    pub world: ModuleWorld,
+    /// The version; none: the active one.
+    pub version: Option<u32>,
+    /// Its config as JSON text.
+    pub config: String,
+    /// The input.
+    pub input: DryRunInput,
+    /// A version to compare with.
+    pub compare_with: Option<u32>,
+    /// The number of partitions, for a partitioner; none: that of the topic, or 12.
+    pub partition_count: Option<u32>,
+}
+
+/// The input of a dry run.
+#[derive(Clone, Debug)]
+pub enum DryRunInput {
+    /// These records.
+    Records(Vec<(Timestamp, Record)>),
+    /// Stored records.
+    Topic {
+        /// Their topic.
+        topic: TopicName,
+        /// Where to begin in each partition.
+        from: StartPosition,
+        /// Most records.
+        max_records: usize,
+    },
+    /// A group, for an assignor.
+    Group {
+        /// Its members, each once.
+        members: Vec<DryRunMember>,
+        /// The topics that they read, each once.
+        topics: Vec<DryRunTopic>,
+    },
+}
+
+/// A member, for a dry run of an assignor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DryRunMember {
+    /// Its id.
+    pub member_id: MemberId,
+    /// Its identity over restarts, if it has one.
+    pub instance_id: Option<InstanceId>,
+    /// The topics that it reads; none: all topics.
+    pub topics: Option<Vec<TopicName>>,
+    /// The partitions that it owns before.
+    pub owned: Vec<(TopicName, PartitionIndex)>,
+}
+
+/// A topic, for a dry run of an assignor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DryRunTopic {
+    /// Its name.
+    pub topic: TopicName,
+    /// The number of its partitions.
+    pub partitions: u32,
+    /// The lag of each partition, as far as it is known.
+    pub lags: Vec<u64>,
+}
+
+/// The result of a dry run of a module.
+#[derive(Clone, Debug)]
+pub struct DryRunReport {
+    /// The number of records or members.
+    pub inputs: usize,
+    /// The records, in the order of the outputs.
+    pub records: Vec<DryRunRecord>,
+    /// The results of the version.
+    pub tried: DryRunSide,
+    /// The results of the version that it was compared with.
+    pub compared: Option<DryRunSide>,
+    /// The indexes of the records or members for which both differ.
+    pub differences: Vec<usize>,
+}
+
+/// A record of a dry run.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DryRunRecord {
+    /// Its partition and offset, if it is stored.
+    pub place: Option<(PartitionIndex, Offset)>,
+    /// Its timestamp.
+    pub timestamp: Timestamp,
+    /// The record.
+    pub record: Record,
+}
+
+/// The results of one version.
+#[derive(Clone, Debug)]
+pub struct DryRunSide {
+    /// The version.
+    pub version: u32,
+    /// Its results for all records except those in `faults`; an error if there is no result at all.
+    pub output: Result<DryRunOutput, ModuleCallError>,
+    /// The indexes of the records on which it fails, ascending, and why.
+    pub faults: Vec<(usize, ModuleCallError)>,
+    /// Its log.
+    pub logs: Vec<LogLine>,
+    /// Instructions; always the same.
+    pub instructions: u64,
+    /// Most memory of an instance.
+    pub memory_peak_bytes: u64,
+    /// The time that it took.
+    pub elapsed: Duration,
+}
+
+impl DryRunSide {
+    /// The indexes of the records on which the module does not fail, in order. Its results are for these. `records` is
+    /// the number of all.
+    pub fn answered(&self, records: usize) -> impl Iterator<Item = usize> {
+        let failed = self.faults.iter().map(|(index, _)| *index).collect::<BTreeSet<_>>();
+        (0..records).filter(move |index| !failed.contains(index))
+    }
+}
+
+/// The results of a module.
+#[derive(Clone, Debug, PartialEq)]
+pub enum DryRunOutput {
+    /// Of a transform: one for each record.
+    Verdicts(Vec<Verdict>),
+    /// Of an assignor: the partitions of each member.
+    Assignment(Vec<Vec<(TopicName, PartitionIndex)>>),
+    /// Of a partitioner.
+    Partitions(Vec<PartitionIndex>),
+    /// Of an aggregator: the value of all records with the same key, by key.
+    Values(Vec<(Option<Bytes>, Option<Bytes>)>),
+}
+
+/// The result of a dry run of a processor.
+#[derive(Clone, Debug, Default)]
+pub struct ProcessorDryRun {
+    /// The records that the sink would get. In a comparison, only those that differ.
+    pub rows: Vec<DryRunRow>,
+    /// Records that failed, each with the reason.
+    pub failed: Vec<(PartitionIndex, Offset, String)>,
+    /// Records that were read.
+    pub records_in: u64,
+    /// How often a record was late for a window.
+    pub dropped_late: u64,
+    /// Records without a valid time or a group key.
+    pub skipped: u64,
+    /// Why records are not used, as a running processor would report it.
+    pub warning: Option<String>,
+    /// In a comparison: the rows that differ, each with that of the other document. Of a window, the last row counts.
+    pub differences: Option<Vec<(Option<DryRunRow>, Option<DryRunRow>)>>,
+    /// Whether the dry run ended at a limit.
+    pub truncated: bool,
+}
+
+/// A record for the sink, after the partition and offset of the input that caused it.
+pub type DryRunRow = (PartitionIndex, Offset, Timestamp, Record);
+
+/// The other document in a dry run of a processor.
+#[derive(Clone, Debug)]
+pub enum CompareWith {
+    /// That of this processor.
+    Active(ProcessorName),
+    /// This one.
+    Document(Box<ProcessorSpec>),
+}
+
+/// The records and modules that made the value of a window.
+#[derive(Clone, Debug)]
+pub struct Explanation {
+    /// The committed window.
+    pub entry: StateEntry,
+    /// The value that the records give now, as JSON text.
+    pub recomputed: Option<Bytes>,
+    /// Whether both values are equal; none if not all records were read.
+    pub matches: Option<bool>,
+    /// In the order in which they were processed.
+    pub records: Vec<ExplainedRecord>,
+    /// The oldest first.
+    pub modules: Vec<(ModuleName, ModuleDigest)>,
+    /// Whether a limit cut the list of records.
+    pub truncated: bool,
+    /// Whether some of the records are deleted.
+    pub expired: bool,
+}
+
+/// A record of a window, in its source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExplainedRecord {
+    /// Its topic.
+    pub topic: TopicName,
+    /// Its partition.
+    pub partition: PartitionIndex,
+    /// Its offset.
+    pub offset: Offset,
+    /// Its event time.
+    pub time: Timestamp,
+}

@@ -1,0 +1,115 @@
+//! Why calls on processors are refused.
+
+use levada_engine::{GroupError, TransactionError};
+use levada_log::StorageError;
+use levada_model::{ClusterError, Denied, ProcessorName};
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+/// Why a call on processors was refused; nothing was changed unless the variant says so.
+#[derive(Debug, Error, Serialize, Deserialize)]
+pub enum ProcessorError {
+    /// Not allowed.
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    /// No processor has this name.
+    #[error("there is no processor {0}")]
+    NotFound(ProcessorName),
+    /// Fields of the document are wrong, or name something that does not exist: JSON pointers, each with the reason.
+    #[error("{} fields of the document are wrong", .0.len())]
+    Document(Vec<(String, String)>),
+    /// The call needs a processor that is paused or failed.
+    #[error("the processor runs; pause it first")]
+    Running,
+    /// The document does not fit the state that the processor has.
+    #[error("{field}: {reason}")]
+    StateConflict {
+        /// A JSON pointer into the document.
+        field: String,
+        /// Why, and what to do.
+        reason: String,
+    },
+    /// The call needs a processor with an aggregate.
+    #[error("processor {0} has no aggregate, so it has no state")]
+    Stateless(ProcessorName),
+    /// The state does not have the window.
+    #[error(
+        "key {key:?} has no window with this window_start: the state lists its windows; a closed one stays for one more length"
+    )]
+    NoWindow {
+        /// The group key.
+        key: String,
+    },
+    /// There are too many processors.
+    #[error("there are {limit} processors already")]
+    TooMany {
+        /// The largest number.
+        limit: usize,
+    },
+    /// This broker runs no modules, and the document names some.
+    #[error("this broker runs no modules")]
+    NoHost,
+    /// Its coordinator is loading, the host is busy, or its tasks need more time; try again.
+    #[error("{reason}")]
+    Busy {
+        /// What it is.
+        reason: String,
+        /// Whether the change may be stored.
+        possible: bool,
+    },
+    /// The cluster cannot do it now.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    /// The engine is closing.
+    #[error("the engine is closing")]
+    Closing,
+    /// The file system failed.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// The metadata cannot be changed.
+    #[error("processors cannot be changed now: {reason}")]
+    Fenced {
+        /// What happened.
+        reason: String,
+        /// Whether the change may be stored.
+        possible: bool,
+    },
+}
+
+impl ProcessorError {
+    /// A temporary reason; nothing was changed.
+    pub(crate) fn busy(reason: impl ToString) -> Self {
+        Self::Busy { reason: reason.to_string(), possible: false }
+    }
+
+    /// The same error of a change that may be stored.
+    pub(crate) fn possible(self) -> Self {
+        match self {
+            Self::Busy { reason, .. } => Self::Busy { reason, possible: true },
+            Self::Cluster(error) => Self::Cluster(error.or_possible(true)),
+            other => other,
+        }
+    }
+}
+
+impl From<GroupError> for ProcessorError {
+    fn from(error: GroupError) -> Self {
+        match error {
+            GroupError::Closing => Self::Closing,
+            GroupError::Storage(error) => Self::Storage(error),
+            GroupError::Fenced { reason, possible } => Self::Fenced { reason, possible },
+            error => Self::busy(error),
+        }
+    }
+}
+
+impl From<TransactionError> for ProcessorError {
+    fn from(error: TransactionError) -> Self {
+        match error {
+            TransactionError::Closing => Self::Closing,
+            TransactionError::Storage(error) => Self::Storage(error),
+            TransactionError::Fenced { reason, possible } => Self::Fenced { reason, possible },
+            error => Self::busy(error),
+        }
+    }
+}

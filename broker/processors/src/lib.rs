@@ -1,0 +1,35 @@
+//! Processors, dry runs, and the logs of modules and processors. They stand above the engine, which does not know them: they use
+//! it through an [`EngineHandle`](levada_engine::EngineHandle), and it calls them as a [`Service`](levada_engine::Service).
+//!
+//! Every call names its [`Principal`](levada_model::Principal) and asks the authorizer. A good place to start is `calls`: every
+//! call of [`ProcessorService`] begins there.
+//!
+//! Not here: what a window means (`levada_streams`), how a module runs (the host), and HTTP. The tests of the public calls are in
+//! `broker/engine/tests/it`, where they share the simulated disks and clusters of the engine's tests.
+
+mod calls;
+mod dry_runs;
+mod error;
+mod node_reports;
+mod processors;
+mod service;
+mod stats;
+
+#[cfg(test)]
+mod tests;
+
+pub use dry_runs::{
+    CompareWith, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,
+    DryRunTopic, ExplainedRecord, Explanation, ProcessorDryRun,
+};
+pub use error::ProcessorError;
+pub use levada_metadata::{
+    AggregateSpec, AggregationSpec, EmitSpec, FieldSource, Guarantee, KeyPointers, OnError, ProcessorSpec,
+    ProcessorStep, SinkKey, SourceSpec, Then, WindowShape, WindowSpec,
+};
+pub use levada_streams::{StateEntry, StateQuery};
+pub use processors::{
+    FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting, ResetOutcome,
+};
+pub use service::ProcessorService;
+pub use stats::{Durations, ProcessorStats};

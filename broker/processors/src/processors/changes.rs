@@ -1,0 +1,274 @@
+//! Changes of processors.
+//!
+//! A change is one command to the metadata; then its caller waits until the runners of all live nodes have followed it. Each change
+//! continues if the future of the caller is dropped. What it does after the command may come late, or never.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_engine::{Change, CommandError, GroupError};
+use levada_extension::ModuleDigest;
+use levada_metadata::{Applied, Command, Image, ProcessorImage, ProcessorSpec, Refusal, ResetImage};
+use levada_model::{Backoff, GroupName, ModuleRef, Principal, ProcessorName, limits};
+use levada_threads::run_to_completion;
+use tokio::time::{sleep, timeout};
+
+use super::Processors;
+use super::check::check;
+use super::definition::Definition;
+use super::generations::state_conflict;
+use super::notices::followed;
+use super::types::{ProcessorInfo, ProcessorReset, ResetOutcome};
+use crate::error::ProcessorError;
+
+/// How long a caller waits until the tasks have followed a change.
+const FOLLOW_WAIT_MAX: Duration = Duration::from_secs(30);
+/// The waits before the positions of a deleted processor are deleted again, while the coordinator of its group is
+/// loading.
+const DELETE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
+
+impl Processors {
+    /// Checks a document. See [`check`].
+    pub(crate) async fn check(
+        &self,
+        who: &Principal,
+        spec: &ProcessorSpec,
+    ) -> Result<Vec<(ModuleRef, ModuleDigest)>, ProcessorError> {
+        check(&self.engine, who, spec).await
+    }
+
+    /// Creates a processor, or changes its document at the next batch boundary. Returns when the tasks run with the new
+    /// document, and whether the processor is new. The same document again restarts a processor that stopped because of
+    /// a record.
+    ///
+    /// # Errors
+    /// See [`ProcessorError`].
+    pub(crate) async fn put(
+        self: &Arc<Self>,
+        who: &Principal,
+        name: &ProcessorName,
+        spec: ProcessorSpec,
+    ) -> Result<(ProcessorInfo, bool), ProcessorError> {
+        let mut checked = self.check(who, &spec).await?;
+        let (this, who, name) = (self.clone(), who.clone(), name.clone());
+        complete(async move {
+            let changes = this.lock_changes(&name).await;
+            let spec = Arc::new(spec);
+            this.follow_image();
+            let (before, Change { applied, image }) = loop {
+                let known = this.engine.image();
+                let command = this.put_command(&known, &who, &name, &spec).await?;
+                let proposed = this.propose_if(command, Some(&spec), |image| {
+                    is_unchanged(&known, image, &name) && this.engine.are_modules_active(&checked)
+                });
+                if let Some(change) = proposed.await? {
+                    break (Definition::find(&known, &name), change);
+                }
+                // Another version of a module may be active since the check.
+                checked = this.check(&who, &spec).await?;
+            };
+            let (definition, is_new) =
+                (Definition::get(&image, &name)?, applied == Applied::Processor { is_new: true });
+            let retries = before.as_ref().is_some_and(|before| Arc::ptr_eq(&before.image, &definition.image));
+            this.notify(&name, retries);
+            drop(changes);
+            let this = followed(this, name, retries).await?;
+            this.fence_removed(before, Some(&definition)).await?;
+            Ok((this.info(&definition).await?, is_new))
+        })
+        .await
+    }
+
+    /// Pauses a processor at the next batch boundary, or resumes it. Returns when the tasks have followed.
+    ///
+    /// # Errors
+    /// See [`ProcessorError`].
+    pub(crate) async fn pause(
+        self: &Arc<Self>,
+        name: &ProcessorName,
+        paused: bool,
+    ) -> Result<ProcessorInfo, ProcessorError> {
+        self.image(name)?;
+        let (this, name) = (self.clone(), name.clone());
+        complete(async move {
+            let changes = this.lock_changes(&name).await;
+            let before = this.image(&name)?;
+            let command = Command::PauseProcessor { name: name.clone(), paused };
+            this.propose(command).await?;
+            let definition = this.definition(&name)?;
+            let retries = !paused && Arc::ptr_eq(&before, &definition.image);
+            this.notify(&name, retries);
+            drop(changes);
+            followed(this, name, retries).await?.info(&definition).await
+        })
+        .await
+    }
+
+    /// Sets the positions of a processor that does not run, and discards its state.
+    ///
+    /// # Errors
+    /// See [`ProcessorError`].
+    pub(crate) async fn reset(
+        self: &Arc<Self>,
+        name: &ProcessorName,
+        reset: ProcessorReset,
+    ) -> Result<ResetOutcome, ProcessorError> {
+        self.image(name)?;
+        let (this, name) = (self.clone(), name.clone());
+        complete(async move {
+            let _changes = this.lock_changes(&name).await;
+            this.follow_image();
+            let (outcome, after) = loop {
+                let known = this.engine.image();
+                let (outcome, command) = this.reset_command(&known, &name, reset).await?;
+                let Some(command) = command else { return Ok(outcome) };
+                if let Some(change) = this.propose_if(command, None, |image| is_unchanged(&known, image, &name)).await?
+                {
+                    break (outcome, Definition::get(&change.image, &name)?);
+                }
+            };
+            this.show_first_positions(&after).await.map_err(ProcessorError::possible)?;
+            followed(this, name, false).await.map(|_| outcome)
+        })
+        .await
+    }
+
+    /// Deletes a processor, and its positions and state unless `keep_state` is set. Also deletes a state that was kept.
+    ///
+    /// # Errors
+    /// See [`ProcessorError`].
+    pub(crate) async fn delete(self: &Arc<Self>, name: &ProcessorName, keep_state: bool) -> Result<(), ProcessorError> {
+        if !self.engine.image().states.contains_key(name) {
+            self.image(name)?;
+        }
+        let (this, name) = (self.clone(), name.clone());
+        complete(async move {
+            let _changes = this.lock_changes(&name).await;
+            let (before, epoch) = loop {
+                let known = this.engine.image();
+                let epoch = known.reset_epoch(&name) + 1;
+                let mut command = Command::DeleteProcessor { name: name.clone(), keep_state };
+                if !keep_state {
+                    let reset = Arc::new(ResetImage { epoch, positions: Vec::new() });
+                    command = Command::ResetPositions { name: name.clone(), reset, with: Some(Box::new(command)) };
+                }
+                if this.propose_if(command, None, |image| is_unchanged(&known, image, &name)).await?.is_some() {
+                    break (Definition::find(&known, &name), epoch);
+                }
+            };
+            // A node that does not answer must not keep the positions alive: its tasks are fenced instead.
+            let weak = Arc::downgrade(&this);
+            let this = match followed(this, name.clone(), false).await {
+                Err(ProcessorError::Cluster(_)) => weak.upgrade().ok_or(ProcessorError::Closing)?,
+                followed => followed?,
+            };
+            this.fence_removed(before, this.definition(&name).ok().as_ref()).await?;
+            if keep_state { Ok(()) } else { this.delete_positions(&name, epoch).await }
+        })
+        .await
+    }
+
+    pub(crate) fn image(&self, name: &ProcessorName) -> Result<Arc<ProcessorImage>, ProcessorError> {
+        self.engine.image().processors.get(name).cloned().ok_or_else(|| ProcessorError::NotFound(name.clone()))
+    }
+
+    pub(super) fn definition(&self, name: &ProcessorName) -> Result<Definition, ProcessorError> {
+        Definition::get(&self.engine.image(), name)
+    }
+
+    /// Changes the metadata. Returns when the internal topics match them.
+    pub(super) async fn propose(self: &Arc<Self>, command: Command) -> Result<(), ProcessorError> {
+        self.propose_if(command, None, |_| true).await.map(drop)
+    }
+
+    /// The same if the newest image meets a condition. `spec` is the document in the command.
+    async fn propose_if(
+        self: &Arc<Self>,
+        command: Command,
+        spec: Option<&ProcessorSpec>,
+        condition: impl Fn(&Image) -> bool + Send + Sync,
+    ) -> Result<Option<Change>, ProcessorError> {
+        self.engine.propose_if(command, &condition).await.map_err(|error| match error {
+            CommandError::Refused(refusal) => refusal_error(refusal, spec),
+            CommandError::Cluster(error) => ProcessorError::Cluster(error),
+            CommandError::Fenced { reason, possible } => ProcessorError::Fenced { reason, possible },
+            CommandError::Closing => ProcessorError::Closing,
+        })
+    }
+
+    /// Fences the tasks that a change has removed. If their node is dead, no later task aborts their transactions.
+    async fn fence_removed(
+        &self,
+        before: Option<Definition>,
+        after: Option<&Definition>,
+    ) -> Result<(), ProcessorError> {
+        let Some(before) = before.filter(|_| !self.engine.image().was_always_alone()) else { return Ok(()) };
+        for task in &before.transactional_tasks() - &after.map(Definition::transactional_tasks).unwrap_or_default() {
+            self.fence(&before.name, task).await.map_err(|error| ProcessorError::from(error).possible())?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the positions of a deleted processor, unless a new one has positions of this reset epoch.
+    #[expect(clippy::disallowed_methods, reason = "a coordinator sends no notification when it is loaded")]
+    async fn delete_positions(&self, name: &ProcessorName, epoch: u64) -> Result<(), ProcessorError> {
+        let mut backoff = DELETE_BACKOFF;
+        loop {
+            match self.engine.delete_positions(&GroupName::of_processor(name), epoch).await {
+                Ok(()) | Err(GroupError::NotFound(_)) => return Ok(()),
+                Err(GroupError::Closing) => return Err(ProcessorError::Closing),
+                Err(GroupError::Storage(error)) => return Err(ProcessorError::Storage(error)),
+                Err(GroupError::Fenced { reason, .. }) => {
+                    return Err(ProcessorError::Fenced { reason, possible: true });
+                }
+                Err(error) => {
+                    tracing::debug!(processor = %name, %error, "the positions of a processor are deleted later");
+                    sleep(backoff.next_wait()).await;
+                }
+            }
+        }
+    }
+}
+
+/// Completes a change, even if the caller's future is dropped.
+///
+/// # Errors
+/// Those of the change, and [`ProcessorError::Busy`] after [`FOLLOW_WAIT_MAX`].
+pub(super) async fn complete<T: Send + 'static>(
+    change: impl Future<Output = Result<T, ProcessorError>> + Send + 'static,
+) -> Result<T, ProcessorError> {
+    match timeout(FOLLOW_WAIT_MAX, run_to_completion(change)).await {
+        Ok(result) => result,
+        Err(_) => {
+            let reason = format!("its tasks have not followed within {} s; they will", FOLLOW_WAIT_MAX.as_secs());
+            Err(ProcessorError::Busy { reason, possible: true })
+        }
+    }
+}
+
+/// Whether no command has changed a processor between two images. Equal values are not enough: it may have run meanwhile.
+fn is_unchanged(known: &Image, now: &Image, name: &ProcessorName) -> bool {
+    let [known, now] = [known, now].map(|image| {
+        (image.processors.get(name).map(Arc::as_ptr), image.states.get(name).map(Arc::as_ptr), image.reset_epoch(name))
+    });
+    known == now
+}
+
+fn refusal_error(refusal: Refusal, spec: Option<&ProcessorSpec>) -> ProcessorError {
+    match refusal {
+        Refusal::NoProcessor(name) => ProcessorError::NotFound(name),
+        Refusal::TooManyProcessors => ProcessorError::TooMany { limit: limits::PROCESSORS_MAX },
+        // The module was deleted after the check.
+        refusal @ Refusal::MissingStepModule(_) => {
+            ProcessorError::Document(vec![("/steps".to_owned(), refusal.to_string())])
+        }
+        Refusal::ProcessorCycle(cycle) => {
+            let at = spec.map_or("", |spec| cycle.pointer(spec));
+            ProcessorError::Document(vec![(at.to_owned(), cycle.to_string())])
+        }
+        Refusal::StateConflict { field } => state_conflict(field, true),
+        refusal @ Refusal::StateChanged(_) => ProcessorError::busy(refusal),
+        // Refusals of changes of topics and modules.
+        refusal => ProcessorError::Fenced { reason: refusal.to_string(), possible: false },
+    }
+}

@@ -1,0 +1,327 @@
+//! Checks of a processor's document.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use levada_cluster::STREAM_TIME_LEVEL;
+use levada_engine::{EngineHandle, Extension, FromModule, ModuleError};
+use levada_extension::{
+    Aggregator, JsonPointer, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleWork, Transform,
+};
+use levada_metadata::{
+    AggregationSpec, EmitSpec, FieldSource, KeyPointers, ProcessorSpec, ProcessorStep, Then, WindowShape, WindowSpec,
+};
+use levada_model::{ModuleRef, Operation, Principal, Resource, TopicName, dead_letter, limits};
+use levada_streams::supports_merge;
+
+use crate::error::ProcessorError;
+
+const INTERNAL: &str = "it is the broker's own topic";
+const CYCLE: &str = "it is also a source, so the processor would read its own records again and again";
+
+/// JSON pointers into the document, each with what is wrong there.
+type WrongFields = Vec<(String, String)>;
+
+/// Checks that a document is valid, that everything in it exists, and that `who` may use it. Returns the active
+/// versions of its modules.
+///
+/// # Errors
+/// See [`ProcessorError`].
+pub(crate) async fn check(
+    engine: &EngineHandle,
+    who: &Principal,
+    spec: &ProcessorSpec,
+) -> Result<Vec<(ModuleRef, ModuleDigest)>, ProcessorError> {
+    for source in &spec.sources {
+        engine.authorize(who, Operation::Read, Resource::Topic(&source.topic))?;
+    }
+    engine.authorize(who, Operation::Write, Resource::Topic(&spec.sink))?;
+    if let Some(topic) = spec.late_topic() {
+        engine.authorize(who, Operation::Write, Resource::Topic(topic))?;
+    }
+    if let Then::DeadLetter(Some(topic)) = &spec.on_error.then {
+        engine.authorize(who, Operation::Write, Resource::Topic(topic))?;
+    }
+    if names_unknown_topic(engine, spec) {
+        engine.catch_up().await?;
+    }
+    let mut wrong = check_values(spec);
+    if let Some(field) = spec.newer_field()
+        && engine.image().nodes.feature_level() < STREAM_TIME_LEVEL
+    {
+        wrong.push((field, "a node of the cluster does not know this yet: upgrade all nodes first".to_owned()));
+    }
+    check_topics(engine, spec, &mut wrong);
+    let checked = check_modules(engine, who, spec, &mut wrong).await?;
+    if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
+}
+
+fn names_unknown_topic(engine: &EngineHandle, spec: &ProcessorSpec) -> bool {
+    let mut topics = spec.sources.iter().map(|source| &source.topic).chain([&spec.sink]).chain(spec.late_topic());
+    topics.any(|topic| engine.topic(topic).is_none())
+}
+
+fn check_topics(engine: &EngineHandle, spec: &ProcessorSpec, wrong: &mut WrongFields) {
+    let mut named = BTreeSet::new();
+    for (index, source) in spec.sources.iter().enumerate() {
+        let at = format!("/sources/{index}/topic");
+        if source.topic.is_internal() {
+            wrong.push((at, INTERNAL.to_owned()));
+        } else if engine.topic(&source.topic).is_none() {
+            wrong.push((at, format!("there is no topic {}", source.topic)));
+        } else if !named.insert(&source.topic) {
+            wrong.push((at, "the topic is named twice".to_owned()));
+        }
+    }
+    wrong.extend(unusable_output(engine, &spec.sink, &named).map(|detail| ("/sink/topic".to_owned(), detail)));
+    let late = spec.late_topic().and_then(|late| match *late == spec.sink {
+        true => Some("it is also the sink, so late records would be mixed with the rows".to_owned()),
+        false => unusable_output(engine, late, &named),
+    });
+    wrong.extend(late.map(|detail| ("/late/topic".to_owned(), detail)));
+    let letters = match &spec.on_error.then {
+        Then::DeadLetter(Some(topic)) if named.contains(topic) => Some(CYCLE.to_owned()),
+        Then::DeadLetter(Some(topic)) if topic.is_internal() => Some(INTERNAL.to_owned()),
+        Then::DeadLetter(None) => {
+            let mut names = spec.sources.iter().map(|source| dead_letter::topic_of(&source.topic));
+            names.find_map(Result::err).map(|error| error.to_string())
+        }
+        Then::DeadLetter(Some(_)) | Then::Skip | Then::Pause => None,
+    };
+    wrong.extend(letters.map(|detail| ("/on_error/topic".to_owned(), detail)));
+}
+
+/// Why a processor that reads `sources` cannot write to this topic.
+fn unusable_output(engine: &EngineHandle, topic: &TopicName, sources: &BTreeSet<&TopicName>) -> Option<String> {
+    if topic.is_internal() {
+        Some(INTERNAL.to_owned())
+    } else if engine.topic(topic).is_none() {
+        Some(format!("there is no topic {topic}"))
+    } else {
+        sources.contains(topic).then(|| CYCLE.to_owned())
+    }
+}
+
+async fn check_modules(
+    engine: &EngineHandle,
+    who: &Principal,
+    spec: &ProcessorSpec,
+    wrong: &mut WrongFields,
+) -> Result<Vec<(ModuleRef, ModuleDigest)>, ProcessorError> {
+    for module in spec.modules() {
+        engine.authorize(who, Operation::Read, Resource::Module(&module.name))?;
+    }
+    let mut checked = Vec::new();
+    for (index, step) in spec.steps.iter().enumerate() {
+        let ProcessorStep::Transform { module, config } = step else { continue };
+        let at = format!("/steps/{index}/transform");
+        let usable = check_module::<dyn Transform>(engine, module, config, &at, wrong).await?;
+        checked.extend(usable.map(|(_, digest)| (module.clone(), digest)));
+    }
+    if let Some((module, config)) = spec.aggregator()
+        && let Some((aggregator, digest)) = check_module(engine, module, config, "/aggregate", wrong).await?
+    {
+        checked.push((module.clone(), digest));
+        let window = spec.aggregation.as_ref().and_then(|aggregation| aggregation.window);
+        if window.is_some_and(|window| matches!(window.shape, WindowShape::Session { .. })) {
+            check_merge(engine, &aggregator, wrong).await?;
+        }
+    }
+    Ok(checked)
+}
+
+/// Checks that a module has the extension point and accepts the config. Returns none if it adds an error below `at`.
+async fn check_module<E: FromModule + ?Sized>(
+    engine: &EngineHandle,
+    module: &ModuleRef,
+    config: &str,
+    at: &str,
+    wrong: &mut WrongFields,
+) -> Result<Option<(Arc<Extension<E>>, ModuleDigest)>, ProcessorError> {
+    if config.len() > limits::MODULE_CONFIG_BYTES_MAX {
+        wrong.push((format!("{at}/config"), format!("a config has at most {} bytes", limits::MODULE_CONFIG_BYTES_MAX)));
+        return Ok(None);
+    }
+    let extension = Arc::new(Extension::new(module.clone(), config));
+    let (field, detail) = match engine.check_module(&extension, ModuleWork::Process).await {
+        Ok(digest) => return Ok(Some((extension, digest))),
+        Err(ModuleError::Closing) => return Err(ProcessorError::Closing),
+        Err(ModuleError::Storage(error)) => return Err(ProcessorError::Storage(error)),
+        Err(ModuleError::Cluster(error)) => return Err(error.into()),
+        Err(ModuleError::NoHost) => return Err(ProcessorError::NoHost),
+        Err(ModuleError::Busy(reason)) => return Err(ProcessorError::busy(reason)),
+        Err(ModuleError::Config { error: error @ ModuleConfigError::World { .. }, .. }) => {
+            ("module", error.to_string())
+        }
+        Err(ModuleError::Config { error, .. }) => ("config", error.to_string()),
+        Err(error) => ("module", error.to_string()),
+    };
+    wrong.push((format!("{at}/{field}"), detail));
+    Ok(None)
+}
+
+/// Checks that an aggregator can join two sessions.
+async fn check_merge(
+    engine: &EngineHandle,
+    aggregator: &Arc<Extension<dyn Aggregator>>,
+    wrong: &mut WrongFields,
+) -> Result<(), ProcessorError> {
+    let moment = engine.moment(None);
+    let merges = engine.call_module(aggregator, ModuleWork::Process, move |it, _| supports_merge(it, moment));
+    let detail = match merges.await {
+        Ok(true) => return Ok(()),
+        Ok(false) => "session windows need a module that implements merge".to_owned(),
+        Err(ModuleCallError::Busy(busy)) => return Err(ProcessorError::busy(busy.reason)),
+        Err(error) => format!("session windows need merge, which failed: {error}"),
+    };
+    wrong.push(("/aggregate/module".to_owned(), detail));
+    Ok(())
+}
+
+/// Checks the values that depend on nothing else.
+fn check_values(spec: &ProcessorSpec) -> WrongFields {
+    let (sources_max, steps_max) = (limits::PROCESSOR_SOURCES_MAX, limits::PROCESSOR_STEPS_MAX);
+    let (attempts, interval_max) = (limits::PROCESSOR_ATTEMPTS, limits::PROCESSOR_COMMIT_INTERVAL_MS_MAX);
+    let bytes_max = limits::PROCESSOR_DOCUMENT_BYTES_MAX;
+    let checks = [
+        (
+            (1..=sources_max).contains(&spec.sources.len()),
+            "/sources",
+            format!("a processor has 1 to {sources_max} sources"),
+        ),
+        (spec.steps.len() <= steps_max, "/steps", format!("a processor has at most {steps_max} steps")),
+        (
+            attempts.contains(&spec.on_error.attempts),
+            "/on_error/attempts",
+            format!("{} to {}", attempts.start(), attempts.end()),
+        ),
+        (
+            (1..=interval_max).contains(&spec.commit_interval_ms),
+            "/commit_interval_ms",
+            format!("1 to {interval_max} ms"),
+        ),
+        (spec.document.len() <= bytes_max, "", format!("a document has at most {bytes_max} bytes")),
+    ];
+    let wrong = checks.into_iter().filter(|(is_right, ..)| !is_right);
+    let mut wrong: Vec<_> = wrong.map(|(_, at, detail)| (at.to_owned(), detail)).collect();
+    if let Some(pointer) = &spec.timestamp {
+        check_pointer("/timestamp/json", pointer, &mut wrong);
+    }
+    for (index, step) in spec.steps.iter().enumerate() {
+        let at = format!("/steps/{index}");
+        match step {
+            ProcessorStep::Filter { pointer, .. } => check_pointer(&format!("{at}/filter/json"), pointer, &mut wrong),
+            ProcessorStep::Map { pick, set } => check_map(&format!("{at}/map"), pick.as_deref(), set, &mut wrong),
+            ProcessorStep::Rekey(key) => check_key(&format!("{at}/rekey/json"), key, &mut wrong),
+            ProcessorStep::Transform { .. } => {}
+        }
+    }
+    if let Some(aggregation) = &spec.aggregation {
+        check_aggregation(aggregation, &mut wrong);
+    }
+    wrong
+}
+
+fn check_map(at: &str, pick: Option<&[String]>, set: &[(String, FieldSource)], wrong: &mut WrongFields) {
+    if let Some(pick) = pick {
+        check_pointers(&format!("{at}/pick"), pick, wrong);
+    } else if set.is_empty() {
+        wrong.push((at.to_owned(), "expected at least one field in pick, copy or set".to_owned()));
+    }
+    if set.len() > limits::PROCESSOR_POINTERS_MAX {
+        let detail = format!("a step copies and sets at most {} fields", limits::PROCESSOR_POINTERS_MAX);
+        return wrong.push((at.to_owned(), detail));
+    }
+    for (target, source) in set {
+        match source {
+            FieldSource::Constant(_) => check_pointer(&format!("{at}/set"), target, wrong),
+            FieldSource::Pointer(source) => {
+                check_pointer(&format!("{at}/copy"), target, wrong);
+                check_pointer(&format!("{at}/copy"), source, wrong);
+            }
+        }
+    }
+}
+
+fn check_aggregation(aggregation: &AggregationSpec, wrong: &mut WrongFields) {
+    if let Some(key) = &aggregation.group_by {
+        check_key("/group_by/json", key, wrong);
+    }
+    if let Some(pointer) = aggregation.aggregate.pointer() {
+        check_pointer(&format!("/aggregate/{}/json", aggregation.aggregate.name()), pointer, wrong);
+    }
+    if let Some(idle_ms) = aggregation.idle_ms {
+        check_ms("/idle_ms", idle_ms, 1..=limits::JSON_INTEGER_MAX, wrong);
+    }
+    if let Some(window) = aggregation.window {
+        return check_window(window, wrong);
+    }
+    let dependent = [
+        ("/emit", aggregation.emit == EmitSpec::Final),
+        ("/idle_ms", aggregation.idle_ms.is_some()),
+        ("/late", aggregation.late.is_some()),
+    ];
+    for (at, _) in dependent.into_iter().filter(|(_, is_present)| *is_present) {
+        wrong.push((at.to_owned(), "it needs a window: a running aggregate never closes".to_owned()));
+    }
+}
+
+fn check_window(WindowSpec { shape, grace_ms, offset_ms }: WindowSpec, wrong: &mut WrongFields) {
+    let at = format!("/window/{}", shape.name());
+    let (field, length_ms) = match shape {
+        WindowShape::Tumbling { size_ms } | WindowShape::Hopping { size_ms, .. } => ("size_ms", size_ms),
+        WindowShape::Sliding { difference_ms } => ("difference_ms", difference_ms),
+        WindowShape::Session { gap_ms } => ("gap_ms", gap_ms),
+    };
+    check_ms(&format!("{at}/{field}"), length_ms, 1..=limits::JSON_INTEGER_MAX, wrong);
+    check_ms(&format!("{at}/grace_ms"), grace_ms, 0..=limits::JSON_INTEGER_MAX, wrong);
+    let offset_max = match shape {
+        WindowShape::Tumbling { size_ms: advance_ms } | WindowShape::Hopping { advance_ms, .. } => {
+            advance_ms.max(1) - 1
+        }
+        WindowShape::Sliding { .. } | WindowShape::Session { .. } => 0,
+    };
+    check_ms(&format!("{at}/offset_ms"), offset_ms, 0..=offset_max, wrong);
+    if let WindowShape::Hopping { size_ms, advance_ms } = shape {
+        let windows_max = limits::WINDOWS_PER_RECORD_MAX as u64;
+        let least = size_ms.div_ceil(windows_max);
+        if !(least..=size_ms).contains(&advance_ms) {
+            let rule = format!("expected {least} to {size_ms}, so that a record is in 1 to {windows_max} windows");
+            wrong.push((format!("{at}/advance_ms"), format!("invalid value {advance_ms}: {rule}")));
+        }
+    }
+}
+
+fn check_ms(at: &str, ms: u64, allowed: RangeInclusive<u64>, wrong: &mut WrongFields) {
+    if !allowed.contains(&ms) {
+        wrong.push((at.to_owned(), format!("invalid value {ms}: expected {} to {}", allowed.start(), allowed.end())));
+    }
+}
+
+fn check_key(at: &str, key: &KeyPointers, wrong: &mut WrongFields) {
+    match key {
+        KeyPointers::One(pointer) => check_pointer(at, pointer, wrong),
+        KeyPointers::Several(pointers) if pointers.is_empty() => (),
+        KeyPointers::Several(pointers) => check_pointers(at, pointers, wrong),
+        KeyPointers::OfKey(key) => check_key(at, key, wrong),
+    }
+}
+
+fn check_pointers(at: &str, pointers: &[String], wrong: &mut WrongFields) {
+    if !(1..=limits::PROCESSOR_POINTERS_MAX).contains(&pointers.len()) {
+        return wrong.push((at.to_owned(), format!("expected 1 to {} JSON pointers", limits::PROCESSOR_POINTERS_MAX)));
+    }
+    for (index, pointer) in pointers.iter().enumerate() {
+        check_pointer(&format!("{at}/{index}"), pointer, wrong);
+    }
+}
+
+fn check_pointer(at: &str, pointer: &str, wrong: &mut WrongFields) {
+    let detail = match pointer.parse::<JsonPointer>() {
+        Ok(pointer) if pointer.names().count() <= limits::JSON_DEPTH_MAX => return,
+        Ok(_) => format!("a JSON pointer has at most {} names", limits::JSON_DEPTH_MAX),
+        Err(error) => error.to_string(),
+    };
+    wrong.push((at.to_owned(), detail));
+}

@@ -1,0 +1,152 @@
+//! Why a processor does not use records, for its warning and its log: each cause with a count and one record. Not here: which
+//! causes there are (`scan/flaws`, `aggregation`).
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use levada_engine::RecordLocation;
+use levada_model::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// One of this many records is a large share.
+const LARGE_SHARE: u64 = 100;
+/// So many records are never a few, however many came before them.
+const MANY_RECORDS: u64 = 1_000;
+/// How long a small share is in the warning after its last record.
+const RECENT_MS: i64 = 24 * 60 * 60 * 1_000;
+/// Most characters that a finding quotes of a record.
+const QUOTED_CHARS_MAX: usize = 80;
+
+/// The findings for one version of a document. The names are part of the change log's format.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Findings {
+    version: u64,
+    /// By the words that follow "3 records". The document limits their number.
+    causes: BTreeMap<String, Finding>,
+}
+
+/// The records with one cause.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Finding {
+    count: u64,
+    rule: WarningRule,
+    /// The place of the first record, and what is wrong with it.
+    example: String,
+    last_at: Timestamp,
+}
+
+/// When a finding is a warning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum WarningRule {
+    /// While it is recent, or a large share of the records.
+    Recent,
+    /// The same, but a few records are usual.
+    Many,
+    /// Until a record passes the step with this index. Then the field is optional, and not mistyped.
+    NonePassed(usize),
+    /// While it is true of all records that the step with this index has passed.
+    AllPassed(usize),
+    /// While it is true of all records that the step with this index has read.
+    AllRead(usize),
+}
+
+/// A finding that needs attention.
+pub(super) struct Warning<'a> {
+    pub(super) cause: &'a str,
+    pub(super) rule: WarningRule,
+    /// With the count and the example.
+    pub(super) text: String,
+}
+
+/// What the rules compare a finding with.
+#[derive(Clone, Copy)]
+pub(super) struct Totals<'a> {
+    pub(super) records_in: u64,
+    pub(super) steps_out: &'a [u64],
+    pub(super) now: Timestamp,
+}
+
+impl Findings {
+    pub(super) fn is_empty(&self) -> bool {
+        self.causes.is_empty()
+    }
+
+    pub(super) fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Counts records. `first` returns the place of the first one, and what is wrong with it.
+    pub(super) fn count(
+        &mut self,
+        cause: &str,
+        rule: WarningRule,
+        count: u64,
+        first: impl FnOnce() -> (RecordLocation, String),
+    ) {
+        if let Some(finding) = self.causes.get_mut(cause) {
+            finding.count += count;
+        } else if count > 0 {
+            let ((topic, partition, offset), detail) = first();
+            let example = format!("offset {offset} of {topic} partition {partition}: {detail}");
+            self.causes.insert(cause.to_owned(), Finding { count, rule, example, last_at: Timestamp(0) });
+        }
+    }
+
+    /// Notes for new findings the version of their document, and the time.
+    pub(super) fn stamp(&mut self, version: u64, now: Timestamp) {
+        self.version = version;
+        self.causes.values_mut().for_each(|finding| finding.last_at = now);
+    }
+
+    /// Adds later findings. Only those of the newer document stay.
+    pub(super) fn add(&mut self, new: &Self) {
+        if new.version > self.version {
+            *self = Self { version: new.version, ..Self::default() };
+        }
+        for (cause, new) in new.causes.iter().filter(|_| new.version == self.version) {
+            match self.causes.entry(cause.clone()) {
+                Entry::Vacant(entry) => drop(entry.insert(new.clone())),
+                Entry::Occupied(entry) => {
+                    let known = entry.into_mut();
+                    (known.count, known.last_at) = (known.count + new.count, known.last_at.max(new.last_at));
+                }
+            }
+        }
+    }
+
+    pub(super) fn warnings<'a>(&'a self, totals: Totals<'a>) -> impl Iterator<Item = Warning<'a>> {
+        let warnings = self.causes.iter().filter(move |(_, finding)| finding.is_warning(totals));
+        warnings.map(|(cause, Finding { count, rule, example, .. })| {
+            let records = if *count == 1 { "record" } else { "records" };
+            Warning { cause, rule: *rule, text: format!("{count} {records} {cause} ({example})") }
+        })
+    }
+}
+
+impl Finding {
+    fn is_warning(&self, Totals { records_in, steps_out, now }: Totals<'_>) -> bool {
+        let is_large_share = self.count.saturating_mul(LARGE_SHARE) >= records_in;
+        let is_recent = now.0.saturating_sub(self.last_at.0) < RECENT_MS;
+        match self.rule {
+            WarningRule::Recent => is_large_share || is_recent,
+            WarningRule::Many => is_large_share || (is_recent && self.count >= MANY_RECORDS),
+            WarningRule::NonePassed(step) => steps_out.get(step).is_none_or(|passed| *passed == 0),
+            WarningRule::AllPassed(step) => steps_out.get(step).is_none_or(|passed| self.count >= *passed),
+            WarningRule::AllRead(0) => self.count >= records_in,
+            WarningRule::AllRead(step) => steps_out.get(step - 1).is_none_or(|read| self.count >= *read),
+        }
+    }
+}
+
+/// The start of a text of a record, on one line.
+pub(super) fn excerpt(text: &str) -> String {
+    let mut chars = text.chars().map(|char| if char.is_control() { ' ' } else { char });
+    let start: String = chars.by_ref().take(QUOTED_CHARS_MAX).collect();
+    if chars.next().is_some() { start + "…" } else { start }
+}
+
+/// Several warnings as one; none without any.
+pub(super) fn join_warnings(warnings: impl Iterator<Item = String>) -> Option<String> {
+    warnings.reduce(|all, next| format!("{all}; {next}"))
+}

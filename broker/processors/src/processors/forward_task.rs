@@ -1,0 +1,102 @@
+//! The task of a processor without an aggregate: it writes the outputs of the steps for one partition to the sink.
+
+use std::ops::ControlFlow::{Break, Continue};
+
+use levada_engine::ProduceRecord;
+use levada_metadata::Then;
+
+use super::Processors;
+use super::definition::TaskId;
+use super::halt::Halt;
+use super::outcome::{Output, Rejection};
+use super::positions::Position;
+use super::session::{CommitSession, Stored, portion_len};
+use super::source::Batch;
+use super::task::{Task, Turn, Work};
+use super::turn::FailedPart;
+
+/// The work of a task without state.
+pub(super) struct ForwardTask;
+
+impl Work for ForwardTask {
+    async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        let (plan, source) = (&task.plan, &task.sources[0]);
+        let (topic, partition) = (source.topic.id(), source.partition.index());
+        task.session = CommitSession::open(processors, &plan.definition, TaskId::Forward((topic, partition))).await?;
+        let committed = processors.engine.positions(&plan.group).await?;
+        let position = Position::find(&committed, &plan.definition, topic, partition).ok_or(Halt::Finished)?;
+        task.begin_at(processors, 0, position).await
+    }
+
+    async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
+        if !task.sources[0].has_news() {
+            return Ok(Turn::Nothing(None));
+        }
+        let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
+        let mut batch = match task.next_batch(processors, 0).await? {
+            Continue(batch) => batch,
+            Break(turn) => return Ok(turn),
+        };
+        let (outputs, end) = (batch.outputs.clone(), batch.input.next);
+        let mut rest = &outputs[..];
+        while !rest.is_empty() {
+            // All outputs of one input are in the same portion.
+            let last = rest[portion_len(rest.iter().map(|output| output.record.size_bytes())) - 1].offset;
+            let portion;
+            (portion, rest) = rest.split_at(rest.partition_point(|output| output.offset <= last));
+            if let Some(failed) = store(task, processors, &mut batch, portion.iter().collect()).await? {
+                return task.isolate(processors, &mut batch, failed).await;
+            }
+        }
+        task.settle(processors, &mut batch, end).await?;
+        Ok(Turn::Done)
+    }
+
+    async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        task.commit_positions(processors, None).await
+    }
+}
+
+/// Moves the position to a portion of outputs, and stores it. Records that the sink refuses are treated like records that a module
+/// rejects. Returns the records on which the sink's validator fails.
+async fn store(
+    task: &mut Task,
+    processors: &Processors,
+    batch: &mut Batch,
+    mut portion: Vec<&Output>,
+) -> Result<Option<FailedPart>, Halt> {
+    let plan = task.plan.clone();
+    loop {
+        let rejected = &batch.judged.rejected;
+        let stops_at = rejected.keys().next().filter(|_| plan.spec.on_error.then == Then::Pause);
+        portion.retain(|output| stops_at.map_or(!rejected.contains_key(&output.offset), |at| output.offset < *at));
+        let Some(first) = portion.first().map(|output| output.offset) else { return Ok(None) };
+        task.settle(processors, batch, first).await?;
+        let records = portion
+            .iter()
+            .map(|output| ProduceRecord {
+                record: output.record.clone(),
+                // A record of a Kafka producer can have no timestamp, which is -1.
+                timestamp: Some(output.timestamp).filter(|time| time.0 != -1),
+                partition: None,
+            })
+            .collect();
+        match task.produce(processors, &plan.sink, records).await? {
+            Stored::All => {
+                task.sources[0].is_whole = false;
+                task.sources[0].counts.records_out += portion.len() as u64;
+                return Ok(None);
+            }
+            Stored::Refused(refused) => {
+                for (index, reason) in refused {
+                    batch.judged.rejected.entry(portion[index].offset).or_insert(Rejection::new(reason));
+                }
+            }
+            Stored::Failed(rejection) => {
+                let second_half = portion.iter().skip(portion.len() / 2).map(|output| output.offset);
+                let middle = second_half.filter(|offset| *offset > first).min();
+                return Ok(Some(FailedPart { first, middle, rejection }));
+            }
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Where a processor begins: with its first document, and after a reset. With an aggregate, each beginning is a new generation of
+//! its state, which fixes the number of its window tasks.
+
+use std::sync::Arc;
+
+use levada_engine::{FetchError, PartitionHandle, Topic, highest_reset_epoch};
+use levada_metadata::{
+    Command, Image, ProcessorSpec, ProcessorStep, ResetImage, SourcePosition, StartPosition, StateLayout,
+};
+use levada_model::{GroupName, PartitionIndex, Principal, ProcessorName, TopicId};
+use levada_threads::random_id;
+
+use super::Processors;
+use super::definition::Definition;
+use super::halt::Failure;
+use super::notices::{Notice, NotifyRunner, followed};
+use super::positions::Position;
+use super::progress::Report;
+use super::status::describe_task;
+use super::types::{ProcessorReset, ProcessorState, ResetOutcome};
+use crate::error::ProcessorError;
+
+/// Where a partition of a source begins.
+struct Start {
+    topic: Arc<Topic>,
+    partition: Arc<PartitionHandle>,
+    at: SourcePosition,
+}
+
+impl Processors {
+    /// The command that stores a document. It fits only while the processor is as in `known`.
+    ///
+    /// # Errors
+    /// [`ProcessorError::StateConflict`] if the state does not fit the document.
+    pub(super) async fn put_command(
+        self: &Arc<Self>,
+        known: &Image,
+        owner: &Principal,
+        name: &ProcessorName,
+        spec: &Arc<ProcessorSpec>,
+    ) -> Result<Command, ProcessorError> {
+        let mut starts = self.new_starts(known, name, spec).await?;
+        let layout = starts.take_if(|_| spec.aggregation.is_some()).map(|it| new_layout(spec, &it)).transpose()?;
+        let put = Command::PutProcessor { name: name.clone(), owner: owner.clone(), spec: spec.clone(), layout };
+        match starts {
+            Some(starts) => self.positions_command(known, name, &starts, Some(put)).await,
+            None => Ok(put),
+        }
+    }
+
+    /// The same for a reset, with its outcome. A dry run has no command.
+    pub(super) async fn reset_command(
+        self: &Arc<Self>,
+        known: &Image,
+        name: &ProcessorName,
+        reset: ProcessorReset,
+    ) -> Result<(ResetOutcome, Option<Command>), ProcessorError> {
+        let spec = Definition::get(known, name)?.image.spec.clone();
+        let has_state = spec.aggregation.is_some();
+        if !(has_state && reset.dry_run) && self.is_running(name).await? {
+            return Err(ProcessorError::Running);
+        }
+        let starts = self.starts(&spec, Some(reset.start), |_, _| None).await?;
+        let outcome = self.preview(name, &spec, &starts).await?;
+        if reset.dry_run {
+            return Ok((outcome, None));
+        }
+        let (starts, with) = match has_state {
+            true => {
+                (Vec::new(), Some(Command::ResetProcessor { name: name.clone(), layout: new_layout(&spec, &starts)? }))
+            }
+            false => (starts, None),
+        };
+        Ok((outcome, Some(self.positions_command(known, name, &starts, with).await?)))
+    }
+
+    async fn positions_command(
+        &self,
+        known: &Image,
+        name: &ProcessorName,
+        starts: &[Start],
+        with: Option<Command>,
+    ) -> Result<Command, ProcessorError> {
+        // In a recovered cluster, the group can be newer than the metadata.
+        let committed = self.engine.positions(&GroupName::of_processor(name)).await?;
+        let epoch = highest_reset_epoch(committed.values()).max(known.reset_epoch(name)) + 1;
+        let reset = Arc::new(ResetImage { epoch, positions: starts.iter().map(|start| start.at).collect() });
+        Ok(Command::ResetPositions { name: name.clone(), reset, with: with.map(Box::new) })
+    }
+
+    /// Where the sources begin, if a document begins or ends a generation.
+    async fn new_starts(
+        self: &Arc<Self>,
+        known: &Image,
+        name: &ProcessorName,
+        spec: &ProcessorSpec,
+    ) -> Result<Option<Vec<Start>>, ProcessorError> {
+        let starts = match (known.states.get(name), Definition::find(known, name)) {
+            (Some(state), before) => match state.conflict(spec) {
+                None => return self.check_new_version(name, spec).await.map(|()| None),
+                Some(field) if !state.is_empty => return Err(state_conflict(field, before.is_some())),
+                Some(_) => {
+                    self.starts(spec, None, |topic, index| Some(state.layout.position(topic, index)?.into())).await
+                }
+            },
+            _ if spec.aggregation.is_none() => return Ok(None),
+            (None, None) => self.starts(spec, None, |_, _| None).await,
+            _ if self.is_running(name).await? => {
+                let reason = "the windows begin at the processor's positions: pause it first, and reset it for others"
+                    .to_owned();
+                return Err(ProcessorError::StateConflict { field: "/aggregate".to_owned(), reason });
+            }
+            (None, Some(before)) => {
+                let committed = self.engine.positions(&GroupName::of_processor(name)).await?;
+                self.starts(spec, None, |topic, index| Position::find(&committed, &before, topic, index)).await
+            }
+        };
+        starts.map(Some)
+    }
+
+    /// Whether the processor runs. If not, its tasks on all live nodes have stopped when this returns.
+    async fn is_running(self: &Arc<Self>, name: &ProcessorName) -> Result<bool, ProcessorError> {
+        let definition = self.definition(name)?;
+        match self.gather(&definition).await.state {
+            ProcessorState::Running => return Ok(true),
+            _ if self.engine.image().was_always_alone() => return Ok(false),
+            ProcessorState::Paused => {}
+            // A node may have missed the failure.
+            ProcessorState::Failed { reason, at } => {
+                let notice = Notice::Failed { version: definition.image.version, failure: Failure { reason, at } };
+                let call = NotifyRunner { name: name.clone(), notice };
+                call.deliver(&self.engine).await?;
+                self.serve_notice(call).await?;
+            }
+        }
+        followed(self.clone(), name.clone(), false).await.map(|_| false)
+    }
+
+    async fn preview(
+        &self,
+        name: &ProcessorName,
+        spec: &ProcessorSpec,
+        starts: &[Start],
+    ) -> Result<ResetOutcome, ProcessorError> {
+        let reports = self.gather(&self.definition(name)?).await.reports;
+        let entries = reports.values().map(|report| report.state_entries);
+        let tasks = starts.iter().map(|Start { topic, partition, at }| {
+            // The counts of a processor with state begin again.
+            let report = reports.get(&(topic.id(), partition.index())).filter(|_| spec.aggregation.is_none()).cloned();
+            describe_task(
+                spec,
+                topic,
+                partition,
+                Report { position: Some(Position::from(*at)), ..report.unwrap_or_default() },
+            )
+        });
+        Ok(ResetOutcome { tasks: tasks.collect(), discarded_entries: entries.sum() })
+    }
+
+    /// The start of each partition of the existing sources: the `kept` position, or else `start`, or else that of the document.
+    async fn starts(
+        &self,
+        spec: &ProcessorSpec,
+        start: Option<StartPosition>,
+        kept: impl Fn(TopicId, PartitionIndex) -> Option<Position>,
+    ) -> Result<Vec<Start>, ProcessorError> {
+        let mut starts = Vec::new();
+        for source in &spec.sources {
+            let Some(topic) = self.engine.topic(&source.topic) else { continue };
+            for partition in topic.state_full().partitions() {
+                let kept = kept(topic.id(), partition.index());
+                let start = kept.map(|kept| StartPosition::Offset(kept.next)).or(start).unwrap_or(source.start);
+                let next = self.engine.resolve_position(&topic, partition, start).await.map_err(start_error)?;
+                let leader_epoch = kept.and_then(|kept| kept.leader_epoch).or(Some(partition.leader_epoch()));
+                let at = SourcePosition { topic: topic.id(), partition: partition.index(), next, leader_epoch };
+                starts.push(Start { topic: topic.clone(), partition: partition.clone(), at });
+            }
+        }
+        Ok(starts)
+    }
+}
+
+/// The error for a field that the state depends on. Without a processor, the state was kept of a deleted one.
+pub(super) fn state_conflict(field: String, processor_exists: bool) -> ProcessorError {
+    let reason = match processor_exists {
+        true => "the state of the processor depends on this field: pause and reset the processor, then change it",
+        false => "the state that was kept under this name depends on this field: delete it without keep_state first",
+    };
+    ProcessorError::StateConflict { field, reason: reason.to_owned() }
+}
+
+/// As many window tasks as the largest source has partitions. They read the source itself if its keys are the groups.
+fn new_layout(spec: &ProcessorSpec, starts: &[Start]) -> Result<StateLayout, ProcessorError> {
+    let Some(task_count) = starts.iter().map(|start| start.topic.state().active_count).max() else {
+        let reason = format!("there is no topic {}", spec.sources[0].topic);
+        return Err(ProcessorError::Document(vec![("/sources/0/topic".to_owned(), reason)]));
+    };
+    let keeps_keys = spec.aggregation.as_ref().is_some_and(|aggregation| aggregation.group_by.is_none())
+        && !spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(_)));
+    let is_direct = spec.sources.len() == 1 && starts.len() == task_count as usize && (task_count == 1 || keeps_keys);
+    Ok(StateLayout {
+        task_count,
+        change_log: TopicId(random_id()),
+        groups: (!is_direct).then(|| TopicId(random_id())),
+        positions: starts.iter().map(|start| start.at).collect(),
+    })
+}
+
+fn start_error(error: FetchError) -> ProcessorError {
+    match error {
+        FetchError::Closing => ProcessorError::Closing,
+        FetchError::Storage(error) => ProcessorError::Storage(error),
+        FetchError::Cluster(error) => ProcessorError::Cluster(error),
+        error => ProcessorError::busy(error),
+    }
+}

@@ -1,0 +1,180 @@
+//! A partition that a task reads: its position, and the counts since the last commit.
+
+use std::mem;
+use std::ops::Range;
+use std::sync::Arc;
+
+use levada_engine::{PartitionHandle, RecordLocation, Topic};
+use levada_model::{Offset, Timestamp};
+
+use super::Processors;
+use super::bisection::Bisection;
+use super::findings::WarningRule;
+use super::halt::Halt;
+use super::input::Input;
+use super::outcome::{BatchOutcome, Output};
+use super::pipeline::Versions;
+use super::positions::Position;
+use super::progress::{Counts, Progress, Report, within};
+
+/// A partition that a task reads.
+pub(super) struct Source {
+    pub(super) topic: Arc<Topic>,
+    pub(super) partition: Arc<PartitionHandle>,
+    pub(super) progress: Arc<Progress>,
+    pub(super) position: Position,
+    committed: Position,
+    pub(super) counts: Counts,
+    /// Whether it may be committed: no record after the position has had an effect.
+    pub(super) is_whole: bool,
+    pub(super) bisection: Bisection,
+}
+
+/// Records of a source that have passed the steps.
+pub(super) struct Batch {
+    /// The index of the source in its task.
+    pub(super) source: usize,
+    pub(super) input: Input,
+    /// Without the outputs.
+    pub(super) judged: BatchOutcome,
+    pub(super) outputs: Arc<Vec<Output>>,
+    pub(super) versions: Arc<Versions>,
+}
+
+impl Source {
+    pub(super) fn new(topic: Arc<Topic>, partition: Arc<PartitionHandle>, progress: Arc<Progress>) -> Self {
+        let (position, counts, bisection) = (Position::at(Offset(0)), Counts::default(), Bisection::default());
+        Self { topic, partition, progress, position, committed: position, counts, is_whole: true, bisection }
+    }
+
+    /// Forgets the uncommitted work, and begins at the committed position.
+    pub(super) fn begin_at(&mut self, committed: Position) {
+        (self.position, self.committed, self.counts, self.is_whole) = (committed, committed, Counts::default(), true);
+        self.progress.lock().position = Some(committed);
+    }
+
+    /// How far an event time may be ahead of the stored timestamp, and still advance stream time.
+    pub(super) fn ahead_ms(&self) -> i64 {
+        self.topic.state().config.timestamp_after_max_ms
+    }
+
+    /// Checks that topic and partition exist. A partition is dropped after all its records have expired.
+    pub(super) fn check(&self) -> Result<(), Halt> {
+        if self.topic.is_deleted() {
+            return Err(Halt::failed(format!("the source topic {} was deleted", self.topic.name())));
+        }
+        let state = self.topic.state();
+        let exists = state.partition(self.partition.index()).is_some_and(|it| Arc::ptr_eq(it, &self.partition));
+        if exists { Ok(()) } else { Err(Halt::Finished) }
+    }
+
+    /// Whether an unclean election may have lost records before the position.
+    fn may_have_lost_records(&self) -> bool {
+        self.position.leader_epoch.is_some_and(|epoch| self.partition.is_unclean_since(epoch))
+    }
+
+    /// Notes the partition's epoch after a read. After an unclean election the task must start again, and check its position.
+    pub(super) fn follow_epoch(&mut self) -> Result<(), Halt> {
+        let epoch = self.partition.leader_epoch();
+        if self.may_have_lost_records() {
+            let (topic, partition) = (self.topic.name(), self.partition.index());
+            return Err(Halt::Restart(format!("{topic} partition {partition} had an unclean election")));
+        }
+        self.position.leader_epoch = self.position.leader_epoch.max(Some(epoch));
+        Ok(())
+    }
+
+    /// Whether a read would move the position.
+    pub(super) fn has_news(&self) -> bool {
+        let (partition, next) = (&self.partition, self.position.next);
+        partition.log_start() > next
+            || next > partition.high_watermark()
+            || partition.last_stable_offset() > next
+            || self.may_have_lost_records()
+    }
+
+    /// Whether all records are read, and no open transaction hides any.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.position.next == self.partition.high_watermark()
+    }
+
+    /// Whether the position has moved since the last commit.
+    pub(super) fn has_moved(&self) -> bool {
+        self.position.next != self.committed.next
+    }
+
+    /// Everything before `next` is done.
+    pub(super) fn move_to(&mut self, next: Offset) {
+        (self.position.next, self.is_whole) = (next, true);
+        self.bisection.passed(next);
+    }
+
+    /// Moves the position to `next`, and counts the records before it.
+    pub(super) fn pass(&mut self, Batch { input, judged, .. }: &Batch, next: Offset) {
+        let done = self.position.next..next;
+        let inputs = within(&judged.inputs, &done, |input| input.offset);
+        self.counts.add_batch(judged, (self.topic.name(), self.partition.index()), &done);
+        for gap in &input.gaps {
+            self.count_lost(gap.start.max(done.start)..gap.end.min(done.end), "it is damaged");
+        }
+        self.position.stream_time = inputs.iter().map(|input| input.time).fold(self.position.stream_time, Option::max);
+        self.move_to(next);
+    }
+
+    /// Counts offsets that cannot be processed. The range may be empty.
+    pub(super) fn count_lost(&mut self, offsets: Range<Offset>, detail: &str) {
+        let (count, first) = (offsets.end.0.saturating_sub(offsets.start.0), self.location(offsets.start));
+        self.counts.lost += count;
+        let cause = "lost before the processor could read them";
+        self.counts.findings.count(cause, WarningRule::Recent, count, || (first, detail.to_owned()));
+    }
+
+    fn location(&self, offset: Offset) -> RecordLocation {
+        (self.topic.name().clone(), self.partition.index(), offset)
+    }
+
+    /// Reports position and counts, which are committed now. `add_more` changes the same report.
+    pub(super) fn report_commit(&mut self, processors: &Processors, add_more: impl FnOnce(&mut Report)) {
+        let new = mem::take(&mut self.counts);
+        // The regroup task has counted regrouped records.
+        if !self.topic.name().is_internal() {
+            processors.counters.records_in.add(new.records_in);
+        }
+        processors.counters.records_out.add(new.records_out);
+        processors.counters.skipped.add(new.skipped);
+        processors.counters.errors.add(new.errors);
+        processors.counters.late.add(new.dropped_late);
+        processors.engine.count_dead_letters(new.dead_letters);
+        self.committed = self.position;
+        let mut report = self.progress.lock();
+        report.position = Some(self.position);
+        report.counts.add(&new);
+        add_more(&mut report);
+    }
+}
+
+impl Batch {
+    /// The index of the first output from this offset on.
+    pub(super) fn index_of(&self, offset: Offset) -> usize {
+        self.outputs.partition_point(|output| output.offset < offset)
+    }
+
+    /// The position when the outputs before this index are done.
+    pub(super) fn offset_of(&self, index: usize) -> Offset {
+        self.outputs.get(index).map_or(self.input.next, |output| output.offset)
+    }
+
+    /// The latest event time of the records in a range, without times that are more than `ahead_ms` after their timestamp.
+    pub(super) fn latest_time(&self, offsets: Range<Offset>, ahead_ms: i64) -> Option<Timestamp> {
+        let inputs = within(&self.judged.inputs, &offsets, |input| input.offset).iter();
+        inputs.filter_map(|input| input.time.filter(|time| time.0 <= input.stored_at.0.saturating_add(ahead_ms))).max()
+    }
+
+    /// For the next outputs of a window task: the limit of the release records before them, and the offset of the release
+    /// record that ends them.
+    pub(super) fn releases_around(&self, position: Offset) -> (Option<Timestamp>, Option<Offset>) {
+        let (releases, first) = (&self.judged.releases, self.offset_of(self.index_of(position)));
+        let before = within(releases, &(position..first), |(offset, _)| *offset).iter().map(|(_, limit)| *limit).max();
+        (before, releases.iter().map(|(offset, _)| *offset).find(|offset| *offset > first))
+    }
+}

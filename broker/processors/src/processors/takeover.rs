@@ -1,0 +1,98 @@
+//! The test whether another version of an aggregator's module can take over the state of a processor. It comes before the version
+//! is activated, or named in a document. Not here: the migration itself (`window_task`).
+
+use std::sync::Arc;
+
+use levada_engine::ModuleError;
+use levada_extension::ModuleCallError;
+use levada_metadata::{AggregateSpec, ModuleVersionImage, ProcessorSpec};
+use levada_model::ProcessorName;
+use levada_streams::{Calls, ProcessError, WindowOperator, supports_merge};
+
+use super::Processors;
+use super::aggregation::Aggregation;
+use super::changes::complete;
+use super::notices::followed;
+use super::queries::Purpose;
+use super::stores::Store;
+use crate::error::ProcessorError;
+
+impl Processors {
+    /// Tests the version that a new document names.
+    pub(super) async fn check_new_version(
+        &self,
+        name: &ProcessorName,
+        spec: &ProcessorSpec,
+    ) -> Result<(), ProcessorError> {
+        let Some((module, _)) = spec.aggregator() else { return Ok(()) };
+        self.check_takeover(name, self.engine.resolve_module(module).map_err(ProcessorError::busy)?.1).await
+    }
+
+    /// Migrates all accumulators of all tasks and back again, and stores nothing.
+    async fn check_takeover(
+        &self,
+        name: &ProcessorName,
+        version: Arc<ModuleVersionImage>,
+    ) -> Result<(), ProcessorError> {
+        if self.definition(name).is_ok_and(|it| it.aggregator.is_some_and(|digest| digest != version.digest)) {
+            self.read_windows(name, &Purpose::Takeover(version)).await?;
+        }
+        Ok(())
+    }
+
+    /// The same for tasks of this node. The metadata may not name the version yet.
+    pub(super) async fn test_version(
+        &self,
+        stores: &[&Store],
+        aggregation: &Aggregation,
+        version: &Arc<ModuleVersionImage>,
+    ) -> Result<(), ProcessorError> {
+        let AggregateSpec::Module { config, .. } = &aggregation.spec.aggregate else { return Ok(()) };
+        let version = self.engine.load_version(version).await.map_err(ProcessorError::busy)?;
+        for store in stores {
+            let (version, config) = (version.clone(), config.to_owned());
+            let tested = store.read(&self.engine, aggregation, move |state, old| {
+                let new = version.aggregator(&config)?;
+                find_obstacle(&state.operator, old, Calls { aggregator: &*new, ..old })
+            });
+            let reason = match tested.await?.map_err(ProcessError::from) {
+                Ok(None) => continue,
+                Ok(Some(reason)) => reason,
+                Err(ProcessError::Unavailable(error)) => return Err(ProcessorError::busy(error)),
+                Err(ProcessError::Record(error)) => {
+                    format!("the test of migrate failed: {error}; correct the module, or reset the processor")
+                }
+            };
+            return Err(ProcessorError::StateConflict { field: "/aggregate/module".to_owned(), reason });
+        }
+        Ok(())
+    }
+
+    /// Tests a version before it becomes the active one.
+    pub(crate) async fn check_version(
+        &self,
+        name: &ProcessorName,
+        version: Arc<ModuleVersionImage>,
+    ) -> Result<(), ModuleError> {
+        self.check_takeover(name, version).await.map_err(|error| match error {
+            ProcessorError::StateConflict { reason, .. } => {
+                ModuleError::StateConflict { processor: name.clone(), reason }
+            }
+            error => ModuleError::Busy(format!("processor {name}: {error}")),
+        })
+    }
+
+    /// Waits until the tasks of a processor no longer use the earlier version.
+    pub(crate) async fn follow_version(self: &Arc<Self>, name: &ProcessorName) {
+        // The version is active, also if the tasks need more time.
+        drop(complete(followed(self.clone(), name.clone(), false)).await);
+    }
+}
+
+/// Why the new aggregator cannot continue with the windows of a task, if there is a reason.
+fn find_obstacle(operator: &WindowOperator, old: Calls<'_>, new: Calls<'_>) -> Result<Option<String>, ModuleCallError> {
+    if operator.needs_merge() && !supports_merge(new.aggregator, new.moment)? {
+        return Ok(Some("its windows need a module that implements merge".to_owned()));
+    }
+    operator.test_migration(new, old.aggregator).map(|()| None)
+}

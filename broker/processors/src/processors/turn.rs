@@ -1,0 +1,289 @@
+//! The parts of a turn that all kinds of tasks share: reading a batch, running the steps, and the rule for records that fail.
+//!
+//! If a batch fails, it is processed again in two parts, until the record is found that fails alone. That record is retried, and
+//! after the last attempt the document's rule applies. Each turn processes one part, so that other tasks do not wait long for a
+//! permit.
+
+use std::mem;
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_engine::{EngineHandle, FetchError, Origin, ProduceRecord, RecordLocation, Topic};
+use levada_extension::LogLevel;
+use levada_metadata::Then;
+use levada_model::{Offset, Record, Timestamp, dead_letter, limits};
+use tokio::time::{Instant, sleep_until};
+
+use super::Processors;
+use super::findings::{WarningRule, excerpt};
+use super::halt::Halt;
+use super::input::Input;
+use super::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
+use super::pipeline::StepResult;
+use super::session::Stored;
+use super::source::Batch;
+use super::task::{Task, Turn};
+use super::types::{FailedRecord, ProcessorWaiting};
+
+/// How long a task that must stop waits for the modules of its sink.
+const STORE_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The batches of all sources of a task together have about this size.
+const BATCHES_BYTES: usize = 16 << 20;
+
+/// Records that failed together, or one that failed alone.
+pub(super) struct FailedPart {
+    pub(super) first: Offset,
+    /// The offset at which the second half begins, if there are several records.
+    pub(super) middle: Option<Offset>,
+    pub(super) rejection: Rejection,
+}
+
+impl Task {
+    /// Reads the next records of a source, and runs the steps. Without a batch, the turn is over.
+    pub(super) async fn next_batch(
+        &mut self,
+        processors: &Processors,
+        source: usize,
+    ) -> Result<ControlFlow<Turn, Batch>, Halt> {
+        let engine = &processors.engine;
+        let Some(mut input) = self.read(engine, source).await? else { return Ok(Break(Turn::Done)) };
+        let versions = self.pipeline.versions(engine).await.map_err(Halt::Backoff)?;
+        let judged = if input.batch.sections.is_empty() {
+            Ok(BatchOutcome::default())
+        } else {
+            let StepResult { records, judged } = tokio::select! {
+                biased;
+                // Nothing is lost: the steps have no effects, and the next task runs them again.
+                () = self.plan.stopped() => return Ok(Break(Turn::Done)),
+                result = self.pipeline.run(&versions, input.batch.clone()) => result,
+            };
+            input.keep_first(records);
+            judged
+        };
+        let mut batch = Batch { source, input, judged: BatchOutcome::default(), outputs: Arc::default(), versions };
+        match judged {
+            Ok(mut judged) => {
+                if let (Then::Pause, Some(stop)) = (&self.plan.spec.on_error.then, judged.rejected.keys().next()) {
+                    judged.outputs.retain(|output| output.offset < *stop);
+                }
+                Ok(Continue(Batch { outputs: Arc::new(mem::take(&mut judged.outputs)), judged, ..batch }))
+            }
+            Err(StepError::Busy(reason)) => Err(Halt::Backoff(reason)),
+            Err(StepError::Failed(rejection)) => {
+                let Some((first, middle)) = batch.input.first_and_middle() else {
+                    return Err(self.unreadable(source, rejection.reason));
+                };
+                let inputs = batch.input.records().map(|it| InputRecord {
+                    offset: it.offset,
+                    stored_at: it.timestamp,
+                    time: None,
+                });
+                batch.judged.inputs = inputs.collect();
+                self.isolate(processors, &mut batch, FailedPart { first, middle, rejection }).await.map(Break)
+            }
+        }
+    }
+
+    /// Splits records that failed together. A record that failed alone is retried, or handled by the document's rule.
+    pub(super) async fn isolate(
+        &mut self,
+        processors: &Processors,
+        batch: &mut Batch,
+        FailedPart { first, middle, rejection }: FailedPart,
+    ) -> Result<Turn, Halt> {
+        let bisection = &mut self.sources[batch.source].bisection;
+        if let Some(middle) = middle {
+            bisection.split(middle, batch.input.next);
+            return Ok(Turn::Done);
+        }
+        let attempts = bisection.failed_alone(first);
+        if attempts < self.plan.spec.on_error.attempts {
+            let waiting = ProcessorWaiting { reason: rejection.reason, offset: Some(first), attempts: Some(attempts) };
+            return Ok(Turn::Retry(batch.source, waiting));
+        }
+        batch.judged.rejected.insert(first, Rejection { attempts, ..rejection });
+        self.settle(processors, batch, first.advance(1)).await?;
+        Ok(Turn::Done)
+    }
+
+    /// Applies the document's rule to the rejected records before `next`, and moves the position there. The outputs before it
+    /// must be stored.
+    pub(super) async fn settle(
+        &mut self,
+        processors: &Processors,
+        batch: &mut Batch,
+        next: Offset,
+    ) -> Result<(), Halt> {
+        let later = batch.judged.rejected.split_off(&next);
+        for (offset, rejection) in mem::replace(&mut batch.judged.rejected, later) {
+            let failed = self.record_at(&processors.engine, batch, offset).await;
+            let what =
+                format!("the record at offset {} of {} partition {}", failed.offset, failed.topic, failed.partition);
+            self.count_error(batch.source, &what, &rejection);
+            if self.plan.spec.on_error.then == Then::Pause {
+                self.sources[batch.source].pass(batch, offset);
+            }
+            let applied = self.apply_rule(processors, batch.source, &failed, &rejection).await;
+            applied.map_err(|halt| halt.with_record(failed))?;
+        }
+        self.sources[batch.source].pass(batch, next);
+        Ok(())
+    }
+
+    /// Counts and logs a record or a window that failed.
+    pub(super) fn count_error(&mut self, source: usize, what: &str, rejection: &Rejection) {
+        let counts = &mut self.sources[source].counts;
+        counts.errors += 1;
+        counts.skipped += u64::from(self.plan.spec.on_error.then == Then::Skip);
+        self.plan.log(LogLevel::Error, &format!("{what} failed: {}", rejection.reason));
+    }
+
+    /// Skips a record that failed, stores its dead letter, or stops the processor.
+    pub(super) async fn apply_rule(
+        &mut self,
+        processors: &Processors,
+        source: usize,
+        FailedRecord { topic, partition, offset, record }: &FailedRecord,
+        Rejection { module, step, attempts, reason }: &Rejection,
+    ) -> Result<(), Halt> {
+        let spec = &self.plan.spec;
+        let (named, (timestamp, record)) = match (&spec.on_error.then, record) {
+            (Then::Skip, _) => {
+                let (findings, cause) = (&mut self.sources[source].counts.findings, "failed, and skipped by on_error");
+                let location = (topic.clone(), *partition, *offset);
+                findings.count(cause, WarningRule::Recent, 1, || (location, excerpt(reason)));
+                return Ok(());
+            }
+            (Then::Pause, _) | (_, None) => return Err(Halt::failed(reason)),
+            (Then::DeadLetter(named), Some(record)) => (named.clone(), record.clone()),
+        };
+        let of = if topic.is_internal() { &spec.sources[0].topic } else { topic };
+        let to = named.map_or_else(|| dead_letter::topic_of(of), Ok).map_err(Halt::failed)?;
+        let origin = Origin {
+            location: &(topic.clone(), *partition, *offset),
+            timestamp,
+            group: &self.plan.group,
+            error: &reason.chars().take(limits::REJECT_REASON_CHARS_MAX).collect::<String>(),
+            module: module.as_ref(),
+            attempts: Some(*attempts),
+            step: step.filter(|_| spec.steps.len() > 1),
+        };
+        self.sources[source].is_whole = false;
+        let transaction = self.session.output_transaction(processors).await?;
+        let location = format!("{topic} {partition} {offset}");
+        processors.engine.store_dead_letter(&to, &origin.add_to(record), &location, transaction).await?;
+        self.sources[source].counts.dead_letters += 1;
+        Ok(())
+    }
+
+    /// Stores records in a user's topic, all or none.
+    pub(super) async fn produce(
+        &mut self,
+        processors: &Processors,
+        topic: &Arc<Topic>,
+        records: Vec<ProduceRecord>,
+    ) -> Result<Stored, Halt> {
+        let state = topic.state_full();
+        let too_slow = async {
+            self.plan.stopped().await;
+            sleep_until(Instant::now() + STORE_WAIT_MAX).await;
+        };
+        tokio::select! {
+            biased;
+            stored = self.session.produce(processors, &self.plan.owner, topic, records) => stored,
+            // Stored records are aborted, or stored again with `at-least-once`.
+            () = too_slow, if state.has_modules() => {
+                Err(Halt::Restart("the sink was too slow for the stop".to_owned()))
+            }
+        }
+    }
+
+    /// Reads a batch; none if the records were removed or cannot be read. Then the position moves.
+    async fn read(&mut self, engine: &EngineHandle, index: usize) -> Result<Option<Input>, Halt> {
+        let bytes = limits::READ_BYTES_DEFAULT.min(BATCHES_BYTES / self.sources.len());
+        let source = &mut self.sources[index];
+        let read = engine
+            .read(&source.topic, &source.partition, source.position.next, limits::MODULE_CALL_RECORDS_MAX, bytes)
+            .await;
+        source.follow_epoch()?;
+        let (topic, partition, from) = (source.topic.name(), source.partition.index(), source.position.next);
+        let fetched = match read {
+            Err(
+                FetchError::BelowStart { log_start_offset: next, .. }
+                | FetchError::BeyondEnd { high_watermark: next, .. },
+            ) => {
+                let message = "records were removed before they were processed";
+                tracing::warn!(processor = %self.plan.definition.name, %topic, %partition, %from, %next, message);
+                self.plan.log(
+                    LogLevel::Warn,
+                    &format!("{message}: {topic} partition {partition}, offsets {from} to {next}"),
+                );
+                source.count_lost(from..next, "it was removed from its topic");
+                source.move_to(next);
+                return Ok(None);
+            }
+            read => read?,
+        };
+        let location = format!("{} {partition} {from}", source.topic.id().0);
+        let moment = engine.moment(Some(location.as_bytes()));
+        let input = Input::new(topic, fetched, source.bisection.end(), moment).await;
+        match input.broken.clone().filter(|_| input.next == from) {
+            Some(broken) => self.pass_broken(index, broken).map(|()| None),
+            None => Ok(Some(input)),
+        }
+    }
+
+    /// Skips a stored batch that cannot be read, if the document says that failed records are skipped. Otherwise the processor
+    /// stops: there is no record for a dead letter.
+    fn pass_broken(&mut self, source: usize, broken: Range<Offset>) -> Result<(), Halt> {
+        if self.plan.spec.on_error.then != Then::Skip {
+            return Err(self.unreadable(source, "the stored batch cannot be read".to_owned()));
+        }
+        let source = &mut self.sources[source];
+        source.counts.errors += 1;
+        source.count_lost(broken.clone(), "its stored batch cannot be read");
+        source.move_to(broken.end);
+        Ok(())
+    }
+
+    /// The failure at the position of a source, where no record can be read.
+    fn unreadable(&self, source: usize, reason: String) -> Halt {
+        Halt::failed(reason).with_record(self.at_position(source))
+    }
+
+    /// The position of a source, as the place of a failure.
+    pub(super) fn at_position(&self, source: usize) -> FailedRecord {
+        let source = &self.sources[source];
+        let (topic, partition) = (source.topic.name().clone(), source.partition.index());
+        FailedRecord { topic, partition, offset: source.position.next, record: None }
+    }
+
+    /// A record as its source has it. A regrouped record that is deleted there is returned as it was after the steps.
+    async fn record_at(&self, engine: &EngineHandle, batch: &Batch, offset: Offset) -> FailedRecord {
+        let output = batch.outputs.get(batch.index_of(offset)).filter(|output| output.offset == offset);
+        let Some((output, (location, stored_at))) = output.and_then(|output| Some((output, output.origin()?))) else {
+            return FailedRecord {
+                offset,
+                record: find_record(&batch.input, offset),
+                ..self.at_position(batch.source)
+            };
+        };
+        let original = read_record(engine, &location).await.filter(|(time, _)| *time == stored_at);
+        let (topic, partition, offset) = location;
+        FailedRecord { topic, partition, offset, record: original.or_else(|| Some((stored_at, output.record.clone()))) }
+    }
+}
+
+fn find_record(input: &Input, offset: Offset) -> Option<(Timestamp, Record)> {
+    let record = input.records().find(|record| record.offset == offset)?;
+    Some((record.timestamp, record.to_record().ok()?))
+}
+
+async fn read_record(engine: &EngineHandle, (name, index, offset): &RecordLocation) -> Option<(Timestamp, Record)> {
+    let topic = engine.topic(name)?;
+    let partition = topic.state().partition(*index)?.clone();
+    let fetched = engine.read(&topic, &partition, *offset, 1, 1).await.ok()?;
+    find_record(&Input::new(name, fetched, None, engine.moment(None)).await, *offset)
+}

@@ -1,0 +1,99 @@
+//! The parts of this crate as a whole, and what the engine calls. Not here: the calls of clients (`calls`).
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use levada_engine::{EngineHandle, ModuleError, PeerCall, PeerMessage, PeerRejection, Service};
+use levada_metadata::ModuleVersionImage;
+use levada_model::ProcessorName;
+
+use crate::dry_runs::DryRunSlots;
+use crate::node_reports::{NodeReports, ReadLog, ReadModuleStats};
+use crate::processors::{NotifyRunner, Processors, ReadTasks, ReadWindows};
+use crate::stats::ProcessorStats;
+
+/// The processors and dry runs of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts and stops
+/// with that engine.
+pub struct ProcessorService {
+    pub(crate) engine: EngineHandle,
+    pub(crate) processors: Arc<Processors>,
+    pub(crate) dry_runs: DryRunSlots,
+    pub(crate) reports: NodeReports,
+}
+
+impl ProcessorService {
+    /// `memory_bytes` is the most memory for the state of all processors.
+    #[must_use]
+    pub fn new(engine: EngineHandle, memory_bytes: u64) -> Self {
+        let processors = Arc::new(Processors::new(engine.clone(), memory_bytes));
+        let reports = NodeReports::new(engine.clone(), processors.clone());
+        Self { engine, processors, dry_runs: DryRunSlots::new(), reports }
+    }
+
+    /// Numbers for the metrics page.
+    #[must_use]
+    pub fn stats(&self) -> ProcessorStats {
+        let counters = &self.processors.counters;
+        let (processor_state_bytes, processor_state_bytes_max) = self.processors.state_memory();
+        ProcessorStats {
+            processors: self.engine.image().processors.len() as u64,
+            processors_failed: self.processors.failed_count(),
+            processor_records_in: counters.records_in.get(),
+            processor_records_out: counters.records_out.get(),
+            processor_skipped: counters.skipped.get(),
+            processor_errors: counters.errors.get(),
+            processor_late: counters.late.get(),
+            processor_commits: counters.commits.get(),
+            processor_state_bytes,
+            processor_state_bytes_max,
+        }
+    }
+}
+
+impl Service for ProcessorService {
+    fn follow_image(&self) -> bool {
+        self.processors.follow_image()
+    }
+
+    fn serve_peer<'a>(
+        &'a self,
+        name: &'a str,
+        message: PeerMessage,
+    ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>> {
+        let Self { engine, processors, reports, .. } = self;
+        Box::pin(async move {
+            match name {
+                NotifyRunner::NAME => engine.serve(message, |call| processors.serve_notice(call)).await,
+                ReadTasks::NAME => {
+                    engine.serve(message, |call: ReadTasks| async move { processors.serve_tasks(&call) }).await
+                }
+                ReadWindows::NAME => engine.serve(message, |call| processors.serve_windows(call)).await,
+                ReadLog::NAME => engine.serve(message, |call| reports.serve_log(call)).await,
+                ReadModuleStats::NAME => {
+                    engine.serve(message, |call: ReadModuleStats| async move { reports.serve_stats(&call) }).await
+                }
+                _ => Err(PeerRejection::UnknownCall(name.to_owned())),
+            }
+        })
+    }
+
+    fn check_version<'a>(
+        &'a self,
+        name: &'a ProcessorName,
+        version: Arc<ModuleVersionImage>,
+    ) -> BoxFuture<'a, Result<(), ModuleError>> {
+        Box::pin(self.processors.check_version(name, version))
+    }
+
+    fn follow_version<'a>(&'a self, name: &'a ProcessorName) -> BoxFuture<'a, ()> {
+        Box::pin(self.processors.follow_version(name))
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.processors.stop())
+    }
+
+    fn abort(&self) {
+        self.processors.abort();
+    }
+}

@@ -1,0 +1,82 @@
+//! Commands that no call of this node has proposed, as those of another node: processors follow them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_engine::{Engine, ProduceRecord, ProduceRequest};
+use levada_log::SimStorage;
+use levada_metadata::Command;
+use levada_model::{ManualClock, Principal, Record, Timestamp, TopicName};
+use tokio::task::yield_now;
+use tokio::time::timeout;
+
+use super::cycles::{between, end_of, processor};
+use super::{create_topic, open_on};
+use crate::processors::ProcessorState;
+use crate::service::ProcessorService;
+
+/// No runner is notified of it.
+async fn propose(service: &ProcessorService, command: Command) {
+    service.engine.propose_if(command, &|_| true).await.expect("the command is applied");
+}
+
+async fn until(what: &str, is_true: impl Fn() -> bool) {
+    let poll = async {
+        while !is_true() {
+            yield_now().await;
+        }
+    };
+    timeout(Duration::from_secs(30), poll).await.unwrap_or_else(|_| panic!("it never happened: {what}"));
+}
+
+/// Stores a record in the topic `a`.
+async fn produce_to_source(engine: &Engine) {
+    let record = ProduceRecord { record: Record::default(), ..ProduceRecord::default() };
+    let request = ProduceRequest { records: vec![record], ..ProduceRequest::default() };
+    let source = TopicName::new("a").expect("a name");
+    engine.produce(&Principal::anonymous(), &source, request).await.expect("stored");
+}
+
+/// Creates or changes the processor `p`, which reads the topic `a`.
+async fn put_processor(service: &ProcessorService, sink: &str) {
+    let (owner, spec) = (Principal::anonymous(), between("a", sink).spec.clone());
+    propose(service, Command::PutProcessor { name: processor("p"), owner, spec, layout: None }).await;
+}
+
+/// The state of the processor `p`.
+fn state(service: &ProcessorService) -> Option<ProcessorState> {
+    service.processors.control(&processor("p")).map(|control| control.state())
+}
+
+#[tokio::test]
+async fn processors_are_started_changed_paused_and_removed() {
+    let clock = Arc::new(ManualClock::at(Timestamp(1)));
+    let (engine, service) = open_on(Arc::new(SimStorage::new(clock.clone())), clock);
+    for topic in ["a", "b", "c"] {
+        create_topic(&engine, &TopicName::new(topic).expect("a name"), 1).await;
+    }
+    produce_to_source(&engine).await;
+    put_processor(&service, "b").await;
+    until("it runs", || end_of(&engine, "b") == 1).await;
+    propose(&service, Command::PauseProcessor { name: processor("p"), paused: true }).await;
+    until("it is paused", || state(&service) == Some(ProcessorState::Paused)).await;
+    produce_to_source(&engine).await;
+    put_processor(&service, "c").await;
+    propose(&service, Command::PauseProcessor { name: processor("p"), paused: false }).await;
+    until("it continues with its new document", || end_of(&engine, "c") == 1).await;
+    assert_eq!(end_of(&engine, "b"), 1);
+    // So that the old document does not process the next record.
+    propose(&service, Command::PauseProcessor { name: processor("p"), paused: true }).await;
+    until("it is paused again", || state(&service) == Some(ProcessorState::Paused)).await;
+    propose(&service, Command::DeleteProcessor { name: processor("p"), keep_state: false }).await;
+    put_processor(&service, "b").await;
+    // Until the runner has followed, it copies records as before.
+    let created_again = async {
+        while end_of(&engine, "b") == 1 {
+            produce_to_source(&engine).await;
+        }
+    };
+    timeout(Duration::from_secs(30), created_again).await.expect("it runs after it was created again");
+    propose(&service, Command::DeleteProcessor { name: processor("p"), keep_state: false }).await;
+    until("it is removed", || state(&service).is_none()).await;
+}

@@ -1,0 +1,15 @@
+//! What the server's handlers call.
+
+use std::sync::Arc;
+
+use levada_engine::Engine;
+use levada_processors::ProcessorService;
+
+/// An open engine and the processors above it; cheap to clone.
+#[derive(Clone)]
+pub struct Backend {
+    /// Topics, records, groups, transactions and modules.
+    pub engine: Engine,
+    /// Processors, dry runs, and the logs and statistics of modules.
+    pub processors: Arc<ProcessorService>,
+}
