@@ -8,6 +8,7 @@ mod kafka_records;
 mod kafka_transactions;
 mod modules;
 mod records;
+mod redrive;
 mod replicas;
 mod topics;
 mod transactions;

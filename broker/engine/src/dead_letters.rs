@@ -9,6 +9,7 @@
 //! returns the first offsets. All checks come before the first letter is stored. Letters are stored in portions, in the
 //! order of the request.
 
+mod redrive;
 mod source;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,8 @@ use crate::topics::{CreateTopic, TopicChanges};
 use crate::transactions::Transactions;
 use source::Letter;
 
+pub(crate) use redrive::original_record;
+pub use redrive::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
 pub use source::{Origin, RecordLocation};
 
 /// Bytes of letters that are built and stored at once, except a single larger one.

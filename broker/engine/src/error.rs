@@ -7,6 +7,7 @@ mod admin;
 mod groups;
 mod modules;
 mod records;
+mod redrive;
 mod topics;
 mod transactions;
 
@@ -21,6 +22,7 @@ pub use levada_model::{ClusterCause, ClusterError};
 pub use modules::ModuleError;
 pub(crate) use records::QueryError;
 pub use records::{FetchError, FilteredAt, KafkaProduceError, KafkaReadError, ProduceError, RecordFault, StoreError};
+pub use redrive::{RedriveError, RedriveFailure};
 pub use topics::TopicError;
 pub use transactions::TransactionError;
 

@@ -55,11 +55,12 @@ mod tests;
 
 pub use cluster::{ClusterDescription, Election, ElectionOutcome, NodeDescription, PartitionReplicas};
 pub use compaction::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
+pub use dead_letters::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
 pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicActivity};
 pub use error::{
     AdminError, CloseError, ClusterCause, ClusterError, FetchError, FilteredAt, GroupCommitted, GroupError,
-    KafkaProduceError, KafkaReadError, ModuleError, NodeFailure, OpenError, ProduceError, RecordFault, StoreError,
-    TopicError, TransactionError,
+    KafkaProduceError, KafkaReadError, ModuleError, NodeFailure, OpenError, ProduceError, RecordFault, RedriveError,
+    RedriveFailure, StoreError, TopicError, TransactionError,
 };
 pub use execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
 pub use groups::{

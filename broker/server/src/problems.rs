@@ -9,6 +9,7 @@ pub(crate) mod groups;
 pub(crate) mod modules;
 pub(crate) mod processors;
 pub(crate) mod produce;
+mod redrive;
 mod topics;
 pub(crate) mod transactions;
 
