@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_model::NodeId;
+use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::error::ClusterError;
-use crate::peers::PeerCall;
 
 /// How long a caller waits for an answer that a node has in memory.
 pub const ANSWER_WAIT_MAX: Duration = Duration::from_secs(3);

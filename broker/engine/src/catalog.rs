@@ -20,13 +20,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use arc_swap::{ArcSwap, Guard};
 use levada_coordinator::{TopicInfo, TopicsView};
 use levada_extension::{ModuleCallError, Murmur2, Partitioner, Transform};
+use levada_membership::Metadata;
+use levada_metadata::{PartitionImage, TopicImage};
 use levada_model::{ModuleRef, Offset, PartitionIndex, TopicConfig, TopicId, TopicModule, TopicName};
+use levada_peers::PeerClient;
 use tokio::sync::{Mutex, Notify};
 use uuid::Uuid;
 
-use crate::metadata::{Metadata, PartitionImage, TopicImage};
 use crate::modules::{Extension, FromModule};
-use crate::peers::PeerClient;
 use handle::Watches;
 use levada_partition::{Counter, LogDirectory, Partition, WaitingReaders};
 use passes::PassQueue;

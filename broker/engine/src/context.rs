@@ -8,11 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::BoxFuture;
+use levada_membership::{ClusterOptions, Metadata};
 use levada_model::{
     Authorizer, ClusterError, Denied, Incarnation, NodeId, Offset, Operation, PartitionIndex, Principal, Resource,
     TopicName, Vital,
 };
 use levada_partition::LogDirectory;
+use levada_peers::PeerClient;
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -20,10 +22,7 @@ use tokio::task::JoinSet;
 use crate::catalog::{Catalog, PartitionHandle, Topic};
 use crate::counters::Counters;
 use crate::error::{FetchError, TopicError};
-use crate::metadata::Metadata;
 use crate::modules::Modules;
-use crate::options::ClusterOptions;
-use crate::peers::PeerClient;
 use crate::producer_ids::ProducerIds;
 
 /// What all parts of the engine share.

@@ -11,8 +11,10 @@ use std::time::Duration;
 
 use levada_extension::ModuleHost;
 use levada_log::Storage;
+use levada_membership::{ClusterOptions, Membership, NodeFailure};
 use levada_model::{Authorizer, Clock, ClusterId, NodeId, Operation, Principal, Resource};
 use levada_partition::{DirectoryOptions, LogThreads, StopReason};
+use levada_replicas::Replicas;
 use levada_threads::{run_blocking, run_in_parallel, run_to_completion};
 use parking_lot::Mutex;
 
@@ -20,14 +22,11 @@ use crate::cluster::Heartbeats;
 use crate::compaction::Compaction;
 use crate::context::Context;
 use crate::dead_letters::DeadLetters;
-use crate::error::{CloseError, NodeFailure};
+use crate::error::CloseError;
 use crate::execute::Executor;
 use crate::groups::{GroupOptions, Groups};
-use crate::membership::Membership;
 use crate::module_changes::ModuleChanges;
-use crate::options::ClusterOptions;
 use crate::produce::RecordWriter;
-use crate::replicas::Replicas;
 use crate::service::Service;
 use crate::topics::TopicChanges;
 use crate::transactions::Transactions;

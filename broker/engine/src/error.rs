@@ -12,7 +12,7 @@ mod topics;
 mod transactions;
 
 use levada_log::StorageError;
-use levada_model::{ClusterId, NodeId};
+use levada_membership::NodeFailure;
 use levada_partition::WriteFailure;
 use thiserror::Error;
 
@@ -69,40 +69,20 @@ impl OpenError {
     }
 }
 
+impl From<levada_membership::OpenError> for OpenError {
+    fn from(error: levada_membership::OpenError) -> Self {
+        match error {
+            levada_membership::OpenError::Storage(error) => Self::Storage(error),
+            levada_membership::OpenError::Metadata { path, detail } => Self::Metadata { path, detail },
+            levada_membership::OpenError::Node(failure) => Self::Node(failure),
+        }
+    }
+}
+
 impl WriteFailure for OpenError {
     fn is_out_of_space(&self) -> bool {
         self.storage().is_some_and(StorageError::is_out_of_space)
     }
-}
-
-/// Why a node cannot start or continue. The process should exit with this message.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum NodeFailure {
-    /// The cluster knows a registration or a write of the metadata that this directory has not made.
-    #[error(
-        "this data directory is an old copy of that of node {0}, so it may lack records and votes; start with the current \
-         directory, or join with an empty one and run `levada cluster remove {0}`"
-    )]
-    OldCopy(NodeId),
-    /// An address to join belongs to another cluster.
-    #[error(
-        "{address} is a node of another cluster, {other}; this data directory belongs to cluster {own}; correct --join, or \
-         join with an empty data directory"
-    )]
-    OtherCluster {
-        /// The directory's cluster.
-        own: ClusterId,
-        /// The address.
-        address: String,
-        /// The cluster at that address.
-        other: ClusterId,
-    },
-    /// The node was removed, its version is too old, or the cluster has too many nodes.
-    #[error("the cluster rejects this node: {0}")]
-    Rejected(String),
-    /// The node cannot read or write the metadata, or cannot open its logs.
-    #[error("{0}")]
-    Broken(String),
 }
 
 /// Why closing was not clean. The next start recovers.

@@ -10,11 +10,14 @@ use levada_extension::{
     ModuleCallError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, Moment, TopicPartition,
 };
 use levada_log::Storage;
+use levada_membership::Change;
+use levada_metadata::{Command, Image, ModuleVersionImage, Refusal, StartPosition};
 use levada_model::{
     ClusterError, Denied, GroupName, LeaderEpoch, ModuleRef, NodeId, Offset, Operation, PartitionIndex, Principal,
     Record, Resource, Timestamp, TopicId, TopicName, TransactionalId,
 };
 use levada_partition::{Isolation, NewAppend, PartitionError};
+use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use thiserror::Error;
 
 use crate::catalog::{AcceptedAppend, PartitionHandle, Topic};
@@ -22,9 +25,7 @@ use crate::context::Context;
 use crate::dead_letters::{DeadLetterError, DeadLetters};
 use crate::error::{FetchError, GroupError, ModuleError, ProduceError, TopicError, TransactionError};
 use crate::groups::Groups;
-use crate::metadata::{Change, Command, Image, ModuleVersionImage, Refusal, StartPosition};
 use crate::modules::{Extension, FromModule};
-use crate::peers::{PeerCall, PeerMessage, PeerRejection};
 use crate::produce::{Accepted, ProduceRequest, RecordWriter};
 use crate::read::{FetchRequest, Fetched, PartitionReader, fetch};
 use crate::start;

@@ -12,12 +12,9 @@ mod catalog;
 mod context;
 mod counters;
 mod error;
-mod membership;
-mod metadata;
+mod local_node;
 mod modules;
-mod options;
 mod pattern;
-mod peers;
 mod producer_ids;
 mod service;
 mod start;
@@ -25,7 +22,6 @@ mod start;
 // Topics and their logs.
 mod compaction;
 mod read;
-mod replicas;
 mod shards;
 mod topics;
 
@@ -59,8 +55,8 @@ pub use dead_letters::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, Red
 pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicActivity};
 pub use error::{
     AdminError, CloseError, ClusterCause, ClusterError, FetchError, FilteredAt, GroupCommitted, GroupError,
-    KafkaProduceError, KafkaReadError, ModuleError, NodeFailure, OpenError, ProduceError, RecordFault, RedriveError,
-    RedriveFailure, StoreError, TopicError, TransactionError,
+    KafkaProduceError, KafkaReadError, ModuleError, OpenError, ProduceError, RecordFault, RedriveError, RedriveFailure,
+    StoreError, TopicError, TransactionError,
 };
 pub use execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
 pub use groups::{
@@ -78,14 +74,14 @@ pub use levada_coordinator::{
     TransactionState, TransactionView, TransactionalIdView,
 };
 pub use levada_extension::TopicPartition;
-pub use levada_metadata::NodeRefusal;
+pub use levada_membership::{ClusterOptions, NodeFailure, RecoveredCluster};
+pub use levada_metadata::{ModuleUse, NodeRefusal, StartPosition};
 pub use levada_partition::{Isolation, PartitionError, PartitionUnavailable};
+pub use levada_peers::{PeerError, PeerFuture, PeerMessage, PeerRejection, Peers};
+pub use levada_replicas::ReplicationStats;
 pub use levada_threads::{CpuWork as Work, run_cpu_work as compute};
-pub use metadata::{ModuleUse, RecoveredCluster, StartPosition};
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
-pub use options::ClusterOptions;
 pub use pattern::{PatternError, select_by_pattern};
-pub use peers::{PeerError, PeerFuture, PeerMessage, PeerRejection, Peers};
 pub use produce::{
     Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, Placed,
     ProduceRecord, ProduceRequest, Produced, StoredBatch,
@@ -95,7 +91,6 @@ pub use read::{
     OffsetQuery, PartitionAddress, Positions, RecordFilter, TimeOffset, TopicPart, TopicReader, TopicStart,
     TopicsReader, TopicsStart, UnpackedStart, Volume, VolumeRequest,
 };
-pub use replicas::ReplicationStats;
 pub use topics::{
     AlterTopic, CreateTopic, PartitionDescription, PartitionState, TopicDescription, TopicPage, Truncated,
 };
@@ -107,9 +102,7 @@ pub use catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_dea
 pub use dead_letters::{DeadLetterError, Origin, RecordLocation};
 pub use groups::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use handle::{CommandError, EngineHandle};
-pub use metadata::{Change, FileBackend};
 pub use modules::{Extension, FromModule, TimeSlice, config_error, host_error, in_parts, judge, run_on_host};
-pub use peers::PeerCall;
 pub use produce::choose_partitions;
 pub use read::Sections;
 pub use service::Service;

@@ -10,6 +10,9 @@ use bytes::Bytes;
 use levada_extension::{
     ModuleConfigError, ModuleDescription, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWorld,
 };
+use levada_metadata::{
+    Command, Image, ModuleImage, ModuleUse, ModuleVersionImage, Refusal, module_uses, topic_modules,
+};
 use levada_model::{ModuleName, ModuleRef, Principal, ProcessorName, Timestamp, TopicConfig};
 use levada_threads::run_blocking;
 use serde_json::Value;
@@ -19,9 +22,6 @@ use crate::broadcast::{ANSWER_WAIT_MAX, CatchUp};
 use crate::context::Context;
 use crate::error::{GroupError, ModuleError};
 use crate::groups::{AssignorVote, Groups};
-use crate::metadata::{
-    Command, Image, ModuleImage, ModuleUse, ModuleVersionImage, Refusal, module_uses, topic_modules,
-};
 use crate::module_topic::{ModuleTopic, Upload};
 use crate::modules::{ModuleSource, config_error, host_error};
 use crate::service::Service;

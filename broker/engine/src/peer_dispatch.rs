@@ -1,13 +1,14 @@
 //! Which part of the engine answers which call of another node. Not here: what the calls do.
 
+use levada_peers::{PeerCall, PeerMessage, PeerRejection};
+use levada_replicas::FetchCall;
+
 use crate::broadcast::CatchUp;
 use crate::catalog::{PartitionCalls, WatchMarks};
 use crate::cluster::{Heartbeat, Ping};
 use crate::compaction::{CompactReplicas, CompactionStates};
 use crate::engine::Engine;
 use crate::groups::{GroupKind, ReadGroupActivity};
-use crate::peers::{PeerCall, PeerMessage, PeerRejection};
-use crate::replicas::FetchCall;
 use crate::shards::{LeaderEpochs, ShardCall};
 use crate::transactions::TransactionKind;
 

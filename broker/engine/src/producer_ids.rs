@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use levada_cluster::FIXED_EPOCH_LEVEL;
+use levada_membership::{Metadata, MetadataError};
+use levada_metadata::{Applied, Command};
 use levada_model::{ClusterError, ProducerEpoch, ProducerId};
 use tokio::sync::Mutex;
-
-use crate::metadata::{Applied, Command, Metadata, MetadataError};
 
 /// Ids taken at once: each block costs a write of the metadata, and what is left of it at a stop is never used.
 const BLOCK: u32 = 1_000;

@@ -17,6 +17,7 @@ mod volume;
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_metadata::StartPosition;
 use levada_model::{Backoff, Offset, PartitionIndex, Timestamp};
 use levada_partition::Isolation;
 use tokio::sync::Notify;
@@ -25,7 +26,6 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::catalog::{Topic, refresh_marks};
 use crate::context::Context;
 use crate::error::FetchError;
-use crate::metadata::StartPosition;
 use filter::Room;
 use partition_reader::offset_for_time;
 

@@ -25,6 +25,8 @@ use std::time::Duration;
 
 use levada_coordinator::Now;
 use levada_extension::partition_of_key;
+use levada_membership::{Metadata, MetadataError};
+use levada_metadata::Command;
 use levada_model::{ClusterError, LeaderEpoch, PartitionIndex, Tick, TopicName};
 use levada_partition::Partition;
 use serde_json::{Value, json};
@@ -33,7 +35,6 @@ use tokio::time::timeout;
 
 use crate::catalog::{Catalog, PartitionHandle, Topic};
 use crate::context::Context;
-use crate::metadata::{Command, Metadata, MetadataError};
 use crate::topics::{CreateTopic, TopicChanges};
 use waiting::Watches;
 

@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
+use levada_membership::{Change, MetadataError};
+use levada_metadata::{Command, Image, ModuleSetting, Refusal};
 use levada_model::{ConfigError, ConfigKey, NodeId, TopicConfig, TopicId, TopicName, limits};
 use levada_partition::WriteFailure;
 use levada_threads::{random_id, run_blocking, run_to_completion};
@@ -30,7 +32,6 @@ pub use types::{
 use crate::catalog::{Topic, TopicState};
 use crate::context::Context;
 use crate::error::{ClusterError, ModuleError, OpenError, TopicError};
-use crate::metadata::{Change, Command, Image, MetadataError, ModuleSetting, Refusal};
 use crate::modules::CheckedSettings;
 
 /// Most partitions for which one change waits at the same time.

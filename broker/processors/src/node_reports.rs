@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use levada_engine::{ANSWER_WAIT_MAX, EngineHandle, PeerCall};
+use levada_engine::{ANSWER_WAIT_MAX, EngineHandle};
 use levada_extension::{LogPage, ModuleStats};
 use levada_model::{ClusterError, ModuleDigest, NodeId, ProcessorName, limits};
+use levada_peers::PeerCall;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use levada_engine::{EngineHandle, ModuleError, PeerCall, PeerMessage, PeerRejection, Service};
+use levada_engine::{EngineHandle, ModuleError, Service};
 use levada_metadata::ModuleVersionImage;
 use levada_model::ProcessorName;
+use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 
 use crate::dry_runs::DryRunSlots;
 use crate::node_reports::{NodeReports, ReadLog, ReadModuleStats};

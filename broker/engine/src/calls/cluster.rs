@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use levada_cluster::{ReplicaChange, RowChange};
-use levada_metadata::NodeRefusal;
+use levada_membership::MetadataError;
+use levada_metadata::{Applied, Command, Image, NodeRefusal, Refusal};
 use levada_model::{NodeId, Operation, PartitionIndex, Principal, Resource, TopicName};
 
 use crate::cluster::{ClusterDescription, Election, ElectionOutcome, PartitionReplicas};
 use crate::engine::Engine;
 use crate::error::{AdminError, ClusterError};
-use crate::metadata::{Applied, Command, Image, MetadataError, Refusal};
 
 /// How often a change is computed, if its rows change before it is applied.
 const ATTEMPTS: usize = 10;

@@ -1,11 +1,11 @@
 //! Records: produce, fetch, and readers of whole topics.
 
+use levada_membership::MetadataError;
 use levada_model::{Operation, PartitionIndex, Principal, ProducerEpoch, ProducerId, Resource, Timestamp, TopicName};
 use levada_partition::Isolation;
 
 use crate::engine::Engine;
 use crate::error::{ClusterError, FetchError, ProduceError};
-use crate::metadata::MetadataError;
 use crate::produce::{Accepted, BatchesRequest, ProduceRequest, Produced};
 use crate::producer_ids::FIRST_EPOCH;
 use crate::read::{

@@ -7,6 +7,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use levada_log::RecordRef;
+use levada_metadata::StartPosition;
 use levada_model::dead_letter::redrive_group;
 use levada_model::{GroupName, Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
 use levada_partition::Isolation;
@@ -16,7 +17,6 @@ use crate::dead_letters::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, 
 use crate::engine::Engine;
 use crate::error::{FetchError, GroupError, RedriveError, RedriveFailure};
 use crate::groups::OffsetCommit;
-use crate::metadata::StartPosition;
 use crate::produce::{Idempotence, ProduceRecord, ProduceRequest};
 use crate::read::FetchRequest;
 use crate::topics::TopicDescription;

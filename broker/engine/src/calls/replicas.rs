@@ -1,7 +1,8 @@
 //! The replicas of this node, for metrics and for the checks of a simulation.
 
+use levada_replicas::ReplicationStats;
+
 use crate::engine::Engine;
-use crate::replicas::ReplicationStats;
 
 impl Engine {
     /// What replication has done on this node since its start.

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use levada_cluster::TopicRules;
+use levada_metadata::PartitionImage;
 use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, limits};
 use levada_partition::{Isolation, Partition, PartitionUnavailable, WaitingReaders};
 use parking_lot::{Mutex, RwLock};
@@ -18,7 +19,6 @@ use super::messages::Marks;
 use super::queued::Outbox;
 use super::routes::Routes;
 use crate::error::{ClusterCause, ClusterError};
-use crate::metadata::PartitionImage;
 
 /// The waits between two tries at the same leader. A new leader is tried at once.
 pub(super) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));

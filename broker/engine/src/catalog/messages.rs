@@ -8,11 +8,11 @@ use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use levada_partition::{
     Acks, AppendResults, Isolation, NewAppend, Partition, PartitionError, PartitionUnavailable, Repeat,
 };
+use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::error::{ClusterError, QueryError};
-use crate::peers::PeerCall;
 
 /// Requests for partitions of one node. Each request and each reply has the number of its raw parts.
 #[derive(Serialize, Deserialize)]

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use levada_membership::Metadata;
 use levada_model::{NodeId, limits};
 use levada_partition::LogDirectory;
+use levada_peers::PeerClient;
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -18,8 +20,6 @@ use tokio::time::{Instant, timeout};
 
 use super::messages::{PartitionCalls, QueueKind, Reply, Request};
 use crate::error::ClusterError;
-use crate::metadata::Metadata;
-use crate::peers::PeerClient;
 
 /// Most calls of one queue that wait for their responses.
 const QUEUE_CALLS_MAX: usize = 8;

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use levada_log::ReadChunk;
 use levada_model::{LeaderEpoch, Offset, limits};
 use levada_partition::{AppendResults, Isolation, Partition, PartitionError};
+use levada_peers::{PeerCall, PeerRequest};
 use levada_threads::{CpuWork, run_blocking, run_cpu_work};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -21,7 +22,6 @@ use super::messages::{
 use super::outbox::check_compared;
 use super::queries::reaches_soon;
 use crate::error::{ClusterError, QueryError};
-use crate::peers::{PeerCall, PeerRequest};
 
 /// Most queries of one call that block threads at the same time.
 const CALL_THREADS_MAX: usize = 4;

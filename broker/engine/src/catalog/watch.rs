@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use levada_model::{NodeId, Offset};
 use levada_partition::Isolation;
+use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -14,7 +15,6 @@ use super::Catalog;
 use super::handle::{PartitionHandle, RETRY_BACKOFF, View, Watch, Watches};
 use super::messages::{Marks, Target};
 use super::routes::Routes;
-use crate::peers::PeerCall;
 
 /// How long the leader waits for a mark to move.
 const POLL_WAIT: Duration = Duration::from_secs(1);

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_cluster::{BrokenLinks, Controller, TopicRows};
+use levada_metadata::{Command, Image};
 use levada_model::Tick;
 use levada_threads::WatchedValue;
 use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
-use crate::metadata::{Command, Image};
 
 /// The least time between two visits of all partitions, so that many changes of the image share one.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_cluster::{BrokenLinks, Sessions};
+use levada_metadata::Command;
 use levada_model::{Incarnation, NodeId};
+use levada_peers::{PeerCall, PeerError};
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -16,8 +18,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::controller::{controls_others, tick_since};
 use crate::context::Context;
-use crate::metadata::Command;
-use crate::peers::{PeerCall, PeerError};
 
 /// How often the controller checks the sessions between two heartbeats.
 const CHECKS_PER_HEARTBEAT: u32 = 5;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use levada_cluster::{NodeDetails, PartitionImage};
+use levada_membership::Metadata;
+use levada_metadata::{Image, TopicImage};
 use levada_model::{ClusterId, NodeId, PartitionIndex, TopicId, TopicName};
-
-use crate::metadata::{Image, Metadata, TopicImage};
 
 /// The cluster at one moment. It is cheap to get; only its methods visit the partitions.
 #[derive(Clone, Debug)]

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_model::{NodeId, PartitionIndex, TopicName};
+use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{CompactedTopic, Compaction, PartitionCompaction};
 use crate::catalog::{TopicState, refresh_marks};
 use crate::error::{ClusterError, TopicError};
-use crate::peers::PeerCall;
 
 /// How long a node has for its response, in addition to the client's wait.
 const RESPONSE_WAIT: Duration = Duration::from_secs(3);

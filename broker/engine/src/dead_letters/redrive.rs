@@ -4,10 +4,10 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use levada_metadata::StartPosition;
 use levada_model::dead_letter::{DeadLetter, redriven_headers};
 use levada_model::{Offset, PartitionIndex, Record, Timestamp, TopicName};
 
-use crate::metadata::StartPosition;
 use crate::produce::{Placed, ProduceRecord};
 
 /// Which dead letters to send back, and how fast.

@@ -7,7 +7,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_log::Storage;
+use levada_membership::{
+    ClusterOptions, Membership, NodeFailure, RecoveredCluster, ReplicatedMetadata, follow_image, follow_image_async,
+    resignation_of_lost,
+};
 use levada_partition::LogDirectory;
+use levada_replicas::Replicas;
 use levada_threads::{WatchedValue, run_blocking};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -19,20 +24,16 @@ use crate::compaction::Compaction;
 use crate::context::Context;
 use crate::counters::Counters;
 use crate::dead_letters::DeadLetters;
-use crate::error::{NodeFailure, OpenError};
+use crate::error::OpenError;
 use crate::execute::Executor;
 use crate::groups::{GroupKind, Groups};
 use crate::handle::EngineHandle;
 use crate::maintenance;
-use crate::membership::{Membership, resignation_of_lost};
-use crate::metadata::{RecoveredCluster, ReplicatedMetadata, follow_image, follow_image_async};
 use crate::module_changes::ModuleChanges;
 use crate::module_topic::ModuleTopic;
 use crate::modules::Modules;
-use crate::options::ClusterOptions;
 use crate::produce::RecordWriter;
 use crate::producer_ids::ProducerIds;
-use crate::replicas::Replicas;
 use crate::service::{NoService, Service};
 use crate::shards::{start_ticker, update_topic_config};
 use crate::start::{self, Start};
@@ -90,19 +91,8 @@ impl Engine {
     /// # Errors
     /// When the directory has no metadata of a cluster, or they cannot be written.
     pub fn recover(storage: &dyn Storage, data_dir: &Path) -> Result<RecoveredCluster, OpenError> {
-        ReplicatedMetadata::load(storage, data_dir, false, ClusterOptions::default(), Box::new(|_| ()))?
-            .recover(data_dir)
-    }
-
-    /// Gives the directory of a stopped single node metadata that no command can create, as an earlier version may have stored
-    /// them. Blocks.
-    ///
-    /// # Panics
-    /// When the metadata cannot be read or written.
-    #[cfg(feature = "sim")]
-    pub fn put_unchecked(storage: &dyn Storage, data_dir: &Path, change: impl Fn(&mut levada_metadata::Image)) {
-        let metadata = ReplicatedMetadata::load(storage, data_dir, false, ClusterOptions::default(), Box::new(|_| ()));
-        metadata.expect("the metadata open").put_unchecked(change);
+        let metadata = ReplicatedMetadata::load(storage, data_dir, false, ClusterOptions::default(), Box::new(|_| ()))?;
+        Ok(metadata.recover(data_dir)?)
     }
 
     fn open_in(
@@ -160,7 +150,7 @@ async fn register_and_start(parts: Weak<Parts>, membership: Arc<Membership>, sta
 }
 
 fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc<ReplicatedMetadata>) -> Context {
-    let peers = metadata.host.peers.clone();
+    let peers = metadata.peers().clone();
     let modules = Modules::new(options.modules.clone(), directory.clone(), options.data_dir.clone(), metadata.clone());
     Context {
         data_dir: options.data_dir.clone(),
@@ -216,7 +206,7 @@ impl Parts {
             executor: Executor::new(groups.clone(), transactions.clone(), writer.clone()),
             module_changes: Arc::new(ModuleChanges::new(topics.clone(), groups.clone(), service.clone())),
             heartbeats: Arc::new(Heartbeats::new(context.clone())),
-            membership: Arc::new(Membership::new(context.clone(), metadata)),
+            membership: Arc::new(Membership::new(context.clone(), directory.clone(), metadata)),
             service,
             replicas,
             context,

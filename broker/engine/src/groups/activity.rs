@@ -7,10 +7,10 @@ use std::time::Duration;
 use levada_coordinator::{Coordinator, GroupState, GroupView};
 use levada_model::{GroupName, Offset, PartitionIndex, TopicName};
 use levada_partition::Isolation;
+use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 
 use super::Groups;
-use crate::peers::PeerCall;
 
 /// How long a sample waits for another node.
 const ANSWER_WAIT: Duration = Duration::from_millis(400);

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use levada_coordinator::{AssignmentEpoch, MemberView, OwnedPartition, PartitionStart};
 use levada_extension::{TopicPartition, murmur2};
 use levada_log::StorageError;
+use levada_metadata::StartPosition;
 use levada_model::{GroupName, Offset, TopicName};
 use levada_partition::{Isolation, WaitingReader};
 use tokio::sync::Notify;
@@ -23,7 +24,6 @@ use super::types::{GroupCursor, GroupPart, GroupPosition, OffsetReset, ResetCaus
 use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
 use crate::error::{FetchError, GroupError};
-use crate::metadata::StartPosition;
 use crate::read::{PartitionKey, PartitionReader, PartitionSet};
 
 /// Reads the partitions of a member.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use levada_coordinator::Committed;
 use levada_extension::TopicPartition;
+use levada_metadata::StartPosition;
 use levada_model::{GroupName, Offset, Timestamp, TopicName};
 use levada_partition::Isolation;
 use tokio::task::JoinSet;
@@ -17,7 +18,6 @@ use super::types::{CommittedOffset, GroupOffset, OffsetCommit};
 use crate::catalog::{PartitionHandle, Topic, refresh_marks};
 use crate::context::Context;
 use crate::error::{ClusterError, FetchError, GroupError};
-use crate::metadata::StartPosition;
 use crate::read::PartitionReader;
 
 /// Partitions whose lag in time is read at once.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_coordinator::{AssignmentEpoch, AssignorFallback, GroupState, MemberState, Start};
+use levada_metadata::StartPosition;
 use levada_model::{
     GroupName, InstanceId, MemberId, ModuleRef, Offset, PartitionIndex, Timestamp, TopicId, TopicName, limits,
 };
 
-use crate::metadata::StartPosition;
 use crate::read::Fetched;
 
 /// The settings of all consumer groups.

@@ -15,6 +15,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion, Moment};
 use levada_log::StorageError;
+use levada_membership::Metadata;
+use levada_metadata::{Image, ModuleVersionImage, module_uses};
 use levada_model::{ByteBudget, ModuleName, ModuleRef, Tick, limits};
 use levada_partition::LogDirectory;
 use levada_threads::{random_id, run_blocking};
@@ -23,7 +25,6 @@ use tokio::sync::Semaphore;
 
 use super::files::ModuleFiles;
 use crate::error::ModuleError;
-use crate::metadata::{Image, Metadata, ModuleVersionImage, module_uses};
 
 /// Where a node of a cluster gets the modules that its files do not have.
 pub(crate) trait ModuleSource: Send + Sync {

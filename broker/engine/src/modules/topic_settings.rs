@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use levada_extension::{ModuleConfigError, ModuleDigest, ModuleVersion};
+use levada_metadata::ModuleSetting;
 use levada_model::{ModuleRef, TopicConfig, TopicModule};
 use levada_threads::run_blocking;
 
 use super::extension::config_error;
 use super::registry::Modules;
 use crate::error::{ModuleError, TopicError};
-use crate::metadata::ModuleSetting;
 
 /// Modules that a topic's settings name, as they were at the check.
 pub(crate) struct CheckedSettings {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use levada_log::{ReadChunk, ReadError};
+use levada_metadata::StartPosition;
 use levada_model::{Compression, HeldBytes, Offset, Timestamp, limits};
 use levada_partition::Isolation;
 
@@ -12,7 +13,6 @@ use super::filter::{RecordFilter, Room, filter_reads};
 use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
 use crate::error::{FetchError, QueryError};
-use crate::metadata::StartPosition;
 
 /// Offsets that a read covers beyond the number of wanted records, so that it also passes the marker of a transaction
 /// that ends there.

@@ -6,6 +6,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use levada_log::Damage;
+use levada_metadata::StartPosition;
 use levada_model::{Offset, PartitionIndex, TopicId};
 use levada_partition::{Isolation, PartitionKey, WaitingReader};
 use tokio::sync::Notify;
@@ -17,7 +18,6 @@ use super::partition_reader::PartitionReader;
 use crate::catalog::{PartitionHandle, Topic, TopicState, refresh_marks};
 use crate::context::Context;
 use crate::error::{ClusterError, FetchError};
-use crate::metadata::StartPosition;
 
 /// Why a round failed, and in which partition.
 pub(crate) type RoundError = (PartitionKey, FetchError);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use levada_metadata::StartPosition;
 use levada_model::{Offset, PartitionIndex, TopicId, TopicName};
 use levada_partition::Isolation;
 use tokio::sync::Notify;
@@ -17,7 +18,6 @@ use super::{BUSY_BACKOFF, Deadline};
 use crate::catalog::{Topic, refresh_marks};
 use crate::context::Context;
 use crate::error::FetchError;
-use crate::metadata::StartPosition;
 
 /// The wait of a patient reader before it returns without records, because the filter is busy.
 const PATIENT_WAIT: Duration = Duration::from_millis(500);

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use levada_metadata::TopicImage;
 use levada_model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
+use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -17,8 +19,6 @@ use super::error::{CallError, ShardError};
 use super::{Kind, ShardSet};
 use crate::context::Context;
 use crate::error::ClusterError;
-use crate::metadata::TopicImage;
-use crate::peers::PeerCall;
 
 /// How long a coordinator waits for a confirmation before it asks another replica.
 const CONFIRM_WAIT: Duration = Duration::from_secs(1);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use levada_doubles::{HostHandle, module};
 use levada_extension::{ModuleDigest, ModuleHost, ModuleWorld};
 use levada_log::{SimStorage, Storage};
+use levada_metadata::{Command, ModuleVersionImage};
 use levada_model::{ManualClock, ModuleName, Principal, Timestamp, TopicId};
 use serde_json::json;
 use tokio::task::yield_now;
@@ -16,7 +17,6 @@ use uuid::Uuid;
 
 use super::{create_topic, open, topic};
 use crate::engine::{Engine, EngineOptions};
-use crate::metadata::{Command, ModuleVersionImage};
 
 async fn propose(engine: &Engine, command: Command) {
     engine.parts.context.metadata.propose(command).await.expect("the command is applied");

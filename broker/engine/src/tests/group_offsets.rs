@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use levada_coordinator::{Producer, TransactionHandle, TransactionOutcome};
 use levada_log::{SimStorage, Storage};
+use levada_metadata::StartPosition;
 use levada_model::{GroupName, ManualClock, Offset, PartitionIndex, Principal, Record, Timestamp, TransactionalId};
 use levada_threads::run_blocking;
 
 use super::{create_topic, open_on, topic};
 use crate::engine::Engine;
 use crate::groups::{GroupKind, OffsetCommit, TransactionOffset, TransactionOffsets};
-use crate::metadata::StartPosition;
 use crate::produce::{ProduceRecord, ProduceRequest};
 use crate::shards::Kind;
 

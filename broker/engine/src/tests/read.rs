@@ -5,11 +5,11 @@ use std::pin::pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use levada_metadata::StartPosition;
 use levada_model::{PartitionIndex, Principal};
 use levada_partition::Isolation;
 
 use super::{create_topic, open, topic};
-use crate::metadata::StartPosition;
 use crate::produce::{ProduceRecord, ProduceRequest};
 use crate::read::TopicStart;
 

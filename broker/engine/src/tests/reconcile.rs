@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_log::{SimStorage, Storage};
+use levada_metadata::Command;
 use levada_model::{ManualClock, Offset, PartitionIndex, Principal, Record, Timestamp, TopicId, TopicName};
 use uuid::Uuid;
 
 use super::open_on;
 use crate::engine::Engine;
-use crate::metadata::Command;
 use crate::produce::{ProduceRecord, ProduceRequest};
 use crate::topics::{PartitionState, TopicDescription};
 

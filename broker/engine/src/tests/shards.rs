@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_coordinator::{Coordinator, Now, Start as GroupStart, Step, TopicsView};
-use levada_model::{GroupName, MemberId, Principal, TopicId, limits};
+use levada_log::{SimStorage, Storage};
+use levada_membership::{ClusterOptions, Metadata, ReplicatedMetadata};
+use levada_metadata::Command;
+use levada_model::{GroupName, ManualClock, MemberId, Principal, Timestamp, TopicId, limits};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -13,7 +16,6 @@ use super::{create_topic, open, topic};
 use crate::catalog::Catalog;
 use crate::engine::Engine;
 use crate::groups::{AssignorName, GroupKind, JoinGroup};
-use crate::metadata::{Command, Metadata};
 use crate::shards::{Kind, topic_config, update_topic_config};
 use crate::topics::AlterTopic;
 
@@ -125,7 +127,11 @@ async fn coordinators_outlive_the_runtime_in_which_they_were_loaded() {
 
 #[tokio::test]
 async fn a_topic_of_an_earlier_version_gets_the_settings_of_this_one() {
-    let metadata = crate::metadata::tests::open(&crate::metadata::tests::disk());
+    let disk = SimStorage::new(Arc::new(ManualClock::at(Timestamp(0))));
+    disk.create_dir("data".as_ref()).expect("created");
+    let metadata = ReplicatedMetadata::load(&disk, "data".as_ref(), true, ClusterOptions::default(), Box::new(|_| ()));
+    let metadata = metadata.expect("the metadata open");
+    metadata.start_alone("data".as_ref(), true, &|_, _| None).expect("they start");
     update_topic_config::<GroupKind>(&metadata).await.expect("nothing to do");
     let config = BTreeMap::from([("retention.ms".to_owned(), json!(-1))]);
     let id = TopicId(Uuid::from_u128(1));

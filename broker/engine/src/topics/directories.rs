@@ -5,11 +5,11 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use levada_log::StorageError;
+use levada_metadata::{Image, Stage, TopicImage};
 use levada_model::{NodeId, PartitionIndex, TopicId};
 use levada_partition::LogDirectory;
 use uuid::Uuid;
 
-use crate::metadata::{Image, Stage, TopicImage};
 use crate::start::{create_dir, sync_dir};
 
 /// How long an operator can still get a copy back that was moved aside.

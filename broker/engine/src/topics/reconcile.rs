@@ -9,16 +9,17 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use levada_cluster::{Nodes, RowView, TopicRules};
+use levada_membership::Metadata;
+use levada_metadata::{Image, PartitionImage, Stage, TopicImage};
 use levada_model::{Incarnation, NodeId, PartitionIndex, TopicConfig, TopicId, TopicName};
 use levada_partition::{Assignment, LogDirectory, Partition, PartitionSpec, StopReason};
+use levada_replicas::Replicas;
 use levada_threads::run_in_parallel;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::directories;
 use crate::catalog::{Catalog, PartitionHandle, Topic, TopicState};
 use crate::error::OpenError;
-use crate::metadata::{Image, Metadata, PartitionImage, Stage, TopicImage};
-use crate::replicas::Replicas;
 
 /// Topics share locks, so that their number is bounded.
 const LOCKS: usize = 64;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use levada_log::ReadError;
+use levada_metadata::TopicImage;
 use levada_model::{Offset, PartitionIndex, TopicConfig, TopicId, TopicName};
 use levada_threads::random_id;
 use tokio::sync::OwnedMutexGuard;
@@ -22,7 +23,6 @@ use uuid::Uuid;
 use super::{AlterTopic, PARTITIONS_AT_ONCE, TopicChanges, changed};
 use crate::catalog::{KEY_HOLD, PartitionHandle, Topic, refresh_marks};
 use crate::error::{QueryError, TopicError};
-use crate::metadata::TopicImage;
 
 /// Offsets that are checked before the next check whether the engine is closing.
 const STRETCH_OFFSETS: u64 = 100_000;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use levada_coordinator::{MarkerError, Participants, WriteMarkers};
 use levada_extension::TopicPartition;
 use levada_log::{AppendError, CoordinatorEpoch, Marker, SequenceCheck};
+use levada_metadata::Stage;
 use levada_model::{ClusterError, GroupName, ProducerId, limits};
 use levada_partition::{NewAppend, PartitionError};
 use tokio::sync::Semaphore;
@@ -17,7 +18,6 @@ use tokio::task::JoinSet;
 use crate::catalog::{AcceptedAppend, PartitionHandle};
 use crate::context::Context;
 use crate::groups::{EndTransactionError, Groups};
-use crate::metadata::Stage;
 use crate::shards::transaction_end;
 
 /// Markers of one transaction that are in the queues of partitions at once.

@@ -109,8 +109,19 @@ async fn consume_until_failure(
 }
 
 /// Crates whose code runs in a simulation.
-const SIMULATED: [&str; 8] =
-    ["coordinator", "engine", "extension", "log", "partition", "processors", "quorum", "threads"];
+const SIMULATED: [&str; 11] = [
+    "coordinator",
+    "engine",
+    "extension",
+    "log",
+    "membership",
+    "partition",
+    "peers",
+    "processors",
+    "quorum",
+    "replicas",
+    "threads",
+];
 /// The seam itself, a thread that only calls the allocator, and tests of an engine.
 const SEAM: [&str; 6] = [
     "partition/src/hang.rs",

@@ -20,6 +20,32 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levada-quorum", &["levada-model", "levada-threads"]),
     ("levada-log", &["levada-model"]),
     ("levada-partition", &["levada-cluster", "levada-log", "levada-model", "levada-threads"]),
+    ("levada-peers", &["levada-model"]),
+    (
+        "levada-membership",
+        &[
+            "levada-cluster",
+            "levada-log",
+            "levada-metadata",
+            "levada-model",
+            "levada-partition",
+            "levada-peers",
+            "levada-quorum",
+            "levada-threads",
+        ],
+    ),
+    (
+        "levada-replicas",
+        &[
+            "levada-cluster",
+            "levada-membership",
+            "levada-metadata",
+            "levada-model",
+            "levada-partition",
+            "levada-peers",
+            "levada-threads",
+        ],
+    ),
     ("levada-extension", &["levada-model"]),
     ("levada-coordinator", &["levada-extension", "levada-model"]),
     ("levada-history", &["levada-coordinator", "levada-model"]),
@@ -34,10 +60,12 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-coordinator",
             "levada-extension",
             "levada-log",
+            "levada-membership",
             "levada-metadata",
             "levada-model",
             "levada-partition",
-            "levada-quorum",
+            "levada-peers",
+            "levada-replicas",
             "levada-threads",
         ],
     ),
@@ -48,9 +76,11 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-engine",
             "levada-extension",
             "levada-log",
+            "levada-membership",
             "levada-metadata",
             "levada-model",
             "levada-partition",
+            "levada-peers",
             "levada-streams",
             "levada-threads",
         ],
@@ -129,6 +159,9 @@ const RESERVED: &[(&str, &[&str])] = &[
             "levada-threads",
             "levada-partition",
             "levada-quorum",
+            "levada-peers",
+            "levada-membership",
+            "levada-replicas",
             "levada-engine",
             "levada-processors",
             "levada-server",
@@ -229,8 +262,15 @@ fn released() -> Vec<(String, Vec<String>)> {
 #[test]
 fn nothing_that_is_only_for_tests_is_released() {
     let released = released();
-    for name in ["levada-metadata", "levada-log", "levada-partition", "levada-engine", "levada-server", "levada-kafka"]
-    {
+    for name in [
+        "levada-metadata",
+        "levada-log",
+        "levada-partition",
+        "levada-membership",
+        "levada-engine",
+        "levada-server",
+        "levada-kafka",
+    ] {
         let crates: Vec<_> = released.iter().filter(|(found, _)| found == name).collect();
         assert!(!crates.is_empty(), "the program is built from {name}");
         let planted = crates.iter().any(|(_, features)| {

@@ -6,8 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{Change, CommandError, GroupError};
+use levada_engine::{CommandError, GroupError};
 use levada_extension::ModuleDigest;
+use levada_membership::Change;
 use levada_metadata::{Applied, Command, Image, ProcessorImage, ProcessorSpec, Refusal, ResetImage};
 use levada_model::{Backoff, GroupName, ModuleRef, Principal, ProcessorName, limits};
 use levada_threads::run_to_completion;

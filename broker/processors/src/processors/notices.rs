@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use levada_engine::{EngineHandle, PeerCall};
+use levada_engine::EngineHandle;
 use levada_model::{ClusterError, NodeId, ProcessorName};
+use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use levada_engine::{PeerCall, leader_deadline};
+use levada_engine::leader_deadline;
 use levada_extension::LogPage;
 use levada_metadata::ModuleVersionImage;
 use levada_model::{ClusterError, NodeId, Operation, PartitionIndex, Principal, ProcessorName, Resource, TopicId};
+use levada_peers::PeerCall;
 use levada_streams::{Search, StateEntry, StateQuery};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};

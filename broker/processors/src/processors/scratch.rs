@@ -6,8 +6,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use levada_engine::{EngineHandle, FileBackend};
+use levada_engine::EngineHandle;
 use levada_log::{File, Storage};
+use levada_membership::FileBackend;
 use levada_streams::{Scratch, ScratchError};
 use levada_threads::random_id;
 use redb::{Database, ReadableDatabase, TableDefinition};

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use levada_engine::{ANSWER_WAIT_MAX, PartitionHandle, PeerCall, Topic, refresh_marks};
+use levada_engine::{ANSWER_WAIT_MAX, PartitionHandle, Topic, refresh_marks};
 use levada_metadata::{ProcessorSpec, StateLayout};
 use levada_model::{ClusterError, GroupName, PartitionIndex, ProcessorName, TopicId};
 use levada_partition::{Isolation, PartitionKey};
+use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 

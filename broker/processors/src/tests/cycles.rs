@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use levada_engine::{Engine, ProduceRecord, ProduceRequest};
 use levada_log::SimStorage;
+use levada_membership::{ClusterOptions, ReplicatedMetadata};
 use levada_metadata::{Guarantee, OnError, ProcessorImage, ProcessorSpec, SourceSpec, StartPosition, Then};
 use levada_model::{ManualClock, Principal, ProcessorName, Record, Timestamp, TopicName};
 use tokio::time::timeout;
@@ -62,7 +63,9 @@ async fn a_stored_cycle_does_not_run_and_other_processors_do() {
     }
     engine.close().await.expect("closed");
     drop(engine);
-    Engine::put_unchecked(&*disk, "data".as_ref(), |image| {
+    let metadata =
+        ReplicatedMetadata::load(&*disk, "data".as_ref(), false, ClusterOptions::default(), Box::new(|_| ()));
+    metadata.expect("the metadata open").put_unchecked(|image| {
         let processors = [("there", between("a", "b")), ("back", between("b", "a")), ("out", between("a", "c"))];
         image.processors.extend(processors.map(|(name, image)| (processor(name), image)));
     });

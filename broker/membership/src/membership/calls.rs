@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use levada_cluster::NodeDetails;
-use levada_metadata::Registration;
+use levada_metadata::{Applied, Command, Registration};
 use levada_model::{ClusterId, DirectoryId, NodeId, RegistrationId};
+use levada_peers::{PeerCall, PeerMessage, PeerRejection, PeerRequest};
 use levada_threads::random_id;
 use serde::{Deserialize, Serialize};
 
 use super::Membership;
-use crate::metadata::{Applied, Change, Command, Metadata, MetadataError, QuorumCall, QuorumResponse};
-use crate::peers::{PeerCall, PeerMessage, PeerRejection, PeerRequest};
+use crate::metadata::{Change, Metadata, MetadataError, QuorumCall, QuorumResponse};
 
 /// A node waits for this number of election timeouts when it calls another one back.
 pub(super) const REACH_BACK_TIMEOUTS: u32 = 3;
@@ -71,7 +71,7 @@ impl PeerCall for ReportOldCopy {
 
 impl Membership {
     /// Answers a call whose name begins with `quorum-`.
-    pub(crate) async fn serve(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
+    pub async fn serve(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
         let host = &self.metadata.host;
         match name {
             QuorumCall::NAME => host.peers.serve_with_parts(message, |request| self.serve_quorum(request)).await,
@@ -88,7 +88,7 @@ impl Membership {
             return (response, Vec::new());
         }
         if request.parts.is_empty() {
-            let (image, address) = (self.metadata.image(), self.context.cluster.advertise.clone());
+            let (image, address) = (self.metadata.image(), self.metadata.host.options.advertise.clone());
             let controller = self.metadata.controller().and_then(|controller| image.nodes.get(controller));
             let controller_address = controller.map(|controller| controller.details.address.clone());
             return (QuorumResponse::Greeted { node: self.metadata.node(), address, controller_address }, Vec::new());
@@ -127,7 +127,7 @@ impl Membership {
 
     /// Adds a node to the metadata, if it answers at its address.
     async fn admit(&self, Join { directory, details }: Join) -> Result<(ClusterId, NodeId), JoinError> {
-        if !self.context.is_ready() {
+        if !self.node.is_ready() {
             return Err(JoinError::Later(PeerRejection::NotReady.to_string()));
         }
         self.reach_back(directory, &details.address).await.map_err(JoinError::Later)?;
@@ -149,7 +149,8 @@ impl Membership {
     /// Checks that the node with this directory answers at an address. The error is a message for that node.
     async fn reach_back(&self, directory: DirectoryId, address: &str) -> Result<(), String> {
         let deadline = self.after(REACH_BACK_TIMEOUTS);
-        let problem = match self.context.peers.call_address(address, None, &Identify, Vec::new(), deadline).await {
+        let problem = match self.metadata.host.peers.call_address(address, None, &Identify, Vec::new(), deadline).await
+        {
             Ok((found, _)) if found == directory => return Ok(()),
             Ok(_) => "another node answers there".to_owned(),
             Err(error) => error.to_string(),

@@ -8,12 +8,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use levada_log::{File, Storage, StorageError, is_out_of_space};
+use levada_metadata::Image;
 use levada_model::ClusterId;
 use levada_quorum::{Write, WriteError};
 use redb::{Builder, Database, Durability, ReadableDatabase, TableDefinition, WriteTransaction};
 use uuid::Uuid;
 
-use super::Image;
 use super::backend::FileBackend;
 use super::identity::Identity;
 use super::rows;

@@ -2,32 +2,31 @@
 
 use levada_model::{PartitionIndex, TopicId};
 use levada_partition::{FetchPosition, FetchReply, Fetcher, PartitionKey};
+use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
-
-use crate::peers::PeerCall;
 
 /// A follower has two lanes to each leader, so that a large copy delays no acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum LaneKind {
+pub(crate) enum LaneKind {
     InSync,
     CatchingUp,
 }
 
 /// Acknowledges what the follower has, and asks for more.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct FetchCall {
-    pub(super) fetcher: Fetcher,
-    pub(super) lane: LaneKind,
+pub struct FetchCall {
+    pub(crate) fetcher: Fetcher,
+    pub(crate) lane: LaneKind,
     /// The serial of the previous fetch, if this one names only the partitions that got a reply to it. The others still wait.
-    pub(super) continues: Option<u64>,
-    pub(super) wait_ms_max: u64,
-    pub(super) bytes_max: usize,
-    pub(super) topics: Vec<(TopicId, Vec<(PartitionIndex, FetchPosition)>)>,
+    pub(crate) continues: Option<u64>,
+    pub(crate) wait_ms_max: u64,
+    pub(crate) bytes_max: usize,
+    pub(crate) topics: Vec<(TopicId, Vec<(PartitionIndex, FetchPosition)>)>,
 }
 
 /// The replies, each with one raw part.
-pub(super) type FetchReplies = Vec<(PartitionKey, FetchReply)>;
+pub(crate) type FetchReplies = Vec<(PartitionKey, FetchReply)>;
 
 impl PeerCall for FetchCall {
     const NAME: &'static str = "fetch";
@@ -36,7 +35,7 @@ impl PeerCall for FetchCall {
 }
 
 impl FetchCall {
-    pub(super) fn push(&mut self, (topic, index): PartitionKey, position: FetchPosition) {
+    pub(crate) fn push(&mut self, (topic, index): PartitionKey, position: FetchPosition) {
         match self.topics.last_mut() {
             Some((last, positions)) if *last == topic => positions.push((index, position)),
             _ => self.topics.push((topic, vec![(index, position)])),

@@ -10,8 +10,9 @@ use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use levada_cluster::FIRST_NODE;
 use levada_log::Storage;
-use levada_metadata::{NodeRefusal, Registration, decode_result};
+use levada_metadata::{Applied, Command, Image, NodeRefusal, Refusal, Registration, decode_result};
 use levada_model::{ClusterCause, ClusterError, ClusterId, Incarnation, NodeId, PartitionIndex, TopicName};
+use levada_peers::PeerClient;
 use levada_quorum::{Quorum, QuorumError, QuorumOptions, Stored};
 use levada_threads::{WatchedValue, random_id, run_blocking};
 use parking_lot::Mutex;
@@ -19,7 +20,7 @@ use parking_lot::Mutex;
 use super::host::{OnWriteError, QuorumHost, image_of, state_of};
 use super::identity::Identity;
 use super::store::{Store, open_error};
-use super::{Applied, Change, Command, Condition, Image, Metadata, MetadataError, Proposal, Refusal};
+use super::{Change, Condition, Metadata, MetadataError, Proposal};
 use crate::error::{NodeFailure, OpenError};
 use crate::options::ClusterOptions;
 
@@ -33,7 +34,7 @@ pub struct RecoveredCluster {
 }
 
 /// The metadata of a node. A single node is a quorum of one.
-pub(crate) struct ReplicatedMetadata {
+pub struct ReplicatedMetadata {
     pub(crate) host: Arc<QuorumHost>,
     pub(crate) quorum: Arc<Quorum>,
     node: AtomicU32,
@@ -45,7 +46,7 @@ pub(crate) struct ReplicatedMetadata {
 
 impl ReplicatedMetadata {
     /// Reads the metadata in `data_dir`, or creates empty ones if there are none and `may_be_new`. Nothing runs yet. Blocks.
-    pub(crate) fn load(
+    pub fn load(
         storage: &dyn Storage,
         data_dir: &Path,
         may_be_new: bool,
@@ -80,7 +81,7 @@ impl ReplicatedMetadata {
     /// there were clusters, or an empty one that founds a cluster. Returns false for any other node. Blocks.
     ///
     /// `next_command` gets the image with the registration. Its command is part of the same write.
-    pub(crate) fn start_alone(
+    pub fn start_alone(
         &self,
         data_dir: &Path,
         kept: bool,
@@ -122,7 +123,7 @@ impl ReplicatedMetadata {
     }
 
     /// Founds a new cluster with what this node has. Blocks.
-    pub(crate) fn recover(&self, data_dir: &Path) -> Result<RecoveredCluster, OpenError> {
+    pub fn recover(&self, data_dir: &Path) -> Result<RecoveredCluster, OpenError> {
         let member = self.host.identity.lock().member;
         let Some((_, node)) = member.filter(|(_, node)| self.image().nodes.get(*node).is_some()) else {
             return Err(open_error(data_dir, "this node has never been in a cluster; recover from another node"));
@@ -143,6 +144,11 @@ impl ReplicatedMetadata {
         }
         self.quorum.flush().map_err(|error| open_error(data_dir, &error.reason))?;
         Ok(RecoveredCluster { id: cluster, incomplete })
+    }
+
+    /// This node's end of the calls between nodes. The metadata keep its identity and addresses current.
+    pub fn peers(&self) -> &Arc<PeerClient> {
+        &self.host.peers
     }
 
     /// Changes the image without the log: see [`Quorum::lead_alone`].
@@ -222,8 +228,8 @@ impl ReplicatedMetadata {
 
 #[cfg(feature = "sim")]
 impl ReplicatedMetadata {
-    /// Stores a state that no command can create.
-    pub(crate) fn put_unchecked(&self, change: impl Fn(&mut Image)) {
+    /// Stores a state that no command can create, as an earlier version may have stored it. For a single node that is not started.
+    pub fn put_unchecked(&self, change: impl Fn(&mut Image)) {
         let changed = self.lead_alone(FIRST_NODE, |image| {
             change(image);
             Ok(())

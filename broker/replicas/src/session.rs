@@ -14,15 +14,15 @@ use levada_partition::{ChangedPartitions, FetchPosition, Fetcher, Partition, Par
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::fetch::{FetchCall, FetchReplies, LaneKind};
-use super::{Replica, Replicas};
+use crate::fetch::{FetchCall, FetchReplies, LaneKind};
+use crate::{Replica, Replicas};
 
 /// How long new marks wait for batches to travel with. Readers at the follower wait for them.
 const MARKS_WAIT: Duration = Duration::from_millis(10);
 
 /// The sessions between two fetches, each with its last fetch.
 #[derive(Default)]
-pub(super) struct Sessions(Mutex<BTreeMap<(NodeId, LaneKind), (Fetcher, Session)>>);
+pub(crate) struct Sessions(Mutex<BTreeMap<(NodeId, LaneKind), (Fetcher, Session)>>);
 
 #[derive(Default)]
 struct Session {
@@ -46,7 +46,7 @@ struct WaitingPosition {
 
 impl Replicas {
     /// Answers a follower when there is something to send, or its wait has ended. `catch_up` makes the roles current.
-    pub(crate) async fn serve_fetch(
+    pub async fn serve_fetch(
         &self,
         call: FetchCall,
         catch_up: impl Future<Output = Result<(), ClusterError>>,

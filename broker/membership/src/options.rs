@@ -1,12 +1,11 @@
-//! How a node takes part in a cluster. Not here: the other options of an engine (`engine`).
+//! How a node takes part in a cluster. Not here: the other options of an engine (`levada_engine`).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_cluster::{ClusterTiming, FEATURE_LEVEL, NodeDetails};
+use levada_peers::{PeerClient, PeerError, PeerFuture, PeerMessage, Peers};
 use levada_quorum::QuorumOptions;
-
-use crate::peers::{PeerClient, PeerError, PeerFuture, PeerMessage, Peers};
 
 /// How a node takes part in a cluster. The default is a single node that cannot call others.
 #[derive(Clone)]

@@ -1,6 +1,6 @@
 //! A node's life in the cluster: it joins, registers, hands its work over when it stops, or learns that it must not continue.
 //!
-//! Not here: heartbeats and what the controller does about replicas (`cluster`).
+//! Not here: heartbeats and what the controller does about replicas (the engine).
 
 mod calls;
 mod lost;
@@ -9,20 +9,20 @@ mod voters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_model::{ClusterId, NodeId};
+use levada_partition::LogDirectory;
+use levada_peers::{PeerError, PeerRejection};
 use levada_threads::{WatchedValue, run_blocking};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::broadcast::CatchUp;
-use crate::context::Context;
 use crate::error::NodeFailure;
 use crate::metadata::{Metadata, MetadataError, QuorumResponse, ReplicatedMetadata};
-use crate::peers::{PeerError, PeerRejection};
 use calls::{Join, JoinError, REACH_BACK_TIMEOUTS, ReachBack, ReportOldCopy};
-pub(crate) use lost::resignation_of_lost;
+pub use lost::resignation_of_lost;
 
 /// A stopping node waits for this number of election timeouts: enough for an election and a proposal.
 const STOP_TIMEOUTS: u32 = 5;
@@ -33,9 +33,34 @@ const JOIN_TIMEOUTS: u32 = 15;
 /// A single node stops if `--join` leads to another cluster within this number of election timeouts. Later it only warns.
 const START_TIMEOUTS: u32 = 15;
 
+/// What a [`Membership`] needs from the rest of its node.
+pub trait LocalNode: Send + Sync {
+    /// Starts a task that ends with the node.
+    fn spawn(&self, task: BoxFuture<'static, ()>);
+
+    /// Whether the node answers clients and other nodes.
+    fn is_ready(&self) -> bool;
+
+    /// From now on it does.
+    fn set_ready(&self);
+
+    /// Whether the node is closing or closed.
+    fn is_closing(&self) -> bool;
+
+    /// From now on the node is closing and not ready.
+    fn stop_serving(&self);
+
+    /// Waits until the node's replicas have the roles of the present image.
+    fn reconciled(&self) -> BoxFuture<'_, ()>;
+
+    /// Waits until the other live nodes have followed all earlier changes, at most this long.
+    fn catch_up_others(&self, wait: Duration) -> BoxFuture<'_, ()>;
+}
+
 /// This node's place in the cluster.
-pub(crate) struct Membership {
-    context: Arc<Context>,
+pub struct Membership {
+    node: Arc<dyn LocalNode>,
+    directory: Arc<LogDirectory>,
     metadata: Arc<ReplicatedMetadata>,
     stage: WatchedValue<NodeStage>,
     has_handed_over: AtomicBool,
@@ -50,20 +75,21 @@ enum NodeStage {
 }
 
 impl Membership {
-    pub(crate) fn new(context: Arc<Context>, metadata: Arc<ReplicatedMetadata>) -> Self {
+    /// Nothing runs before [`start`](Self::start).
+    pub fn new(node: Arc<dyn LocalNode>, directory: Arc<LogDirectory>, metadata: Arc<ReplicatedMetadata>) -> Self {
         let stage = WatchedValue::new(NodeStage::Starting("the node contacts its cluster".to_owned()));
-        Self { context, metadata, stage, has_handed_over: AtomicBool::new(false) }
+        Self { node, directory, metadata, stage, has_handed_over: AtomicBool::new(false) }
     }
 
     /// Starts the tasks. They run before the node is registered: it may have to be the controller for that.
-    pub(crate) fn start(self: &Arc<Self>) {
-        self.context.spawn(self.clone().stop_at_failure());
-        self.context.spawn(self.clone().watch_controller());
-        self.context.spawn(voters::follow_nodes(self.metadata.clone()));
+    pub fn start(self: &Arc<Self>) {
+        self.node.spawn(Box::pin(self.clone().stop_at_failure()));
+        self.node.spawn(Box::pin(self.clone().watch_controller()));
+        self.node.spawn(Box::pin(voters::follow_nodes(self.metadata.clone())));
     }
 
     /// Joins the cluster if the directory has none, and registers. It never returns if the node fails.
-    pub(crate) async fn register(&self, kept: bool) {
+    pub async fn register(&self, kept: bool) {
         let metadata = &*self.metadata;
         while !self.succeeds(metadata.store_identity().await).await {}
         let member = metadata.host.identity.lock().member;
@@ -82,8 +108,7 @@ impl Membership {
         self.set_waiting("the node opens its logs".to_owned());
         if member.is_none() {
             // Users expect that the cluster survives the loss of a node as soon as the third one is ready.
-            let _ =
-                timeout_at(self.after(2), self.context.metadata.wait_until(|| voters::are_complete(metadata))).await;
+            let _ = timeout_at(self.after(2), self.wait_until(|| voters::are_complete(metadata))).await;
         }
     }
 
@@ -125,7 +150,7 @@ impl Membership {
     /// Returns when the image shows the resignations. One is skipped if its row has changed meanwhile.
     async fn resign_lost(&self, node: NodeId) {
         loop {
-            let (directory, image) = (self.context.directory.clone(), self.metadata.image());
+            let (directory, image) = (self.directory.clone(), self.metadata.image());
             let Some(command) = run_blocking(move || resignation_of_lost(&directory, &image, node)).await else {
                 return;
             };
@@ -184,8 +209,8 @@ impl Membership {
     }
 
     /// Reports that the topics are open.
-    pub(crate) fn set_ready(&self) {
-        self.context.ready.store(true, Ordering::Release);
+    pub fn set_ready(&self) {
+        self.node.set_ready();
         self.stage.modify(|stage| {
             if matches!(stage, NodeStage::Starting(_)) {
                 *stage = NodeStage::Ready;
@@ -193,11 +218,13 @@ impl Membership {
         });
     }
 
-    pub(crate) fn fail(&self, failure: NodeFailure) {
+    /// Stops the node, unless it has failed before.
+    pub fn fail(&self, failure: NodeFailure) {
         self.metadata.host.set_failure(failure);
     }
 
-    pub(crate) fn waiting_for(&self) -> Option<String> {
+    /// Why the node is not ready.
+    pub fn waiting_for(&self) -> Option<String> {
         self.stage.read(|stage| match stage {
             NodeStage::Starting(reason) => Some(reason.clone()),
             NodeStage::Ready => None,
@@ -205,7 +232,8 @@ impl Membership {
         })
     }
 
-    pub(crate) async fn ready(&self) -> Result<(), NodeFailure> {
+    /// Waits until the node is ready, or never will be.
+    pub async fn ready(&self) -> Result<(), NodeFailure> {
         let ready = self.stage.wait_for(|stage| match stage {
             NodeStage::Starting(_) => None,
             NodeStage::Ready => Some(Ok(())),
@@ -214,7 +242,8 @@ impl Membership {
         ready.await
     }
 
-    pub(crate) async fn failed(&self) -> NodeFailure {
+    /// Waits until the node cannot continue.
+    pub async fn failed(&self) -> NodeFailure {
         let failed = self.stage.wait_for(|stage| match stage {
             NodeStage::Failed(failure) => Some(failure.clone()),
             NodeStage::Starting(_) | NodeStage::Ready => None,
@@ -223,7 +252,7 @@ impl Membership {
     }
 
     /// Ends this node's incarnation, so that other replicas lead. Returns at once if no other node could.
-    pub(crate) async fn hand_over(&self) {
+    pub async fn hand_over(&self) {
         let (image, node) = (self.metadata.image(), self.metadata.node());
         let has_successor = image.nodes.members().any(|(id, other)| id != node && other.is_live);
         let is_ready = self.stage.read(|stage| *stage == NodeStage::Ready);
@@ -232,10 +261,10 @@ impl Membership {
         }
         let left = timeout_at(self.after(STOP_TIMEOUTS), async {
             self.metadata.leave().await?;
-            self.context.reconciled().await;
+            self.node.reconciled().await;
             // Otherwise the new leaders would learn of it only from the next controller.
             if self.metadata.controller() == Some(node) {
-                self.context.ask_others(&CatchUp, self.context.cluster.election_timeout).await;
+                self.node.catch_up_others(self.metadata.host.options.election_timeout).await;
                 self.metadata.quorum.hand_over().await;
             }
             Ok::<_, MetadataError>(())
@@ -251,8 +280,7 @@ impl Membership {
         let failure = host.failure.wait_for(Clone::clone).await;
         tracing::error!(node = %self.metadata.node(), %failure, "the node cannot continue");
         // No other node may copy from this one any more, and no client may write.
-        self.context.ready.store(false, Ordering::Release);
-        self.context.closing.store(true, Ordering::Release);
+        self.node.stop_serving();
         let is_old_copy = matches!(failure, NodeFailure::OldCopy(_));
         if is_old_copy {
             host.identity.lock().is_old_copy = true;
@@ -275,14 +303,14 @@ impl Membership {
         }
         let (node, mut warn_at) = (self.metadata.node(), None);
         let start_ends_at = self.after(START_TIMEOUTS);
-        while !self.context.is_closing() {
+        while !self.node.is_closing() {
             let next_round = self.after(1);
             self.greet_with_retries(start_ends_at).await;
             while let Some(controller) = self.metadata.controller() {
                 if !self.metadata.image().was_always_alone() {
                     tracing::info!(%node, %controller, "the node has a controller");
                 }
-                if !self.context.metadata.wait_until(|| self.metadata.controller() != Some(controller)).await {
+                if !self.wait_until(|| self.metadata.controller() != Some(controller)).await {
                     return;
                 }
                 warn_at = Some(self.after(ELECTION_TIMEOUTS));
@@ -298,7 +326,7 @@ impl Membership {
     /// response shows whether `--join` names another cluster.
     async fn greet_with_retries(&self, start_ends_at: Instant) {
         let mut has_warned = false;
-        while !self.context.is_closing() {
+        while !self.node.is_closing() {
             let next_round = self.after(1);
             let Err(reason) = self.greet_all(Instant::now() < start_ends_at).await else { return };
             if self.metadata.image().nodes.0.len() != 1 {
@@ -323,7 +351,7 @@ impl Membership {
         let responses = join_all(addresses.keys().map(|address| self.greet(address))).await;
         // A node of a working cluster must not stop because another cluster has taken an address.
         let may_be_lost = !responses.iter().any(Result::is_ok)
-            && (!self.context.is_ready() || (has_just_started && image.nodes.0.len() == 1));
+            && (!self.node.is_ready() || (has_just_started && image.nodes.0.len() == 1));
         let mut reasons = Vec::new();
         for ((address, is_join), response) in addresses.iter().zip(responses) {
             match response {
@@ -355,12 +383,16 @@ impl Membership {
         Ok(controller_address)
     }
 
+    async fn wait_until(&self, is_true: impl Fn() -> bool) -> bool {
+        <dyn Metadata>::wait_until(&*self.metadata, is_true).await
+    }
+
     /// The time after this number of election timeouts.
     fn after(&self, timeouts: u32) -> Instant {
-        Instant::now() + self.context.cluster.election_timeout * timeouts
+        Instant::now() + self.metadata.host.options.election_timeout * timeouts
     }
 
     async fn pause(&self) {
-        sleep_until(Instant::now() + self.context.cluster.election_timeout / 4).await;
+        sleep_until(Instant::now() + self.metadata.host.options.election_timeout / 4).await;
     }
 }

@@ -7,14 +7,13 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use levada_cluster::RowChange;
+use levada_metadata::{Command, Image};
 use levada_model::NodeId;
 use levada_partition::LogDirectory;
 
-use crate::metadata::{Command, Image};
-
 /// The resignation of the node's replicas that count as complete and have no directory. The last complete replica of a partition
 /// stays: its node may have stopped before it created the directory. Blocks.
-pub(crate) fn resignation_of_lost(directory: &LogDirectory, image: &Image, node: NodeId) -> Option<Command> {
+pub fn resignation_of_lost(directory: &LogDirectory, image: &Image, node: NodeId) -> Option<Command> {
     let mut lost = Vec::new();
     for (name, topic) in &image.topics {
         // A directory that cannot be read is as good as lost.

@@ -11,13 +11,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use levada_model::{Backoff, NodeId, Vital, limits};
 use levada_partition::{FetchPosition, Fetcher, Partition, PartitionKey};
+use levada_peers::PeerError;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::Replicas;
-use super::fetch::{FetchCall, FetchReplies, LaneKind};
-use crate::peers::PeerError;
+use crate::Replicas;
+use crate::fetch::{FetchCall, FetchReplies, LaneKind};
 
 /// This number of rounds fits into the time after which a leader misses its followers.
 const ROUNDS_PER_CONTACT: u64 = 4;
@@ -31,7 +31,7 @@ const ADDED_DELAY: Duration = Duration::from_millis(5);
 const THROTTLE_BURST: Duration = Duration::from_millis(100);
 
 /// The partitions that this node copies from one leader with the same calls.
-pub(super) struct Lane {
+pub(crate) struct Lane {
     leader: NodeId,
     kind: LaneKind,
     partitions: Mutex<BTreeMap<PartitionKey, Arc<Partition>>>,
@@ -39,7 +39,7 @@ pub(super) struct Lane {
 }
 
 /// The limit of all lanes that catch up.
-pub(super) struct Throttle {
+pub(crate) struct Throttle {
     bytes_per_second: Option<u64>,
     /// When the bytes so far are within the limit. Locked while a response is stored, which limits the partitions that copy at once.
     paid_at: tokio::sync::Mutex<Instant>,
@@ -49,25 +49,25 @@ pub(super) struct Throttle {
 type Unanswered = BTreeMap<PartitionKey, (Arc<Partition>, u64, FetchPosition)>;
 
 impl Lane {
-    pub(super) fn new(leader: NodeId, kind: LaneKind) -> Self {
+    pub(crate) fn new(leader: NodeId, kind: LaneKind) -> Self {
         Self { leader, kind, partitions: Mutex::default(), added: Notify::new() }
     }
 
-    pub(super) fn add(&self, partition: Arc<Partition>) {
+    pub(crate) fn add(&self, partition: Arc<Partition>) {
         self.partitions.lock().insert(partition.key(), partition);
         self.added.notify_one();
     }
 
-    pub(super) fn remove(&self, key: PartitionKey) {
+    pub(crate) fn remove(&self, key: PartitionKey) {
         self.partitions.lock().remove(&key);
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.partitions.lock().len()
     }
 
     /// Fetches until the future is dropped.
-    pub(super) async fn run(self: Arc<Self>, replicas: Arc<Replicas>) {
+    pub(crate) async fn run(self: Arc<Self>, replicas: Arc<Replicas>) {
         let _vital = Vital;
         let mut failures = 0;
         loop {
@@ -148,7 +148,7 @@ impl Lane {
 }
 
 impl Throttle {
-    pub(super) fn new(bytes_per_second: Option<u64>) -> Self {
+    pub(crate) fn new(bytes_per_second: Option<u64>) -> Self {
         Self { bytes_per_second: bytes_per_second.filter(|rate| *rate > 0), paid_at: Instant::now().into() }
     }
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use levada_metadata::{Image, ModuleImage, PartitionImage, TopicImage};
 use levada_model::{ModuleName, PartitionIndex, ProcessorName, TopicId, TopicName};
 use redb::{ReadTransaction, ReadableTable, TableDefinition, TableError, WriteTransaction};
 
 use super::rows::{self, CLUSTER_KEY, ClusterRow};
-use super::{Image, ModuleImage, PartitionImage, TopicImage};
 
 pub(super) type Table = TableDefinition<'static, &'static [u8], &'static [u8]>;
 const CLUSTER: Table = TableDefinition::new("cluster");

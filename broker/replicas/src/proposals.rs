@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_cluster::RowChange;
+use levada_metadata::Command;
 use levada_model::Vital;
 use levada_partition::PartitionKey;
 use levada_threads::run_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Replica, Replicas};
-use crate::metadata::Command;
+use crate::{Replica, Replicas};
 
 /// The least time between two rounds, each of which checks all replicas.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 type Versions = BTreeSet<(PartitionKey, u64)>;
 
 /// Proposes until the future is dropped.
-pub(super) async fn run(replicas: Arc<Replicas>) {
+pub(crate) async fn run(replicas: Arc<Replicas>) {
     let _vital = Vital;
     let interval = Duration::from_millis(replicas.directory.timing().heartbeat_ms);
     let mut applied = Versions::new();

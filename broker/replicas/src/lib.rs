@@ -1,7 +1,7 @@
 //! Replication between nodes: followers fetch in lanes, leaders answer from sessions, and both propose changes of the in-sync sets.
 //!
 //! Only partitions with more than one replica are known here, so a single node does no work for this. Not here: what a replica
-//! does with its log (`levada_partition`), and which replicas this node has (the reconciler of topics).
+//! does with its log (`levada_partition`), and which replicas this node has (the engine's reconciler).
 
 mod fetch;
 mod lane;
@@ -12,23 +12,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use levada_membership::Metadata;
+use levada_metadata::PartitionImage;
 use levada_model::NodeId;
 use levada_partition::{LogDirectory, Partition, PartitionKey};
+use levada_peers::PeerClient;
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::metadata::{Metadata, PartitionImage};
-use crate::peers::PeerClient;
 use fetch::LaneKind;
 use lane::{Lane, Throttle};
 use session::Sessions;
 
-pub(crate) use fetch::FetchCall;
+pub use fetch::FetchCall;
 
 /// The replicas of this node that have others.
-pub(crate) struct Replicas {
+pub struct Replicas {
     directory: Arc<LogDirectory>,
     metadata: Arc<dyn Metadata>,
     peers: Arc<PeerClient>,
@@ -80,7 +81,7 @@ struct Replica {
 
 impl Replicas {
     /// `catch_up_bytes_per_second` limits all copies that are not in sync together.
-    pub(crate) fn new(
+    pub fn new(
         directory: Arc<LogDirectory>,
         metadata: Arc<dyn Metadata>,
         peers: Arc<PeerClient>,
@@ -100,7 +101,7 @@ impl Replicas {
     }
 
     /// Fetches and proposes until the future is dropped.
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub async fn run(self: Arc<Self>) {
         let mut tasks = JoinSet::new();
         tasks.spawn(proposals::run(self.clone()));
         loop {
@@ -110,7 +111,7 @@ impl Replicas {
     }
 
     /// Notes the rows from which replicas of one topic have just taken their roles.
-    pub(crate) fn assign(&self, is_internal: bool, assigned: Vec<(Arc<Partition>, Arc<PartitionImage>)>) {
+    pub fn assign(&self, is_internal: bool, assigned: Vec<(Arc<Partition>, Arc<PartitionImage>)>) {
         let node = self.metadata.node();
         let mut state = self.state.lock();
         for (partition, row) in assigned {
@@ -131,11 +132,12 @@ impl Replicas {
     }
 
     /// Forgets a replica that is closed.
-    pub(crate) fn remove(&self, partition: &Partition) {
+    pub fn remove(&self, partition: &Partition) {
         self.state.lock().remove(partition.key());
     }
 
-    pub(crate) fn stats(&self) -> ReplicationStats {
+    /// What replication has done since the start.
+    pub fn stats(&self) -> ReplicationStats {
         let (counters, state) = (self.directory.counters(), self.state.lock());
         let catching_up = state.lanes.iter().filter(|((_, kind), _)| *kind == LaneKind::CatchingUp);
         ReplicationStats {

@@ -1,6 +1,6 @@
 //! How a node calls the other nodes: the transport ([`Peers`]), and typed calls over it ([`PeerClient`]).
 //!
-//! Not here: the calls themselves, which each part declares beside its code, and who answers them (`peer_dispatch`).
+//! Not here: the calls themselves, which each part declares beside its code, and who answers them (the engine).
 
 mod client;
 mod message;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 pub use client::PeerCall;
-pub(crate) use client::{PeerClient, PeerRequest};
+pub use client::{PeerClient, PeerRequest};
 pub use message::PeerMessage;
 
 /// The transport between nodes: HTTP in the program, a seeded network in the simulation.
@@ -21,7 +21,7 @@ pub use message::PeerMessage;
 /// of a message that may arrive. Messages may be late, lost and reordered. A transport never sends one again: only the
 /// caller knows whether that is safe.
 pub trait Peers: Send + Sync {
-    /// Gives `message` to [`Engine::serve_peer`](crate::Engine::serve_peer) of the node at `address` (`host:port`), and
+    /// Gives `message` to `Engine::serve_peer` of the node at `address` (`host:port`), and
     /// returns its response. It needs no time-out: the caller drops the future at its deadline.
     fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture;
 }
@@ -54,7 +54,7 @@ impl PeerError {
     }
 
     /// The error for a request that needed `node`.
-    pub(crate) fn at(&self, node: NodeId) -> ClusterError {
+    pub fn at(&self, node: NodeId) -> ClusterError {
         ClusterError::unreachable(node, self).or_possible(self.may_have_run())
     }
 }

@@ -11,26 +11,22 @@ mod rows;
 mod store;
 mod tables;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use levada_metadata::{Applied, Command, Image, Refusal};
 use levada_model::{ClusterError, Incarnation, NodeId, Vital};
 use levada_threads::{WatchedValue, run_blocking};
 use thiserror::Error;
 use tokio::time::timeout;
 
 pub use backend::FileBackend;
+pub use host::OnWriteError;
 pub(crate) use host::{QuorumCall, QuorumResponse};
-pub(crate) use levada_metadata::{
-    Applied, Command, Image, ModuleImage, ModuleSetting, ModuleVersionImage, PartitionImage, Refusal, Stage,
-    TopicImage, module_uses, topic_modules,
-};
-pub use levada_metadata::{ModuleUse, StartPosition};
-pub use replicated::RecoveredCluster;
-pub(crate) use replicated::ReplicatedMetadata;
+pub use replicated::{RecoveredCluster, ReplicatedMetadata};
 
 /// The wait before a part that does not match the image tries again.
 const RETRY_WAIT: Duration = Duration::from_secs(1);
@@ -39,7 +35,7 @@ const RETRY_WAIT: Duration = Duration::from_secs(1);
 ///
 /// Duties: commands are applied in the order in which they were accepted; when `propose` returns, the result is durable and
 /// [`image`](Self::image) shows it; a refused command changes nothing; the same commands give the same image everywhere.
-pub(crate) trait Metadata: Send + Sync {
+pub trait Metadata: Send + Sync {
     /// Applies a command durably, and at most once. After the first poll it continues even if the future is dropped.
     ///
     /// # Errors
@@ -87,7 +83,7 @@ pub(crate) trait Metadata: Send + Sync {
 
 impl dyn Metadata {
     /// Waits until a condition on the image, the controller or the voters is true. Returns false if the metadata close first.
-    pub(crate) async fn wait_until(&self, is_true: impl Fn() -> bool) -> bool {
+    pub async fn wait_until(&self, is_true: impl Fn() -> bool) -> bool {
         let changes = self.changes();
         while let Some(seen) = changes.read(|count| *count) {
             if is_true() {
@@ -100,10 +96,10 @@ impl dyn Metadata {
 }
 
 /// A command on its way.
-pub(crate) type Proposal = BoxFuture<'static, Result<Change, MetadataError>>;
+pub type Proposal = BoxFuture<'static, Result<Change, MetadataError>>;
 
 /// What must be true when a command is applied.
-pub(crate) type Condition<'a> = &'a (dyn Fn(&Image) -> bool + Sync);
+pub type Condition<'a> = &'a (dyn Fn(&Image) -> bool + Sync);
 
 /// A command that was applied.
 #[derive(Clone, Debug, PartialEq)]
@@ -116,7 +112,7 @@ pub struct Change {
 
 /// Why a command was not applied.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub(crate) enum MetadataError {
+pub enum MetadataError {
     /// The state does not allow it; nothing was changed.
     #[error(transparent)]
     Refused(#[from] Refusal),
@@ -139,7 +135,7 @@ pub(crate) enum MetadataError {
 /// of this node proposed it. `follow` may block. It returns whether the part matches the image; if not, it is called again later.
 ///
 /// The task does not keep the part alive.
-pub(crate) fn follow_image<T: ?Sized + Send + Sync + 'static>(
+pub fn follow_image<T: ?Sized + Send + Sync + 'static>(
     metadata: &dyn Metadata,
     part: &Arc<T>,
     follow: fn(&Arc<T>) -> bool,
@@ -148,7 +144,7 @@ pub(crate) fn follow_image<T: ?Sized + Send + Sync + 'static>(
 }
 
 /// As [`follow_image`], for work that waits and does not block.
-pub(crate) fn follow_image_async<T: ?Sized + Send + Sync + 'static, F: Future<Output = bool> + Send>(
+pub fn follow_image_async<T: ?Sized + Send + Sync + 'static, F: Future<Output = bool> + Send>(
     metadata: &dyn Metadata,
     part: &Arc<T>,
     follow: impl Fn(Arc<T>) -> F + Send + 'static,

@@ -25,15 +25,17 @@ pub trait PeerCall: Serialize + DeserializeOwned {
 }
 
 /// A call that arrived and passed the checks.
-pub(crate) struct PeerRequest<C> {
+pub struct PeerRequest<C> {
     /// The caller. None only in calls that are allowed before joining.
-    pub(crate) sender: Option<NodeId>,
-    pub(crate) call: C,
-    pub(crate) parts: Vec<Bytes>,
+    pub sender: Option<NodeId>,
+    /// The request.
+    pub call: C,
+    /// The raw bytes beside it.
+    pub parts: Vec<Bytes>,
 }
 
 /// This node's end of the calls between nodes.
-pub(crate) struct PeerClient {
+pub struct PeerClient {
     transport: Arc<dyn Peers>,
     identity: OnceLock<Identity>,
     addresses: RwLock<BTreeMap<NodeId, Arc<str>>>,
@@ -54,33 +56,29 @@ struct Envelope<C> {
 }
 
 impl PeerClient {
-    pub(crate) fn new(transport: Arc<dyn Peers>) -> Self {
+    /// A client that knows neither its identity nor an address yet.
+    pub fn new(transport: Arc<dyn Peers>) -> Self {
         Self { transport, identity: OnceLock::new(), addresses: RwLock::default() }
     }
 
     /// Sets who this node is, as soon as that is known. It never changes afterwards.
-    pub(crate) fn set_identity(&self, cluster: ClusterId, node: NodeId) {
+    pub fn set_identity(&self, cluster: ClusterId, node: NodeId) {
         let identity = Identity { cluster, node };
         assert_eq!(*self.identity.get_or_init(|| identity), identity, "a node keeps its identity");
     }
 
     /// Sets where a node is called.
-    pub(crate) fn set_address(&self, node: NodeId, address: &str) {
+    pub fn set_address(&self, node: NodeId, address: &str) {
         self.addresses.write().insert(node, address.into());
     }
 
     /// Calls a node once, and waits for its response until the deadline.
-    pub(crate) async fn call<C: PeerCall>(
-        &self,
-        node: NodeId,
-        call: &C,
-        deadline: Instant,
-    ) -> Result<C::Response, PeerError> {
+    pub async fn call<C: PeerCall>(&self, node: NodeId, call: &C, deadline: Instant) -> Result<C::Response, PeerError> {
         Ok(self.call_with_parts(node, call, Vec::new(), deadline).await?.0)
     }
 
     /// As [`call`](Self::call), with raw bytes beside the request and beside the response.
-    pub(crate) async fn call_with_parts<C: PeerCall>(
+    pub async fn call_with_parts<C: PeerCall>(
         &self,
         node: NodeId,
         call: &C,
@@ -93,7 +91,7 @@ impl PeerClient {
     }
 
     /// Calls an address. If `node` is given, any other node at that address rejects the call.
-    pub(crate) async fn call_address<C: PeerCall>(
+    pub async fn call_address<C: PeerCall>(
         &self,
         address: &str,
         node: Option<NodeId>,
@@ -108,7 +106,7 @@ impl PeerClient {
     }
 
     /// Reads and checks a request, and returns the response of `handler`.
-    pub(crate) async fn serve<C: PeerCall, F: Future<Output = C::Response>>(
+    pub async fn serve<C: PeerCall, F: Future<Output = C::Response>>(
         &self,
         message: PeerMessage,
         handler: impl FnOnce(C) -> F,
@@ -119,7 +117,7 @@ impl PeerClient {
     }
 
     /// As [`serve`](Self::serve), for a handler that needs the sender or raw bytes.
-    pub(crate) async fn serve_with_parts<C: PeerCall, F: Future<Output = (C::Response, Vec<Bytes>)>>(
+    pub async fn serve_with_parts<C: PeerCall, F: Future<Output = (C::Response, Vec<Bytes>)>>(
         &self,
         message: PeerMessage,
         handler: impl FnOnce(PeerRequest<C>) -> F,

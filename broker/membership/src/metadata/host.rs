@@ -1,4 +1,4 @@
-//! What the quorum gets from the engine: the image as its state, `metadata.redb` as its disk, a peer call as its network.
+//! What the quorum gets from the node: the image as its state, `metadata.redb` as its disk, a peer call as its network.
 //!
 //! An old copy of a directory has forgotten votes and entries, so Raft must never meet it. Therefore each call carries what is
 //! needed to recognise one at either end. Not here: the receiver's check (`membership`).
@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use levada_metadata::{NodeRefusal, encode_result};
+use levada_metadata::{Command, Image, NodeRefusal, encode_result};
 use levada_model::NodeId;
+use levada_peers::{PeerCall, PeerClient};
 use levada_quorum::{Host, SendError, SendFuture, State, Write, WriteError};
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
@@ -19,13 +20,11 @@ use tokio::time::Instant;
 
 use super::identity::{History, Identity, IncarnationId, WriteCounts, WriteId};
 use super::store::Store;
-use super::{Command, Image};
 use crate::error::NodeFailure;
 use crate::options::ClusterOptions;
-use crate::peers::{PeerCall, PeerClient};
 
 /// Called when a write of the metadata has failed.
-pub(crate) type OnWriteError = Box<dyn Fn(&WriteError) + Send + Sync>;
+pub type OnWriteError = Box<dyn Fn(&WriteError) + Send + Sync>;
 
 /// The state, disk and network of this node's part of the quorum.
 pub(crate) struct QuorumHost {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use flate2::read::GzDecoder;
 use levada_cluster::FIRST_NODE;
 use levada_log::{CrashPlan, SimStorage, Storage};
+use levada_metadata::{Applied, Command, Image, Refusal, Stage};
 use levada_model::{ManualClock, ProducerId, Timestamp, TopicId, TopicName, limits};
 use levada_threads::Simulation;
 use proptest::collection::vec;
@@ -18,7 +19,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::backend::FileBackend;
-use super::{Applied, Change, Command, Image, Metadata, MetadataError, Refusal, ReplicatedMetadata, Stage};
+use super::{Change, Metadata, MetadataError, ReplicatedMetadata};
 use crate::error::OpenError;
 use crate::options::ClusterOptions;
 
@@ -36,7 +37,7 @@ fn try_open(disk: &SimStorage) -> Result<ReplicatedMetadata, OpenError> {
     Ok(metadata)
 }
 
-pub(crate) fn open(disk: &SimStorage) -> ReplicatedMetadata {
+fn open(disk: &SimStorage) -> ReplicatedMetadata {
     try_open(disk).expect("the metadata open")
 }
 
@@ -52,7 +53,7 @@ fn started(disk: &SimStorage) -> Image {
     Image { nodes: Arc::default(), ..Image::clone(&open(disk).image()) }
 }
 
-pub(crate) fn disk() -> SimStorage {
+fn disk() -> SimStorage {
     let disk = SimStorage::new(Arc::new(ManualClock::at(Timestamp(0))));
     disk.create_dir("data".as_ref()).expect("created");
     disk.sync_dir("".as_ref()).expect("durable");
@@ -79,7 +80,8 @@ async fn propose(metadata: &ReplicatedMetadata, command: &Command) -> Result<Cha
 
 /// A disk with the metadata that an earlier version left, whose topics' rows have the partitions.
 fn earlier_version() -> SimStorage {
-    let archive = include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/data-directory-1.tar.gz"));
+    let archive =
+        include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/../engine/tests/fixtures/data-directory-1.tar.gz"));
     let mut archive = tar::Archive::new(GzDecoder::new(&archive[..]));
     let mut entries = archive.entries().expect("an archive").map(|entry| entry.expect("an entry"));
     let metadata = entries.find(|entry| entry.path().expect("a path").ends_with("metadata.redb"));

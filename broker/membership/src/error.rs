@@ -1,0 +1,54 @@
+//! Why a node cannot open its metadata, or cannot be in its cluster.
+
+use levada_log::StorageError;
+use levada_model::{ClusterId, NodeId};
+use thiserror::Error;
+
+/// Why the metadata could not be opened.
+#[derive(Debug, Error)]
+pub enum OpenError {
+    /// The file system failed.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// The store cannot be used; nothing was changed.
+    #[error("the metadata in {path}: {detail}")]
+    Metadata {
+        /// The file.
+        path: String,
+        /// What is wrong and what to do.
+        detail: String,
+    },
+    /// The node cannot take part in its cluster.
+    #[error(transparent)]
+    Node(#[from] NodeFailure),
+}
+
+/// Why a node cannot start or continue. The process should exit with this message.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum NodeFailure {
+    /// The cluster knows a registration or a write of the metadata that this directory has not made.
+    #[error(
+        "this data directory is an old copy of that of node {0}, so it may lack records and votes; start with the current \
+         directory, or join with an empty one and run `levada cluster remove {0}`"
+    )]
+    OldCopy(NodeId),
+    /// An address to join belongs to another cluster.
+    #[error(
+        "{address} is a node of another cluster, {other}; this data directory belongs to cluster {own}; correct --join, or \
+         join with an empty data directory"
+    )]
+    OtherCluster {
+        /// The directory's cluster.
+        own: ClusterId,
+        /// The address.
+        address: String,
+        /// The cluster at that address.
+        other: ClusterId,
+    },
+    /// The node was removed, its version is too old, or the cluster has too many nodes.
+    #[error("the cluster rejects this node: {0}")]
+    Rejected(String),
+    /// The node cannot read or write the metadata, or cannot open its logs.
+    #[error("{0}")]
+    Broken(String),
+}
