@@ -15,7 +15,7 @@ use levada_membership::{ClusterOptions, Membership, NodeFailure};
 use levada_model::{Authorizer, Clock, ClusterId, NodeId, Operation, Principal, Resource};
 use levada_partition::{DirectoryOptions, LogThreads, StopReason};
 use levada_replicas::Replicas;
-use levada_threads::{run_blocking, run_in_parallel, run_to_completion};
+use levada_threads::{boxed, run_blocking, run_in_parallel, run_to_completion};
 use parking_lot::Mutex;
 
 use crate::cluster::Heartbeats;
@@ -161,6 +161,7 @@ impl Engine {
     ///
     /// # Errors
     /// When it never will be.
+    #[boxed]
     pub async fn ready(&self) -> Result<(), NodeFailure> {
         self.parts.membership.ready().await
     }
@@ -172,12 +173,14 @@ impl Engine {
     }
 
     /// Waits until the node cannot continue.
+    #[boxed]
     pub async fn failed(&self) -> NodeFailure {
         self.parts.membership.failed().await
     }
 
     /// Before a stop, lets other nodes lead this node's partitions. It still answers all calls. Waits for five election
     /// timeouts at most, and not at all if no other node is live.
+    #[boxed]
     pub async fn hand_over(&self) {
         self.parts.membership.hand_over().await;
     }
@@ -219,6 +222,7 @@ impl Engine {
     }
 
     /// Runs the maintenance of all topics now, as at every interval, and the timers of groups and transactions.
+    #[boxed]
     pub async fn run_maintenance(&self) {
         self.parts.groups.shards().tick();
         self.parts.transactions.shards().tick();
@@ -235,6 +239,7 @@ impl Engine {
     ///
     /// # Errors
     /// When a log could not be closed; the next start recovers.
+    #[boxed]
     pub async fn close(&self) -> Result<(), CloseError> {
         let mut closed = self.parts.closed.lock().await;
         if *closed {

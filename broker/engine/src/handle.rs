@@ -18,6 +18,7 @@ use levada_model::{
 };
 use levada_partition::{Isolation, NewAppend, PartitionError};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
+use levada_threads::boxed;
 use thiserror::Error;
 
 use crate::catalog::{AcceptedAppend, PartitionHandle, Topic};
@@ -122,6 +123,7 @@ impl EngineHandle {
     }
 
     /// Waits until the image and the topics have every change that any node had completed before the call.
+    #[boxed]
     pub async fn catch_up(&self) -> Result<(), ClusterError> {
         self.context.catch_up().await
     }
@@ -133,6 +135,7 @@ impl EngineHandle {
 
     /// Applies a command if the newest image meets a condition; no node changes topics, modules or processors in between. Returns
     /// when the internal topics match the change.
+    #[boxed]
     pub async fn propose_if(
         &self,
         command: Command,
@@ -171,6 +174,7 @@ impl EngineHandle {
     }
 
     /// As [`topic_by_id`](Self::topic_by_id). If the topic is not open, it first makes the topics match the image.
+    #[boxed]
     pub async fn open_topic(&self, id: TopicId) -> Option<Arc<Topic>> {
         if self.topic_by_id(id).is_none() {
             self.topics.follow_image().await;
@@ -179,6 +183,7 @@ impl EngineHandle {
     }
 
     /// The topic, if `who` may read it; also if another node has just created it.
+    #[boxed]
     pub async fn readable_topic(&self, who: &Principal, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
         self.context.readable_topic(who, name).await
     }
@@ -190,6 +195,7 @@ impl EngineHandle {
     }
 
     /// The offset of a start position, between the log start and the high watermark.
+    #[boxed]
     pub async fn resolve_position(
         &self,
         topic: &Topic,
@@ -205,6 +211,7 @@ impl EngineHandle {
 
     /// Where a reader continues that was at `next` in `epoch`. That is earlier if an unclean election has lost records that it has
     /// read.
+    #[boxed]
     pub async fn surviving_position(
         &self,
         partition: &PartitionHandle,
@@ -215,6 +222,7 @@ impl EngineHandle {
     }
 
     /// Reads committed records up to the marks that this node knows. Does not wait for records.
+    #[boxed]
     pub async fn read(
         &self,
         topic: &Topic,
@@ -227,6 +235,7 @@ impl EngineHandle {
     }
 
     /// Reads a partition as a client does.
+    #[boxed]
     pub async fn fetch(
         &self,
         topic: &Topic,
@@ -245,6 +254,7 @@ impl EngineHandle {
 impl EngineHandle {
     /// Produces to this topic, and not to a later one of its name. Does not wait until the records are stored. After an error,
     /// nothing was stored.
+    #[boxed]
     pub async fn produce(
         &self,
         who: &Principal,
@@ -260,11 +270,13 @@ impl EngineHandle {
     }
 
     /// Removes the records below a committed offset. Returns the log start when all in-sync replicas have it.
+    #[boxed]
     pub async fn truncate_front(&self, partition: &PartitionHandle, before: Offset) -> Result<Offset, PartitionError> {
         partition.truncate_front(before).await
     }
 
     /// Stores a dead letter, and creates its topic if it does not exist. `location` replaces the key of a record without one.
+    #[boxed]
     pub async fn store_dead_letter(
         &self,
         topic: &TopicName,
@@ -281,16 +293,19 @@ impl EngineHandle {
     }
 
     /// Starts a producer. Earlier producers with this id are fenced, and their open transaction is aborted before this returns.
+    #[boxed]
     pub async fn start_producer(&self, id: &TransactionalId, timeout_ms: u64) -> Result<Producer, TransactionError> {
         self.transactions.start_producer(id, timeout_ms).await
     }
 
     /// Begins a transaction. Repeated while the transaction is open, it returns the same one.
+    #[boxed]
     pub async fn begin_transaction(&self, producer: Producer) -> Result<TransactionHandle, TransactionError> {
         self.transactions.begin(producer).await
     }
 
     /// Adds partitions to a transaction, durably. It must come before an [`append`](Self::append) in the transaction.
+    #[boxed]
     pub async fn add_partitions(
         &self,
         transaction: TransactionHandle,
@@ -300,6 +315,7 @@ impl EngineHandle {
     }
 
     /// Adds the positions of a group to a transaction, which commits them.
+    #[boxed]
     pub async fn add_positions(
         &self,
         transaction: TransactionHandle,
@@ -311,6 +327,7 @@ impl EngineHandle {
     }
 
     /// Ends a transaction. Returns when the outcome can be read, with the producer for the next transaction.
+    #[boxed]
     pub async fn end_transaction(
         &self,
         transaction: TransactionHandle,
@@ -320,6 +337,7 @@ impl EngineHandle {
     }
 
     /// Waits until the last transaction of an id can be read, if its outcome is decided.
+    #[boxed]
     pub async fn wait_for_markers(&self, id: &TransactionalId) -> Result<(), TransactionError> {
         self.transactions.wait_for_markers(id).await
     }
@@ -328,11 +346,13 @@ impl EngineHandle {
 /// The committed offsets of a group without members. See [`with_reset_epoch`](crate::with_reset_epoch) for their reset epoch.
 impl EngineHandle {
     /// The committed positions; empty without a group.
+    #[boxed]
     pub async fn positions(&self, group: &GroupName) -> Result<BTreeMap<TopicPartition, Committed>, GroupError> {
         self.groups.positions(group).await
     }
 
     /// Commits positions durably, all in one batch.
+    #[boxed]
     pub async fn commit_positions(
         &self,
         group: &GroupName,
@@ -342,6 +362,7 @@ impl EngineHandle {
     }
 
     /// The same for the partitions that have no position of this reset epoch, so that a late node moves no position back.
+    #[boxed]
     pub async fn commit_first_positions(
         &self,
         group: &GroupName,
@@ -351,6 +372,7 @@ impl EngineHandle {
     }
 
     /// Deletes the group, unless it has a position of this reset epoch or a later one.
+    #[boxed]
     pub async fn delete_positions(&self, group: &GroupName, epoch: u64) -> Result<(), GroupError> {
         self.groups.delete_positions(group, epoch).await
     }
@@ -364,6 +386,7 @@ impl EngineHandle {
     }
 
     /// The same, also for a version that another node has just stored.
+    #[boxed]
     pub async fn find_module(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
         self.context.modules.find(module).await
     }
@@ -375,11 +398,13 @@ impl EngineHandle {
     }
 
     /// Loads a version, if it is not loaded.
+    #[boxed]
     pub async fn load_module(&self, module: &ModuleRef) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
         self.context.modules.version(module).await
     }
 
     /// The same for a version that the metadata need not name yet.
+    #[boxed]
     pub async fn load_version(&self, version: &Arc<ModuleVersionImage>) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
         self.context.modules.load_version(version).await
     }

@@ -79,7 +79,6 @@ pub use levada_metadata::{ModuleUse, NodeRefusal, StartPosition};
 pub use levada_partition::{Isolation, PartitionError, PartitionUnavailable};
 pub use levada_peers::{PeerError, PeerFuture, PeerMessage, PeerRejection, Peers};
 pub use levada_replicas::ReplicationStats;
-pub use levada_threads::{CpuWork as Work, run_cpu_work as compute};
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
 pub use pattern::{PatternError, select_by_pattern};
 pub use produce::{

@@ -2,6 +2,7 @@
 
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_replicas::FetchCall;
+use levada_threads::boxed;
 
 use crate::broadcast::CatchUp;
 use crate::catalog::{PartitionCalls, WatchMarks};
@@ -19,6 +20,7 @@ impl Engine {
     ///
     /// # Errors
     /// When the call was not run. A call that ran and failed has its error in the response.
+    #[boxed]
     pub async fn serve_peer(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
         let parts = &self.parts;
         let peers = &parts.context.peers;

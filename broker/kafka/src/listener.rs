@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::Engine;
+use levada_threads::boxed;
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -78,6 +79,7 @@ impl KafkaListener {
     }
 
     /// Drains, waits until `deadline` for the connections, and closes those that still run then.
+    #[boxed]
     pub async fn stop(mut self, deadline: Instant) {
         self.drain();
         let _ = timeout_at(deadline, self.accepting.join_next()).await;

@@ -16,7 +16,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_model::{ClusterId, NodeId};
 use levada_partition::LogDirectory;
 use levada_peers::{PeerError, PeerRejection};
-use levada_threads::{WatchedValue, run_blocking};
+use levada_threads::{WatchedValue, boxed, run_blocking};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::error::NodeFailure;
@@ -89,6 +89,7 @@ impl Membership {
     }
 
     /// Joins the cluster if the directory has none, and registers. It never returns if the node fails.
+    #[boxed]
     pub async fn register(&self, kept: bool) {
         let metadata = &*self.metadata;
         while !self.succeeds(metadata.store_identity().await).await {}
@@ -233,6 +234,7 @@ impl Membership {
     }
 
     /// Waits until the node is ready, or never will be.
+    #[boxed]
     pub async fn ready(&self) -> Result<(), NodeFailure> {
         let ready = self.stage.wait_for(|stage| match stage {
             NodeStage::Starting(_) => None,
@@ -243,6 +245,7 @@ impl Membership {
     }
 
     /// Waits until the node cannot continue.
+    #[boxed]
     pub async fn failed(&self) -> NodeFailure {
         let failed = self.stage.wait_for(|stage| match stage {
             NodeStage::Failed(failure) => Some(failure.clone()),
@@ -252,6 +255,7 @@ impl Membership {
     }
 
     /// Ends this node's incarnation, so that other replicas lead. Returns at once if no other node could.
+    #[boxed]
     pub async fn hand_over(&self) {
         let (image, node) = (self.metadata.image(), self.metadata.node());
         let has_successor = image.nodes.members().any(|(id, other)| id != node && other.is_live);

@@ -15,6 +15,7 @@ use levada_kafka::{KafkaListener, KafkaOptions};
 use levada_model::{AllowAll, SystemClock};
 use levada_processors::ProcessorService;
 use levada_server::{Backend, OptionError, Server, ServerOptions};
+use levada_threads::boxed;
 use thiserror::Error;
 use tokio::sync::{SetOnce, oneshot};
 use tokio::task::JoinHandle;
@@ -115,6 +116,7 @@ struct ForClients {
 ///
 /// # Errors
 /// When an option is invalid, the data directory cannot be used, or the address cannot be listened on.
+#[boxed]
 pub async fn start(options: NodeOptions) -> Result<Node, StartError> {
     start_with(options, Ok).await
 }
@@ -282,6 +284,7 @@ impl Node {
     ///
     /// # Errors
     /// When it could not be opened; the node then responds with 503 until it is shut down.
+    #[boxed]
     pub async fn opened(&mut self) -> Result<(), ReadyError> {
         let Some(opening) = &mut self.opening else { return Ok(()) };
         let opened = opening.await;
@@ -290,6 +293,7 @@ impl Node {
     }
 
     /// Returns when the node cannot continue, for example because it was removed from its cluster.
+    #[boxed]
     pub async fn failed(&self) -> NodeFailure {
         self.engine.wait().await.failed().await
     }
@@ -302,6 +306,7 @@ impl Node {
     ///
     /// # Errors
     /// When the logs could not be closed cleanly; the next start recovers.
+    #[boxed]
     pub async fn shutdown(mut self) -> Result<(), ShutdownError> {
         self.server.announce_shutdown();
         drop(self.waits_for_cluster.take());

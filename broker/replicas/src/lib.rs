@@ -17,7 +17,7 @@ use levada_metadata::PartitionImage;
 use levada_model::NodeId;
 use levada_partition::{LogDirectory, Partition, PartitionKey};
 use levada_peers::PeerClient;
-use levada_threads::WatchedValue;
+use levada_threads::{WatchedValue, boxed};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -101,6 +101,7 @@ impl Replicas {
     }
 
     /// Fetches and proposes until the future is dropped.
+    #[boxed]
     pub async fn run(self: Arc<Self>) {
         let mut tasks = JoinSet::new();
         tasks.spawn(proposals::run(self.clone()));

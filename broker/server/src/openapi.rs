@@ -12,8 +12,8 @@ use bytes::Bytes;
 use http::header;
 use levada_api::media::{JSON, PROBLEM, TEXT};
 use levada_api::{ErrorCode, Problem};
-use levada_engine::{Work, compute};
 use levada_model::limits::JSON_INTEGER_MAX;
+use levada_threads::{CpuWork, run_cpu_work};
 use serde_json::{Map, Value, json};
 use tokio::sync::OnceCell;
 use utoipa::openapi::schema::{KnownFormat, SchemaFormat, Type};
@@ -221,7 +221,8 @@ fn open_free_objects(value: &mut Value) {
 pub(crate) fn with_document(api: ApiRouter) -> Router<AppState> {
     let (descriptions, text) = (api.descriptions, Arc::new(OnceCell::new()));
     let document = get(move || async move {
-        let text = text.get_or_init(|| compute(Work::Parse, usize::MAX, move || build_document(&descriptions))).await;
+        let text =
+            text.get_or_init(|| run_cpu_work(CpuWork::Parse, usize::MAX, move || build_document(&descriptions))).await;
         ([(header::CONTENT_TYPE, JSON)], text.clone())
     });
     api.router.route("/openapi.json", document)

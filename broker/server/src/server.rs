@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use levada_engine::{Engine, Peers};
+use levada_threads::boxed;
 use prometheus_client::registry::Registry;
 use socket2::SockRef;
 use thiserror::Error;
@@ -63,6 +64,7 @@ impl Server {
     ///
     /// # Errors
     /// When an option or the clock is invalid, or the address cannot be listened on.
+    #[boxed]
     pub async fn start(options: &ServerOptions, backend: Arc<SetOnce<Backend>>) -> Result<Self, StartError> {
         options.check()?;
         #[expect(
@@ -117,6 +119,7 @@ impl Server {
 
     /// Stops accepting connections, and waits for at most `time_max` until the running requests have finished. Then it notifies
     /// the responses without an end that the engine will close.
+    #[boxed]
     pub async fn drain(&mut self, time_max: Duration) {
         self.phase.send_replace(Phase::Draining);
         self.sampling.shutdown().await;
@@ -128,6 +131,7 @@ impl Server {
 
     /// Waits until `deadline` for the connections that are left, and closes those that still run then. Call
     /// [`drain`](Self::drain) before.
+    #[boxed]
     pub async fn stop(self, deadline: Instant) {
         let _ = timeout_at(deadline, self.permits.clients_closed()).await;
         self.phase.send_replace(Phase::Aborting);

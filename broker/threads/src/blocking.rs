@@ -3,7 +3,9 @@
 //!
 //! Not here: the limit for heavy computing (`cpu_work`).
 
+use std::any::Any;
 use std::num::NonZero;
+use std::pin::Pin;
 use std::thread;
 
 use parking_lot::Mutex;
@@ -11,18 +13,33 @@ use tokio::task::JoinHandle;
 
 use crate::simulation::is_simulated;
 
+/// The result of any task. tokio's code for tasks is large, and is compiled for each type of work and result, so all work here has
+/// the same types.
+type AnyResult = Box<dyn Any + Send>;
+
 /// Runs work that blocks on a thread that may block. It runs to its end even if the returned future is dropped.
 pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let task = if is_simulated() { tokio::spawn(async { work() }) } else { tokio::task::spawn_blocking(work) };
-    result_of(task).await
+    downcast(result_of(start_blocking(Box::new(|| Box::new(work())))).await)
 }
 
 /// Runs async work of several steps to its end, even if the returned future is dropped.
 pub async fn run_to_completion<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
-    result_of(tokio::spawn(work)).await
+    downcast(result_of(start(Box::pin(async { Box::new(work.await) as AnyResult }))).await)
 }
 
-async fn result_of<T>(task: JoinHandle<T>) -> T {
+fn start_blocking(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
+    if is_simulated() { start(Box::pin(async { work() })) } else { tokio::task::spawn_blocking(work) }
+}
+
+fn start(work: Pin<Box<dyn Future<Output = AnyResult> + Send>>) -> JoinHandle<AnyResult> {
+    tokio::spawn(work)
+}
+
+fn downcast<T: 'static>(result: AnyResult) -> T {
+    *result.downcast().expect("the work returns this type")
+}
+
+async fn result_of(task: JoinHandle<AnyResult>) -> AnyResult {
     match task.await {
         Ok(value) => value,
         Err(error) => match error.try_into_panic() {

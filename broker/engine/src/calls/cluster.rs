@@ -6,6 +6,7 @@ use levada_cluster::{ReplicaChange, RowChange};
 use levada_membership::MetadataError;
 use levada_metadata::{Applied, Command, Image, NodeRefusal, Refusal};
 use levada_model::{NodeId, Operation, PartitionIndex, Principal, Resource, TopicName};
+use levada_threads::boxed;
 
 use crate::cluster::{ClusterDescription, Election, ElectionOutcome, PartitionReplicas};
 use crate::engine::Engine;
@@ -25,6 +26,7 @@ impl Engine {
     ///
     /// # Errors
     /// Without a quorum. The message says what is missing.
+    #[boxed]
     pub async fn confirm_metadata(&self) -> Result<(), ClusterError> {
         self.parts.context.catch_up().await
     }
@@ -39,6 +41,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`AdminError`].
+    #[boxed]
     pub async fn drain_node(&self, who: &Principal, node: NodeId, draining: bool) -> Result<(), AdminError> {
         self.begin_admin(who).await?;
         self.propose_admin(Command::DrainNode { node, draining }).await.map(drop)
@@ -48,6 +51,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`AdminError`]. A removal that would lose committed records is rejected.
+    #[boxed]
     pub async fn remove_node(&self, who: &Principal, node: NodeId) -> Result<(), AdminError> {
         self.begin_admin(who).await?;
         self.propose_admin(Command::RemoveNode { node }).await.map(drop)
@@ -57,6 +61,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`AdminError`].
+    #[boxed]
     pub async fn reassign_partition(
         &self,
         who: &Principal,
@@ -80,6 +85,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`AdminError`].
+    #[boxed]
     pub async fn elect_leaders(
         &self,
         who: &Principal,

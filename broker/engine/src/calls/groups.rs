@@ -7,6 +7,7 @@ use levada_coordinator::{AssignorFallback, GroupSummary, GroupView, MemberSummar
 use levada_model::{
     GroupName, MemberId, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName,
 };
+use levada_threads::boxed;
 
 use crate::context::Context;
 use crate::engine::Engine;
@@ -21,6 +22,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn join_group(
         &self,
         who: &Principal,
@@ -39,6 +41,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn heartbeat(
         &self,
         who: &Principal,
@@ -54,6 +57,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn fetch_group(
         &self,
         who: &Principal,
@@ -70,6 +74,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn member_resumes(
         &self,
         who: &Principal,
@@ -93,6 +98,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn commit_member(
         &self,
         who: &Principal,
@@ -110,6 +116,7 @@ impl Engine {
     /// # Errors
     /// See [`GroupError`]; [`GroupError::Offsets`] has the indexes of offsets without a record. If storing fails after
     /// some were stored, it is [`GroupError::InPart`]; then the same request can be repeated.
+    #[boxed]
     pub async fn reject(
         &self,
         who: &Principal,
@@ -125,6 +132,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn leave_group(&self, who: &Principal, group: &GroupName, member: &MemberId) -> Result<(), GroupError> {
         self.parts.context.authorize(who, Operation::Read, Resource::Group(group))?;
         self.parts.groups.leave(group, member).await
@@ -134,6 +142,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn list_groups(&self, who: &Principal) -> Result<Vec<GroupSummary>, GroupError> {
         let mut groups = self.parts.groups.list().await?;
         groups.retain(|summary| {
@@ -147,6 +156,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn describe_group(&self, who: &Principal, group: &GroupName) -> Result<GroupDescription, GroupError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
         let (view, last_fetches) = self.parts.groups.view(group).await?;
@@ -176,6 +186,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn group_topics(&self, who: &Principal, group: &GroupName) -> Result<Vec<TopicName>, GroupError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
         let (view, _) = self.parts.groups.view(group).await?;
@@ -192,6 +203,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn group_offsets(&self, who: &Principal, group: &GroupName) -> Result<Vec<CommittedOffset>, GroupError> {
         self.parts.context.authorize(who, Operation::Read, Resource::Group(group))?;
         self.parts.groups.offsets(group).await
@@ -201,6 +213,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn commit_group_offsets(
         &self,
         who: &Principal,
@@ -220,6 +233,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn delete_group(&self, who: &Principal, group: &GroupName) -> Result<(), GroupError> {
         self.parts.context.authorize(who, Operation::Delete, Resource::Group(group))?;
         refuse_internal(group)?;
@@ -230,6 +244,7 @@ impl Engine {
     ///
     /// # Errors
     /// When there is no coordinator now.
+    #[boxed]
     pub async fn group_coordinator(&self, group: &str) -> Result<NodeId, GroupError> {
         Ok(self.parts.groups.shards().node_of(group).await?)
     }

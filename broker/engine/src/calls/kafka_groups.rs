@@ -10,6 +10,7 @@ use levada_extension::TopicPartition;
 use levada_model::{
     Denied, GroupName, InstanceId, MemberId, Operation, PartitionIndex, Principal, Resource, TopicName,
 };
+use levada_threads::boxed;
 
 use crate::engine::Engine;
 use crate::error::GroupError;
@@ -36,6 +37,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`KafkaGroupError`].
+    #[boxed]
     pub async fn join_classic_group(
         &self,
         who: &Principal,
@@ -50,6 +52,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`KafkaGroupError`].
+    #[boxed]
     pub async fn sync_classic_group(
         &self,
         who: &Principal,
@@ -65,6 +68,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`KafkaGroupError`].
+    #[boxed]
     pub async fn classic_heartbeat(
         &self,
         who: &Principal,
@@ -79,6 +83,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`KafkaGroupError`].
+    #[boxed]
     pub async fn remove_member(
         &self,
         who: &Principal,
@@ -94,6 +99,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`KafkaGroupError`].
+    #[boxed]
     pub async fn remove_instance(
         &self,
         who: &Principal,
@@ -109,6 +115,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`KafkaGroupError`].
+    #[boxed]
     pub async fn consumer_heartbeat(
         &self,
         who: &Principal,
@@ -129,6 +136,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`KafkaGroupError`].
+    #[boxed]
     pub async fn commit_kafka_offsets(
         &self,
         who: &Principal,
@@ -144,6 +152,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn kafka_offsets(&self, who: &Principal, group: &GroupName) -> Result<KafkaOffsets, GroupError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
         self.parts.groups.kafka_offsets(group).await
@@ -153,6 +162,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`KafkaGroupError`].
+    #[boxed]
     pub async fn delete_group_offsets(
         &self,
         who: &Principal,
@@ -168,6 +178,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn list_kafka_groups(&self, who: &Principal) -> Result<Vec<(GroupName, KafkaGroup)>, GroupError> {
         let mut groups = self.parts.groups.shards().kafka_groups().await?.concat().await?;
         groups
@@ -180,6 +191,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn describe_kafka_group(
         &self,
         who: &Principal,
@@ -194,6 +206,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupSettingError`].
+    #[boxed]
     pub async fn set_group_session_timeout(
         &self,
         who: &Principal,
@@ -210,6 +223,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn group_session_timeout(&self, who: &Principal, group: &GroupName) -> Result<Option<u64>, GroupError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
         self.parts.groups.session_timeout(group).await
@@ -219,6 +233,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub async fn list_configured_groups(&self, who: &Principal) -> Result<Vec<GroupName>, GroupError> {
         let mut groups = self.parts.groups.configured_groups().await?;
         groups.retain(|name| self.parts.context.authorize(who, Operation::Describe, Resource::Group(name)).is_ok());

@@ -2,6 +2,7 @@
 
 use levada_model::{HeldBytes, LeaderEpoch, Offset, Principal, TopicName};
 use levada_partition::Isolation;
+use levada_threads::boxed;
 
 use crate::engine::Engine;
 use crate::error::{KafkaProduceError, KafkaReadError};
@@ -14,17 +15,19 @@ impl Engine {
     ///
     /// # Errors
     /// See [`KafkaProduceError`]; nothing was stored then.
-    pub async fn begin_kafka_batch(
-        &self,
+    #[boxed]
+    pub async fn begin_kafka_batch<'a>(
+        &'a self,
         who: &Principal,
         topic: &TopicName,
-        batch: KafkaBatch<'_>,
+        batch: KafkaBatch<'a>,
     ) -> Result<AcceptedBatch, KafkaProduceError> {
         self.parts.writer.begin_kafka_batch(who, topic, batch).await
     }
 
     /// Reads many partitions. Returns a result for each, in the order of the request, and their part of the memory for
     /// reads: keep it until the batches are sent.
+    #[boxed]
     pub async fn kafka_fetch(
         &self,
         who: &Principal,
@@ -37,6 +40,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`KafkaReadError`].
+    #[boxed]
     pub async fn find_offset(
         &self,
         who: &Principal,
@@ -51,6 +55,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`KafkaReadError`].
+    #[boxed]
     pub async fn end_of_epoch(
         &self,
         who: &Principal,

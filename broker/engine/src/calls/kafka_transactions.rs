@@ -6,6 +6,7 @@ use levada_coordinator::{
 use levada_extension::TopicPartition;
 use levada_log::ProducerState;
 use levada_model::{GroupName, Operation, PartitionIndex, Principal, Resource, TopicName, TransactionalId};
+use levada_threads::boxed;
 
 use crate::engine::Engine;
 use crate::error::{FetchError, TransactionError};
@@ -17,6 +18,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TransactionError`].
+    #[boxed]
     pub async fn init_kafka_producer(
         &self,
         who: &Principal,
@@ -33,6 +35,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TransactionError`].
+    #[boxed]
     pub async fn add_kafka_partitions(
         &self,
         who: &Principal,
@@ -49,6 +52,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TransactionError`].
+    #[boxed]
     pub async fn add_kafka_group(
         &self,
         who: &Principal,
@@ -66,6 +70,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`KafkaGroupError`].
+    #[boxed]
     pub async fn add_kafka_offsets(
         &self,
         who: &Principal,
@@ -86,6 +91,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TransactionError`].
+    #[boxed]
     pub async fn end_kafka_transaction(
         &self,
         who: &Principal,
@@ -101,6 +107,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TransactionError`].
+    #[boxed]
     pub async fn describe_transactional_id(
         &self,
         who: &Principal,
@@ -115,6 +122,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TransactionError`].
+    #[boxed]
     pub async fn list_transactional_ids(
         &self,
         who: &Principal,
@@ -134,6 +142,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`FetchError`].
+    #[boxed]
     pub async fn describe_producers(
         &self,
         who: &Principal,

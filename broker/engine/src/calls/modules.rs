@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use levada_extension::HostUsage;
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, limits};
-use levada_threads::run_to_completion;
+use levada_threads::{boxed, run_to_completion};
 
 use crate::engine::Engine;
 use crate::error::ModuleError;
@@ -17,6 +17,7 @@ impl Engine {
     /// # Errors
     /// See [`ModuleError`]; then the active version does not change. A version is not activated if a use that follows
     /// the active version needs another world, or has a config that it rejects.
+    #[boxed]
     pub async fn put_module(
         &self,
         who: &Principal,
@@ -55,6 +56,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`ModuleError::Denied`].
+    #[boxed]
     pub async fn modules(&self, who: &Principal) -> Result<Vec<ModuleInfo>, ModuleError> {
         let context = &self.parts.context;
         Ok(self
@@ -68,6 +70,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`ModuleError`].
+    #[boxed]
     pub async fn module(&self, who: &Principal, name: &ModuleName) -> Result<ModuleInfo, ModuleError> {
         self.parts.context.authorize(who, Operation::Describe, Resource::Module(name))?;
         self.parts.module_changes.get(name).await
@@ -78,6 +81,7 @@ impl Engine {
     /// # Errors
     /// See [`ModuleError`]; also when a use that follows the active version needs another world, or has a config that
     /// this version rejects.
+    #[boxed]
     pub async fn activate_module(
         &self,
         who: &Principal,
@@ -93,6 +97,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`ModuleError`].
+    #[boxed]
     pub async fn delete_module(&self, who: &Principal, name: &ModuleName) -> Result<(), ModuleError> {
         self.parts.context.authorize(who, Operation::Delete, Resource::Module(name))?;
         let (changes, name) = (self.parts.module_changes.clone(), name.clone());
@@ -103,6 +108,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`ModuleError`].
+    #[boxed]
     pub async fn module_wasm(&self, who: &Principal, name: &ModuleName, version: u32) -> Result<Bytes, ModuleError> {
         self.parts.context.authorize(who, Operation::Read, Resource::Module(name))?;
         let modules = &self.parts.context.modules;
@@ -120,6 +126,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`ModuleError`].
+    #[boxed]
     pub async fn record_filter(
         &self,
         who: &Principal,

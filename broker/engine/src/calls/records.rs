@@ -3,6 +3,7 @@
 use levada_membership::MetadataError;
 use levada_model::{Operation, PartitionIndex, Principal, ProducerEpoch, ProducerId, Resource, Timestamp, TopicName};
 use levada_partition::Isolation;
+use levada_threads::boxed;
 
 use crate::engine::Engine;
 use crate::error::{ClusterError, FetchError, ProduceError};
@@ -18,6 +19,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`ProduceError`]; nothing was stored then. Later errors are in [`Produced::records`].
+    #[boxed]
     pub async fn produce(
         &self,
         who: &Principal,
@@ -32,6 +34,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`ProduceError`]; nothing was stored then.
+    #[boxed]
     pub async fn begin_produce(
         &self,
         who: &Principal,
@@ -47,6 +50,7 @@ impl Engine {
     /// # Errors
     /// [`ProduceError::NotFound`].
     #[cfg(feature = "sim")]
+    #[boxed]
     pub async fn produce_unchecked(
         &self,
         who: &Principal,
@@ -62,6 +66,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`ProduceError`].
+    #[boxed]
     pub async fn produce_batches(
         &self,
         who: &Principal,
@@ -75,6 +80,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`ProduceError::Closing`], [`ProduceError::Cluster`] without a quorum, or [`ProduceError::Fenced`] if the disk fails.
+    #[boxed]
     pub async fn init_producer(&self, who: &Principal) -> Result<(ProducerId, ProducerEpoch), ProduceError> {
         self.assign_producer_id(who, self.parts.context.producer_ids.give()).await
     }
@@ -83,6 +89,7 @@ impl Engine {
     ///
     /// # Errors
     /// As [`init_producer`](Self::init_producer).
+    #[boxed]
     pub async fn init_producer_with_fixed_epoch(
         &self,
         who: &Principal,
@@ -111,6 +118,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`FetchError`].
+    #[boxed]
     pub async fn fetch(
         &self,
         who: &Principal,
@@ -128,6 +136,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`FetchError`].
+    #[boxed]
     pub async fn offsets_for_time(
         &self,
         who: &Principal,
@@ -141,6 +150,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`FetchError`].
+    #[boxed]
     pub async fn volume(
         &self,
         who: &Principal,
@@ -156,6 +166,7 @@ impl Engine {
     /// # Errors
     /// See [`FetchError`]; also when a position is beyond its partition's end. A position below the log start is no
     /// error: the reader returns a gap, and continues after it.
+    #[boxed]
     pub async fn topic_reader(
         &self,
         who: &Principal,
@@ -171,6 +182,7 @@ impl Engine {
     ///
     /// # Errors
     /// As [`topic_reader`](Self::topic_reader); also when the start names a partition that does not exist.
+    #[boxed]
     pub async fn topics_reader(
         &self,
         who: &Principal,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_model::{NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
+use levada_threads::boxed;
 
 use crate::broadcast::CatchUp;
 use crate::catalog::Topic;
@@ -22,6 +23,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TopicError`].
+    #[boxed]
     pub async fn create_topic(&self, who: &Principal, new: CreateTopic) -> Result<TopicDescription, TopicError> {
         self.create_topic_on(who, new, Vec::new()).await
     }
@@ -30,6 +32,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TopicError`].
+    #[boxed]
     pub async fn create_topic_on(
         &self,
         who: &Principal,
@@ -46,6 +49,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TopicError`].
+    #[boxed]
     pub async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
         self.authorize_creation(who, &new.name)?;
         self.parts.topics.check_new_topic(new).await
@@ -55,6 +59,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TopicError`].
+    #[boxed]
     pub async fn describe_or_create_topic(
         &self,
         who: &Principal,
@@ -98,6 +103,7 @@ impl Engine {
     }
 
     /// As [`list_topics`](Self::list_topics), with descriptions as those of [`inspect_topic`](Self::inspect_topic).
+    #[boxed]
     pub async fn inspect_topics(&self, who: &Principal, after: Option<&TopicName>, limit: usize) -> TopicPage {
         try_catch_up(&self.parts.context).await;
         let (topics, next_after) = self.page_of_topics(who, after, limit);
@@ -125,6 +131,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TopicError`].
+    #[boxed]
     pub async fn inspect_topic(&self, who: &Principal, name: &TopicName) -> Result<TopicDescription, TopicError> {
         let context = &self.parts.context;
         context.authorize(who, Operation::Describe, Resource::Topic(name))?;
@@ -154,6 +161,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TopicError`].
+    #[boxed]
     pub async fn alter_topic(
         &self,
         who: &Principal,
@@ -171,6 +179,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TopicError`].
+    #[boxed]
     pub async fn check_topic_change(
         &self,
         who: &Principal,
@@ -186,6 +195,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TopicError`].
+    #[boxed]
     pub async fn delete_topic(&self, who: &Principal, name: &TopicName) -> Result<(), TopicError> {
         self.delete_topic_if(who, name, None).await
     }
@@ -194,6 +204,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TopicError`].
+    #[boxed]
     pub async fn delete_topic_if(
         &self,
         who: &Principal,
@@ -211,6 +222,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TopicError`]. All partitions are checked before one is changed.
+    #[boxed]
     pub async fn truncate_topic(
         &self,
         who: &Principal,
@@ -233,6 +245,7 @@ impl Engine {
     /// # Errors
     /// See [`TopicError`]; [`TopicError::CompactionFailed`] or [`TopicError::Damaged`] if a partition could not be
     /// compacted (others may be).
+    #[boxed]
     pub async fn compact_topic(
         &self,
         who: &Principal,
@@ -251,6 +264,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TopicError`].
+    #[boxed]
     pub async fn topic_compaction(
         &self,
         who: &Principal,

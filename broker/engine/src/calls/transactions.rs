@@ -2,6 +2,7 @@
 
 use levada_coordinator::{Producer, TransactionHandle, TransactionOutcome};
 use levada_model::{NodeId, Operation, Principal, ProducerEpoch, ProducerId, Resource, TransactionalId};
+use levada_threads::boxed;
 
 use crate::engine::Engine;
 use crate::error::TransactionError;
@@ -15,6 +16,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TransactionError`].
+    #[boxed]
     pub async fn init_transactional_producer(
         &self,
         who: &Principal,
@@ -36,6 +38,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TransactionError`].
+    #[boxed]
     pub async fn begin_transaction(
         &self,
         who: &Principal,
@@ -50,6 +53,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TransactionError`].
+    #[boxed]
     pub async fn add_transaction_offsets(
         &self,
         who: &Principal,
@@ -66,6 +70,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TransactionError`].
+    #[boxed]
     pub async fn end_transaction(
         &self,
         who: &Principal,
@@ -84,6 +89,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TransactionError`]; those of a coordinator only if none can be read.
+    #[boxed]
     pub async fn transactions(
         &self,
         who: &Principal,
@@ -99,6 +105,7 @@ impl Engine {
     ///
     /// # Errors
     /// See [`TransactionError`]. Nothing can be read then, unless the error says that it may be committed.
+    #[boxed]
     pub async fn execute_transaction(
         &self,
         who: &Principal,
@@ -111,6 +118,7 @@ impl Engine {
     ///
     /// # Errors
     /// When there is no coordinator now.
+    #[boxed]
     pub async fn transaction_coordinator(&self, id: &str) -> Result<NodeId, TransactionError> {
         Ok(self.parts.transactions.shards().node_of(id).await?)
     }

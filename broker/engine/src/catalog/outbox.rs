@@ -11,6 +11,7 @@ use bytes::Bytes;
 use levada_log::{BatchBuf, SequenceCheck};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, limits};
 use levada_partition::{AppendResult, AppendResults, NewAppend, Partition, PartitionError, PendingAppend};
+use levada_threads::boxed;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -81,6 +82,7 @@ impl AcceptedAppend {
     }
 
     /// Waits for the result of an append of one batch.
+    #[boxed]
     pub async fn result(self) -> Result<AppendResult, PartitionError> {
         self.results().await.pop().expect("one result a batch")
     }

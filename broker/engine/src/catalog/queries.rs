@@ -12,6 +12,7 @@ use levada_cluster::EPOCH_START_LEVEL;
 use levada_log::{AppendNumbers, Batch, ProducerState, ReadChunk, ReadError};
 use levada_model::{LeaderEpoch, NodeId, Offset, Timestamp, limits};
 use levada_partition::{Isolation, Partition, PartitionError, Repeat};
+use levada_threads::boxed;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
@@ -60,6 +61,7 @@ impl PartitionHandle {
     ///
     /// # Errors
     /// When no leader answers in time.
+    #[boxed]
     pub async fn refresh(&self) -> Result<(), ClusterError> {
         if self.is_fresh() {
             return Ok(());

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use levada_model::{Denied, GroupName, ModuleDigest, Operation, Principal, Resource, Timestamp, TopicId, TopicName};
 use levada_partition::Latencies;
+use levada_threads::boxed;
 
 use super::{Engine, Stats};
 use crate::catalog::Topic;
@@ -55,6 +56,7 @@ impl Engine {
     }
 
     /// The counters now. The cost grows with the number of partitions and of committed offsets.
+    #[boxed]
     pub async fn activity(&self) -> Activity {
         let groups = self.group_activity().await;
         let context = &self.parts.context;
@@ -70,6 +72,7 @@ impl Engine {
     }
 
     /// Only the groups of [`activity`](Self::activity).
+    #[boxed]
     pub async fn group_activity(&self) -> BTreeMap<GroupName, GroupActivity> {
         self.parts.groups.activity().await
     }

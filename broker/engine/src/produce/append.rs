@@ -5,6 +5,7 @@ use std::sync::Arc;
 use levada_log::{AppendError, BatchBuf, BatchBuilder, NewBatch, SequenceCheck, derived_producer_id};
 use levada_model::{Offset, PartitionIndex, Principal, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use levada_partition::{AppendResult, NewAppend};
+use levada_threads::boxed;
 use sha2::{Digest, Sha256};
 
 use super::repeats::{self, StoredParts};
@@ -35,6 +36,7 @@ impl Accepted {
     }
 
     /// Waits for the partitions; not with [`Acks::None`].
+    #[boxed]
     pub async fn produced(self) -> Produced {
         match self.0 {
             Outcome::Known(produced) => produced,

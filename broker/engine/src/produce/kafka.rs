@@ -15,7 +15,7 @@ use levada_model::{
     Backoff, Compression, Offset, PartitionIndex, Principal, Timestamp, TopicConfig, TopicName, limits,
 };
 use levada_partition::NewAppend;
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, boxed, run_cpu_work};
 use tokio::time::{Instant, sleep_until};
 
 use super::batches::{check_header, numbers, unpacked_bytes_max};
@@ -69,6 +69,7 @@ impl AcceptedBatch {
     ///
     /// # Errors
     /// If the partition rejects it, or fails.
+    #[boxed]
     pub async fn stored(self) -> Result<StoredBatch, KafkaProduceError> {
         let result = self.append.result().await?;
         Ok(StoredBatch {

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use levada_metadata::StartPosition;
 use levada_model::{Offset, PartitionIndex, TopicId, TopicName};
 use levada_partition::Isolation;
+use levada_threads::boxed;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -129,6 +130,7 @@ impl TopicReader {
     ///
     /// # Errors
     /// See [`FetchError`].
+    #[boxed]
     pub async fn next(
         &mut self,
         max_records: usize,
@@ -248,6 +250,7 @@ impl TopicsReader {
     ///
     /// # Errors
     /// See [`FetchError`].
+    #[boxed]
     pub async fn next(
         &mut self,
         max_records: usize,

@@ -5,7 +5,7 @@ use levada_cluster::NodeDetails;
 use levada_metadata::{Applied, Command, Registration};
 use levada_model::{ClusterId, DirectoryId, NodeId, RegistrationId};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection, PeerRequest};
-use levada_threads::random_id;
+use levada_threads::{boxed, random_id};
 use serde::{Deserialize, Serialize};
 
 use super::Membership;
@@ -71,6 +71,7 @@ impl PeerCall for ReportOldCopy {
 
 impl Membership {
     /// Answers a call whose name begins with `quorum-`.
+    #[boxed]
     pub async fn serve(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
         let host = &self.metadata.host;
         match name {

@@ -97,9 +97,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-model",
             "levada-processors",
             "levada-templates",
+            "levada-threads",
         ],
     ),
-    ("levada-kafka", &["levada-engine", "levada-extension", "levada-log", "levada-model"]),
+    ("levada-kafka", &["levada-engine", "levada-extension", "levada-log", "levada-model", "levada-threads"]),
     (
         "levada-node",
         &[
@@ -110,6 +111,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-model",
             "levada-processors",
             "levada-server",
+            "levada-threads",
         ],
     ),
     (
@@ -297,6 +299,28 @@ fn every_file_opens_with_its_duty() {
         })
         .collect();
     assert!(silent.is_empty(), "without a first line that says what they are for: {silent:?}");
+}
+
+/// Without `levada_threads::boxed`, each crate that awaits a function compiles it again, with all that it awaits.
+#[test]
+fn public_async_functions_of_the_large_crates_are_boxed() {
+    let mut files = Vec::new();
+    for name in ["membership", "replicas", "engine", "processors", "server", "node"] {
+        rust_files(&root().join("broker").join(name).join("src"), &mut files);
+    }
+    let mut plain = Vec::new();
+    for file in files {
+        let text = fs::read_to_string(&file).expect("readable");
+        for (at, _) in text.match_indices("pub async fn ") {
+            let signature = text[at..].split('{').next().unwrap_or_default();
+            let name = signature.split('(').next().unwrap_or_default();
+            let is_generic = signature.contains("impl ") || (name.contains('<') && !name.contains("<'"));
+            if !is_generic && !text[..at].trim_end().ends_with("#[boxed]") {
+                plain.push(format!("{}: {name}", file.display()));
+            }
+        }
+    }
+    assert!(plain.is_empty(), "these need #[boxed]: {plain:#?}");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use levada_engine::ModuleError;
 use levada_extension::{LogPage, ModuleDigest, ModuleStats};
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource};
+use levada_threads::boxed;
 
 use crate::dry_runs::{DryRun, DryRunReport, dry_run_module};
 use crate::node_reports::LogName;
@@ -13,6 +14,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ModuleError`].
+    #[boxed]
     pub async fn module_logs(
         &self,
         who: &Principal,
@@ -28,6 +30,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ModuleError`].
+    #[boxed]
     pub async fn module_stats(&self, who: &Principal, module: &ModuleRef) -> Result<ModuleStats, ModuleError> {
         Ok(self.reports.module_stats(self.visible_version(who, module).await?).await)
     }
@@ -36,6 +39,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ModuleError`].
+    #[boxed]
     pub async fn dry_run_module(
         &self,
         who: &Principal,

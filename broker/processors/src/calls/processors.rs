@@ -4,6 +4,7 @@ use levada_extension::LogPage;
 use levada_metadata::{ProcessorSpec, StartPosition};
 use levada_model::{Operation, Principal, ProcessorName, Resource, Timestamp};
 use levada_streams::{StateEntry, StateQuery};
+use levada_threads::boxed;
 
 use crate::dry_runs::{CompareWith, Explanation, ProcessorDryRun, dry_run_processor, explain_window};
 use crate::error::ProcessorError;
@@ -20,6 +21,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ProcessorError`].
+    #[boxed]
     pub async fn put_processor(
         &self,
         who: &Principal,
@@ -37,6 +39,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ProcessorError`].
+    #[boxed]
     pub async fn processors(
         &self,
         who: &Principal,
@@ -57,6 +60,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ProcessorError`].
+    #[boxed]
     pub async fn processor(&self, who: &Principal, name: &ProcessorName) -> Result<ProcessorInfo, ProcessorError> {
         self.authorize_processor(who, Operation::Describe, name).await?;
         self.processors.get(name).await
@@ -67,6 +71,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ProcessorError`].
+    #[boxed]
     pub async fn pause_processor(
         &self,
         who: &Principal,
@@ -81,6 +86,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ProcessorError`].
+    #[boxed]
     pub async fn reset_processor(
         &self,
         who: &Principal,
@@ -95,6 +101,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ProcessorError`].
+    #[boxed]
     pub async fn delete_processor(
         &self,
         who: &Principal,
@@ -109,6 +116,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ProcessorError`]; [`ProcessorError::Busy`] while the state is being restored.
+    #[boxed]
     pub async fn processor_state(
         &self,
         who: &Principal,
@@ -123,6 +131,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ProcessorError`].
+    #[boxed]
     pub async fn processor_logs(
         &self,
         who: &Principal,
@@ -141,6 +150,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ProcessorError`].
+    #[boxed]
     pub async fn dry_run_processor(
         &self,
         who: &Principal,
@@ -177,6 +187,7 @@ impl ProcessorService {
     ///
     /// # Errors
     /// See [`ProcessorError`].
+    #[boxed]
     pub async fn explain_window(
         &self,
         who: &Principal,

@@ -13,10 +13,10 @@ use http_body::Body as _;
 use http_body_util::BodyExt;
 use levada_api::media::{OCTET_STREAM, WASM};
 use levada_api::{ErrorCode, Problem};
-use levada_engine::{Work, compute};
 use levada_model::limits::COMPRESSION_RATIO_MAX;
 use levada_model::limits::INCOMING_BYTES_A_SECOND_MIN;
 use levada_model::{ByteBudget, HeldBytes};
+use levada_threads::{CpuWork, run_cpu_work};
 
 use super::decompression::{Damaged, Decompressor, Encoding};
 use super::input::{InputMemory, running_now, within_running_time};
@@ -69,7 +69,7 @@ async fn whole(request: Request, limits: BodyLimits, all: &ByteBudget) -> Result
     let mut held = input.into_held();
     let Some(encoding) = encoding else { return Ok((bytes, held)) };
     // A few bytes may decompress to as many as are allowed, which is not known before.
-    let decompressed = compute(Work::Check, limits.bytes_max, move || {
+    let decompressed = run_cpu_work(CpuWork::Check, limits.bytes_max, move || {
         let body = decompress_whole(&bytes, encoding, limits, &mut held)?.freeze();
         Ok::<_, Problem>((body, held))
     });

@@ -4,9 +4,9 @@ use axum::extract::{FromRequest, Request};
 use bytes::Bytes;
 use levada_api::media::JSON;
 use levada_api::{ErrorCode, Problem, strict};
-use levada_engine::{Work, compute};
 use levada_input::{Door, decode_document, explain_json};
 use levada_model::HeldBytes;
+use levada_threads::{CpuWork, run_cpu_work};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::{BodyBytes, compression_of, content_type, memory_full, unsupported_media_type};
@@ -43,7 +43,7 @@ pub(crate) async fn read_json<T: Send + 'static>(
     parse: impl FnOnce(&Bytes) -> Result<T, Problem> + Send + 'static,
 ) -> Result<(T, HeldBytes), Problem> {
     let BodyBytes(mut body, mut held) = BodyBytes::from_request(request, state).await.map_err(|error| error.0)?;
-    compute(Work::Parse, body.len(), move || {
+    run_cpu_work(CpuWork::Parse, body.len(), move || {
         if body.starts_with(BOM) || is_utf16(&body) {
             let text = decode_document(&body);
             let text = text.map_err(|error| Problem::new(ErrorCode::InvalidJson, error.message(Door::Query)))?;

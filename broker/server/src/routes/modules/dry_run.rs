@@ -7,11 +7,12 @@ use levada_api::{
     DryRunDifference, DryRunFault, DryRunModule, DryRunOutput, DryRunSide, DryRunVerdict, GroupPartition, ModuleDryRun,
     Problem, RecordOut, Rendering, VerdictWord, WorldWord, parse_record_list, write_pair,
 };
-use levada_engine::{ModuleError, StartPosition, Work, compute};
+use levada_engine::{ModuleError, StartPosition};
 use levada_extension::{ModuleConfigError, Verdict};
 use levada_model::limits::{DRY_RUN_RECORDS_MAX, MODULE_CONFIG_BYTES_MAX};
 use levada_model::{Offset, PartitionIndex, Record, Timestamp, TimestampType, TopicName};
 use levada_processors::{DryRun, DryRunInput, DryRunRecord, DryRunReport};
+use levada_threads::{CpuWork, run_cpu_work};
 use serde_json::value::RawValue;
 
 use super::conversion::{log_line, world};
@@ -55,7 +56,7 @@ pub(super) async fn dry_run(
         error => problem(error),
     })?;
     let size = report.records.iter().map(|given| given.record.size_bytes()).sum();
-    Ok(Json(compute(Work::Parse, size, move || Ok::<_, Problem>(response(world, report))).await?))
+    Ok(Json(run_cpu_work(CpuWork::Parse, size, move || Ok::<_, Problem>(response(world, report))).await?))
 }
 
 /// Converts the request for the engine.
@@ -108,7 +109,7 @@ async fn records(request: &mut DryRunModule) -> Result<DryRunInput, Problem> {
 async fn given_records(list: Box<RawValue>) -> Result<DryRunInput, Problem> {
     let list = Bytes::from(String::from(Box::<str>::from(list)));
     let size = list.len();
-    let records = compute(Work::Parse, size, move || parse_record_list(&list)).await.map_err(produce::body)?;
+    let records = run_cpu_work(CpuWork::Parse, size, move || parse_record_list(&list)).await.map_err(produce::body)?;
     if records.len() > DRY_RUN_RECORDS_MAX {
         return Err(invalid_field("/records", format!("a dry run has at most {DRY_RUN_RECORDS_MAX} records")));
     }

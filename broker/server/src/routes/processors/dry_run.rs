@@ -3,10 +3,11 @@
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use levada_api::{DryRunFailure, DryRunProcessor, Problem, ProcessorDryRun, RowDifference};
-use levada_engine::{StartPosition, Work, compute};
+use levada_engine::StartPosition;
 use levada_model::limits::{DRY_RUN_OUTPUT_BYTES_MAX, DRY_RUN_RECORDS_MAX};
 use levada_model::{Offset, PartitionIndex, ProcessorName, Record, Timestamp};
 use levada_processors::CompareWith;
+use levada_threads::{CpuWork, run_cpu_work};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -49,7 +50,7 @@ pub(super) async fn dry_run(
 ) -> Result<Response, ProblemResponse> {
     let Document { spec, from, max_records, compare_with } = document;
     let compare_with = match compare_with {
-        Some(json) => Some(compute(Work::Parse, json.get().len(), move || compared(&json, name)).await?),
+        Some(json) => Some(run_cpu_work(CpuWork::Parse, json.get().len(), move || compared(&json, name)).await?),
         None => None,
     };
     let from = from.as_deref().map_or(Ok(StartPosition::Earliest), |text| {
@@ -62,7 +63,7 @@ pub(super) async fn dry_run(
     let size = report.rows.iter().chain(others).map(|row| size_of_val(row) + row.3.size_bytes()).sum();
     // The engine has begun the next dry run, so the report counts as a response while it waits for a thread.
     let memory = ResponseMemory::reserve(state.unread_responses(), size)?;
-    let response = compute(Work::Parse, size, move || {
+    let response = run_cpu_work(CpuWork::Parse, size, move || {
         let _memory = memory;
         Json(response(report)).into_response()
     });

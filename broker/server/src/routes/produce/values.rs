@@ -11,10 +11,11 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
 use levada_api::media::JSON;
 use levada_api::{AcksWord, ErrorCode, Problem, ProduceAnswer};
-use levada_engine::{Idempotence, ProduceError, ProduceRecord, ProduceRequest, Work, compute};
+use levada_engine::{Idempotence, ProduceError, ProduceRecord, ProduceRequest};
 use levada_input::{Door, Entry, ErrorKind, InputError};
 use levada_model::limits::{GROWTH_FACTOR_MAX, PROBLEM_ERRORS_MAX, REQUEST_RECORDS_MAX};
 use levada_model::{Header, HeldBytes, Record};
+use levada_threads::{CpuWork, run_cpu_work};
 
 use super::digest::digest;
 use super::headers::{header, record_headers};
@@ -95,7 +96,7 @@ pub(super) async fn produce_values(
 
     let BodyBytes(body, held) = BodyBytes::from_request(request, &state).await?;
     let work_bytes = if compression_of(&body).is_some() { bytes_max } else { body.len() };
-    let read = compute(Work::Unpack, work_bytes, move || {
+    let read = run_cpu_work(CpuWork::Unpack, work_bytes, move || {
         let mut values = Values { common, records: Vec::new(), lines: Vec::new(), bytes_max, held: held.join() };
         values.read(reading, &body, trace.size_bytes())?;
         // A retry may belong to another trace, so the digest does not include the trace.

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use levada_api::{AcksWord, FrameId, Problem, Produce, ServerFrame, parse_record_list};
-use levada_engine::{Engine, Idempotence, ProduceRecord, ProduceRequest, Work, compute};
+use levada_engine::{Engine, Idempotence, ProduceRecord, ProduceRequest};
 use levada_model::{Principal, TopicName};
+use levada_threads::{CpuWork, run_cpu_work};
 
 use crate::problems::{produce, topic_name};
 use crate::routes::produce::options::engine_acks;
@@ -58,7 +59,7 @@ async fn begin_records(
 ) -> Result<(levada_engine::Accepted, usize), Problem> {
     let topic = TopicName::new(topic).map_err(|error| topic_name(&error).at("/topic", error.to_string()))?;
     let size_bytes = records.len();
-    let parsed = compute(Work::Parse, size_bytes, move || parse_record_list(&records)).await;
+    let parsed = run_cpu_work(CpuWork::Parse, size_bytes, move || parse_record_list(&records)).await;
     let parsed = parsed.map_err(produce::body)?;
     let count = parsed.len();
     let records = parsed.into_iter().map(|sent| ProduceRecord {

@@ -11,12 +11,13 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use levada_api::{BadFrame, ClientFrame, ErrorCode, FrameId, Problem, ServerFrame, Subscribe, WsLimits, read_frame};
-use levada_engine::{Engine, Work, compute};
+use levada_engine::Engine;
 use levada_model::limits::{
     WS_ANSWER_BYTES_MAX, WS_ERRORS_IN_A_ROW_MAX, WS_INFLIGHT_BYTES_MAX, WS_INFLIGHT_PRODUCES_MAX,
     WS_MESSAGE_TIMEOUT_MS, WS_SUBSCRIPTIONS_MAX,
 };
 use levada_model::{NodeId, Principal};
+use levada_threads::{CpuWork, run_cpu_work};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -252,7 +253,7 @@ impl Session {
 
     async fn on_text(&mut self, text: Bytes) -> Option<End> {
         let size_bytes = text.len();
-        let frame = compute(Work::Check, size_bytes, move || read_frame(&text)).await;
+        let frame = run_cpu_work(CpuWork::Check, size_bytes, move || read_frame(&text)).await;
         let handled = match frame {
             Ok(frame) => self.on_frame(frame, size_bytes).await,
             Err(bad) => Err(Box::new(bad)),
