@@ -69,7 +69,21 @@ async fn write_feed(client: &Client, pace: Duration, mut position: Option<FeedPo
 /// Uploads the example modules, and creates the processors that use them. Modules that exist do not change.
 #[cfg(feature = "examples")]
 async fn put_examples(client: &Client) -> anyhow::Result<()> {
-    for example in levada_examples::examples() {
+    anyhow::ensure!(
+        !levada_examples::examples().is_empty(),
+        "this program was built without them; run `rustup target add wasm32-unknown-unknown`, and build or install it again"
+    );
+    // Each module takes a while to compile, so the processors wait only for their own.
+    let (used, others): (Vec<_>, Vec<_>) =
+        levada_examples::examples().iter().partition(|example| processors::MODULES.contains(&example.name));
+    upload(client, &used).await?;
+    let created = processors::put_with_modules(client).await;
+    upload(client, &others).await.and(created)
+}
+
+#[cfg(feature = "examples")]
+async fn upload(client: &Client, examples: &[&levada_examples::Example]) -> anyhow::Result<()> {
+    for example in examples {
         let wasm = bytes::Bytes::from_static(example.wasm);
         let (put, is_new) =
             client.put_module(example.name, wasm, false).await.context("uploading the example modules")?;
@@ -77,7 +91,7 @@ async fn put_examples(client: &Client) -> anyhow::Result<()> {
             info!(module = put.name, version = put.version, "uploaded an example module");
         }
     }
-    processors::put_with_modules(client).await
+    Ok(())
 }
 
 /// Without this feature the program has no example modules.

@@ -17,13 +17,15 @@ mod module;
 mod output;
 mod processor;
 mod produce;
+#[cfg(test)]
+mod reference;
 mod serve;
 mod signals;
 mod topic;
 mod transaction;
 
 use std::io::{self, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
@@ -99,6 +101,11 @@ enum Command {
         /// The shell.
         shell: Shell,
     },
+    /// Write a man page for each command.
+    Man {
+        /// The directory for the pages, such as ~/.local/share/man/man1.
+        dir: PathBuf,
+    },
     /// Compile a module. Only the broker starts this command.
     #[command(name = host::COMPILE_COMMAND, hide = true)]
     CompileModule,
@@ -141,6 +148,7 @@ async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Log(command) => log::run(command, printer),
         Command::Bench(command) => bench::run(command, &connection, printer).await,
         Command::Completions { shell } => print_completions(shell),
+        Command::Man { dir } => write_man_pages(&dir),
         Command::CompileModule => unreachable!("`main` runs it without a runtime"),
     }
 }
@@ -161,5 +169,11 @@ fn print_completions(shell: Shell) -> anyhow::Result<ExitCode> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "levada", &mut script);
     io::stdout().write_all(&script)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn write_man_pages(dir: &Path) -> anyhow::Result<ExitCode> {
+    let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(Cli::command(), dir));
+    written.with_context(|| format!("cannot write the man pages to {}", dir.display()))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -91,6 +91,10 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     } else {
         None
     };
+    // Not by the optimisation level of this crate, which says little about that of the others.
+    if cfg!(debug_assertions) {
+        info!("this program is not built for speed; for that, use `cargo run --release` or `cargo install`");
+    }
     let url = format!("http://{}", server.address());
     let mut ready = json!({ "url": url, "address": server.address().to_string(), "data_dir": config.data_dir });
     if let Some(address) = server.kafka_address() {

@@ -72,7 +72,7 @@ test('long tasks while 5,000 records a second arrive', async ({ page, broker }) 
 test.describe(() => {
   test.use({ serve: '--demo' });
   test('CPU time of the broker for viewers of the overview', async ({ browser, broker }) => {
-    await expect(() => broker.request('GET', '/v1/processors/energy-per-day')).toPass();
+    await expect(() => broker.request('GET', '/v1/modules/weighted-assignor')).toPass();
     // With a topic of the user, the overview replaces the first-run page.
     await broker.createTopic('orders');
     const pages = [];

@@ -10,6 +10,10 @@ use tracing::info;
 
 use super::TOPIC;
 
+/// The example modules that the processors use.
+#[cfg(feature = "examples")]
+pub(super) const MODULES: [&str; 3] = ["quake-energy", "quake-region", "strongest-quake"];
+
 const HOUR_MS: u64 = 60 * 60 * 1000;
 const LATE_TOPIC: &str = "quakes-late";
 

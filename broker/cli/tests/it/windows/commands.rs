@@ -112,7 +112,7 @@ async fn above_the_memory_limit_a_processor_waits_and_names_the_option() {
 async fn the_demo_aggregates_its_feed() {
     let broker = Broker::new(&["--demo", "--demo-pace-ms=3600000"]);
     let begun = Instant::now();
-    // This is the last processor that the demo creates, after it has compiled all examples.
+    // This is the last processor that the demo creates, after it has compiled their modules.
     while broker.client.processor("energy-per-day").await.is_err() {
         assert!(begun.elapsed() < 5 * PATIENCE, "the demo creates its processors");
         pause_between_checks().await;

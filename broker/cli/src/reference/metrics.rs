@@ -1,0 +1,101 @@
+//! The page of metrics, from `/metrics` of a running node. A metric with labels is there only while it has a value, so [`scrape`]
+//! must give a value to each of these.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use levada_client::Client;
+use levada_kafka::TestClient;
+use levada_kafka::messages::api_versions;
+use levada_node::{Node, NodeOptions};
+use tempfile::TempDir;
+
+use super::{Page, code, escape};
+
+/// The sections of the page, with the beginnings of their names after `levada_`. The longest beginning that fits counts.
+const SECTIONS: &[(&str, &[&str])] = &[
+    ("Node and log", &["", "groups_written", "partitions_unavailable"]),
+    ("HTTP and WebSockets", &["http_", "websocket"]),
+    ("Kafka clients", &["kafka_"]),
+    ("Cluster", &["controller", "nodes", "partitions_", "partition_condition", "replica", "isr_"]),
+    ("Groups", &["group", "dead_letters"]),
+    ("Transactions", &["transactions_"]),
+    ("Modules", &["module", "partitioner_", "records_rejected"]),
+    ("Processors", &["processor"]),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_page_of_metrics_is_up_to_date() {
+    let mut page = Page::new("Metrics", "/metrics of a running node");
+    page.paragraph(
+        "`GET /metrics` returns these in the text format of Prometheus. A histogram has the series `_bucket`, `_sum` and \
+         `_count`. A metric with labels appears with its first value, and those of Kafka need `--kafka-listen`. \
+         [operations.md](../operations.md) says which ones to watch.",
+    );
+    let text = tokio::time::timeout(Duration::from_secs(120), scrape()).await.expect("each metric gets a value");
+    let mut rows = BTreeMap::<_, Vec<_>>::new();
+    for family in text.split("# HELP levada_").skip(1) {
+        rows.entry(section(family.split(' ').next().expect("a name"))).or_default().push(row(family));
+    }
+    for (section, _) in SECTIONS {
+        let mut rows = rows.remove(section).expect("each section has metrics");
+        rows.sort_by(|one, other| one[0].trim_matches('`').cmp(other[0].trim_matches('`')));
+        page.heading(section);
+        page.table(["metric", "type", "labels", "meaning"], rows);
+    }
+    page.assert_committed("metrics.md");
+}
+
+/// The metrics after a request of each protocol, while a partition is not in sync.
+async fn scrape() -> String {
+    let dir = TempDir::new().expect("a temporary directory");
+    let node = start(&dir.path().join("1"), Vec::new()).await;
+    let other = start(&dir.path().join("2"), vec![node.address().to_string()]).await;
+    let url = format!("http://{}", node.address());
+    let copies = BTreeMap::from([("replication.factor".to_owned(), 2.into())]);
+    Client::new(&url).expect("an address").create_topic("t", 1, copies).await.expect("a topic");
+    other.shutdown().await.expect("it shuts down");
+    let mut kafka = TestClient::connect(node.kafka_address().expect("it listens")).await;
+    kafka.call(&api_versions::Request::default()).await;
+    drop(kafka);
+
+    let http = reqwest::Client::builder().no_proxy().build().expect("a client");
+    let mut checks = tokio::time::interval(Duration::from_millis(20));
+    loop {
+        checks.tick().await;
+        let text = http.get(format!("{url}/metrics")).send().await.expect("a response").text().await.expect("a body");
+        if text.contains("levada_partition_condition{") {
+            drop(http);
+            node.shutdown().await.expect("it shuts down");
+            return text;
+        }
+    }
+}
+
+async fn start(data_dir: &Path, join: Vec<String>) -> Node {
+    let free_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let mut options = NodeOptions { data_dir: data_dir.to_owned(), ..NodeOptions::default() };
+    (options.server.listen, options.kafka.listen, options.cluster.join) = (free_port, Some(free_port), join);
+    let mut node = levada_node::start(options).await.expect("it starts");
+    node.opened().await.expect("it opens");
+    node
+}
+
+fn section(name: &str) -> &'static str {
+    let all = SECTIONS.iter().flat_map(|(section, beginnings)| beginnings.iter().map(move |it| (*section, *it)));
+    let fitting = all.filter(|(_, beginning)| name.starts_with(beginning));
+    fitting.max_by_key(|(_, beginning)| beginning.len()).expect("the empty beginning fits").0
+}
+
+/// `family` has the lines `NAME HELP`, `# TYPE levada_NAME TYPE` and the samples.
+fn row(family: &str) -> [String; 4] {
+    let [head, kind, sample, ..] = family.lines().collect::<Vec<_>>()[..] else { panic!("no sample: {family}") };
+    let (name, help) = head.split_once(' ').expect("a help");
+    let kind = kind.rsplit(' ').next().expect("a type");
+    let suffix = if kind == "counter" { "_total" } else { "" };
+    let labels = sample.split_once('{').map_or("", |(_, labels)| labels);
+    let labels: Vec<_> = labels.split("\",").filter_map(|label| Some(code(label.split_once("=\"")?.0))).collect();
+    [code(&format!("levada_{name}{suffix}")), kind.to_owned(), labels.join(", "), escape(help)]
+}
