@@ -1,0 +1,53 @@
+# A cluster of three nodes on one machine. In this folder:
+#
+#     openssl rand -hex 32 > cluster-secret && chmod 644 cluster-secret
+#     docker compose --project-name levada up --detach --build
+#
+# The broker has no login yet: everyone who can connect may read, write and delete all data. So the ports are published on
+# loopback only. HTTP has the ports 8081 to 8083, and Kafka 9092 to 9094.
+
+x-node: &node
+  build:
+    context: ../..
+    dockerfile: broker/deploy/Containerfile
+  environment:
+    LEVADA_AUTH: "off"
+    LEVADA_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
+    LEVADA_KAFKA_LISTEN: 0.0.0.0:9092
+    LEVADA_ALLOWED_HOSTS: node-1,node-2,node-3
+  secrets: [cluster-secret]
+  restart: unless-stopped
+  stop_grace_period: 2m
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  ulimits:
+    nofile: 524288
+
+services:
+  # This node founds the cluster. After the first start, add --join=node-2:8080,node-3:8080: without it, an empty volume would
+  # found a second cluster.
+  node-1:
+    <<: *node
+    command: serve --advertise=node-1:8080 --kafka-advertise=127.0.0.1:9092
+    ports: ["127.0.0.1:8081:8080", "127.0.0.1:9092:9092"]
+    volumes: ["node-1:/var/lib/levada"]
+  node-2:
+    <<: *node
+    command: serve --advertise=node-2:8080 --kafka-advertise=127.0.0.1:9093 --join=node-1:8080,node-3:8080
+    ports: ["127.0.0.1:8082:8080", "127.0.0.1:9093:9092"]
+    volumes: ["node-2:/var/lib/levada"]
+  node-3:
+    <<: *node
+    command: serve --advertise=node-3:8080 --kafka-advertise=127.0.0.1:9094 --join=node-1:8080,node-2:8080
+    ports: ["127.0.0.1:8083:8080", "127.0.0.1:9094:9092"]
+    volumes: ["node-3:/var/lib/levada"]
+
+volumes:
+  node-1:
+  node-2:
+  node-3:
+
+secrets:
+  cluster-secret:
+    file: cluster-secret
