@@ -30,7 +30,7 @@ fn main() {
     if env::var_os("CARGO_FEATURE_MODULES").is_some() && can_build() {
         let arguments: Vec<_> = EXAMPLES.iter().map(|name| format!("--package={name}")).collect();
         let sources: Vec<_> = EXAMPLES.iter().map(|name| format!("plugins/examples/{name}")).collect();
-        let built = wasm::build("the example modules", "", &arguments, &sources);
+        let built = wasm::build("the example modules", &arguments, &sources);
         for name in EXAMPLES {
             let file = format!("{}.wasm", name.replace('-', "_"));
             let copy = wasm::out_dir().join(&file);

@@ -19,8 +19,8 @@ const PROFILE: &str = "module";
 const SOURCES: &[&str] = &["Cargo.toml", "Cargo.lock", "rust-toolchain.toml", "plugins/sdk", "plugins/wit"];
 
 /// Builds modules and returns the directory of the `.wasm` files. `arguments` of `cargo build` select the modules, and `sources`
-/// are their directories. Errors name the modules as `subject`. `hint` ends the error about a missing target.
-pub(crate) fn build(subject: &str, hint: &str, arguments: &[String], sources: &[String]) -> PathBuf {
+/// are their directories. Errors name the modules as `subject`.
+pub(crate) fn build(subject: &str, arguments: &[String], sources: &[String]) -> PathBuf {
     let manifest_dir = PathBuf::from(cargo_variable("CARGO_MANIFEST_DIR"));
     let root = manifest_dir.join("../..").canonicalize().expect("the root of the workspace");
     for source in SOURCES.iter().copied().chain(sources.iter().map(String::as_str)) {
@@ -29,8 +29,7 @@ pub(crate) fn build(subject: &str, hint: &str, arguments: &[String], sources: &[
     println!("cargo::rerun-if-changed={}", root.join("plugins/bundle/wasm.rs").display());
     if !ensure_target() {
         fail(&format!(
-            "{subject} need Rust's {TARGET} target, and rustup could not add it: run \
-             `rustup target add {TARGET}`{hint}"
+            "{subject} need Rust's {TARGET} target, and rustup could not add it: run `rustup target add {TARGET}`"
         ));
     }
     // The target directory is four levels above PROFILE/build/PACKAGE/out.
