@@ -2,6 +2,7 @@
 
 mod any_node;
 mod bad_input;
+mod earlier_release;
 mod failover;
 mod gate;
 mod history;

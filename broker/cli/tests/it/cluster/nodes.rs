@@ -83,6 +83,15 @@ impl Nodes {
         self.running.insert(node, Broker::of(server));
     }
 
+    /// Starts members of a cluster that need each other for a quorum, and waits until they are ready.
+    pub(super) fn start_together(&mut self, nodes: &[u32]) {
+        let joins: Vec<_> = nodes.iter().map(|node| format!("--join={}", self.address(*node))).collect();
+        let started: Vec<_> = nodes.iter().map(|node| Running::start(self.command(*node).args(&joins))).collect();
+        for (node, running) in nodes.iter().zip(started) {
+            self.running.insert(*node, Broker::of(Server::when_ready(running, &self.path(node))));
+        }
+    }
+
     /// Starts a node that must not become ready, and waits until it has logged these words.
     pub(super) async fn start_until_logged(&self, node: u32, words: &str) -> Running {
         let before = self.log(node).len();
@@ -164,9 +173,14 @@ impl Drop for Nodes {
 
 /// Waits until a condition is true.
 pub(crate) async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
+    until_ok(async || if is_true().await { Ok(()) } else { Err(format!("it never happened: {what}")) }).await;
+}
+
+/// Waits until a check succeeds. A failed test shows its last error.
+pub(super) async fn until_ok(mut check: impl AsyncFnMut() -> Result<(), String>) {
     let begun = Instant::now();
-    while !is_true().await {
-        assert!(begun.elapsed() < PATIENCE, "it never happened: {what}");
+    while let Err(error) = check().await {
+        assert!(begun.elapsed() < PATIENCE, "{error}");
         tokio::time::sleep_until(tokio::time::Instant::now() + POLL_INTERVAL).await;
     }
 }
