@@ -14,6 +14,7 @@ mod group_support;
 mod groups;
 mod https;
 mod input;
+mod interface;
 mod installation;
 mod kafka;
 mod kill;
