@@ -8,9 +8,10 @@ use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::broker::{Broker, program};
+use crate::broker::Broker;
 use crate::measuring::temporary_dir;
 use crate::nodes::run_command;
+use crate::process::program;
 use crate::{LOADS, in_turns, table};
 
 /// A build of the program, with its own data directory.

@@ -1,4 +1,4 @@
-//! Three nodes against one, all on this machine: `cargo bench -p levada-cli --bench cluster`.
+//! Three nodes against one, all on this machine: `cargo bench --bench cluster`.
 //!
 //! `-- NAME…` runs only the named ones of: alone, produce, failover, idle, partitions. `LEVADA_BENCH_TURNS` (default 3) says how
 //! often a figure is measured, `LEVADA_BENCH_PARTITIONS` (default 10,000) scales the last two, `LEVADA_BENCH_IN` is a folder on the
@@ -13,10 +13,10 @@ mod broker;
 #[expect(dead_code, reason = "the other benches use the rest")]
 mod measuring;
 mod nodes;
-#[path = "../../../server/benches/ratios/process.rs"]
-#[expect(dead_code, reason = "the server's bench uses the rest")]
+#[path = "../http/process.rs"]
+#[expect(dead_code, reason = "the bench of HTTP uses the rest")]
 mod process;
-#[path = "../../../server/benches/ratios/table.rs"]
+#[path = "../http/table.rs"]
 mod table;
 
 use std::time::Instant;

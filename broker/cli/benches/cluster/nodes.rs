@@ -9,8 +9,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::broker::{Broker, program};
+use crate::broker::Broker;
 use crate::measuring::{median, temporary_dir};
+use crate::process::program;
 
 /// Nodes by their ids. All have the default options.
 pub(crate) struct Nodes {

@@ -7,12 +7,7 @@ use reqwest::Method;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use crate::process::Server;
-
-/// The program that cargo has built, or the one that `LEVADA_PROGRAM` names.
-pub(crate) fn program() -> Command {
-    Command::new(std::env::var_os("LEVADA_PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_levada").into()))
-}
+use crate::process::{Server, program};
 
 /// `levada serve`, and a client.
 pub(crate) struct Broker {
@@ -28,16 +23,11 @@ impl Broker {
     }
 
     /// As [`start`](Self::start), with any build of the program.
-    pub(crate) fn start_program(mut command: Command, dir: &Path, flags: &[&str]) -> Self {
+    pub(crate) fn start_program(command: Command, dir: &Path, flags: &[&str]) -> Self {
         // The client comes first, so that a request can follow the start at once.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let client = reqwest::Client::new();
-        command.args(["serve", "--output", "json", "--log-level", "off"]).env("LEVADA_LISTEN", "127.0.0.1:0");
-        let server = Server::spawn(command.arg("--data-dir").arg(dir).args(flags), |line: &str| {
-            let ready: Value = serde_json::from_str(line).ok()?;
-            ready["url"].as_str()?.rsplit(':').next()?.parse().ok()
-        });
-        Self { server, runtime, client }
+        Self { server: Server::serve(command, dir, flags), runtime, client }
     }
 
     /// Sends a request that must succeed. Returns the body of the response.

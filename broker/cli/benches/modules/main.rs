@@ -1,6 +1,6 @@
-//! What modules cost in the whole program: `cargo bench -p levada-cli --bench modules`.
+//! What modules cost in the whole program: `cargo bench --bench modules`.
 //!
-//! `cargo bench -p levada-cli --bench modules -- NAME…` runs only the named ones of: partitioner, topic-to-topic, upload, start,
+//! `cargo bench --bench modules -- NAME…` runs only the named ones of: partitioner, topic-to-topic, upload, start,
 //! neighbours. `LEVADA_BENCH_SECONDS` (default 3) is the length of each load, `LEVADA_BENCH_TURNS` (default 3) how often the
 //! two sides take turns, `LEVADA_BENCH_RECORDS` (default 1,000,000) how many records go from topic to topic,
 //! `LEVADA_BENCH_IN` a folder on the disk under test (default: the target folder). What a call costs by itself is in the
@@ -8,14 +8,14 @@
 
 mod broker;
 mod cases;
-#[path = "../../../server/benches/ratios/load.rs"]
+#[path = "../http/load.rs"]
 mod load;
 mod measuring;
-#[path = "../../../server/benches/ratios/process.rs"]
-#[expect(dead_code, reason = "the server's bench uses the rest")]
+#[path = "../http/process.rs"]
+#[expect(dead_code, reason = "the bench of HTTP uses the rest")]
 mod process;
 mod records;
-#[path = "../../../server/benches/ratios/table.rs"]
+#[path = "../http/table.rs"]
 mod table;
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Processors in the whole program, from log to sink with exactly-once and `fsync`: `cargo bench -p levada-cli --bench streams`.
+//! Processors in the whole program, from log to sink with exactly-once and `fsync`: `cargo bench --bench streams`.
 //!
 //! `-- NAME…` runs only the named ones of: filter, tumbling, hopping, commit, restore, restore-large (it needs 4 GiB of memory),
 //! tasks. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales all of them, `LEVADA_BENCH_TURNS` (default 3) says how often a rate is
@@ -10,10 +10,10 @@ mod cases;
 #[path = "../modules/measuring.rs"]
 mod measuring;
 mod orders;
-#[path = "../../../server/benches/ratios/process.rs"]
-#[expect(dead_code, reason = "the server's bench uses the rest")]
+#[path = "../http/process.rs"]
+#[expect(dead_code, reason = "the bench of HTTP uses the rest")]
 mod process;
-#[path = "../../../server/benches/ratios/table.rs"]
+#[path = "../http/table.rs"]
 mod table;
 
 use cases::Setting;

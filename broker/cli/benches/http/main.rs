@@ -1,16 +1,15 @@
-//! Levada against bare servers and the bare disk, in one run, as ratios: `cargo bench -p levada-server`.
+//! Levada against bare servers and the bare disk, in one run, as ratios: `cargo bench --bench http`.
 //!
-//! `cargo bench -p levada-server -- NAME…` runs only the named ones of: json-one, json-hundred, batches, fsync-one,
+//! `-- NAME…` runs only the named ones of: json-one, json-hundred, batches, fsync-one,
 //! footprint, readers, ws-push, ws-latency, ws-idle, txn-produce, txn-commit, txn-execute. `LEVADA_BENCH_SECONDS` (default
 //! 3) is the length of each load, `LEVADA_BENCH_TURNS` (default 3) how often the two sides take turns, `LEVADA_BENCH_IN` a
-//! folder on the disk under test (default: the target folder).
+//! folder on the disk under test (default: the target folder), and `LEVADA_PROGRAM` another build of the program.
 
 mod bare;
 mod cases;
 mod disk;
 mod load;
 mod process;
-mod serve;
 mod sockets;
 mod table;
 mod transactions;
@@ -25,11 +24,8 @@ fn number(name: &str, default: u64) -> u64 {
 }
 
 fn main() {
-    if let Ok(role) = std::env::var("LEVADA_BENCH_ROLE") {
-        return serve::run(
-            &role,
-            PathBuf::from(std::env::var_os("LEVADA_BENCH_DIR").expect("a server has a directory")),
-        );
+    if let Some(dir) = std::env::var_os(bare::DIR_VARIABLE) {
+        return bare::serve(PathBuf::from(dir));
     }
     let parent =
         std::env::var_os("LEVADA_BENCH_IN").map_or_else(|| PathBuf::from(env!("CARGO_TARGET_TMPDIR")), PathBuf::from);

@@ -1,6 +1,9 @@
 //! The baseline servers: minimal axum handlers for the same responses, with the same runtime and hyper settings.
 
-use std::path::PathBuf;
+use std::io::Write;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs::File, os::unix::fs::FileExt, sync::Arc};
@@ -14,7 +17,38 @@ use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use tokio::net::TcpListener;
 use tower_http::services::ServeFile;
+
+use crate::process::Server;
+
+/// If this variable names a directory, the bench is the bare server.
+pub(crate) const DIR_VARIABLE: &str = "LEVADA_BENCH_BARE_DIR";
+
+/// Starts the bench again as the bare server over `dir`, and waits until it is ready.
+pub(crate) fn start(dir: &Path) -> Server {
+    let mut command = Command::new(std::env::current_exe().expect("this program has a path"));
+    Server::spawn(command.env(DIR_VARIABLE, dir), |line| line.trim().parse().ok())
+}
+
+/// Prints its port, and serves until the process is stopped.
+pub(crate) fn serve(dir: PathBuf) {
+    // The settings of `levada serve`.
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");
+    runtime.block_on(async {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
+        writeln!(std::io::stdout(), "{}", listener.local_addr().expect("it is bound").port())
+            .expect("the bench listens");
+        let router = router(dir);
+        loop {
+            let (stream, _) = listener.accept().await.expect("connections come");
+            stream.set_nodelay(true).expect("a fresh socket");
+            let service = hyper_util::service::TowerToHyperService::new(router.clone());
+            let io = hyper_util::rt::TokioIo::new(stream);
+            tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(io, service).with_upgrades());
+        }
+    })
+}
 
 #[derive(Deserialize)]
 #[expect(dead_code, reason = "the fields are parsed, which is the work that is compared")]
@@ -66,7 +100,7 @@ async fn repeat(upgrade: WebSocketUpgrade) -> impl IntoResponse {
 }
 
 /// The bare server over a directory: `out` in it is what `GET /out` sends.
-pub(crate) fn router(dir: PathBuf) -> Router {
+fn router(dir: PathBuf) -> Router {
     let file = File::options().create(true).truncate(true).read(true).write(true).open(dir.join("in")).expect("a file");
     let sink = Arc::new(Sink { file, end: AtomicU64::new(0), lock: Mutex::new(()) });
     Router::new()

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 
 use crate::load::{self, Measurement, request};
 use crate::process::Server;
-use crate::{disk, sockets, table};
+use crate::{bare, disk, sockets, table};
 
 pub(crate) const JSON: (&str, &str) = ("Content-Type", "application/json");
 const BATCH: (&str, &str) = ("Content-Type", "application/vnd.levada.record-batch");
@@ -112,8 +112,7 @@ pub(crate) fn by_turns(
 
 /// One JSON record a request into `page-cache`, and its latency one by one.
 pub(crate) fn json_one(setting: &Setting<'_>) {
-    let (levada, bare) =
-        (Server::start("levada", &setting.fresh("levada")), Server::start("bare", &setting.fresh("bare")));
+    let (levada, bare) = (Server::levada(&setting.fresh("levada")), bare::start(&setting.fresh("bare")));
     create(&levada, "t", 1, "page-cache");
     let body = records_json(1);
     let ours = [request("POST", "/v1/topics/t/records", &[JSON], &body)];
@@ -149,7 +148,7 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
 /// A hundred JSON records a request: `page-cache` against the bare server and plain writes, `fsync` against `page-cache`.
 pub(crate) fn json_hundred(setting: &Setting<'_>) {
     let levada_dir = setting.fresh("levada");
-    let (levada, bare) = (Server::start("levada", &levada_dir), Server::start("bare", &setting.fresh("bare")));
+    let (levada, bare) = (Server::levada(&levada_dir), bare::start(&setting.fresh("bare")));
     create(&levada, "cache", 4, "page-cache");
     create(&levada, "sync", 4, "fsync");
     let body = records_json(100);
@@ -192,7 +191,7 @@ pub(crate) fn json_hundred(setting: &Setting<'_>) {
 pub(crate) fn batches(setting: &Setting<'_>) {
     let bare_dir = setting.fresh("bare");
     let body = batch(100);
-    let levada = Server::start("levada", &setting.fresh("levada"));
+    let levada = Server::levada(&setting.fresh("levada"));
     create(&levada, "in", 1, "page-cache");
     create(&levada, "out", 1, "page-cache");
     let to = |topic: &str| request("POST", &format!("/v1/topics/{topic}/records?partition=0"), &[BATCH], &body);
@@ -206,7 +205,7 @@ pub(crate) fn batches(setting: &Setting<'_>) {
     let out = [request("GET", &path, &[accept], b"")];
     let size = once(&levada, &out[0]);
     disk::fill(&bare_dir.join("out"), size);
-    let bare = Server::start("bare", &bare_dir);
+    let bare = bare::start(&bare_dir);
     for connections in [1, 16] {
         let (a, b, ratio, cpu) = by_turns(
             setting,
@@ -239,8 +238,7 @@ pub(crate) fn batches(setting: &Setting<'_>) {
 
 /// `fsync`, one record a request: against the disk's own fdatasync, and over 200 partitions.
 pub(crate) fn fsync_one(setting: &Setting<'_>) {
-    let (levada, bare) =
-        (Server::start("levada", &setting.fresh("levada")), Server::start("bare", &setting.fresh("bare")));
+    let (levada, bare) = (Server::levada(&setting.fresh("levada")), bare::start(&setting.fresh("bare")));
     create(&levada, "sync", 1, "fsync");
     create(&levada, "cache", 1, "page-cache");
     create(&levada, "many", 200, "fsync");
@@ -301,13 +299,13 @@ pub(crate) fn fsync_one(setting: &Setting<'_>) {
 /// Memory, start, recovery.
 pub(crate) fn footprint(setting: &Setting<'_>) {
     let dir = setting.fresh("levada");
-    let levada = Server::start("levada", &dir);
+    let levada = Server::levada(&dir);
     table::figure("idle, empty: resident memory", &format!("{:.1} MiB", levada.resident_kib() as f64 / 1024.0));
     create(&levada, "thousand", 1000, "fsync");
     levada.stop();
     let mut starts: Vec<_> = (0..setting.turns.max(5))
         .map(|_| {
-            let levada = Server::start("levada", &dir);
+            let levada = Server::levada(&dir);
             let seen = (levada.ready_seconds * 1e3, levada.resident_kib() as f64 / 1024.0);
             levada.stop();
             seen
@@ -319,7 +317,7 @@ pub(crate) fn footprint(setting: &Setting<'_>) {
     table::figure("idle with 1,000 partitions: resident memory", &format!("{resident:.1} MiB"));
     for mebibytes in [64, 1024] {
         let dir = setting.fresh("recovery");
-        let levada = Server::start("levada", &dir);
+        let levada = Server::levada(&dir);
         create(&levada, "t", 1, "fsync");
         let body = batch(1000);
         let bytes = request("POST", "/v1/topics/t/records?partition=0", &[BATCH], &body);
@@ -327,7 +325,7 @@ pub(crate) fn footprint(setting: &Setting<'_>) {
             once(&levada, &bytes);
         }
         levada.kill();
-        let levada = Server::start("levada", &dir);
+        let levada = Server::levada(&dir);
         let what = format!("start to readyz after kill -9 with {mebibytes} MiB in one partition");
         table::figure(&what, &format!("{:.0} ms", levada.ready_seconds * 1e3));
         levada.stop();
@@ -336,7 +334,7 @@ pub(crate) fn footprint(setting: &Setting<'_>) {
 
 /// The cost of stalled and idle readers.
 pub(crate) fn readers(setting: &Setting<'_>) {
-    let levada = Server::start("levada", &setting.fresh("levada"));
+    let levada = Server::levada(&setting.fresh("levada"));
     create(&levada, "t", 4, "page-cache");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let accept = ("Accept", "text/event-stream");
@@ -381,8 +379,7 @@ pub(crate) fn readers(setting: &Setting<'_>) {
 
 /// Records out through WebSockets, as fast as they are read, against a bare server that sends the same messages.
 pub(crate) fn ws_push(setting: &Setting<'_>) {
-    let (levada, bare) =
-        (Server::start("levada", &setting.fresh("levada")), Server::start("bare", &setting.fresh("bare")));
+    let (levada, bare) = (Server::levada(&setting.fresh("levada")), bare::start(&setting.fresh("bare")));
     create(&levada, "t", 1, "page-cache");
     let body = records_json(100);
     for _ in 0..6_000 {
@@ -415,7 +412,7 @@ pub(crate) fn ws_push(setting: &Setting<'_>) {
 
 /// From a produce through one WebSocket to the push through others, at 1,000 records a second.
 pub(crate) fn ws_latency(setting: &Setting<'_>) {
-    let levada = Server::start("levada", &setting.fresh("levada"));
+    let levada = Server::levada(&setting.fresh("levada"));
     for durability in ["page-cache", "fsync"] {
         create(&levada, durability, 1, durability);
         for subscribers in [1, 10] {
@@ -438,7 +435,7 @@ pub(crate) fn ws_idle(setting: &Setting<'_>) {
     let count = usize::try_from((files / 2).min(10_000) - SPARE).expect("a small number");
     raise_file_limit();
     for (topic, what) in [(None, "idle WebSockets"), (Some("t"), "idle WebSockets with a subscription each")] {
-        let levada = Server::start("levada", &setting.fresh("levada"));
+        let levada = Server::levada(&setting.fresh("levada"));
         create(&levada, "t", 1, "page-cache");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let before = levada.resident_kib();

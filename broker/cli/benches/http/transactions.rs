@@ -129,7 +129,7 @@ pub(crate) fn produce(setting: &Setting<'_>) {
     const PRODUCERS: usize = 16;
     const RECORDS: usize = 100;
     for durability in ["fsync", "page-cache"] {
-        let levada = Server::start("levada", &setting.fresh("levada"));
+        let levada = Server::levada(&setting.fresh("levada"));
         create(&levada, "t", PARTITIONS, durability);
         let each = |new: fn(&Server, usize, usize) -> Box<dyn Script>| {
             let scripts = (0..PRODUCERS).map(|number| new(&levada, number, RECORDS)).collect();
@@ -152,7 +152,7 @@ pub(crate) fn produce(setting: &Setting<'_>) {
 
 /// The commit of one producer against the disk's own fdatasync.
 pub(crate) fn commit(setting: &Setting<'_>) {
-    let levada = Server::start("levada", &setting.fresh("levada"));
+    let levada = Server::levada(&setting.fresh("levada"));
     create(&levada, "t", PARTITIONS, "fsync");
     let turns: Vec<_> = (0..setting.turns)
         .map(|_| {
@@ -177,7 +177,7 @@ pub(crate) fn commit(setting: &Setting<'_>) {
 /// Whole transactions in one request against plain produces of the same records.
 pub(crate) fn execute(setting: &Setting<'_>) {
     const CONNECTIONS: usize = 64;
-    let levada = Server::start("levada", &setting.fresh("levada"));
+    let levada = Server::levada(&setting.fresh("levada"));
     create(&levada, "t", PARTITIONS, "fsync");
     for count in [1, 100] {
         let ours: Vec<_> = (0..PARTITIONS)

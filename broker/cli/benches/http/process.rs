@@ -5,6 +5,13 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
+use serde_json::Value;
+
+/// The program that cargo has built, or the one that `LEVADA_PROGRAM` names.
+pub(crate) fn program() -> Command {
+    Command::new(std::env::var_os("LEVADA_PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_levada").into()))
+}
+
 /// A running server.
 pub(crate) struct Server {
     child: Child,
@@ -15,11 +22,18 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts this program again as `role` (`bare` or `levada`) over `dir` and waits until it is ready.
-    pub(crate) fn start(role: &str, dir: &Path) -> Self {
-        let mut command = Command::new(std::env::current_exe().expect("this program has a path"));
-        command.env("LEVADA_BENCH_ROLE", role).env("LEVADA_BENCH_DIR", dir);
-        Self::spawn(&mut command, |line| line.trim().parse().ok())
+    /// Starts `levada serve` over `dir` and waits until it is ready.
+    pub(crate) fn levada(dir: &Path) -> Self {
+        Self::serve(program(), dir, &[])
+    }
+
+    /// As [`levada`](Self::levada), with any build of the program, and with flags.
+    pub(crate) fn serve(mut command: Command, dir: &Path, flags: &[&str]) -> Self {
+        command.args(["serve", "--output", "json", "--log-level", "off"]).env("LEVADA_LISTEN", "127.0.0.1:0");
+        Self::spawn(command.arg("--data-dir").arg(dir).args(flags), |line: &str| {
+            let ready: Value = serde_json::from_str(line).ok()?;
+            ready["url"].as_str()?.rsplit(':').next()?.parse().ok()
+        })
     }
 
     /// Starts a server whose first line says, when it is ready, which port it listens on.
