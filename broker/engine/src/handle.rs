@@ -13,15 +13,15 @@ use levada_log::Storage;
 use levada_membership::Change;
 use levada_metadata::{Command, Image, ModuleVersionImage, Refusal, StartPosition};
 use levada_model::{
-    ClusterError, Denied, GroupName, LeaderEpoch, ModuleRef, NodeId, Offset, Operation, PartitionIndex, Principal,
-    Record, Resource, Timestamp, TopicId, TopicName, TransactionalId,
+    ClusterError, Denied, GroupName, ModuleRef, NodeId, Offset, Operation, PartitionIndex, Principal, Record, Resource,
+    Timestamp, TopicId, TopicName, TransactionalId,
 };
-use levada_partition::{Isolation, NewAppend, PartitionError};
+use levada_partition::Isolation;
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_threads::boxed;
 use thiserror::Error;
 
-use crate::catalog::{AcceptedAppend, PartitionHandle, Topic};
+use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
 use crate::dead_letters::{DeadLetterError, DeadLetters};
 use crate::error::{FetchError, GroupError, ModuleError, ProduceError, TopicError, TransactionError};
@@ -37,7 +37,7 @@ use crate::transactions::Transactions;
 /// offsets, proposes commands, calls modules and calls other nodes.
 ///
 /// It acts as the broker: it also reaches internal topics and groups, and only a method that takes a principal checks
-/// permissions. It does not keep the engine open.
+/// permissions. It does not keep the engine open. Work on one partition goes through its [`PartitionHandle`].
 #[derive(Clone)]
 pub struct EngineHandle {
     pub(crate) context: Arc<Context>,
@@ -188,12 +188,6 @@ impl EngineHandle {
         self.context.readable_topic(who, name).await
     }
 
-    /// The partition, if this node knows it.
-    #[must_use]
-    pub fn partition_at(&self, at: TopicPartition) -> Option<Arc<PartitionHandle>> {
-        self.context.partition_at(at)
-    }
-
     /// The offset of a start position, between the log start and the high watermark.
     #[boxed]
     pub async fn resolve_position(
@@ -207,18 +201,6 @@ impl EngineHandle {
         }
         let offset = self.reader(topic, partition).resolve(start).await?;
         Ok(offset.min(partition.high_watermark()).max(partition.log_start()))
-    }
-
-    /// Where a reader continues that was at `next` in `epoch`. That is earlier if an unclean election has lost records that it has
-    /// read.
-    #[boxed]
-    pub async fn surviving_position(
-        &self,
-        partition: &PartitionHandle,
-        next: Offset,
-        epoch: LeaderEpoch,
-    ) -> Result<Offset, FetchError> {
-        partition.surviving_position(next, epoch).await.map_err(|error| error.in_partition(partition.index()))
     }
 
     /// Reads committed records up to the marks that this node knows. Does not wait for records.
@@ -264,17 +246,6 @@ impl EngineHandle {
         self.writer.produce_to(who, topic, request).await
     }
 
-    /// Gives batches to a partition of an internal topic, without the checks of a produce. After an error, nothing was stored.
-    pub fn append(&self, partition: &PartitionHandle, append: NewAppend) -> Result<AcceptedAppend, PartitionError> {
-        partition.push(append)
-    }
-
-    /// Removes the records below a committed offset. Returns the log start when all in-sync replicas have it.
-    #[boxed]
-    pub async fn truncate_front(&self, partition: &PartitionHandle, before: Offset) -> Result<Offset, PartitionError> {
-        partition.truncate_front(before).await
-    }
-
     /// Stores a dead letter, and creates its topic if it does not exist. `location` replaces the key of a record without one.
     #[boxed]
     pub async fn store_dead_letter(
@@ -304,7 +275,7 @@ impl EngineHandle {
         self.transactions.begin(producer).await
     }
 
-    /// Adds partitions to a transaction, durably. It must come before an [`append`](Self::append) in the transaction.
+    /// Adds partitions to a transaction, durably. It must come before a [`PartitionHandle::push`] in the transaction.
     #[boxed]
     pub async fn add_partitions(
         &self,

@@ -97,11 +97,11 @@ impl From<AppendResult> for AcceptedAppend {
 
 impl PartitionHandle {
     /// Gives an append to the leader, in whatever epoch. If the leader changes, it goes to the next one, unless that could store
-    /// it twice.
+    /// it twice. It makes none of the checks of a produce.
     ///
     /// # Errors
     /// When it is not accepted. Then nothing of it is stored.
-    pub(crate) fn push(&self, append: NewAppend) -> Result<AcceptedAppend, PartitionError> {
+    pub fn push(&self, append: NewAppend) -> Result<AcceptedAppend, PartitionError> {
         self.accept(append, Admission::Active)
     }
 

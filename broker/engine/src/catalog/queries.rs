@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::handle::{Leader, PartitionHandle, leader_deadline};
 use super::messages::{Answer, LogQuery, Query, Request, Target};
-use crate::error::{ClusterError, QueryError};
+use crate::error::{ClusterError, FetchError, QueryError};
 
 /// How long a read waits for the follower on this node before it asks another node.
 const FOLLOWER_WAIT: Duration = Duration::from_millis(25);
@@ -209,11 +209,12 @@ impl PartitionHandle {
 
     /// Where a reader continues that was at `next` in `epoch`. That is earlier if an unclean election has lost records that it
     /// has read, since new records get their offsets.
-    pub(crate) async fn surviving_position(&self, next: Offset, epoch: LeaderEpoch) -> Result<Offset, QueryError> {
+    #[boxed]
+    pub async fn surviving_position(&self, next: Offset, epoch: LeaderEpoch) -> Result<Offset, FetchError> {
         if !self.is_unclean_since(epoch) {
             return Ok(next);
         }
-        let found = Box::pin(self.end_of_epoch(epoch)).await?;
+        let found = self.end_of_epoch(epoch).await.map_err(|error| error.in_partition(self.index()))?;
         Ok(next.min(found.map_or_else(|| self.log_start(), |(_, end)| end)))
     }
 
@@ -268,7 +269,8 @@ impl PartitionHandle {
 
     /// Removes the records below a committed offset. Returns the log start when all in-sync replicas have it, so that no
     /// failover brings the records back.
-    pub(crate) async fn truncate_front(&self, before: Offset) -> Result<Offset, PartitionError> {
+    #[boxed]
+    pub async fn truncate_front(&self, before: Offset) -> Result<Offset, PartitionError> {
         let truncated = self.at_leader(leader_deadline(), true, |leader| async move {
             let (answer, _) = self.ask_once(leader, Query::Log(LogQuery::TruncateFront(before))).await?;
             let Ok(Answer::Truncated(answer)) = answer else { return Err(self.invalid_answer().or_possible(true)) };

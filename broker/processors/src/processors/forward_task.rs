@@ -25,7 +25,7 @@ impl Work for ForwardTask {
         task.session = CommitSession::open(processors, &plan.definition, TaskId::Forward((topic, partition))).await?;
         let committed = processors.engine.positions(&plan.group).await?;
         let position = Position::find(&committed, &plan.definition, topic, partition).ok_or(Halt::Finished)?;
-        task.begin_at(processors, 0, position).await
+        task.begin_at(0, position).await
     }
 
     async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {

@@ -128,7 +128,7 @@ impl Processors {
     /// Commits the first positions after a reset, so that the group shows them before a task runs.
     pub(super) async fn show_first_positions(&self, definition: &Definition) -> Result<(), ProcessorError> {
         let commits = Vec::from_iter(definition.first_positions().iter().filter_map(|at| {
-            let partition = self.engine.partition_at(TopicPartition { topic: at.topic, partition: at.partition })?;
+            let partition = self.engine.topic_by_id(at.topic)?.state().partition(at.partition)?.clone();
             Some(Position::from(*at).to_commit(&self.engine, definition, &partition, None))
         }));
         if commits.is_empty() {

@@ -216,7 +216,7 @@ impl Work for RegroupTask {
         for source in 0..task.sources.len() {
             let partition = task.sources[source].partition.clone();
             let position = Position::find(&committed, &plan.definition, partition.topic_id(), partition.index());
-            task.begin_at(processors, source, position.unwrap_or(Position::at(partition.log_start()))).await?;
+            task.begin_at(source, position.unwrap_or(Position::at(partition.log_start()))).await?;
         }
         Ok(())
     }
@@ -293,7 +293,7 @@ async fn append(groups: &Topic, task: &mut Task, processors: &Processors, record
     let partitions: Vec<_> = records.keys().map(|index| TopicPartition { topic, partition: *index }).collect();
     task.session.add_partitions(processors, &partitions).await?;
     for (index, records) in records {
-        task.session.append(processors, state.partition(index).expect("it has one for each task"), records).await?;
+        task.session.append(state.partition(index).expect("it has one for each task"), records).await?;
     }
     Ok(())
 }

@@ -148,7 +148,6 @@ impl CommitSession {
     /// come from records that were accepted once.
     pub(super) async fn append(
         &mut self,
-        processors: &Processors,
         partition: &Arc<PartitionHandle>,
         records: Vec<(Timestamp, Record)>,
     ) -> Result<(), Halt> {
@@ -167,8 +166,7 @@ impl CommitSession {
                 builder.finish().expect("it is not compressed")
             });
             let (batches, check) = (vec![batch.await], SequenceCheck::Assigned);
-            let append =
-                processors.engine.append(partition, NewAppend { keyless, ..NewAppend::new(batches, check) })?;
+            let append = partition.push(NewAppend { keyless, ..NewAppend::new(batches, check) })?;
             self.add_pending(PendingWrite::Internal(append), bytes, partition.waiting_appends()).await?;
         }
         Ok(())

@@ -119,7 +119,7 @@ impl Store {
             .map(|block| (now, Record { value: Some(block.clone()), ..Record::default() }))
             .collect();
         task.session.add_partitions(processors, &[self.log_partition()]).await?;
-        task.session.append(processors, &log, blocks).await?;
+        task.session.append(&log, blocks).await?;
         Ok(WrittenChanges { changes, log_end })
     }
 
@@ -248,7 +248,7 @@ pub(super) async fn delete_before(processors: &Processors, partition: Arc<Partit
     if processors.engine.is_closing() || processors.engine.is_fenced() {
         return;
     }
-    if let Err(error) = processors.engine.truncate_front(&partition, before).await
+    if let Err(error) = partition.truncate_front(before).await
         && processors.engine.topic_by_id(partition.topic_id()).is_some()
     {
         let (topic, partition) = (partition.topic_id(), partition.index());

@@ -156,17 +156,12 @@ impl Task {
 
     /// Sets a source to its committed position. If an unclean election has lost records before it, the source begins at the
     /// first new record instead.
-    pub(super) async fn begin_at(
-        &mut self,
-        processors: &Processors,
-        source: usize,
-        committed: Position,
-    ) -> Result<(), Halt> {
+    pub(super) async fn begin_at(&mut self, source: usize, committed: Position) -> Result<(), Halt> {
         let source = &mut self.sources[source];
         let (topic, partition, epoch) =
             (source.topic.name(), source.partition.index(), source.partition.leader_epoch());
         let read_in = committed.leader_epoch.unwrap_or(epoch);
-        let next = processors.engine.surviving_position(&source.partition, committed.next, read_in).await?;
+        let next = source.partition.surviving_position(committed.next, read_in).await?;
         if next < committed.next {
             let (message, to) =
                 ("processed records were lost, and new records at their offsets are processed too", committed.next);

@@ -72,7 +72,7 @@ impl Work for WindowTask {
         task.session = CommitSession::open(processors, &task.plan.definition, TaskId::Window(self.store.index)).await?;
         self.store.restore(processors, &self.aggregation).await?;
         let committed = self.state().await.position();
-        task.begin_at(processors, 0, committed).await?;
+        task.begin_at(0, committed).await?;
         let mut state = self.state().await;
         state.operator.reconfigure(self.aggregation.options.grace_ms, self.aggregation.options.emit);
         state.note.set_position(task.sources[0].position);
