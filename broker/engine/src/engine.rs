@@ -74,7 +74,7 @@ pub struct EngineOptions {
 }
 
 impl EngineOptions {
-    /// Options for unit tests, with the data directory `data`.
+    /// Options for tests, with the data directory `data`.
     #[cfg(feature = "sim")]
     #[must_use]
     pub fn for_tests(storage: Arc<dyn Storage>, clock: Arc<dyn Clock>) -> Self {

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use levada_engine::{
-    CreateTopic, Engine, EngineOptions, FetchError, FetchRequest, Fetched, GroupOptions, Isolation, OpenError,
-    ProduceRecord, ProduceRequest, Produced, StartPosition, TopicDescription,
+    CreateTopic, Engine, EngineOptions, FetchError, FetchRequest, Fetched, Isolation, OpenError, ProduceRecord,
+    ProduceRequest, Produced, StartPosition, TopicDescription,
 };
 use levada_log::{SimStorage, Storage};
-use levada_model::{AllowAll, ManualClock, Offset, PartitionIndex, Principal, Record, Timestamp, TopicName};
+use levada_model::{ManualClock, Offset, PartitionIndex, Principal, Record, Timestamp, TopicName};
 use levada_processors::ProcessorService;
 use serde_json::Value;
 
@@ -51,22 +51,10 @@ impl Bench {
 
     pub(crate) fn options(&self) -> EngineOptions {
         EngineOptions {
-            storage: self.storage.clone(),
             data_dir: self.data_dir.clone(),
-            clock: self.clock.clone(),
-            authorizer: Arc::new(AllowAll),
-            auto_create_topics: false,
-            num_partitions: 1,
-            transaction_timeout_max: Duration::from_mins(15),
             producer_expiration: Duration::from_secs(24 * 60 * 60),
             maintenance_interval: Duration::from_secs(60 * 60),
-            compaction_memory_bytes: 1 << 20,
-            log_files_max: usize::MAX,
-            cluster: Default::default(),
-            file_bytes_max: None,
-            linger: Duration::ZERO,
-            groups: GroupOptions::default(),
-            modules: None,
+            ..EngineOptions::for_tests(self.storage.clone(), self.clock.clone())
         }
     }
 
