@@ -11,8 +11,7 @@ use levada_model::{ClusterError, ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-pub use client::PeerCall;
-pub use client::{PeerClient, PeerRequest};
+pub use client::{PeerCall, PeerClient, PeerRequest};
 pub use message::PeerMessage;
 
 /// The transport between nodes: HTTP in the program, a seeded network in the simulation.
