@@ -80,3 +80,19 @@ async fn processors_are_started_changed_paused_and_removed() {
     propose(&service, Command::DeleteProcessor { name: processor("p"), keep_state: false }).await;
     until("it is removed", || state(&service).is_none()).await;
 }
+
+#[tokio::test]
+async fn a_dropped_engine_with_a_running_processor_is_released() {
+    let clock = Arc::new(ManualClock::at(Timestamp(1)));
+    let disk = Arc::new(SimStorage::new(clock.clone()));
+    let storage = Arc::downgrade(&disk);
+    let (engine, service) = open_on(disk, clock);
+    for topic in ["a", "b"] {
+        create_topic(&engine, &TopicName::new(topic).expect("a name"), 1).await;
+    }
+    produce_to_source(&engine).await;
+    put_processor(&service, "b").await;
+    until("it runs", || end_of(&engine, "b") == 1).await;
+    drop((engine, service));
+    until("all tasks have released the storage", || storage.strong_count() == 0).await;
+}
