@@ -65,7 +65,7 @@ pub(crate) fn judge_front(transform: &dyn Transform, cpu: &dyn Fn() -> Duration,
     let (mut slice, mut verdicts) = (TimeSlice::new(cpu, batch), Vec::new());
     let mut emitted_bytes = 0;
     loop {
-        let part = match slice.next() {
+        let part = match slice.next_call() {
             Ok(Some(part)) => part,
             Ok(None) => return JudgedFront { verdicts, fault: None, rest: slice.into_rest() },
             Err(error) => return JudgedFront { verdicts, fault: Some(error.into()), rest: None },
@@ -148,7 +148,7 @@ impl<'a> TimeSlice<'a> {
     ///
     /// # Errors
     /// When one of them is malformed.
-    pub fn next(&mut self) -> Result<Option<CallBatch>, MalformedRecord> {
+    pub fn next_call(&mut self) -> Result<Option<CallBatch>, MalformedRecord> {
         let Some(rest) = self.rest.take() else { return Ok(None) };
         let records_max = match self.began {
             Some(began) => {
@@ -284,7 +284,7 @@ mod tests {
             let clock = || cpu.get();
             let mut slice = TimeSlice::new(&clock, batch);
             let mut calls = Vec::new();
-            while let Some(part) = slice.next().expect("sound records") {
+            while let Some(part) = slice.next_call().expect("sound records") {
                 cpu.set(cpu.get() + each * u32::try_from(part.record_count()).expect("few"));
                 calls.push(part.record_count());
             }

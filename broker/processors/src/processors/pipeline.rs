@@ -125,7 +125,7 @@ impl Pipeline {
         let (all, mut slice) = (batch.record_count(), TimeSlice::new(&cpu, batch));
         let (mut done, mut records) = (BatchOutcome::new(self.step_count), 0);
         loop {
-            let (part_records, judged) = match slice.next() {
+            let (part_records, judged) = match slice.next_call() {
                 Ok(Some(part)) => (part.record_count(), self.judge(versions, part)),
                 Ok(None) => return StepResult { records, judged: Ok(done) },
                 Err(error) => (all - records, Err(error.into())),
