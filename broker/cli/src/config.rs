@@ -53,8 +53,7 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_LISTEN", value_name = "ADDRESS:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     listen: Option<SocketAddr>,
-    /// Address and port for Kafka clients, e.g. 127.0.0.1:9092. They are served only with this option, or with --demo on
-    /// that address.
+    /// Address and port for Kafka clients, e.g. 127.0.0.1:9092. Off by default; --demo uses 127.0.0.1:9092.
     #[arg(long, env = "LEVADA_KAFKA_LISTEN", value_name = "ADDRESS:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     kafka_listen: Option<SocketAddr>,
@@ -105,7 +104,7 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_MODULES_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     modules_memory_bytes: Option<usize>,
-    /// Most open connections, for HTTP and for Kafka each. More HTTP connections wait. [default: 10000]
+    /// Most open connections, for HTTP and for Kafka each. A new HTTP connection replaces an idle one, or waits. [default: 10000]
     #[arg(long, env = "LEVADA_MAX_CONNECTIONS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_connections: Option<usize>,

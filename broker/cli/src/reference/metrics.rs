@@ -30,7 +30,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
 async fn the_page_of_metrics_is_up_to_date() {
     let mut page = Page::new("Metrics", "/metrics of a running node");
     page.paragraph(
-        "`GET /metrics` returns these in the text format of Prometheus. A histogram has the series `_bucket`, `_sum` and \
+        "`GET /metrics` returns these as OpenMetrics, for Prometheus. A histogram has the series `_bucket`, `_sum` and \
          `_count`. A metric with labels appears with its first value, and those of Kafka need `--kafka-listen`. \
          [operations.md](../operations.md) says which ones to watch.",
     );
