@@ -24,7 +24,7 @@ pub const BODY_BYTES_MAX: usize = 16 << 20;
 /// Most memory for unfinished input of all clients together: request bodies, long lines of streams, and WebSocket messages.
 /// Above it, large ones are rejected.
 pub const INCOMING_BYTES_MAX: usize = 256 << 20;
-/// Each of them may always use this much; most are smaller.
+/// Memory that each body, line or message may always use, beside that shared limit.
 pub const INCOMING_BYTES_FREE: usize = 64 << 10;
 /// Most memory for the decompression of all compressed NDJSON streams together. Above it, a stream that needs much is closed.
 pub const WINDOWS_BYTES_MAX: usize = 256 << 20;
@@ -32,7 +32,7 @@ pub const WINDOWS_BYTES_MAX: usize = 256 << 20;
 pub const INCOMING_BYTES_A_SECOND_MIN: u64 = 32 << 10;
 /// Most memory for complete responses that clients have not read yet. Above it, large ones are rejected.
 pub const ANSWERS_BYTES_MAX: usize = 128 << 20;
-/// Each of them may always use this much.
+/// Memory that each unread response may always use, beside that shared limit.
 pub const ANSWER_BYTES_FREE: usize = 64 << 10;
 /// Default of the topic setting `max.message.bytes`: largest record (key, value and headers together).
 pub const MESSAGE_BYTES_MAX: usize = 1 << 20;
@@ -49,7 +49,7 @@ pub const REQUEST_RECORDS_MAX: usize = 100_000;
 /// How many times `--max-body-bytes` the records of a body of `…/values` may have. Each row of CSV repeats the names of the columns, and each
 /// record the headers.
 pub const GROWTH_FACTOR_MAX: usize = 4;
-/// Longest time for the volume of a topic. It is longer than the wait for a leader, whose error is more exact.
+/// Longest time to count the records of a topic by period. It is longer than the wait for a leader, whose error is more exact.
 pub const VOLUME_MS_MAX: u64 = 15_000;
 /// Most entries in the `errors` of a problem.
 pub const PROBLEM_ERRORS_MAX: usize = 100;
@@ -199,7 +199,7 @@ pub const CLASSIC_NEW_IDS_MAX: usize = 64;
 pub const CONSUMER_SESSION_TIMEOUT_MS: u64 = 45_000;
 /// Time between two heartbeats of such a member (`group.consumer.heartbeat.interval.ms`).
 pub const CONSUMER_HEARTBEAT_INTERVAL_MS: u64 = 3_000;
-/// The same while the member waits for an assignment or for partitions.
+/// Time between two heartbeats while the member waits for an assignment or for partitions.
 pub const CONSUMER_REBALANCE_HEARTBEAT_INTERVAL_MS: u64 = 250;
 /// Most partitions that such a member reports as its own.
 pub const CONSUMER_PARTITIONS_MAX: usize = 100_000;
@@ -215,13 +215,13 @@ pub const SEGMENT_BYTES_MIN: u64 = 1 << 10;
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 /// Largest module, as uploaded. Modules in JavaScript and Python contain their interpreter: 2 to 20 MiB.
 pub const MODULE_BYTES_MAX: usize = 32 << 20;
-/// CPU time of the compilation of one module, in seconds. CPython needs about fifteen.
+/// CPU time of the compilation of one module. The largest are interpreters, such as CPython.
 pub const MODULE_COMPILE_CPU_S_MAX: u64 = 120;
 /// Memory of the compilation of one module.
 pub const MODULE_COMPILE_MEMORY_BYTES_MAX: u64 = 3 << 30;
 /// Largest machine code of one module. CPython has about 80 MiB.
 pub const MODULE_CODE_BYTES_MAX: usize = 256 << 20;
-/// CPU time of the check of a module's schema, and of each config, in seconds. The start of a process is included.
+/// CPU time of the check of a module's schema, and of each config. The start of a process is included.
 pub const MODULE_CONFIG_CHECK_CPU_S_MAX: u64 = 2;
 /// Most modules.
 pub const MODULES_MAX: usize = 1_000;
