@@ -1,6 +1,7 @@
 //! Decodes any bytes as each kind of module result.
 
 #![no_main]
+#![expect(clippy::disallowed_methods, reason = "the macro of libFuzzer writes a file for debugging")]
 
 #[path = "../answer.rs"]
 mod answer;

@@ -1,6 +1,7 @@
 //! Feeds any bytes to the decoder of requests.
 
 #![no_main]
+#![expect(clippy::disallowed_methods, reason = "the macro of libFuzzer writes a file for debugging")]
 
 #[path = "../decode.rs"]
 mod decode;
