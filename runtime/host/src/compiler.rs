@@ -27,6 +27,8 @@ pub use program::run_compiler;
 
 /// Exit code for an invalid input. The standard output then has the reason.
 const INVALID_INPUT: u8 = 2;
+/// A debug build compiles several times more slowly, and gets more time, so that it accepts the same modules.
+const SLOWDOWN: u64 = if cfg!(debug_assertions) { 3 } else { 1 };
 
 /// Where modules are compiled.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +113,7 @@ impl Task {
 
     fn limits(self) -> TaskLimits {
         let compilation = TaskLimits {
-            cpu_s: MODULE_COMPILE_CPU_S_MAX,
+            cpu_s: MODULE_COMPILE_CPU_S_MAX * SLOWDOWN,
             memory_bytes: MODULE_COMPILE_MEMORY_BYTES_MAX,
             output: "bytes of machine code",
             output_bytes_max: MODULE_CODE_BYTES_MAX,

@@ -11,6 +11,8 @@ use levada_host::{Compiler, Host, HostOptions};
 use crate::hostile::{Guest, with_schema};
 use crate::support::{Bench, batch, clock};
 
+const TIME_LIMIT: &str = if cfg!(debug_assertions) { "360 s of CPU time" } else { "120 s of CPU time" };
+
 fn with(program: &str, arguments: &[&str]) -> Bench {
     let arguments = arguments.iter().map(OsString::from).collect();
     Bench::with(|options| options.compiler = Compiler::Process { program: program.into(), arguments })
@@ -104,7 +106,7 @@ fn a_crash_of_the_compiler_is_the_modules_error_and_any_other_end_is_the_hosts()
     for limit in ["XCPU", "ABRT", "SEGV"] {
         let ended = with("/bin/sh", &["-c", &format!("kill -{limit} $$")]).compile(&wasm).err();
         assert!(
-            matches!(&ended, Some(ModuleLoadError::Invalid { detail }) if detail.contains("120 s of CPU time")),
+            matches!(&ended, Some(ModuleLoadError::Invalid { detail }) if detail.contains(TIME_LIMIT)),
             "{ended:?}"
         );
     }
