@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub const FIRST_NODE: NodeId = NodeId(1);
 
 /// Says which commands and peer calls this version knows. A version that adds one raises it.
-pub const FEATURE_LEVEL: u32 = 3;
+pub const FEATURE_LEVEL: u32 = 4;
 
 /// From this feature level on, a node may ask a leader to become [final](crate::Leader::is_final).
 pub const EPOCH_START_LEVEL: u32 = 2;
@@ -23,6 +23,9 @@ pub const SKIP_ASSIGNMENT_LEVEL: u32 = 3;
 
 /// From this feature level on, coordinators know the calls and the record for the settings of groups.
 pub const GROUP_SETTINGS_LEVEL: u32 = 3;
+
+/// From this feature level on, the metadata may have principals, credentials, quotas, audit entries and certificates of nodes.
+pub const ACCESS_LEVEL: u32 = 4;
 
 /// From this feature level on, nodes read the windows of all zstd levels.
 pub const LARGE_WINDOWS_LEVEL: u32 = 3;

@@ -1,14 +1,21 @@
 //! The calls of clients. Each checks the permissions of the principal, refuses the broker's own topics and groups, and
 //! calls the part of the engine that does the work.
 
+mod access;
 mod cluster;
+mod credentials;
 mod groups;
 mod kafka_groups;
 mod kafka_records;
 mod kafka_transactions;
+mod login;
 mod modules;
 mod records;
 mod redrive;
 mod replicas;
 mod topics;
 mod transactions;
+
+pub(crate) use access::IsLoginOff;
+pub use access::OwnAccess;
+pub use credentials::{Issued, NewToken, TokenInfo};

@@ -19,6 +19,7 @@ use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
+use crate::access::Access;
 use crate::catalog::{Catalog, PartitionHandle, Topic};
 use crate::counters::Counters;
 use crate::error::{FetchError, TopicError};
@@ -32,6 +33,7 @@ pub(crate) struct Context {
     pub(crate) metadata: Arc<dyn Metadata>,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) modules: Arc<Modules>,
+    pub(crate) access: Arc<Access>,
     pub(crate) authorizer: Arc<dyn Authorizer>,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) counters: Counters,
@@ -101,14 +103,21 @@ impl Context {
         self.closing.load(Ordering::Acquire)
     }
 
-    /// Asks the authorizer.
+    /// Checks an attempt to do an operation.
     pub(crate) fn authorize(
         &self,
         who: &Principal,
         operation: Operation,
         resource: Resource<'_>,
     ) -> Result<(), Denied> {
-        self.authorizer.authorize(who, operation, resource)
+        self.authorizer.authorize(who, operation, resource)?;
+        self.access.authorize(who, operation, resource)
+    }
+
+    /// Whether the principal may do an operation, for example to select what a list shows.
+    pub(crate) fn allows(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> bool {
+        self.authorizer.authorize(who, operation, resource).is_ok()
+            && self.access.authorize(who, operation, resource).is_ok()
     }
 
     /// The topic of this name, also if another node has just created it.

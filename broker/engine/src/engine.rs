@@ -12,12 +12,13 @@ use std::time::Duration;
 use levada_extension::ModuleHost;
 use levada_log::Storage;
 use levada_membership::{ClusterOptions, Membership, NodeFailure};
-use levada_model::{Authorizer, Clock, ClusterId, NodeId, Operation, Principal, Resource};
+use levada_model::{Authorizer, Clock, ClusterId, NodeId};
 use levada_partition::{DirectoryOptions, LogThreads, StopReason};
 use levada_replicas::Replicas;
 use levada_threads::{boxed, run_blocking, run_in_parallel, run_to_completion};
 use parking_lot::Mutex;
 
+use crate::access::AccessOptions;
 use crate::cluster::Heartbeats;
 use crate::compaction::Compaction;
 use crate::context::Context;
@@ -43,6 +44,8 @@ pub struct EngineOptions {
     pub data_dir: PathBuf,
     /// The time of day.
     pub clock: Arc<dyn Clock>,
+    /// How clients log in.
+    pub access: AccessOptions,
     /// Decides which principal may do what.
     pub authorizer: Arc<dyn Authorizer>,
     /// Whether the first produce to a topic creates it.
@@ -82,6 +85,7 @@ impl EngineOptions {
             storage,
             data_dir: "data".into(),
             clock,
+            access: AccessOptions::default(),
             authorizer: Arc::new(levada_model::AllowAll),
             auto_create_topics: false,
             num_partitions: 1,
@@ -183,12 +187,6 @@ impl Engine {
     #[boxed]
     pub async fn hand_over(&self) {
         self.parts.membership.hand_over().await;
-    }
-
-    /// Whether the authorizer allows an operation.
-    #[must_use]
-    pub fn allows(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> bool {
-        self.parts.context.authorize(who, operation, resource).is_ok()
     }
 
     /// The directory with the logs of all partitions.

@@ -3,6 +3,7 @@
 //! They are together, and below all parts of the engine, because they contain each other: a produce can fail because of
 //! its transaction, and a transaction because of its records.
 
+mod access;
 mod admin;
 mod groups;
 mod modules;
@@ -16,6 +17,7 @@ use levada_membership::NodeFailure;
 use levada_partition::WriteFailure;
 use thiserror::Error;
 
+pub use access::AccessError;
 pub use admin::AdminError;
 pub use groups::{GroupCommitted, GroupError};
 pub use levada_model::{ClusterCause, ClusterError};
@@ -46,6 +48,9 @@ pub enum OpenError {
     /// The node cannot take part in its cluster.
     #[error(transparent)]
     Node(#[from] NodeFailure),
+    /// The node would let everyone in, although principals are stored.
+    #[error("this data directory has principals, so clients have to log in; start without --auth=off")]
+    LoginOff,
     /// The host for modules could not be started.
     #[error("modules cannot be run: {detail}")]
     Modules {
@@ -64,7 +69,7 @@ impl OpenError {
     fn storage(&self) -> Option<&StorageError> {
         match self {
             Self::Log(levada_log::OpenError::Storage(error)) | Self::Storage(error) => Some(error),
-            Self::Log(_) | Self::Node(_) | Self::Metadata { .. } | Self::Modules { .. } => None,
+            Self::Log(_) | Self::Node(_) | Self::Metadata { .. } | Self::LoginOff | Self::Modules { .. } => None,
         }
     }
 }

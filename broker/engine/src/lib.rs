@@ -7,6 +7,8 @@
 //! begins there.
 
 // What all parts share.
+mod access;
+mod audit;
 mod broadcast;
 mod catalog;
 mod context;
@@ -49,14 +51,16 @@ mod peer_dispatch;
 #[cfg(test)]
 mod tests;
 
+pub use access::{AccessCheck, AccessOptions, CountedConnection, LoginMode, Meter, Presented, new_operator_token};
+pub use calls::{Issued, NewToken, OwnAccess, TokenInfo};
 pub use cluster::{ClusterDescription, Election, ElectionOutcome, NodeDescription, PartitionReplicas};
 pub use compaction::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
 pub use dead_letters::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
 pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicActivity};
 pub use error::{
-    AdminError, CloseError, ClusterCause, ClusterError, FetchError, FilteredAt, GroupCommitted, GroupError,
-    KafkaProduceError, KafkaReadError, ModuleError, OpenError, ProduceError, RecordFault, RedriveError, RedriveFailure,
-    StoreError, TopicError, TransactionError,
+    AccessError, AdminError, CloseError, ClusterCause, ClusterError, FetchError, FilteredAt, GroupCommitted,
+    GroupError, KafkaProduceError, KafkaReadError, ModuleError, OpenError, ProduceError, RecordFault, RedriveError,
+    RedriveFailure, StoreError, TopicError, TransactionError,
 };
 pub use execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
 pub use groups::{

@@ -40,6 +40,7 @@ pub(crate) async fn follow_hangs(topics: Arc<TopicChanges>) {
 
 /// Runs the maintenance of all topics once.
 pub(crate) async fn run(topics: &Arc<TopicChanges>) {
+    topics.context().access.maintain();
     topics.maintain_full_disk().await;
     let context = topics.context().clone();
     run_blocking(move || maintain_logs(&context)).await;

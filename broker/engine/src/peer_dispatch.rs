@@ -4,7 +4,9 @@ use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_replicas::FetchCall;
 use levada_threads::boxed;
 
+use crate::access::LoginMode;
 use crate::broadcast::CatchUp;
+use crate::calls::IsLoginOff;
 use crate::catalog::{PartitionCalls, WatchMarks};
 use crate::cluster::{Heartbeat, Ping};
 use crate::compaction::{CompactReplicas, CompactionStates};
@@ -29,6 +31,7 @@ impl Engine {
             // A node is live while it opens its logs.
             Heartbeat::NAME => peers.serve(message, |call: Heartbeat| parts.heartbeats.receive(call)).await,
             Ping::NAME => peers.serve(message, |Ping| async {}).await,
+            IsLoginOff::NAME => peers.serve(message, |IsLoginOff| async { self.login_mode() == LoginMode::Off }).await,
             _ if !parts.context.is_ready() => Err(PeerRejection::NotReady),
             PartitionCalls::NAME => {
                 peers.serve_with_parts(message, |request| parts.context.catalog.serve_partitions(request)).await

@@ -3,6 +3,7 @@
 //!
 //! Not here: what commands do (`levada_metadata`).
 
+mod access_tables;
 mod backend;
 mod host;
 mod identity;

@@ -92,6 +92,25 @@ impl Image {
             }
             Command::AlterIsr(all) => Ok(self.change_rows(all, |view, one| view.alter_isr(one.version, &one.change))),
             Command::Resign(all) => Ok(self.change_rows(all, |view, one| view.resign(one.version, one.change))),
+            Command::ChangeAccess(changes) => {
+                self.access = Arc::new(self.access.with_changes(changes)?);
+                Ok(Applied::Done)
+            }
+            Command::SetProcessorOwner { name, owner } => {
+                let processor =
+                    ProcessorImage { owner: owner.without_login(), ..ProcessorImage::clone(&*self.processor(name)?) };
+                self.processors.insert(name.clone(), Arc::new(processor));
+                Ok(Applied::Done)
+            }
+            Command::Audited { entries, command } => {
+                let applied = self.apply(command)?;
+                Arc::make_mut(&mut self.audit).push(entries);
+                Ok(applied)
+            }
+            Command::ForgetAudit { before } => {
+                Arc::make_mut(&mut self.audit).forget(*before);
+                Ok(Applied::Done)
+            }
         }
     }
 
@@ -197,7 +216,7 @@ impl Image {
         let mut module = match self.modules.get(name) {
             Some(module) => ModuleImage::clone(module),
             None if self.modules.len() >= limits::MODULES_MAX => return Err(Refusal::TooManyModules),
-            None => ModuleImage { owner: owner.clone(), active: 1, versions: Vec::new() },
+            None => ModuleImage { owner: owner.without_login(), active: 1, versions: Vec::new() },
         };
         let number = match module.number_of(version.digest) {
             Some(number) if version.chunks.is_empty() => number,
@@ -238,7 +257,7 @@ impl Image {
                 let there = ProcessorImage::clone(&there);
                 ProcessorImage { version: there.version + 1, spec: spec.clone(), ..there }
             }
-            None => ProcessorImage { owner: owner.clone(), version: 1, paused: false, spec: spec.clone() },
+            None => ProcessorImage { owner: owner.without_login(), version: 1, paused: false, spec: spec.clone() },
         };
         let others = self.processors.iter().map(|(name, image)| (name, &*image.spec));
         if let Some(cycle) = find_cycle(name, spec, others) {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_access::{AccessChange, AccessRefusal, AuditEntry};
 use levada_cluster::{IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use levada_model::{
     DirectoryId, Incarnation, LeaderEpoch, ModuleName, ModuleRef, NodeId, Offset, PartitionIndex, Principal,
@@ -190,6 +191,27 @@ pub enum Command {
     AlterIsr(Vec<RowChange<IsrProposal>>),
     /// Replicas that give up their copies.
     Resign(Vec<RowChange<NodeId>>),
+    /// Changes principals, credentials, grants and quotas. All changes are applied, or none.
+    ChangeAccess(Vec<AccessChange>),
+    /// Lets a processor run with the permissions of another principal.
+    SetProcessorOwner {
+        /// The processor.
+        name: ProcessorName,
+        /// Its new owner.
+        owner: Principal,
+    },
+    /// Applies a command, and keeps its entries for the audit topic.
+    Audited {
+        /// What the command does, and for whom.
+        entries: Vec<Arc<AuditEntry>>,
+        /// The command.
+        command: Box<Command>,
+    },
+    /// Reports that the audit topic has the entries before this number.
+    ForgetAudit {
+        /// The number of the first entry that it may not have.
+        before: u64,
+    },
 }
 
 /// The result of a command that was applied. What the command changed is in the image.
@@ -312,4 +334,7 @@ pub enum Refusal {
     /// A command about a node is not possible.
     #[error(transparent)]
     Node(#[from] NodeRefusal),
+    /// A change of principals, credentials, grants or quotas is not possible.
+    #[error(transparent)]
+    Access(#[from] AccessRefusal),
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_access::{AccessImage, AuditImage};
 use levada_cluster::{Nodes, PartitionImage, RowView, Stage, TopicRules};
 use levada_model::{
     ClusterId, ModuleDigest, ModuleName, ModuleWorld, Offset, PartitionIndex, Principal, ProcessorName, ProducerId,
@@ -40,6 +41,12 @@ pub struct Image {
     /// The last reset or deletion, by the name of the processor.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub resets: BTreeMap<ProcessorName, Arc<ResetImage>>,
+    /// Principals, credentials, grants and quotas.
+    #[serde(default, skip_serializing_if = "AccessImage::is_empty")]
+    pub access: Arc<AccessImage>,
+    /// The entries that wait for the audit topic.
+    #[serde(default, skip_serializing_if = "AuditImage::is_unused")]
+    pub audit: Arc<AuditImage>,
 }
 
 /// A topic in the metadata.
@@ -117,6 +124,8 @@ impl Image {
             processors: BTreeMap::new(),
             states: BTreeMap::new(),
             resets: BTreeMap::new(),
+            access: Arc::default(),
+            audit: Arc::default(),
         }
     }
 

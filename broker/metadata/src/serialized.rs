@@ -16,8 +16,10 @@ const FIRST_FORMAT: u32 = 3;
 const EPOCH_START_FORMAT: u32 = 4;
 /// It adds the [newer fields](crate::ProcessorSpec::newer_field) of a processor's document.
 const DOCUMENT_FORMAT: u32 = 5;
+/// It adds the commands about principals and the audit topic.
+const ACCESS_FORMAT: u32 = 6;
 /// The newest format.
-const FORMAT: u32 = DOCUMENT_FORMAT;
+const FORMAT: u32 = ACCESS_FORMAT;
 
 /// Bytes that are no command or result that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -82,6 +84,10 @@ impl Command {
             }
             Self::PutProcessor { spec, .. } if spec.newer_field().is_some() => DOCUMENT_FORMAT,
             Self::ResetPositions { with: Some(command), .. } => command.format(),
+            Self::ChangeAccess(_)
+            | Self::SetProcessorOwner { .. }
+            | Self::Audited { .. }
+            | Self::ForgetAudit { .. } => ACCESS_FORMAT,
             _ => FIRST_FORMAT,
         }
     }

@@ -15,6 +15,7 @@ mod kafka_settings;
 pub mod limits;
 mod module;
 mod names;
+mod permission;
 mod principal;
 mod record;
 mod time;
@@ -38,7 +39,8 @@ pub use module::{ModuleDigest, ModuleDigestError, ModuleWorld};
 pub use names::{
     GroupName, InstanceId, MemberId, ModuleName, ModuleRef, NameError, ProcessorName, TopicName, TransactionalId,
 };
-pub use principal::{AllowAll, Authorizer, Denied, Operation, Principal, Resource};
+pub use permission::{AllowAll, Authorizer, DenialCause, Denied, Operation, Resource, ResourceKind};
+pub use principal::{CredentialId, CredentialIdError, Login, Principal, RequestSource};
 pub use record::{Header, Record};
 pub use time::{TimeCause, TimeError, TimeUnit, parse_date, parse_time};
 pub use transaction::TransactionOutcome;

@@ -470,3 +470,37 @@ pub const PREFERRED_ELECTIONS_MAX: usize = 100;
 pub const REPLICA_FETCH_BYTES_MAX: usize = 8 << 20;
 /// Most partitions of a node that are not in sync and store batches at the same time. The other log threads stay free for appends.
 pub const CATCH_UP_PARTITIONS_MAX: usize = 8;
+/// Longest name of a principal or of a group of principals, in characters.
+pub const PRINCIPAL_NAME_CHARS_MAX: usize = 255;
+/// Most principals and groups of principals together.
+pub const PRINCIPALS_MAX: usize = 1_000_000;
+/// Most groups of one principal, and of one JWT.
+pub const PRINCIPAL_GROUPS_MAX: usize = 200;
+/// Most grants of one principal or group.
+pub const GRANTS_MAX: usize = 1_000;
+/// Most changes of principals, grants and quotas in one request.
+pub const ACCESS_CHANGES_MAX: usize = 1_000;
+/// Most tokens of one principal. It can have as many sessions; a further one ends the oldest.
+pub const TOKENS_MAX: usize = 100;
+/// Longest description of a token, in characters.
+pub const TOKEN_DESCRIPTION_CHARS_MAX: usize = 200;
+/// How long a token is valid, unless its creator sets that.
+pub const TOKEN_LIFETIME_MS: u64 = 365 * 24 * 60 * 60 * 1000;
+/// How long a session of the dashboard is valid.
+pub const SESSION_LIFETIME_MS: u64 = 12 * 60 * 60 * 1000;
+/// How long the code of a one-time link to the dashboard is valid.
+pub const LOGIN_CODE_LIFETIME_MS: u64 = 60 * 60 * 1000;
+/// Most unused login codes of one principal at one node. A further one ends the oldest.
+pub const LOGIN_CODES_MAX: usize = 10;
+/// How long a ticket is valid, unless its creator sets that.
+pub const TICKET_LIFETIME_MS: u64 = 10 * 60 * 1000;
+/// Longest lifetime of a ticket.
+pub const TICKET_LIFETIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
+/// Most topics of one ticket.
+pub const TICKET_TOPICS_MAX: usize = 20;
+/// Longest token, JWT or ticket that a client may send.
+pub const CREDENTIAL_BYTES_MAX: usize = 16 << 10;
+/// Most storage quotas.
+pub const STORAGE_QUOTAS_MAX: usize = 1_000;
+/// Most audit entries that wait while the audit topic cannot be written. Further ones replace the oldest.
+pub const AUDIT_PENDING_MAX: usize = 10_000;

@@ -1,107 +1,234 @@
-//! Principals, and the check of their permissions. Today every client is `anonymous` and may do everything. All engine calls
-//! have a principal already, so that tokens and access lists will not change them.
+//! The identity of a client, and how it has logged in. Not here: credentials and grants (`levada_access`).
 
 use std::fmt;
-use std::sync::Arc;
+use std::hash::{Hash, Hasher};
+use std::net::IpAddr;
+use std::str::FromStr;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::{GroupName, ModuleName, ProcessorName, TopicName};
+use crate::{Timestamp, TopicName};
 
-/// The identity of a client.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Principal(Arc<str>);
+const ANONYMOUS: &str = "anonymous";
+const BROKER: &str = "broker";
+const OPERATOR: &str = "operator";
+
+/// The identity of a client. Two principals are equal if their names are.
+///
+/// The clones of a principal share its [`Login`], so a connection can [renew](Self::renew) it for all its readers.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(from = "SerializedPrincipal", into = "SerializedPrincipal")]
+pub struct Principal(Arc<Identity>);
+
+struct Identity {
+    name: Box<str>,
+    login: RwLock<Login>,
+    source: RequestSource,
+}
+
+/// What a principal's credential adds to its name. The default is the name alone, as the owner of a processor has it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Login {
+    /// The stored credential. The login ends when it is revoked.
+    pub credential: Option<CredentialId>,
+    /// When the login ends at the latest.
+    pub expires: Option<Timestamp>,
+    /// The groups that a JWT names, each as `group:NAME`.
+    pub groups: Vec<String>,
+    /// The topics of a ticket. It may read them, and do nothing else.
+    pub ticket_topics: Option<Vec<TopicName>>,
+}
+
+/// Where a request comes from, for the audit topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RequestSource {
+    /// The other end of the connection.
+    pub address: Option<IpAddr>,
+    /// The id of the HTTP request.
+    pub request_id: Option<Box<str>>,
+}
+
+/// The public part of a token or a session: 16 hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct CredentialId(pub u64);
+
+/// A text that is no [`CredentialId`]. The message omits the text, which may be a whole token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("the id of a token has 16 characters of 0-9 a-f; it is the part after lvd_")]
+pub struct CredentialIdError;
+
+/// Earlier versions know only the name. They never get the other form, which needs a stored principal.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum SerializedPrincipal {
+    Name(String),
+    LoggedIn { name: String, login: Login },
+}
 
 impl Principal {
-    /// A client that has not logged in.
-    #[must_use]
-    pub fn anonymous() -> Self {
-        Self("anonymous".into())
-    }
+    /// The names that no stored principal can have.
+    pub const RESERVED_NAMES: [&str; 3] = [ANONYMOUS, BROKER, OPERATOR];
 
-    /// The broker itself.
+    /// A principal that has logged in.
     #[must_use]
-    pub fn broker() -> Self {
-        Self("broker".into())
+    pub fn new(name: &str, login: Login, source: RequestSource) -> Self {
+        Self(Arc::new(Identity { name: name.into(), login: RwLock::new(login), source }))
     }
 
     /// The principal with this stored name.
     #[must_use]
     pub fn named(name: &str) -> Self {
-        Self(name.into())
+        Self::new(name, Login::default(), RequestSource::default())
+    }
+
+    /// A client that has not logged in.
+    #[must_use]
+    pub fn anonymous() -> Self {
+        Self::named(ANONYMOUS)
+    }
+
+    /// The broker itself.
+    #[must_use]
+    pub fn broker() -> Self {
+        Self::named(BROKER)
+    }
+
+    /// A user who can read the data directory of a node.
+    #[must_use]
+    pub fn operator() -> Self {
+        Self::named(OPERATOR)
     }
 
     /// The name. Logs contain it, and idempotency keys belong to it.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.0.name
+    }
+
+    /// Whether the client has not logged in.
+    #[must_use]
+    pub fn is_anonymous(&self) -> bool {
+        self.as_str() == ANONYMOUS
+    }
+
+    /// Whether it is the operator or the broker, who need no grants.
+    #[must_use]
+    pub fn has_all_permissions(&self) -> bool {
+        matches!(self.as_str(), OPERATOR | BROKER)
+    }
+
+    /// Reads the login. It is locked meanwhile.
+    pub fn read_login<R>(&self, read: impl FnOnce(&Login) -> R) -> R {
+        read(&self.0.login.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Replaces the login of this principal and of all its clones.
+    pub fn renew(&self, login: Login) {
+        *self.0.login.write().unwrap_or_else(PoisonError::into_inner) = login;
+    }
+
+    /// Where its request comes from. Calls between nodes do not carry it.
+    #[must_use]
+    pub fn source(&self) -> &RequestSource {
+        &self.0.source
+    }
+
+    /// The name alone, for what outlives the credential.
+    #[must_use]
+    pub fn without_login(&self) -> Self {
+        Self::named(self.as_str())
+    }
+}
+
+impl PartialEq for Principal {
+    fn eq(&self, other: &Self) -> bool {
+        self.as_str() == other.as_str()
+    }
+}
+
+impl Eq for Principal {}
+
+impl Hash for Principal {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.as_str().hash(state);
+    }
+}
+
+impl fmt::Debug for Principal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Principal").field(&self.as_str()).finish()
     }
 }
 
 impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(self.as_str())
     }
 }
 
-/// An operation that needs a permission (Kafka's ACL operations).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Operation {
-    /// Create a topic.
-    Create,
-    /// Change partitions or configuration, or truncate.
-    Alter,
-    /// Delete.
-    Delete,
-    /// See the resource and its state.
-    Describe,
-    /// Read records or committed offsets.
-    Read,
-    /// Append records or commit offsets.
-    Write,
+impl From<SerializedPrincipal> for Principal {
+    fn from(serialized: SerializedPrincipal) -> Self {
+        match serialized {
+            SerializedPrincipal::Name(name) => Self::named(&name),
+            SerializedPrincipal::LoggedIn { name, login } => Self::new(&name, login, RequestSource::default()),
+        }
+    }
 }
 
-/// The object of an operation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Resource<'a> {
-    /// One topic.
-    Topic(&'a TopicName),
-    /// One consumer group.
-    Group(&'a GroupName),
-    /// One module.
-    Module(&'a ModuleName),
-    /// One processor.
-    Processor(&'a ProcessorName),
-    /// The cluster as a whole.
-    Cluster,
+impl From<Principal> for SerializedPrincipal {
+    fn from(principal: Principal) -> Self {
+        let (name, login) = (principal.as_str().to_owned(), principal.read_login(Login::clone));
+        if login == Login::default() { Self::Name(name) } else { Self::LoggedIn { name, login } }
+    }
 }
 
-/// The principal lacks the permission for an operation.
-#[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize)]
-#[error("{principal} may not {operation:?} {resource}")]
-pub struct Denied {
-    /// The principal.
-    pub principal: Principal,
-    /// The operation.
-    pub operation: Operation,
-    /// The resource, as text.
-    pub resource: String,
+impl fmt::Display for CredentialId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
 }
 
-/// Decides whether a principal may do an operation. Every engine call uses it, so it must not block.
-pub trait Authorizer: Send + Sync + 'static {
-    /// # Errors
-    /// [`Denied`] if the principal lacks the permission.
-    fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied>;
+impl FromStr for CredentialId {
+    type Err = CredentialIdError;
+
+    fn from_str(text: &str) -> Result<Self, CredentialIdError> {
+        let is_valid = text.len() == 16 && text.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f'));
+        u64::from_str_radix(text, 16).ok().filter(|_| is_valid).map(Self).ok_or(CredentialIdError)
+    }
 }
 
-/// Allows every operation.
-#[derive(Debug, Default, Clone, Copy)]
-pub struct AllowAll;
+impl TryFrom<String> for CredentialId {
+    type Error = CredentialIdError;
 
-impl Authorizer for AllowAll {
-    fn authorize(&self, _: &Principal, _: Operation, _: Resource<'_>) -> Result<(), Denied> {
-        Ok(())
+    fn try_from(text: String) -> Result<Self, CredentialIdError> {
+        text.parse()
+    }
+}
+
+impl From<CredentialId> for String {
+    fn from(id: CredentialId) -> Self {
+        id.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_principal_without_a_login_is_serialized_as_its_name() {
+        assert_eq!(serde_json::to_string(&Principal::anonymous()).expect("JSON"), r#""anonymous""#);
+    }
+
+    #[test]
+    fn another_node_gets_the_renewed_login_of_a_clone() {
+        let (who, login) = (Principal::named("a"), Login { credential: Some(CredentialId(7)), ..Login::default() });
+        let clone = who.clone();
+        who.renew(login.clone());
+        let sent: Principal = serde_json::from_str(&serde_json::to_string(&clone).expect("JSON")).expect("a principal");
+        assert_eq!((sent.as_str(), sent.read_login(Login::clone)), ("a", login));
     }
 }

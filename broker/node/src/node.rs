@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{
-    CloseError, ClusterOptions, Engine, EngineOptions, GroupOptions, NodeFailure, OpenError, RecoveredCluster,
+    AccessOptions, CloseError, ClusterOptions, Engine, EngineOptions, GroupOptions, NodeFailure, OpenError,
+    RecoveredCluster,
 };
 use levada_extension::ModuleHost;
 use levada_kafka::{KafkaListener, KafkaOptions};
@@ -241,6 +242,7 @@ fn engine_options(
         storage: Arc::new(lock.storage(&options.data_dir)?),
         data_dir: options.data_dir.clone(),
         clock: Arc::new(SystemClock),
+        access: AccessOptions::default(),
         authorizer: Arc::new(AllowAll),
         auto_create_topics: options.creates_topics(),
         num_partitions: settings.num_partitions,

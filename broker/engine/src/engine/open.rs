@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use levada_log::Storage;
 use levada_membership::{
-    ClusterOptions, Membership, NodeFailure, RecoveredCluster, ReplicatedMetadata, follow_image, follow_image_async,
-    resignation_of_lost,
+    ClusterOptions, Membership, Metadata, NodeFailure, RecoveredCluster, ReplicatedMetadata, follow_image,
+    follow_image_async, resignation_of_lost,
 };
 use levada_partition::LogDirectory;
 use levada_replicas::Replicas;
@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::{Engine, EngineOptions, Parts};
+use crate::access::{Access, LoginMode};
 use crate::catalog::Catalog;
 use crate::cluster::{Heartbeats, run_controller};
 use crate::compaction::Compaction;
@@ -120,6 +121,9 @@ impl Engine {
             options.cluster.clone(),
             Box::new(move |error| drop(to_fence.upgrade().map(|directory| directory.fence_as(error, error.is_full)))),
         )?;
+        if options.access.mode == LoginMode::Off && metadata.image().access.has_principals() {
+            return Err(OpenError::LoginOff);
+        }
         let is_registered =
             metadata.start_alone(data_dir, start.clean, &|image, node| resignation_of_lost(&directory, image, node))?;
         let parts = Arc::new(Parts::new(options, directory, Arc::new(metadata), reserve, new_service));
@@ -159,6 +163,7 @@ fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc
         producer_ids: ProducerIds::new(metadata.clone()),
         metadata: metadata.clone(),
         modules: Arc::new(modules),
+        access: Arc::new(Access::new(&options.access, metadata.clone(), options.clock.clone())),
         authorizer: options.authorizer.clone(),
         counters: Counters::default(),
         closing: AtomicBool::new(false),
@@ -250,6 +255,10 @@ impl Parts {
         follow_image_async(metadata, &self.topics, |topics| async move { topics.follow_image().await });
         follow_image_async(metadata, &context.modules, Modules::follow_image);
         follow_image_async(metadata, &self.module_changes.topic, ModuleTopic::follow_image);
+        follow_image_async(metadata, &context.access, |access| async move {
+            access.follow_image();
+            true
+        });
         follow_image(metadata, &self.service, |service| service.follow_image());
         self.membership.set_ready();
         Ok(())

@@ -297,7 +297,7 @@ impl Authorizer for AllowOnly {
         if operation == self.0 {
             return Ok(());
         }
-        Err(Denied { principal: who.clone(), operation, resource: format!("{resource:?}") })
+        Err(Denied::new(who, operation, resource, levada_model::DenialCause::NoGrant))
     }
 }
 

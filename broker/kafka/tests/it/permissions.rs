@@ -13,10 +13,10 @@ use crate::{classic, offsets};
 struct OnlyCreate;
 
 impl Authorizer for OnlyCreate {
-    fn authorize(&self, who: &Principal, operation: Operation, _: Resource<'_>) -> Result<(), Denied> {
+    fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         match operation {
             Operation::Create => Ok(()),
-            _ => Err(Denied { principal: who.clone(), operation, resource: "it".into() }),
+            _ => Err(Denied::new(who, operation, resource, levada_model::DenialCause::NoGrant)),
         }
     }
 }

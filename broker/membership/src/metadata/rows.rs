@@ -21,6 +21,8 @@ const FORMAT: u32 = 1;
 const TOPIC_FORMAT: u32 = 2;
 /// The format of the cluster's row with nodes. Earlier versions reject it, so they never read the image without the log.
 const CLUSTER_FORMAT: u32 = 2;
+/// The format of that row in a file with principals. Earlier versions reject it, so they never serve the data without a login.
+const SECURED_CLUSTER_FORMAT: u32 = 3;
 /// The format of partitions with the start of an epoch. The others keep format 1, which older nodes read in a snapshot.
 const PARTITION_FORMAT: u32 = 2;
 
@@ -81,13 +83,13 @@ struct ProcessorRow<S> {
 
 impl ClusterRow {
     /// The stored value.
-    pub(crate) fn encode(self) -> Vec<u8> {
-        encode(CLUSTER_FORMAT, self)
+    pub(crate) fn encode(self, is_secured: bool) -> Vec<u8> {
+        encode(if is_secured { SECURED_CLUSTER_FORMAT } else { CLUSTER_FORMAT }, self)
     }
 
     /// Reads the stored value.
     pub(crate) fn decode(value: &[u8]) -> Result<Self, String> {
-        decode(CLUSTER_FORMAT, value)
+        decode(SECURED_CLUSTER_FORMAT, value)
     }
 }
 
@@ -204,6 +206,16 @@ pub(crate) fn encode_of_processor<T: Serialize>(name: &ProcessorName, row: &T) -
 /// Reads the row of a processor's state or last reset.
 pub(crate) fn decode_of_processor<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<(ProcessorName, T), String> {
     Ok((name(key, ProcessorName::new)?, decode(FORMAT, value)?))
+}
+
+/// A row that has only ever had one format.
+pub(crate) fn encode_plain<T: Serialize>(row: &T) -> Vec<u8> {
+    encode(FORMAT, row)
+}
+
+/// Reads such a row.
+pub(crate) fn decode_plain<T: DeserializeOwned>(value: &[u8]) -> Result<T, String> {
+    decode(FORMAT, value)
 }
 
 fn name<T>(key: &[u8], new: impl FnOnce(&str) -> Result<T, NameError>) -> Result<T, String> {

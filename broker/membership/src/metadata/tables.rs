@@ -7,6 +7,7 @@ use levada_metadata::{Image, ModuleImage, PartitionImage, TopicImage};
 use levada_model::{ModuleName, PartitionIndex, ProcessorName, TopicId, TopicName};
 use redb::{ReadTransaction, ReadableTable, TableDefinition, TableError, WriteTransaction};
 
+use super::access_tables;
 use super::rows::{self, CLUSTER_KEY, ClusterRow};
 
 pub(super) type Table = TableDefinition<'static, &'static [u8], &'static [u8]>;
@@ -37,6 +38,8 @@ pub(super) fn load(read: &ReadTransaction) -> Result<(Image, bool), String> {
         processors: load_by_processor(read, PROCESSORS, rows::decode_processor)?,
         states: load_by_processor(read, STATES, rows::decode_of_processor)?,
         resets: load_by_processor(read, RESETS, rows::decode_of_processor)?,
+        access: Arc::new(access_tables::load_access(read)?),
+        audit: access_tables::load_audit(read)?,
     };
     Ok((image, is_old))
 }
@@ -135,10 +138,11 @@ fn rows_of(read: &ReadTransaction, table: Table) -> Result<Rows, String> {
 pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
     let row =
         ClusterRow { cluster_id: new.cluster_id, next_producer_id: new.next_producer_id, nodes: new.nodes.clone() };
-    write.open_table(CLUSTER)?.insert(CLUSTER_KEY, &*row.encode())?;
+    write.open_table(CLUSTER)?.insert(CLUSTER_KEY, &*row.encode(!new.access.is_empty() || !new.audit.is_unused()))?;
     persist_topics(write, old, new)?;
     persist_deletions(write, old, new)?;
     persist_modules(write, old, new)?;
+    access_tables::persist(write, old, new)?;
     persist_by_processor(write, PROCESSORS, [&old.processors, &new.processors], rows::encode_processor)?;
     persist_by_processor(write, STATES, [&old.states, &new.states], rows::encode_of_processor)?;
     persist_by_processor(write, RESETS, [&old.resets, &new.resets], rows::encode_of_processor)

@@ -15,7 +15,9 @@ use serde_json::Value;
 const ARROWS: &[(&str, &[&str])] = &[
     ("levada-model", &[]),
     ("levada-cluster", &["levada-model"]),
-    ("levada-metadata", &["levada-cluster", "levada-model"]),
+    ("levada-access", &["levada-model"]),
+    ("levada-tls", &["levada-access", "levada-model"]),
+    ("levada-metadata", &["levada-access", "levada-cluster", "levada-model"]),
     ("levada-threads", &[]),
     ("levada-quorum", &["levada-model", "levada-threads"]),
     ("levada-log", &["levada-model"]),
@@ -24,6 +26,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "levada-membership",
         &[
+            "levada-access",
             "levada-cluster",
             "levada-log",
             "levada-metadata",
@@ -56,6 +59,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "levada-engine",
         &[
+            "levada-access",
             "levada-cluster",
             "levada-coordinator",
             "levada-extension",
@@ -72,6 +76,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "levada-processors",
         &[
+            "levada-access",
             "levada-cluster",
             "levada-engine",
             "levada-extension",
@@ -89,6 +94,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "levada-server",
         &[
+            "levada-access",
+            "levada-tls",
             "levada-api",
             "levada-engine",
             "levada-extension",
@@ -100,10 +107,23 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-threads",
         ],
     ),
-    ("levada-kafka", &["levada-engine", "levada-extension", "levada-log", "levada-model", "levada-threads"]),
+    (
+        "levada-kafka",
+        &[
+            "levada-access",
+            "levada-tls",
+            "levada-engine",
+            "levada-extension",
+            "levada-log",
+            "levada-model",
+            "levada-threads",
+        ],
+    ),
     (
         "levada-node",
         &[
+            "levada-access",
+            "levada-tls",
             "levada-engine",
             "levada-extension",
             "levada-kafka",
@@ -162,6 +182,7 @@ const RESERVED: &[(&str, &[&str])] = &[
         "tokio",
         &[
             "levada-threads",
+            "levada-tls",
             "levada-partition",
             "levada-quorum",
             "levada-peers",

@@ -356,12 +356,12 @@ impl Authorizer for NoSecrets {
             Resource::Group(group) => group.as_str(),
             Resource::Module(module) => module.as_str(),
             Resource::Processor(processor) => processor.as_str(),
-            Resource::Cluster => "",
+            _ => "",
         };
         if name != "secret" {
             return Ok(());
         }
-        Err(Denied { principal: who.clone(), operation, resource: name.to_owned() })
+        Err(Denied::new(who, operation, resource, levada_model::DenialCause::NoGrant))
     }
 }
 

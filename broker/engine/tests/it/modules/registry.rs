@@ -279,7 +279,7 @@ struct DenyAll;
 impl Authorizer for DenyAll {
     fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         match resource {
-            Resource::Module(name) => Err(Denied { principal: who.clone(), operation, resource: name.to_string() }),
+            Resource::Module(_) => Err(Denied::new(who, operation, resource, levada_model::DenialCause::NoGrant)),
             _ => Ok(()),
         }
     }

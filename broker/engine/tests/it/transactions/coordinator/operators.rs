@@ -86,11 +86,10 @@ pub(crate) struct AllowOnly(pub(crate) Operation, pub(crate) &'static str);
 
 impl Authorizer for AllowOnly {
     fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
-        let resource = format!("{resource:?}");
-        if operation == self.0 && resource.starts_with(self.1) {
+        if operation == self.0 && format!("{resource:?}").starts_with(self.1) {
             return Ok(());
         }
-        Err(Denied { principal: who.clone(), operation, resource })
+        Err(Denied::new(who, operation, resource, levada_model::DenialCause::NoGrant))
     }
 }
 

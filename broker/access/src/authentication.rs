@@ -1,0 +1,69 @@
+//! Why a login fails, and the identities that another party has checked.
+
+use std::fmt::Debug;
+
+use levada_model::{DenialCause, Timestamp};
+use thiserror::Error;
+
+use crate::Subject;
+
+/// An identity from a JWT or a client certificate, whose signature is checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExternalIdentity {
+    /// `jwt:SUB` or `cert:NAME`.
+    pub principal: Subject,
+    /// The groups that the issuer names.
+    pub groups: Vec<Subject>,
+    /// When the login ends.
+    pub expires: Option<Timestamp>,
+}
+
+/// Checks JWTs with keys that may change while the broker runs. It must not block.
+pub trait JwtVerifier: Debug + Send + Sync {
+    /// The identity in a JWT.
+    ///
+    /// # Errors
+    /// When the JWT is not valid at this time.
+    fn verify(&self, jwt: &str, now: Timestamp) -> Result<ExternalIdentity, LoginError>;
+}
+
+/// Why a credential is rejected. No message contains a part of it.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum LoginError {
+    /// The text is no token, or only a part of one.
+    #[error("the token is incomplete or mistyped; expected 93 characters that begin with lvd_")]
+    MalformedToken,
+    /// No such token is stored.
+    #[error("the token is unknown or was revoked; an operator token works only at its node, until that restarts")]
+    UnknownToken,
+    /// No such session is stored.
+    #[error("the session has ended; log in again")]
+    UnknownSession,
+    /// The code was used, is old, or is from another node.
+    #[error("the link was already used, has expired, or is for another node; `levada login-link` prints a new one")]
+    UnknownCode,
+    /// The text is no ticket of this cluster.
+    #[error("the ticket is invalid; get one from POST /v1/tickets, and never put a token into a URL")]
+    InvalidTicket,
+    /// The JWT is invalid, for this reason.
+    #[error("the JWT is invalid: {0}")]
+    InvalidJwt(String),
+    /// The user or the proof of SCRAM is wrong.
+    #[error("the user or the password is wrong; the user of a token is its id")]
+    WrongPassword,
+    /// The credential has expired.
+    #[error("the credential has expired; get a new one")]
+    Expired,
+    /// The principal is disabled, or the maker of a ticket has lost its credential.
+    #[error("the credential was revoked, or its principal is disabled")]
+    Revoked,
+    /// A connection tried to continue as another principal.
+    #[error("the credential belongs to another principal than this connection; open a new connection")]
+    OtherPrincipal,
+}
+
+impl From<DenialCause> for LoginError {
+    fn from(cause: DenialCause) -> Self {
+        if cause == DenialCause::Expired { Self::Expired } else { Self::Revoked }
+    }
+}

@@ -1,0 +1,216 @@
+//! Tokens and sessions, and what the broker stores of them.
+//!
+//! A token is `lvd_ID_SECRET`. The secret has 256 random bits, so its SHA-256 digest is safe to store. The last 8 characters are
+//! the CRC-32 of all before them: secret scanners and error messages can tell a token from a typing error.
+
+use std::fmt::{self, Write as _};
+
+use aws_lc_rs::{constant_time, digest};
+use bytes::Bytes;
+use levada_model::{CredentialId, Timestamp, base64_bytes};
+use serde::{Deserialize, Serialize};
+
+use crate::{LoginError, SCRAM_ITERATIONS, ScramKeys, ScramMechanism};
+
+const CHECKSUM_CHARS: usize = 8;
+const ID_CHARS: usize = 16;
+
+/// A text that must reach no log. `Debug` does not show it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(String);
+
+/// Where a client sends a secret. Each kind is accepted only in its place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SecretKind {
+    /// In a header, a frame or SASL.
+    Token,
+    /// In a cookie.
+    Session,
+    /// In a link, once.
+    LoginCode,
+}
+
+/// A new token, session or login code.
+#[derive(Clone, Debug)]
+pub struct Token {
+    /// Its public part.
+    pub id: CredentialId,
+    /// All of it.
+    pub secret: Secret,
+}
+
+/// A stored credential.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Credential {
+    /// The name of its principal.
+    pub principal: String,
+    /// When it was created.
+    pub created_at: Timestamp,
+    /// When it ends; none: never.
+    pub expires: Option<Timestamp>,
+    /// What checks it.
+    pub verifier: Verifier,
+}
+
+/// What checks a credential of each kind.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Verifier {
+    /// A token.
+    Token {
+        /// Of the whole token.
+        #[serde(with = "base64_bytes")]
+        digest: Bytes,
+        /// For each mechanism, with the token as the password.
+        scram: Vec<ScramKeys>,
+        /// What it is for, in the words of its creator.
+        description: String,
+    },
+    /// A session of the dashboard.
+    Session {
+        /// Of the whole cookie.
+        #[serde(with = "base64_bytes")]
+        digest: Bytes,
+        /// The credential with which the user logged in. The session ends with it.
+        parent: Option<CredentialId>,
+        /// The groups of the JWT with which the user logged in.
+        groups: Vec<String>,
+    },
+    /// A password from Kafka's tools. It works only with SCRAM.
+    Scram(ScramKeys),
+}
+
+impl Secret {
+    /// Wraps a text.
+    #[must_use]
+    pub fn new(text: String) -> Self {
+        Self(text)
+    }
+
+    /// The text, for the one place that needs it.
+    #[must_use]
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret(…)")
+    }
+}
+
+impl SecretKind {
+    /// The id in a secret of this kind. Nothing else is checked.
+    #[must_use]
+    pub fn id_in(self, secret: &str) -> Option<CredentialId> {
+        secret.strip_prefix(self.prefix())?.get(..ID_CHARS)?.parse().ok()
+    }
+
+    /// The error for a secret that matches no credential.
+    #[must_use]
+    pub fn error_for(self, secret: &str) -> LoginError {
+        let parts = secret.split_at_checked(secret.len().saturating_sub(CHECKSUM_CHARS));
+        let is_whole = parts.is_some_and(|(start, end)| end == checksum(start)) && self.id_in(secret).is_some();
+        match self {
+            Self::Token if is_whole => LoginError::UnknownToken,
+            Self::Token => LoginError::MalformedToken,
+            Self::Session => LoginError::UnknownSession,
+            Self::LoginCode => LoginError::UnknownCode,
+        }
+    }
+
+    fn prefix(self) -> &'static str {
+        match self {
+            Self::Token => "lvd_",
+            Self::Session => "lvs_",
+            Self::LoginCode => "lvc_",
+        }
+    }
+}
+
+impl Token {
+    /// The secret of this kind with these random bytes.
+    #[must_use]
+    pub fn new(kind: SecretKind, random: [u8; 40]) -> Self {
+        let (id, secret) = random.split_first_chunk().expect("40 bytes are more than 8");
+        let id = CredentialId(u64::from_be_bytes(*id));
+        let mut text = format!("{}{id}_", kind.prefix());
+        secret.iter().for_each(|byte| write!(text, "{byte:02x}").expect("a string takes every text"));
+        text += &checksum(&text);
+        Self { id, secret: Secret(text) }
+    }
+
+    /// The verifier of a token. It takes milliseconds.
+    #[must_use]
+    pub fn verifier(&self, description: String) -> Verifier {
+        // A salt need only be unique.
+        let salt = Bytes::from(self.id.to_string());
+        let scram = ScramMechanism::ALL.map(|mechanism| {
+            let salted = mechanism.salt_password(self.secret.0.as_bytes(), &salt, SCRAM_ITERATIONS);
+            ScramKeys::new(mechanism, salt.clone(), SCRAM_ITERATIONS, &salted)
+        });
+        Verifier::Token { digest: self.digest(), scram: scram.into(), description }
+    }
+
+    /// The verifier of a session, or of a login code.
+    #[must_use]
+    pub fn session_verifier(&self, parent: Option<CredentialId>, groups: Vec<String>) -> Verifier {
+        Verifier::Session { digest: self.digest(), parent, groups }
+    }
+
+    fn digest(&self) -> Bytes {
+        ScramMechanism::Sha256.hash(self.secret.0.as_bytes())
+    }
+}
+
+impl Credential {
+    /// The id of a user's password for SCRAM. A new password replaces the old one, because it has the same id.
+    #[must_use]
+    pub fn id_of_password(user: &str, mechanism: ScramMechanism) -> CredentialId {
+        CredentialId(u64::from_be_bytes(*mechanism.hash(user.as_bytes()).first_chunk().expect("a digest is longer")))
+    }
+
+    /// Whether this is its secret. The time of the comparison says nothing about the stored digest.
+    #[must_use]
+    pub fn matches(&self, secret: &str) -> bool {
+        let (Verifier::Token { digest: stored, .. } | Verifier::Session { digest: stored, .. }) = &self.verifier else {
+            return false;
+        };
+        let sent = digest::digest(&digest::SHA256, secret.as_bytes());
+        constant_time::verify_slices_are_equal(sent.as_ref(), stored).is_ok()
+    }
+
+    /// Its keys for a mechanism.
+    #[must_use]
+    pub fn scram_keys(&self, mechanism: ScramMechanism) -> Option<&ScramKeys> {
+        let all = match &self.verifier {
+            Verifier::Token { scram, .. } => scram,
+            Verifier::Scram(keys) => std::slice::from_ref(keys),
+            Verifier::Session { .. } => &[],
+        };
+        all.iter().find(|keys| keys.mechanism == mechanism)
+    }
+
+    /// Whether it is a token.
+    #[must_use]
+    pub fn is_token(&self) -> bool {
+        matches!(self.verifier, Verifier::Token { .. })
+    }
+
+    /// Whether it is a session.
+    #[must_use]
+    pub fn is_session(&self) -> bool {
+        matches!(self.verifier, Verifier::Session { .. })
+    }
+
+    /// The credential with which a session was created.
+    pub(crate) fn parent(&self) -> Option<CredentialId> {
+        if let Verifier::Session { parent, .. } = self.verifier { parent } else { None }
+    }
+}
+
+fn checksum(text: &str) -> String {
+    format!("{:08x}", crc32fast::hash(text.as_bytes()))
+}

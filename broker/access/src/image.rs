@@ -1,0 +1,101 @@
+//! The stored principals, groups, credentials and quotas: plain data, shared between the images of the metadata.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use levada_model::{CredentialId, Login, Principal};
+use serde::{Deserialize, Serialize};
+
+use crate::subject::EVERYONE;
+use crate::{Credential, Grant, Quotas, Subject, TicketKey};
+
+/// Who may do what, at one moment. A change copies the one map that it changes, but not its rows.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AccessImage {
+    /// The principals, and the groups that have a grant or a quota.
+    pub subjects: Arc<BTreeMap<Subject, Arc<SubjectImage>>>,
+    /// Tokens, sessions and passwords.
+    pub credentials: Arc<BTreeMap<CredentialId, Arc<Credential>>>,
+    /// What belongs to no subject.
+    pub settings: Arc<AccessSettings>,
+}
+
+/// A principal, a group, or everyone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SubjectImage {
+    /// The groups of a principal.
+    pub groups: BTreeSet<Subject>,
+    /// Whether a principal can neither log in nor run processors.
+    pub disabled: bool,
+    /// In order, and no two about the same resources.
+    pub grants: Vec<Grant>,
+    /// Its own limits. Those of a group count for each member alone.
+    pub quotas: Quotas,
+}
+
+/// What belongs to no subject.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AccessSettings {
+    /// Most bytes of all topics together whose names begin with a prefix.
+    pub storage_quotas: BTreeMap<String, u64>,
+    /// Created with the first ticket.
+    pub ticket_key: Option<TicketKey>,
+}
+
+impl AccessImage {
+    /// Whether nothing is stored.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        !self.has_principals() && self.credentials.is_empty() && *self.settings == AccessSettings::default()
+    }
+
+    /// Whether a principal, a grant or a quota of principals is stored. From then on every client has to log in.
+    #[must_use]
+    pub fn has_principals(&self) -> bool {
+        !self.subjects.is_empty()
+    }
+
+    /// All grants that count for a principal, each with the subject that has it.
+    #[must_use]
+    pub fn grants_of(&self, who: &Principal) -> Vec<(Subject, Grant)> {
+        who.read_login(|login| {
+            let own = self.subjects.get_key_value(who.as_str());
+            let groups: BTreeMap<_, _> = self.groups(own.map(|(_, row)| &**row), login).collect();
+            let rows = own.into_iter().chain(groups).chain(self.subjects.get_key_value(EVERYONE));
+            rows.flat_map(|(subject, row)| row.grants.iter().map(|grant| (subject.clone(), grant.clone()))).collect()
+        })
+    }
+
+    /// The limits of a principal. Each is its own, else the highest of its groups, else that of everyone.
+    #[must_use]
+    pub fn quotas_of(&self, who: &Principal) -> Quotas {
+        if !self.has_principals() || who.has_all_permissions() {
+            return Quotas::default();
+        }
+        let own = self.subject(who.as_str());
+        let of_groups = who.read_login(|login| {
+            self.groups(own, login).fold(Quotas::default(), |highest, (_, row)| highest.highest(row.quotas))
+        });
+        let [own, everyone] = [own, self.subject(EVERYONE)].map(|row| row.map(|row| row.quotas).unwrap_or_default());
+        own.or(of_groups).or(everyone)
+    }
+
+    /// The row of a subject.
+    #[must_use]
+    pub fn subject(&self, name: &str) -> Option<&SubjectImage> {
+        self.subjects.get(name).map(|row| &**row)
+    }
+
+    /// The rows of a principal's stored groups, and of those of its JWT.
+    pub(crate) fn groups<'a>(
+        &'a self,
+        own: Option<&'a SubjectImage>,
+        login: &'a Login,
+    ) -> impl Iterator<Item = (&'a Subject, &'a Arc<SubjectImage>)> {
+        let stored = own.into_iter().flat_map(|row| &row.groups).map(Subject::as_str);
+        stored.chain(login.groups.iter().map(String::as_str)).filter_map(|name| self.subjects.get_key_value(name))
+    }
+}

@@ -1,0 +1,27 @@
+//! Who may do what: principals and groups, their credentials, grants and quotas.
+//!
+//! [`AccessImage`] is the state, a part of the metadata. An [`AccessChange`] changes it, and it answers the two questions: who
+//! has sent this credential, and may this principal do that? Not here: I/O, clocks and random numbers, which are arguments.
+
+mod audit;
+mod authentication;
+mod authorization;
+mod change;
+mod credential;
+mod grant;
+mod image;
+mod quota;
+mod scram;
+mod subject;
+mod ticket;
+
+pub use audit::{AuditEntry, AuditImage, AuditOutcome};
+pub use authentication::{ExternalIdentity, JwtVerifier, LoginError};
+pub use change::{AccessChange, AccessRefusal};
+pub use credential::{Credential, Secret, SecretKind, Token, Verifier};
+pub use grant::{Grant, Pattern, Preset};
+pub use image::{AccessImage, AccessSettings, SubjectImage};
+pub use quota::{Balances, Quota, QuotaExceeded, Quotas};
+pub use scram::{SCRAM_ITERATIONS, ScramKeys, ScramMechanism};
+pub use subject::{Subject, SubjectError, SubjectKind};
+pub use ticket::{Ticket, TicketKey};

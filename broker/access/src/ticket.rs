@@ -1,0 +1,72 @@
+//! Tickets: short-lived credentials for a web page, which read some topics. They are signed and not stored, so a ticket costs no
+//! change of the metadata. The form is `lvt_CLAIMS.SIGNATURE`: JSON and its HMAC-SHA-256, both in Base64 for URLs.
+
+use std::fmt;
+
+use aws_lc_rs::hmac;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use bytes::Bytes;
+use levada_model::{CredentialId, Login, base64_bytes};
+use serde::{Deserialize, Serialize};
+
+use crate::Secret;
+
+const PREFIX: &str = "lvt_";
+
+/// What a ticket says.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Ticket {
+    /// The name of the principal that made it.
+    pub principal: String,
+    /// The login of that principal, with the topics and the end of the ticket.
+    pub login: Login,
+    /// The operator token that made it. Only its node knows that one.
+    pub operator_token: Option<CredentialId>,
+}
+
+/// The key with which all nodes sign tickets.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TicketKey(#[serde(with = "base64_bytes")] Bytes);
+
+impl Ticket {
+    /// Whether a text is meant as a ticket.
+    #[must_use]
+    pub fn looks_like(text: &str) -> bool {
+        text.starts_with(PREFIX)
+    }
+}
+
+impl TicketKey {
+    /// The key with these random bytes.
+    #[must_use]
+    pub fn new(random: [u8; 32]) -> Self {
+        Self(Bytes::copy_from_slice(&random))
+    }
+
+    /// The text of a ticket.
+    #[must_use]
+    pub fn sign(&self, ticket: &Ticket) -> Secret {
+        let claims = BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(ticket).expect("plain data has a JSON form"));
+        let signature = BASE64_URL_SAFE_NO_PAD.encode(hmac::sign(&self.hmac(), claims.as_bytes()));
+        Secret::new(format!("{PREFIX}{claims}.{signature}"))
+    }
+
+    /// The ticket in a text, if this key has signed it. Nothing is parsed before the signature is checked.
+    #[must_use]
+    pub fn verify(&self, text: &str) -> Option<Ticket> {
+        let (claims, signature) = text.strip_prefix(PREFIX)?.split_once('.')?;
+        hmac::verify(&self.hmac(), claims.as_bytes(), &BASE64_URL_SAFE_NO_PAD.decode(signature).ok()?).ok()?;
+        serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(claims).ok()?).ok()
+    }
+
+    fn hmac(&self) -> hmac::Key {
+        hmac::Key::new(hmac::HMAC_SHA256, &self.0)
+    }
+}
+
+impl fmt::Debug for TicketKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TicketKey(…)")
+    }
+}

@@ -1,0 +1,176 @@
+//! The node's view of who may do what: whether a login is needed, the checks, and the wait for their change.
+//!
+//! Not here: the rules (`levada_access`), and the calls that change principals (`calls::access`).
+
+mod login;
+mod meter;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_access::{AccessImage, Credential, JwtVerifier, SecretKind, Token};
+use levada_membership::Metadata;
+use levada_model::{Clock, CredentialId, Denied, Operation, Principal, Resource, Timestamp};
+use levada_threads::WatchedValue;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+pub use login::Presented;
+pub use meter::{CountedConnection, Meter};
+
+/// When clients have to log in. Once a principal is stored, they always have to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LoginMode {
+    /// Not before that.
+    #[default]
+    WithPrincipals,
+    /// Always.
+    On,
+    /// Never, so no principal can be stored while this node runs, and it does not start with one.
+    Off,
+}
+
+/// How clients log in at this node.
+#[derive(Clone, Debug, Default)]
+pub struct AccessOptions {
+    /// When they have to.
+    pub mode: LoginMode,
+    /// The token of the operator, from [`new_operator_token`]. It is not stored, so only this node accepts it.
+    pub operator_token: Option<Token>,
+    /// Checks JWTs. Without it, none is accepted.
+    pub jwt: Option<Arc<dyn JwtVerifier>>,
+}
+
+/// A check that long-lived work repeats.
+pub type AccessCheck<'a> = &'a (dyn Fn() -> Result<(), Denied> + Sync);
+
+/// The node's view of who may do what.
+pub(crate) struct Access {
+    pub(crate) mode: LoginMode,
+    operator: Option<(CredentialId, Arc<Credential>)>,
+    jwt: Option<Arc<dyn JwtVerifier>>,
+    metadata: Arc<dyn Metadata>,
+    clock: Arc<dyn Clock>,
+    /// The last image of which the waiting checks were notified.
+    followed: Mutex<Arc<AccessImage>>,
+    /// Counts the notifications.
+    version: WatchedValue<u64>,
+    login_codes: Mutex<BTreeMap<CredentialId, Arc<Credential>>>,
+    usage: Mutex<HashMap<Box<str>, Arc<meter::Usage>>>,
+}
+
+/// A new token for [`AccessOptions::operator_token`].
+#[must_use]
+pub fn new_operator_token() -> Token {
+    new_token(SecretKind::Token)
+}
+
+pub(crate) fn new_token(kind: SecretKind) -> Token {
+    Token::new(kind, random())
+}
+
+pub(crate) fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).expect("the system has random numbers");
+    bytes
+}
+
+impl Access {
+    pub(crate) fn new(options: &AccessOptions, metadata: Arc<dyn Metadata>, clock: Arc<dyn Clock>) -> Self {
+        let operator = options.operator_token.as_ref().map(|token| {
+            let (principal, verifier) = (Principal::operator().to_string(), token.verifier(String::new()));
+            (token.id, Arc::new(Credential { principal, created_at: clock.now(), expires: None, verifier }))
+        });
+        Self {
+            mode: options.mode,
+            operator,
+            jwt: options.jwt.clone(),
+            followed: Mutex::new(metadata.image().access.clone()),
+            metadata,
+            clock,
+            version: WatchedValue::default(),
+            login_codes: Mutex::default(),
+            usage: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn image(&self) -> Arc<AccessImage> {
+        self.metadata.image().access.clone()
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    /// The time after this many milliseconds.
+    pub(crate) fn after(&self, ms: u64) -> Timestamp {
+        Timestamp(self.now().0.saturating_add_unsigned(ms))
+    }
+
+    pub(crate) fn needs_login(&self) -> bool {
+        self.needs_login_in(&self.metadata.image().access)
+    }
+
+    /// Checks an operation. Without a login, everyone may do everything.
+    pub(crate) fn authorize(
+        &self,
+        who: &Principal,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<(), Denied> {
+        let image = &self.metadata.image().access;
+        if self.needs_login_in(image) { image.authorize(who, operation, resource, self.now()) } else { Ok(()) }
+    }
+
+    /// Checks that the client has a valid login, if it needs one.
+    pub(crate) fn check_login(&self, who: &Principal) -> Result<(), Denied> {
+        let image = &self.metadata.image().access;
+        let checked = if self.needs_login_in(image) { image.check_login(who, self.now()) } else { Ok(()) };
+        checked.map_err(|cause| Denied::new(who, Operation::Describe, Resource::Cluster, cause))
+    }
+
+    /// Returns when `check` fails. It runs now, after each change of the permissions, and when the login of `who` expires.
+    pub(crate) async fn until_denied(&self, who: &Principal, check: AccessCheck<'_>) -> Denied {
+        loop {
+            let seen = self.version.read(|version| *version);
+            if let Err(denied) = check() {
+                return denied;
+            }
+            let changed = self.version.wait_for(|version| (*version != seen).then_some(()));
+            match self.time_left(who).filter(|left| !left.is_zero()) {
+                Some(left) => drop(timeout(left, changed).await),
+                None => changed.await,
+            }
+        }
+    }
+
+    /// The time until the login of a principal ends by itself.
+    pub(crate) fn time_left(&self, who: &Principal) -> Option<Duration> {
+        let end = who.read_login(|login| self.metadata.image().access.expiry(login))?;
+        Some(Duration::from_millis(u64::try_from(end.0.saturating_sub(self.now().0)).unwrap_or(0)))
+    }
+
+    /// Repeats the waiting checks if the permissions have changed. Most changes of the metadata leave them as they are.
+    pub(crate) fn follow_image(&self) {
+        let image = self.image();
+        let old = std::mem::replace(&mut *self.followed.lock(), image.clone());
+        if !Arc::ptr_eq(&old, &image) {
+            self.notify();
+        }
+    }
+
+    /// Forgets the balances of idle principals. Also repeats the waiting checks, whose timers miss a jump of the clock.
+    pub(crate) fn maintain(&self) {
+        self.forget_idle_usage();
+        self.notify();
+    }
+
+    fn notify(&self) {
+        self.version.modify(|version| *version += 1);
+    }
+
+    fn needs_login_in(&self, image: &AccessImage) -> bool {
+        self.mode == LoginMode::On || image.has_principals()
+    }
+}

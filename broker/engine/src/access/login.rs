@@ -1,0 +1,178 @@
+//! Finds the principal of a credential. No path here waits, or costs more than one signature, so failed logins are cheap.
+
+use std::sync::Arc;
+
+use levada_access::{
+    Credential, ExternalIdentity, LoginError, ScramKeys, ScramMechanism, Secret, SecretKind, Ticket, Verifier,
+};
+use levada_model::limits::{CREDENTIAL_BYTES_MAX, LOGIN_CODE_LIFETIME_MS, LOGIN_CODES_MAX};
+use levada_model::{CredentialId, Login, Principal, RequestSource, Timestamp};
+
+use super::{Access, new_token};
+
+/// What a client has sent to log in.
+#[derive(Clone, Copy)]
+pub enum Presented<'a> {
+    /// A token, a JWT or a ticket, from a header, a frame or SASL.
+    Bearer(&'a str),
+    /// A ticket, from the query of a URL.
+    Ticket(&'a str),
+    /// The cookie of a session.
+    Session(&'a str),
+    /// The code of a one-time link.
+    LoginCode(&'a str),
+    /// An identity that the caller has checked, such as that of a client certificate.
+    External(&'a ExternalIdentity),
+}
+
+/// The name of a principal with its login.
+type Found = (String, Login);
+
+impl Access {
+    /// The principal of a valid credential.
+    pub(crate) fn authenticate(
+        &self,
+        presented: Presented<'_>,
+        source: RequestSource,
+    ) -> Result<Principal, LoginError> {
+        let (name, login) = match presented {
+            Presented::Bearer(text) | Presented::Ticket(text) if text.len() > CREDENTIAL_BYTES_MAX => {
+                return Err(LoginError::MalformedToken);
+            }
+            Presented::Bearer(text) if Ticket::looks_like(text) => self.find_ticket(text)?,
+            Presented::Bearer(text) if text.contains('.') && !text.starts_with("lvd_") => self.find_jwt(text)?,
+            Presented::Bearer(text) => self.find_secret(SecretKind::Token, text)?,
+            Presented::Ticket(text) => self.find_ticket(text)?,
+            Presented::Session(text) => self.find_secret(SecretKind::Session, text)?,
+            Presented::LoginCode(text) => self.take_login_code(text)?,
+            Presented::External(identity) => external(identity),
+        };
+        self.checked(Principal::new(&name, login, source))
+    }
+
+    /// The keys of a user of SCRAM: the id of a token, or the name of a principal that has a password.
+    pub(crate) fn scram_keys(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramKeys> {
+        self.scram_credential(user, mechanism)?.1.scram_keys(mechanism).cloned()
+    }
+
+    /// The principal of a user who has proved to know the password of `keys`, if these are still the user's keys.
+    pub(crate) fn authenticate_scram(
+        &self,
+        user: &str,
+        keys: &ScramKeys,
+        source: RequestSource,
+    ) -> Result<Principal, LoginError> {
+        let found = self.scram_credential(user, keys.mechanism);
+        let found = found.filter(|(_, credential)| credential.scram_keys(keys.mechanism) == Some(keys));
+        let (id, credential) = found.ok_or(LoginError::WrongPassword)?;
+        self.checked(Principal::new(&credential.principal, self.login_of(id, &credential), source))
+    }
+
+    /// Lets the connection of `who` continue with the login of `new`.
+    pub(crate) fn renew(&self, who: &Principal, new: &Principal) -> Result<(), LoginError> {
+        if who != new {
+            return Err(LoginError::OtherPrincipal);
+        }
+        let (old, login) = (who.read_login(Login::clone), new.read_login(Login::clone));
+        let has_same_permissions = (&old.groups, &old.ticket_topics) == (&login.groups, &login.ticket_topics);
+        let [old_left, new_left] = [who, new].map(|who| self.time_left(who).unwrap_or(std::time::Duration::MAX));
+        who.renew(login);
+        // A notification repeats the checks of all connections, so the usual renewal sends none.
+        if !has_same_permissions || new_left < old_left {
+            self.notify();
+        }
+        Ok(())
+    }
+
+    /// A code that logs in once as `who`, at this node, and its end.
+    pub(crate) fn create_login_code(&self, who: &Principal) -> (Secret, Timestamp) {
+        let (code, login, now) = (new_token(SecretKind::LoginCode), who.read_login(Login::clone), self.now());
+        let mut codes = self.login_codes.lock();
+        codes.retain(|_, old| old.created_at.0.saturating_add_unsigned(LOGIN_CODE_LIFETIME_MS) > now.0);
+        let own = codes.iter().filter(|(_, old)| old.principal == who.as_str());
+        let own: Vec<_> = own.map(|(id, old)| (old.created_at, *id)).collect();
+        if let Some((_, oldest)) = own.iter().min().filter(|_| own.len() >= LOGIN_CODES_MAX) {
+            codes.remove(oldest);
+        }
+        let verifier = code.session_verifier(login.credential, login.groups);
+        let credential = Credential { principal: who.to_string(), created_at: now, expires: login.expires, verifier };
+        codes.insert(code.id, Arc::new(credential));
+        (code.secret, self.after(LOGIN_CODE_LIFETIME_MS))
+    }
+
+    /// The id of the operator token, if `who` has logged in with it.
+    pub(crate) fn operator_token_of(&self, who: &Principal) -> Option<CredentialId> {
+        let is_unstored = *who == Principal::operator() && who.read_login(|login| login.credential.is_none());
+        self.operator.as_ref().map(|(id, _)| *id).filter(|_| is_unstored)
+    }
+
+    fn checked(&self, who: Principal) -> Result<Principal, LoginError> {
+        self.metadata.image().access.check_login(&who, self.now())?;
+        Ok(who)
+    }
+
+    fn credential(&self, id: CredentialId) -> Option<Arc<Credential>> {
+        match &self.operator {
+            Some((own, credential)) if *own == id => Some(credential.clone()),
+            _ => self.metadata.image().access.credentials.get(&id).cloned(),
+        }
+    }
+
+    fn login_of(&self, id: CredentialId, credential: &Credential) -> Login {
+        let groups =
+            if let Verifier::Session { groups, .. } = &credential.verifier { groups.clone() } else { Vec::new() };
+        Login { credential: (!self.is_operator_token(id)).then_some(id), groups, ..Login::default() }
+    }
+
+    fn is_operator_token(&self, id: CredentialId) -> bool {
+        self.operator.as_ref().is_some_and(|(own, _)| *own == id)
+    }
+
+    fn find_secret(&self, kind: SecretKind, text: &str) -> Result<Found, LoginError> {
+        let found = kind.id_in(text).and_then(|id| Some((id, self.credential(id)?)));
+        let (id, credential) = found.filter(|(_, found)| found.matches(text)).ok_or_else(|| kind.error_for(text))?;
+        Ok((credential.principal.clone(), self.login_of(id, &credential)))
+    }
+
+    fn find_jwt(&self, text: &str) -> Result<Found, LoginError> {
+        let unset = || LoginError::InvalidJwt("this broker accepts none; its operator can set --jwt-keys".to_owned());
+        Ok(external(&self.jwt.as_ref().ok_or_else(unset)?.verify(text, self.now())?))
+    }
+
+    fn find_ticket(&self, text: &str) -> Result<Found, LoginError> {
+        let image = self.image();
+        let ticket = image.settings.ticket_key.as_ref().and_then(|key| key.verify(text));
+        match ticket.ok_or(LoginError::InvalidTicket)? {
+            Ticket { operator_token: Some(id), .. } if !self.is_operator_token(id) => Err(LoginError::Revoked),
+            Ticket { principal, login, .. } => Ok((principal, login)),
+        }
+    }
+
+    fn take_login_code(&self, text: &str) -> Result<Found, LoginError> {
+        let mut codes = self.login_codes.lock();
+        let id = SecretKind::LoginCode.id_in(text).filter(|id| codes.get(id).is_some_and(|code| code.matches(text)));
+        let code = id.and_then(|id| codes.remove(&id));
+        let code = code.filter(|code| code.created_at.0.saturating_add_unsigned(LOGIN_CODE_LIFETIME_MS) > self.now().0);
+        match code.as_deref() {
+            Some(Credential { principal, expires, verifier: Verifier::Session { parent, groups, .. }, .. }) => {
+                let login =
+                    Login { credential: *parent, expires: *expires, groups: groups.clone(), ticket_topics: None };
+                Ok((principal.clone(), login))
+            }
+            _ => Err(LoginError::UnknownCode),
+        }
+    }
+
+    fn scram_credential(&self, user: &str, mechanism: ScramMechanism) -> Option<(CredentialId, Arc<Credential>)> {
+        let token = user.parse().ok().and_then(|id| Some((id, self.credential(id).filter(|found| found.is_token())?)));
+        token.or_else(|| {
+            let id = Credential::id_of_password(user, mechanism);
+            Some((id, self.credential(id).filter(|found| found.principal == user)?))
+        })
+    }
+}
+
+fn external(identity: &ExternalIdentity) -> Found {
+    let groups = identity.groups.iter().map(ToString::to_string).collect();
+    (identity.principal.to_string(), Login { expires: identity.expires, groups, ..Login::default() })
+}

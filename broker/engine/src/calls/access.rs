@@ -1,0 +1,146 @@
+//! Principals, grants and quotas. Not here: tokens, sessions and tickets (`credentials`).
+//!
+//! These calls need a login also on a broker that needs none. Behind a proxy every client looks local, so otherwise a stranger
+//! could store the first principal and lock the operator out.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_access::{AccessChange, AccessImage, Grant, Quotas, Subject};
+use levada_cluster::ACCESS_LEVEL;
+use levada_metadata::Command;
+use levada_model::limits::ACCESS_CHANGES_MAX;
+use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Timestamp};
+use levada_peers::PeerCall;
+use levada_threads::boxed;
+use serde::{Deserialize, Serialize};
+
+use crate::access::LoginMode;
+use crate::broadcast::{ANSWER_WAIT_MAX, CatchUp};
+use crate::engine::Engine;
+use crate::error::AccessError;
+
+/// How long a change waits for the other nodes to apply it. A node that takes longer applies it later.
+const SPREAD_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// What a principal may do now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnAccess {
+    /// Its stored groups, and those of its JWT.
+    pub groups: Vec<Subject>,
+    /// Its grants, each with the subject that has it.
+    pub grants: Vec<(Subject, Grant)>,
+    /// Its limits.
+    pub quotas: Quotas,
+    /// When its login ends by itself.
+    pub expires: Option<Timestamp>,
+    /// Whether it may change principals, grants and quotas.
+    pub may_manage: bool,
+}
+
+/// Asks a node whether it runs with `--auth=off`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct IsLoginOff;
+
+impl PeerCall for IsLoginOff {
+    const NAME: &'static str = "is-login-off";
+    type Response = bool;
+}
+
+impl Engine {
+    /// All principals, groups, grants and quotas, and the verifiers of credentials, which no client may see.
+    ///
+    /// # Errors
+    /// When the principal may not describe the cluster.
+    pub fn describe_access(&self, who: &Principal) -> Result<Arc<AccessImage>, Denied> {
+        self.parts.context.authorize(who, Operation::Describe, Resource::Cluster)?;
+        Ok(self.parts.context.access.image())
+    }
+
+    /// What the caller may do.
+    ///
+    /// # Errors
+    /// When it has no valid login and needs one, or has only a ticket.
+    pub fn describe_own_access(&self, who: &Principal) -> Result<OwnAccess, Denied> {
+        self.check_own_login(who, Operation::Describe)?;
+        let image = self.parts.context.access.image();
+        let mut groups = image.subject(who.as_str()).map(|row| row.groups.clone()).unwrap_or_default();
+        who.read_login(|login| groups.extend(login.groups.iter().filter_map(|group| Subject::new(group).ok())));
+        Ok(OwnAccess {
+            groups: groups.into_iter().collect(),
+            grants: image.grants_of(who),
+            quotas: image.quotas_of(who),
+            expires: who.read_login(|login| image.expiry(login)),
+            may_manage: self.may_manage(who),
+        })
+    }
+
+    /// Applies all changes or none, and returns an image that has them. The first principal turns the login on at every node.
+    ///
+    /// # Errors
+    /// When the principal may not alter the cluster, a change is not possible, or a node is not ready for logins.
+    #[boxed]
+    pub async fn change_access(
+        &self,
+        who: &Principal,
+        changes: Vec<AccessChange>,
+    ) -> Result<Arc<AccessImage>, AccessError> {
+        self.authorize_management(who)?;
+        if changes.len() > ACCESS_CHANGES_MAX {
+            return Err(AccessError::invalid(format!("at most {ACCESS_CHANGES_MAX} changes in one request")));
+        }
+        self.propose_access(who, changes).await
+    }
+
+    pub(super) fn may_manage(&self, who: &Principal) -> bool {
+        !who.is_anonymous() && self.parts.context.allows(who, Operation::Alter, Resource::Cluster)
+    }
+
+    pub(super) fn authorize_management(&self, who: &Principal) -> Result<(), Denied> {
+        if who.is_anonymous() {
+            return Err(Denied::new(who, Operation::Alter, Resource::Cluster, DenialCause::NoLogin));
+        }
+        self.parts.context.authorize(who, Operation::Alter, Resource::Cluster)
+    }
+
+    /// For what a principal may do with itself, and a ticket may not.
+    pub(super) fn check_own_login(&self, who: &Principal, operation: Operation) -> Result<(), Denied> {
+        self.parts.context.access.check_login(who)?;
+        if who.read_login(|login| login.ticket_topics.is_some()) {
+            return Err(Denied::new(who, operation, Resource::Cluster, DenialCause::Ticket));
+        }
+        Ok(())
+    }
+
+    /// Returns when all nodes that answer in time have the changes, so that a new token works at once at any node.
+    pub(super) async fn propose_access(
+        &self,
+        who: &Principal,
+        changes: Vec<AccessChange>,
+    ) -> Result<Arc<AccessImage>, AccessError> {
+        let context = &self.parts.context;
+        context.metadata.catch_up().await?;
+        let image = context.metadata.image();
+        if let Some((node, _)) = image.nodes.members().find(|(_, node)| node.details.feature_level < ACCESS_LEVEL) {
+            return Err(AccessError::OlderNode(node));
+        }
+        if !image.access.has_principals() && changes.iter().any(AccessChange::stores_subject) {
+            self.check_no_node_is_open().await?;
+        }
+        let change = context.metadata.propose(context.audited(who, Command::ChangeAccess(changes))).await?;
+        context.access.follow_image();
+        context.ask_others(&CatchUp, SPREAD_WAIT_MAX).await;
+        Ok(change.image.access.clone())
+    }
+
+    async fn check_no_node_is_open(&self) -> Result<(), AccessError> {
+        let context = &self.parts.context;
+        let own = (context.node(), Ok(context.access.mode == LoginMode::Off));
+        for (node, is_off) in std::iter::once(own).chain(context.ask_others(&IsLoginOff, ANSWER_WAIT_MAX).await) {
+            if is_off? {
+                return Err(AccessError::OpenNode(node));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,268 @@
+//! Tokens, sessions, one-time links and tickets. A principal may manage its own tokens; those of others need the permission to
+//! alter the cluster.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use levada_access::{
+    AccessChange, AccessRefusal, Credential, Secret, SecretKind, Subject, Ticket, TicketKey, Verifier,
+};
+use levada_model::limits::{
+    JSON_INTEGER_MAX, SESSION_LIFETIME_MS, TICKET_LIFETIME_MS_MAX, TICKET_TOPICS_MAX, TOKEN_DESCRIPTION_CHARS_MAX,
+};
+use levada_model::{CredentialId, DenialCause, Denied, Login, Operation, Principal, Resource, Timestamp, TopicName};
+use levada_threads::{boxed, run_blocking};
+
+use crate::access::{new_token, random};
+use crate::engine::Engine;
+use crate::error::AccessError;
+
+/// A request for a token.
+#[derive(Clone, Debug)]
+pub struct NewToken {
+    /// Its principal; created if it does not exist.
+    pub principal: Subject,
+    /// How long it is valid; none: for ever.
+    pub lifetime_ms: Option<u64>,
+    /// What it is for.
+    pub description: String,
+    /// If set, all groups of the principal from now on.
+    pub groups: Option<BTreeSet<Subject>>,
+}
+
+/// A token without its secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenInfo {
+    /// Its id.
+    pub id: CredentialId,
+    /// The name of its principal.
+    pub principal: String,
+    /// What it is for.
+    pub description: String,
+    /// When it was created.
+    pub created_at: Timestamp,
+    /// When it ends; none: never.
+    pub expires: Option<Timestamp>,
+}
+
+/// A new session, login code or ticket.
+#[derive(Clone, Debug)]
+pub struct Issued {
+    /// What the client sends.
+    pub secret: Secret,
+    /// When it ends.
+    pub expires: Timestamp,
+}
+
+impl Engine {
+    /// Creates a token. Its secret is returned once, and not stored.
+    ///
+    /// # Errors
+    /// When the caller may not, or a limit is reached.
+    #[boxed]
+    pub async fn create_token(&self, who: &Principal, new: NewToken) -> Result<(TokenInfo, Secret), AccessError> {
+        self.authorize_tokens_of(who, Some(new.principal.as_str()).filter(|_| new.groups.is_none()))?;
+        let NewToken { principal, lifetime_ms, description, groups } = new;
+        if description.chars().count() > TOKEN_DESCRIPTION_CHARS_MAX || description.chars().any(char::is_control) {
+            let rule = format!("at most {TOKEN_DESCRIPTION_CHARS_MAX} characters, none of them a control character");
+            return Err(AccessError::invalid(format!("invalid description: expected {rule}")));
+        }
+        let join = groups.map(|groups| AccessChange::PutPrincipal {
+            name: principal.clone(),
+            groups: Some(groups),
+            disabled: None,
+        });
+        self.store_token(who, principal.into(), lifetime_ms, description, join).await
+    }
+
+    /// Creates a token with the principal, description and lifetime of another one, which ends after `grace_ms`.
+    ///
+    /// # Errors
+    /// When the caller may not, or there is no such token.
+    #[boxed]
+    pub async fn rotate_token(
+        &self,
+        who: &Principal,
+        id: CredentialId,
+        grace_ms: u64,
+    ) -> Result<(TokenInfo, Secret), AccessError> {
+        let TokenInfo { principal, description, created_at, expires, .. } = self.find_token(who, id).await?;
+        let lifetime_ms = expires.map(|end| end.0.abs_diff(created_at.0));
+        let end = AccessChange::ExpireCredential(id, self.end_after(grace_ms));
+        self.store_token(who, principal, lifetime_ms, description, Some(end)).await
+    }
+
+    /// Revokes a token, with the sessions and tickets that were made with it.
+    ///
+    /// # Errors
+    /// When the caller may not, or there is no such token.
+    #[boxed]
+    pub async fn revoke_token(&self, who: &Principal, id: CredentialId) -> Result<(), AccessError> {
+        self.find_token(who, id).await?;
+        self.propose_access(who, vec![AccessChange::RevokeCredential(id)]).await.map(drop)
+    }
+
+    /// The tokens that the caller may manage, by id: all of them, or those of one principal.
+    ///
+    /// # Errors
+    /// When the caller has no valid login.
+    pub fn tokens(
+        &self,
+        who: &Principal,
+        principal: Option<&Subject>,
+        after: Option<CredentialId>,
+        limit: usize,
+    ) -> Result<Vec<TokenInfo>, Denied> {
+        self.check_own_login(who, Operation::Describe)?;
+        let (image, sees_all) = (self.parts.context.access.image(), self.may_manage(who));
+        let found = image.credentials.range(after.unwrap_or(CredentialId(0))..).filter(|(id, credential)| {
+            Some(**id) != after
+                && (sees_all || credential.principal == who.as_str())
+                && principal.is_none_or(|name| credential.principal == name.as_str())
+        });
+        Ok(found.filter_map(|(id, credential)| token_info(*id, credential)).take(limit).collect())
+    }
+
+    /// Creates a session for the cookie of the dashboard. It ends with the caller's credential at the latest.
+    ///
+    /// # Errors
+    /// When the caller has no valid login, or the metadata cannot be changed.
+    #[boxed]
+    pub async fn create_session(&self, who: &Principal) -> Result<Issued, AccessError> {
+        self.check_logged_in(who)?;
+        let (access, login) = (&self.parts.context.access, who.read_login(Login::clone));
+        let (session, expires) = (new_token(SecretKind::Session), self.end_within_login(&login, SESSION_LIFETIME_MS));
+        // The session of a session ends with the token of that one, since a revocation follows one step.
+        let parent =
+            login.credential.and_then(|id| match access.image().credentials.get(&id).map(|own| &own.verifier) {
+                Some(Verifier::Session { parent, .. }) => *parent,
+                _ => Some(id),
+            });
+        let verifier = session.session_verifier(parent, login.groups);
+        let credential =
+            Credential { principal: who.to_string(), created_at: access.now(), expires: Some(expires), verifier };
+        self.propose_access(who, vec![AccessChange::PutCredential(session.id, Arc::new(credential))]).await?;
+        Ok(Issued { secret: session.secret, expires })
+    }
+
+    /// Ends the session with which the caller has logged in. Does nothing for other credentials.
+    ///
+    /// # Errors
+    /// When the caller has no valid login, or the metadata cannot be changed.
+    #[boxed]
+    pub async fn end_session(&self, who: &Principal) -> Result<(), AccessError> {
+        self.check_own_login(who, Operation::Delete)?;
+        let (image, id) = (self.parts.context.access.image(), who.read_login(|login| login.credential));
+        match id.filter(|id| image.credentials.get(id).is_some_and(|credential| credential.is_session())) {
+            Some(id) => self.propose_access(who, vec![AccessChange::RevokeCredential(id)]).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// Creates the code of a one-time link, with which a browser logs in as the caller at this node.
+    ///
+    /// # Errors
+    /// When the caller has no valid login.
+    pub fn create_login_code(&self, who: &Principal) -> Result<Issued, Denied> {
+        self.check_logged_in(who)?;
+        let (secret, expires) = self.parts.context.access.create_login_code(who);
+        Ok(Issued { secret, expires })
+    }
+
+    /// Creates a ticket that reads these topics at any node, as long as the caller may. It ends with the caller's credential at
+    /// the latest.
+    ///
+    /// # Errors
+    /// When the caller may not read a topic, has a ticket itself, or exceeds a limit.
+    #[boxed]
+    pub async fn create_ticket(
+        &self,
+        who: &Principal,
+        topics: Vec<TopicName>,
+        lifetime_ms: u64,
+    ) -> Result<Issued, AccessError> {
+        let context = &self.parts.context;
+        self.check_own_login(who, Operation::Create)?;
+        if !(1..=TICKET_TOPICS_MAX).contains(&topics.len()) || !(1..=TICKET_LIFETIME_MS_MAX).contains(&lifetime_ms) {
+            let rule = format!("1 to {TICKET_TOPICS_MAX} topics, and a lifetime of 1 to {TICKET_LIFETIME_MS_MAX} ms");
+            return Err(AccessError::invalid(format!("a ticket has {rule}")));
+        }
+        topics.iter().try_for_each(|topic| context.authorize(who, Operation::Read, Resource::Topic(topic)))?;
+        let mut image = context.access.image();
+        if image.settings.ticket_key.is_none() {
+            image = self.propose_access(who, vec![AccessChange::InitTicketKey(TicketKey::new(random()))]).await?;
+        }
+        let login = who.read_login(Login::clone);
+        let expires = self.end_within_login(&login, lifetime_ms);
+        let ticket = Ticket {
+            principal: who.to_string(),
+            login: Login { expires: Some(expires), ticket_topics: Some(topics), ..login },
+            operator_token: context.access.operator_token_of(who),
+        };
+        Ok(Issued { secret: image.settings.ticket_key.as_ref().expect("it is never removed").sign(&ticket), expires })
+    }
+
+    /// As `check_own_login`, also on a broker that needs no login.
+    fn check_logged_in(&self, who: &Principal) -> Result<(), Denied> {
+        if who.is_anonymous() {
+            return Err(Denied::new(who, Operation::Create, Resource::Cluster, DenialCause::NoLogin));
+        }
+        self.check_own_login(who, Operation::Create)
+    }
+
+    fn authorize_tokens_of(&self, who: &Principal, owner: Option<&str>) -> Result<(), Denied> {
+        if owner == Some(who.as_str()) { self.check_logged_in(who) } else { self.authorize_management(who) }
+    }
+
+    /// The rejection does not say whether the token of another principal exists.
+    async fn find_token(&self, who: &Principal, id: CredentialId) -> Result<TokenInfo, AccessError> {
+        self.check_logged_in(who)?;
+        self.parts.context.metadata.catch_up().await?;
+        let image = self.parts.context.access.image();
+        let found = image.credentials.get(&id).and_then(|credential| token_info(id, credential));
+        self.authorize_tokens_of(who, found.as_ref().map(|token| token.principal.as_str()))?;
+        Ok(found.ok_or(AccessRefusal::NoCredential(id))?)
+    }
+
+    async fn store_token(
+        &self,
+        who: &Principal,
+        principal: String,
+        lifetime_ms: Option<u64>,
+        description: String,
+        with: Option<AccessChange>,
+    ) -> Result<(TokenInfo, Secret), AccessError> {
+        let token = new_token(SecretKind::Token);
+        let (token, verifier) = run_blocking(move || (token.clone(), token.verifier(description))).await;
+        let created_at = self.parts.context.access.now();
+        let credential =
+            Credential { principal, created_at, expires: lifetime_ms.map(|ms| self.end_after(ms)), verifier };
+        let info = token_info(token.id, &credential).expect("it is a token");
+        let put = AccessChange::PutCredential(token.id, Arc::new(credential));
+        self.propose_access(who, std::iter::once(put).chain(with).collect()).await?;
+        Ok((info, token.secret))
+    }
+
+    fn end_after(&self, ms: u64) -> Timestamp {
+        self.parts.context.access.after(ms).min(Timestamp(JSON_INTEGER_MAX.cast_signed()))
+    }
+
+    fn end_within_login(&self, login: &Login, lifetime_ms: u64) -> Timestamp {
+        let end = self.end_after(lifetime_ms);
+        self.parts.context.access.image().expiry(login).map_or(end, |own| own.min(end))
+    }
+}
+
+fn token_info(id: CredentialId, credential: &Credential) -> Option<TokenInfo> {
+    let Credential { principal, created_at, expires, verifier: Verifier::Token { description, .. } } = credential
+    else {
+        return None;
+    };
+    Some(TokenInfo {
+        id,
+        principal: principal.clone(),
+        description: description.clone(),
+        created_at: *created_at,
+        expires: *expires,
+    })
+}

@@ -1,0 +1,98 @@
+//! What every interface needs to know its client: the login, its end, and the client's quotas.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use levada_access::{LoginError, ScramKeys, ScramMechanism};
+use levada_model::{Denied, Operation, Principal, RequestSource, Resource};
+
+use crate::access::{AccessCheck, LoginMode, Meter, Presented};
+use crate::engine::Engine;
+
+impl Engine {
+    /// Whether clients have to log in. It changes when the first principal is stored, and when the last one is deleted.
+    #[must_use]
+    pub fn needs_login(&self) -> bool {
+        self.parts.context.access.needs_login()
+    }
+
+    /// How the node was started.
+    #[must_use]
+    pub fn login_mode(&self) -> LoginMode {
+        self.parts.context.access.mode
+    }
+
+    /// The principal of a credential.
+    ///
+    /// # Errors
+    /// When the credential is not valid now.
+    pub fn authenticate(&self, presented: Presented<'_>, source: RequestSource) -> Result<Principal, LoginError> {
+        self.parts.context.access.authenticate(presented, source)
+    }
+
+    /// The keys for the first response of SCRAM. The user is the id of a token, or the name of a principal with a password.
+    #[must_use]
+    pub fn scram_keys(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramKeys> {
+        self.parts.context.access.scram_keys(user, mechanism)
+    }
+
+    /// Ends SCRAM. `proven` has the keys with which the client's proof was verified; none: the proof was wrong.
+    ///
+    /// # Errors
+    /// When the proof was wrong, or the credential is not valid now.
+    pub fn authenticate_scram(
+        &self,
+        user: &str,
+        proven: Option<&ScramKeys>,
+        source: RequestSource,
+    ) -> Result<Principal, LoginError> {
+        self.parts.context.access.authenticate_scram(user, proven.ok_or(LoginError::WrongPassword)?, source)
+    }
+
+    /// Lets `who` and all its clones continue with the login of `new`, so that a connection outlives its first credential.
+    ///
+    /// # Errors
+    /// When they are different principals.
+    pub fn renew_login(&self, who: &Principal, new: &Principal) -> Result<(), LoginError> {
+        self.parts.context.access.renew(who, new)
+    }
+
+    /// Checks that the client has a valid login, if it needs one.
+    ///
+    /// # Errors
+    /// When not.
+    pub fn check_login(&self, who: &Principal) -> Result<(), Denied> {
+        self.parts.context.access.check_login(who)
+    }
+
+    /// The time until a login ends by itself; none: it does not.
+    #[must_use]
+    pub fn login_time_left(&self, who: &Principal) -> Option<Duration> {
+        self.parts.context.access.time_left(who)
+    }
+
+    /// Checks an operation for which the engine has no call, such as reading the metrics.
+    ///
+    /// # Errors
+    /// When the principal may not do it.
+    pub fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
+        self.parts.context.authorize(who, operation, resource)
+    }
+
+    /// Whether the principal may do an operation. Unlike [`authorize`](Self::authorize), this is no attempt to do it.
+    #[must_use]
+    pub fn allows(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> bool {
+        self.parts.context.allows(who, operation, resource)
+    }
+
+    /// Returns when `check` fails. It runs now, after each change of the permissions, and when the login of `who` expires.
+    pub fn until_denied<'a>(&'a self, who: &'a Principal, check: AccessCheck<'a>) -> BoxFuture<'a, Denied> {
+        Box::pin(self.parts.context.access.until_denied(who, check))
+    }
+
+    /// The quotas of a principal at this node.
+    #[must_use]
+    pub fn meter(&self, who: &Principal) -> Meter {
+        self.parts.context.access.meter(who)
+    }
+}

@@ -1,0 +1,225 @@
+//! What a call needs: an operation on a resource. Not here: who has which permission (`levada_access`).
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::{GroupName, ModuleName, Principal, ProcessorName, TopicName, TransactionalId};
+
+/// An operation that needs a permission (Kafka's ACL operations).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Operation {
+    /// See the resource and its state. Read, write, alter and delete include it.
+    Describe,
+    /// Read records, be a member of a group, or use a module.
+    Read,
+    /// Append records, or use a transactional id.
+    Write,
+    /// Create the resource.
+    Create,
+    /// Change the resource.
+    Alter,
+    /// Delete the resource, or records of a topic.
+    Delete,
+}
+
+/// The object of an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource<'a> {
+    /// One topic.
+    Topic(&'a TopicName),
+    /// One consumer group.
+    Group(&'a GroupName),
+    /// One transactional id.
+    TransactionalId(&'a TransactionalId),
+    /// One module.
+    Module(&'a ModuleName),
+    /// One processor.
+    Processor(&'a ProcessorName),
+    /// The cluster as a whole.
+    Cluster,
+}
+
+/// A [`Resource`] without its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ResourceKind {
+    /// Topics.
+    Topic,
+    /// Consumer groups.
+    Group,
+    /// Transactional ids.
+    TransactionalId,
+    /// Modules.
+    Module,
+    /// Processors.
+    Processor,
+    /// The cluster as a whole.
+    Cluster,
+}
+
+/// The principal may not do an operation.
+#[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize)]
+pub struct Denied {
+    /// The principal.
+    pub principal: Principal,
+    /// The operation.
+    pub operation: Operation,
+    /// The kind of the resource.
+    pub kind: ResourceKind,
+    /// The name of the resource; empty for the cluster.
+    pub resource: String,
+    /// Why not.
+    pub cause: DenialCause,
+}
+
+/// Why a principal may not do an operation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DenialCause {
+    /// No grant allows it.
+    NoGrant,
+    /// Only a group of its JWT allows it, and the operation outlives the JWT.
+    GroupOfJwt,
+    /// The resource is the broker's own, and no grant matches those.
+    Reserved,
+    /// The client has a ticket for something else.
+    Ticket,
+    /// Another principal has joined the group as this member.
+    OtherMember,
+    /// The client has not logged in.
+    NoLogin,
+    /// The credential has expired.
+    Expired,
+    /// The credential was revoked, or the principal is disabled.
+    Revoked,
+}
+
+impl Operation {
+    /// All operations.
+    pub const ALL: [Self; 6] = [Self::Describe, Self::Read, Self::Write, Self::Create, Self::Alter, Self::Delete];
+
+    /// The name that users see.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Describe => "describe",
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::Create => "create",
+            Self::Alter => "alter",
+            Self::Delete => "delete",
+        }
+    }
+
+    /// Whether a permission for this operation allows the other one.
+    #[must_use]
+    pub fn includes(self, other: Self) -> bool {
+        self == other || (other == Self::Describe && self != Self::Create)
+    }
+}
+
+impl<'a> Resource<'a> {
+    /// Its kind.
+    #[must_use]
+    pub fn kind(self) -> ResourceKind {
+        match self {
+            Self::Topic(_) => ResourceKind::Topic,
+            Self::Group(_) => ResourceKind::Group,
+            Self::TransactionalId(_) => ResourceKind::TransactionalId,
+            Self::Module(_) => ResourceKind::Module,
+            Self::Processor(_) => ResourceKind::Processor,
+            Self::Cluster => ResourceKind::Cluster,
+        }
+    }
+
+    /// Its name; empty for the cluster.
+    #[must_use]
+    pub fn name(self) -> &'a str {
+        match self {
+            Self::Topic(name) => name.as_str(),
+            Self::Group(name) => name.as_str(),
+            Self::TransactionalId(name) => name.as_str(),
+            Self::Module(name) => name.as_str(),
+            Self::Processor(name) => name.as_str(),
+            Self::Cluster => "",
+        }
+    }
+}
+
+impl ResourceKind {
+    /// All kinds.
+    pub const ALL: [Self; 6] =
+        [Self::Topic, Self::Group, Self::TransactionalId, Self::Module, Self::Processor, Self::Cluster];
+
+    /// The name that users see.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Topic => "topic",
+            Self::Group => "group",
+            Self::TransactionalId => "transactional id",
+            Self::Module => "module",
+            Self::Processor => "processor",
+            Self::Cluster => "cluster",
+        }
+    }
+
+    /// A resource of this kind in a message, such as `topic orders`.
+    #[must_use]
+    pub fn with_name(self, name: &str) -> String {
+        if self == Self::Cluster { "the cluster".to_owned() } else { format!("{} {name}", self.as_str()) }
+    }
+}
+
+impl Denied {
+    /// The rejection of an operation.
+    #[must_use]
+    pub fn new(who: &Principal, operation: Operation, resource: Resource<'_>, cause: DenialCause) -> Self {
+        Self { principal: who.clone(), operation, kind: resource.kind(), resource: resource.name().to_owned(), cause }
+    }
+
+    /// Whether the client has to log in (401), rather than get a permission (403).
+    #[must_use]
+    pub fn needs_login(&self) -> bool {
+        matches!(self.cause, DenialCause::NoLogin | DenialCause::Expired | DenialCause::Revoked)
+    }
+}
+
+impl fmt::Display for Denied {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { principal, operation, kind, resource, cause } = self;
+        let remedy = match cause {
+            DenialCause::NoLogin => return f.write_str("this needs a login; send a token"),
+            DenialCause::Expired => return write!(f, "the credential of {principal} has expired; get a new one"),
+            DenialCause::Revoked => {
+                return write!(f, "the credential of {principal} was revoked, or the principal is disabled");
+            }
+            DenialCause::NoGrant => "an operator can allow it with `levada grant`",
+            DenialCause::GroupOfJwt => "the groups of a JWT do not count for a processor, so grant it to the principal",
+            DenialCause::Reserved => "the broker's own topics need the permission to alter the cluster",
+            DenialCause::Ticket => "a ticket only reads its own topics",
+            DenialCause::OtherMember => "the member belongs to another principal",
+        };
+        write!(f, "{principal} may not {} {}; {remedy}", operation.as_str(), kind.with_name(resource))
+    }
+}
+
+/// Decides whether a principal may do an operation. Every engine call uses it, so it must not block.
+pub trait Authorizer: Send + Sync + 'static {
+    /// # Errors
+    /// [`Denied`] if the principal lacks the permission.
+    fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied>;
+}
+
+/// Allows every operation.
+#[derive(Debug, Default, Clone, Copy)]
+pub struct AllowAll;
+
+impl Authorizer for AllowAll {
+    fn authorize(&self, _: &Principal, _: Operation, _: Resource<'_>) -> Result<(), Denied> {
+        Ok(())
+    }
+}
