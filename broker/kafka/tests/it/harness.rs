@@ -53,6 +53,7 @@ impl Broker {
             storage: Arc::new(disk.clone()),
             data_dir: "data".into(),
             groups: GroupOptions { initial_rebalance_delay: Duration::ZERO, ..GroupOptions::default() },
+            access: Default::default(),
             authorizer: Arc::new(AllowAll),
             auto_create_topics: false,
             num_partitions: 1,
