@@ -34,10 +34,12 @@ pub(crate) enum LogFormat {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Auth {
-    /// No login on loopback. An address on the network is rejected, because there is no login yet.
+    /// Only if a listener is beyond loopback, or a principal is stored.
     #[default]
     Auto,
-    /// No login on any address: everyone who can connect may read, write and delete all data.
+    /// Always, also on loopback, such as behind a proxy.
+    On,
+    /// Never: everyone who can connect may read, write and delete all data. It is rejected once a principal is stored.
     Off,
 }
 
@@ -62,7 +64,7 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_KAFKA_ADVERTISE", value_name = "HOST:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     kafka_advertise: Option<String>,
-    /// Whether clients must log in. An address beyond loopback needs `off`. [default: auto]
+    /// Whether clients must log in. [default: auto]
     #[arg(long, env = "LEVADA_AUTH", value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     auth: Option<Auth>,
@@ -294,7 +296,7 @@ pub(crate) struct ServeConfig {
 
 impl Default for ServeConfig {
     fn default() -> Self {
-        let NodeOptions { data_dir, shutdown_timeout, engine, server, kafka, cluster } = NodeOptions::default();
+        let NodeOptions { data_dir, shutdown_timeout, engine, server, kafka, cluster, .. } = NodeOptions::default();
         Self {
             data_dir,
             listen: server.listen,

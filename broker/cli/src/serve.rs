@@ -2,21 +2,21 @@
 //! itself (`levada-node`).
 
 mod log;
+pub(crate) mod ready;
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
-use levada_client::Client;
+use levada_client::{Client, ClientOptions};
 use levada_node::{
     ClusterSecret, ClusterSettings, EngineSettings, KafkaSettings, Node, NodeOptions, OptionError, ServerOptions,
     ServerStartError, StartError,
 };
-use serde_json::{Value, json};
 use tracing::info;
 
 use self::log::Log;
@@ -24,7 +24,7 @@ use crate::config::{Auth, ServeConfig, ServeFlags};
 use crate::demo;
 use crate::failure::Usage;
 use crate::host::{self, Limits};
-use crate::output::{Format, Printer, note, stderr};
+use crate::output::{Printer, note};
 use crate::signals::Signals;
 
 /// Where the demo serves Kafka clients: their default address.
@@ -84,8 +84,9 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
             return Ok(ExitCode::SUCCESS);
         }
     }
+    let scheme = "http";
     let demo = if config.demo {
-        let client = demo_client(server.address())?;
+        let client = demo_client(&server, scheme)?;
         let position = demo::begin(&client).await;
         Some((client, position))
     } else {
@@ -95,16 +96,7 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     if cfg!(debug_assertions) {
         info!("this program is not built for speed; for that, use `cargo run --release` or `cargo install`");
     }
-    let url = format!("http://{}", server.address());
-    let mut ready = json!({ "url": url, "address": server.address().to_string(), "data_dir": config.data_dir });
-    if let Some(address) = server.kafka_address() {
-        ready["kafka_address"] = json!(address);
-        info!(%address, "Kafka clients can connect");
-    }
-    if !config.options().is_local() {
-        note("warning: without a login (--auth=off), everyone who can connect may read, write and delete all data");
-    }
-    print_ready(printer, ready, format!("levada serves {} at {url}", config.data_dir.display()));
+    ready::announce(&server, scheme, &config, printer);
     let pace = Duration::from_millis(config.demo_pace_ms);
     let demo = demo.map(|(client, position)| tokio::spawn(demo::run(client, pace, position)).abort_handle());
 
@@ -127,20 +119,6 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     Ok(ExitCode::SUCCESS)
 }
 
-/// The broker runs whether or not standard output accepts the line, so another thread waits for that.
-fn print_ready(printer: Printer, ready: Value, text: String) {
-    let format = printer.format();
-    drop(printer);
-    tokio::task::spawn_blocking(move || {
-        // The lines of the start come first.
-        stderr::flush();
-        let format = if format == Format::Json { Format::Ndjson } else { format };
-        if let Err(error) = Printer::new(format).result(&ready, text) {
-            tracing::warn!(%error, "the address of the broker was not printed");
-        }
-    });
-}
-
 fn read_secret(path: &Path) -> Result<ClusterSecret, Usage> {
     let secret = std::fs::read(path).map_err(|error| error.to_string()).and_then(|bytes| ClusterSecret::new(&bytes));
     secret.map_err(|rule| Usage(OptionError::new("--cluster-secret-file", path.display(), rule).to_string()))
@@ -160,6 +138,11 @@ impl ServeConfig {
         NodeOptions {
             data_dir: self.data_dir.clone(),
             shutdown_timeout: Duration::from_millis(self.shutdown_timeout_ms),
+            auth: match self.auth {
+                Auth::Auto => levada_node::Auth::Auto,
+                Auth::On => levada_node::Auth::On,
+                Auth::Off => levada_node::Auth::Off,
+            },
             engine: EngineSettings {
                 auto_create_topics: self.auto_create_topics,
                 num_partitions: self.num_partitions,
@@ -188,8 +171,6 @@ impl ServeConfig {
             },
             server: ServerOptions {
                 listen: self.listen,
-                without_login: self.auth == Auth::Off,
-                cluster_secret: None,
                 allowed_hosts: self.allowed_hosts.clone(),
                 allowed_origins: self.allowed_origins.clone(),
                 max_body_bytes: self.max_body_bytes,
@@ -206,8 +187,7 @@ impl ServeConfig {
                 ws_slow_reader_timeout: Duration::from_millis(self.ws_slow_reader_timeout_ms),
                 #[cfg(feature = "dashboard")]
                 dashboard: levada_dashboard::FILES,
-                #[cfg(not(feature = "dashboard"))]
-                dashboard: &[],
+                ..ServerOptions::default()
             },
         }
     }
@@ -230,13 +210,8 @@ fn start_error(error: StartError) -> anyhow::Error {
     }
 }
 
-/// A client of this broker.
-fn demo_client(address: SocketAddr) -> anyhow::Result<Client> {
-    // 0.0.0.0 and [::] stand for all addresses, and a client cannot connect to them on every system.
-    let ip = match address.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
-        ip => ip,
-    };
-    Ok(Client::new(&format!("http://{}", SocketAddr::new(ip, address.port())))?)
+/// A client of this broker. It always logs in, because the first principal turns the login on while the demo runs.
+fn demo_client(node: &Node, scheme: &str) -> anyhow::Result<Client> {
+    let options = ClientOptions { token: Some(node.operator_token().expose()), ..ClientOptions::default() };
+    Ok(Client::with_options(&ready::local_url(scheme, node.address()), options)?)
 }

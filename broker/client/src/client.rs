@@ -1,12 +1,13 @@
-//! The connection to one server: its address, TLS, and sending a request. Not here: the requests, which are in files named after
+//! The connection to one server: its address, TLS, the login, and sending a request. Not here: the requests, which are in files named after
 //! their subject.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use levada_api::Problem;
-use reqwest::header::{CONTENT_TYPE, LOCATION, RETRY_AFTER};
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION, RETRY_AFTER};
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Method, RequestBuilder, Response, Url};
+use reqwest::{Certificate, Identity, Method, RequestBuilder, Response, Url};
 use serde::de::DeserializeOwned;
 
 use crate::ClientError;
@@ -25,11 +26,26 @@ const USER_AGENT: &str = concat!("levada-client/", env!("CARGO_PKG_VERSION"));
 const EXCERPT_CHARS: usize = 200;
 
 /// A client of one server. Cheap to clone; clones share their connections.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Client {
     http: reqwest::Client,
     compiling: reqwest::Client,
     base: Url,
+    /// `base` without its user and password.
+    shown: String,
+}
+
+/// How a client logs in, and which servers it trusts. It has no `Debug`, because it has secrets.
+#[derive(Clone, Copy, Default)]
+pub struct ClientOptions<'a> {
+    /// A token, a JWT or a ticket.
+    pub token: Option<&'a str>,
+    /// Certificates (PEM) of the authorities to trust, instead of those of the system.
+    pub authorities: Option<&'a [u8]>,
+    /// A client certificate with its chain and its private key (PEM).
+    pub identity: Option<&'a [u8]>,
+    /// The address to connect to, if the host of the URL is a name.
+    pub address: Option<SocketAddr>,
 }
 
 impl Client {
@@ -39,7 +55,7 @@ impl Client {
     /// # Errors
     /// If it is not an `http` or `https` address, or the system has no certificates of authorities.
     pub fn new(url: &str) -> Result<Self, ClientError> {
-        Self::build(url, None)
+        Self::with_options(url, ClientOptions::default())
     }
 
     /// The same, but only the authorities in `certificates` (PEM) are trusted, and not those of the system.
@@ -47,30 +63,27 @@ impl Client {
     /// # Errors
     /// If it is not an `http` or `https` address, or there is no certificate.
     pub fn with_authorities(url: &str, certificates: &[u8]) -> Result<Self, ClientError> {
-        let authorities = Certificate::from_pem_bundle(certificates)
-            .map_err(|error| ClientError::Authorities { detail: root_cause(&error) })?;
-        if authorities.is_empty() {
-            let detail = "expected text with -----BEGIN CERTIFICATE----- (PEM)".to_owned();
-            return Err(ClientError::Authorities { detail });
-        }
-        Self::build(url, Some(authorities))
+        Self::with_options(url, ClientOptions { authorities: Some(certificates), ..ClientOptions::default() })
     }
 
-    fn build(url: &str, authorities: Option<Vec<Certificate>>) -> Result<Self, ClientError> {
+    /// A client that logs in, or trusts other authorities.
+    ///
+    /// # Errors
+    /// If it is not an `http` or `https` address, or an option cannot be read.
+    pub fn with_options(url: &str, options: ClientOptions<'_>) -> Result<Self, ClientError> {
         let base = parse_url(url)?;
-        // Plain HTTP needs no certificates, and must also work on systems without any.
-        let authorities = authorities.or_else(|| (base.scheme() == "http").then(Vec::new));
         Ok(Self {
-            http: http_client(&base, authorities.clone(), SILENCE_MAX)?,
-            compiling: http_client(&base, authorities, COMPILING_SILENCE_MAX)?,
+            http: http_client(&base, options, SILENCE_MAX)?,
+            compiling: http_client(&base, options, COMPILING_SILENCE_MAX)?,
+            shown: without_password(base.as_str().trim_end_matches('/')),
             base,
         })
     }
 
-    /// The server's address.
+    /// The server's address, without a user or a password.
     #[must_use]
     pub fn url(&self) -> &str {
-        self.base.as_str().trim_end_matches('/')
+        &self.shown
     }
 
     /// Succeeds if the server has recovered its data and accepts writes.
@@ -181,6 +194,12 @@ impl Client {
     }
 }
 
+impl std::fmt::Debug for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Client").field(&self.shown).finish()
+    }
+}
+
 /// The start of a body as one line without control characters.
 fn excerpt(body: &[u8]) -> String {
     let text = String::from_utf8_lossy(body);
@@ -195,32 +214,64 @@ fn text_header(response: &Response, name: reqwest::header::HeaderName) -> Option
 fn parse_url(url: &str) -> Result<Url, ClientError> {
     let parsed = url.parse::<Url>().ok();
     let valid = parsed.filter(|parsed| matches!(parsed.scheme(), "http" | "https") && parsed.has_host());
-    valid.ok_or_else(|| ClientError::Url { url: url.to_owned() })
+    valid.ok_or_else(|| ClientError::Url { url: without_password(url) })
 }
 
-/// Connections to the server at `base`. Without `authorities` those of the system are trusted.
-fn http_client(
-    base: &Url,
-    authorities: Option<Vec<Certificate>>,
-    silence_max: Duration,
-) -> Result<reqwest::Client, ClientError> {
+/// A URL may have a token as its password.
+fn without_password(url: &str) -> String {
+    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
+    let user_end = rest.split('/').next().and_then(|authority| authority.rfind('@'));
+    format!("{scheme}{}", &rest[user_end.map_or(0, |at| at + 1)..])
+}
+
+fn parse_authorities(certificates: &[u8]) -> Result<Vec<Certificate>, ClientError> {
+    let authorities = Certificate::from_pem_bundle(certificates)
+        .map_err(|error| ClientError::Authorities { detail: root_cause(&error) })?;
+    if authorities.is_empty() {
+        let detail = "expected text with -----BEGIN CERTIFICATE----- (PEM)".to_owned();
+        return Err(ClientError::Authorities { detail });
+    }
+    Ok(authorities)
+}
+
+/// Connections to the server at `base`.
+fn http_client(base: &Url, options: ClientOptions<'_>, silence_max: Duration) -> Result<reqwest::Client, ClientError> {
     let mut builder = reqwest::Client::builder()
         .user_agent(USER_AGENT)
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(silence_max)
         .redirect(Policy::none());
-    if matches!(base.host_str(), Some("localhost" | "127.0.0.1" | "[::1]")) {
+    if let Some(address) = options.address {
+        builder = builder.no_proxy().resolve(base.host_str().unwrap_or_default(), address);
+    } else if matches!(base.host_str(), Some("localhost" | "127.0.0.1" | "[::1]")) {
         builder = builder.no_proxy();
     }
-    if let Some(authorities) = authorities {
+    if let Some(token) = options.token {
+        let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| ClientError::Token)?;
+        value.set_sensitive(true);
+        builder = builder.default_headers(HeaderMap::from_iter([(AUTHORIZATION, value)]));
+    }
+    if let Some(pem) = options.identity {
+        let detail = "expected a certificate and its private key without a password, both as PEM".to_owned();
+        builder = builder.identity(Identity::from_pem(pem).map_err(|_| ClientError::Identity { detail })?);
+    }
+    // Plain HTTP needs no certificates, and must also work on systems without any.
+    let authorities = options.authorities.map(parse_authorities).transpose()?;
+    if let Some(authorities) = authorities.or_else(|| (base.scheme() == "http").then(Vec::new)) {
         builder = builder.tls_certs_only(authorities);
     }
-    builder.build().map_err(|error| ClientError::Authorities { detail: root_cause(&error) })
+    builder.build().map_err(|error| match root_cause(&error) {
+        detail if detail.contains("KeyMismatch") => {
+            ClientError::Identity { detail: "the key belongs to another certificate".to_owned() }
+        }
+        detail if options.identity.is_some() && detail.contains("key") => ClientError::Identity { detail },
+        detail => ClientError::Authorities { detail },
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Client;
+    use super::{Client, ClientOptions};
     use crate::ClientError;
     use reqwest::Method;
 
@@ -230,6 +281,20 @@ mod tests {
             let error = Client::new(url).expect_err(url).to_string();
             assert!(error.contains(url) && error.contains("http:// or https://"), "{error}");
         }
+    }
+
+    #[test]
+    fn no_text_of_a_client_has_its_token() {
+        let options = ClientOptions { token: Some("hidden"), ..ClientOptions::default() };
+        let client = Client::with_options("http://a:hidden@127.0.0.1:1/x@y", options).expect("a valid address");
+        assert_eq!(client.url(), "http://127.0.0.1:1/x@y");
+        let bad_token = Client::with_options("http://a", ClientOptions { token: Some("hidden\n"), ..options });
+        let shown = format!(
+            "{client:?} {:?} {:?}",
+            Client::new("a:hidden@b").expect_err("no scheme"),
+            bad_token.expect_err("a line")
+        );
+        assert!(!shown.contains("hidden"), "{shown}");
     }
 
     #[test]

@@ -26,6 +26,15 @@ pub enum ClientError {
         /// What is wrong with them.
         detail: String,
     },
+    /// The client certificate or its key cannot be used.
+    #[error("cannot use the client certificate: {detail}")]
+    Identity {
+        /// What is wrong with them.
+        detail: String,
+    },
+    /// The token cannot be sent in a header.
+    #[error("invalid token: expected one line without control characters")]
+    Token,
     /// A name that cannot be part of an address (empty, `.` or `..`), so no request is sent.
     #[error("invalid name {name:?}: expected 1 to 249 characters of a-z A-Z 0-9 . _ - that are not \".\" or \"..\"")]
     Name {

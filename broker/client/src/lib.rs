@@ -23,7 +23,7 @@ mod topics;
 mod transactional_producer;
 mod transactions;
 
-pub use client::Client;
+pub use client::{Client, ClientOptions};
 pub use error::{ClientError, TlsError};
 pub use fetch::{FetchQuery, FetchedPartition, FetchedTopic};
 pub use follow::{Follow, FollowEvent};

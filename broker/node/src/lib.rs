@@ -6,6 +6,7 @@
 mod cluster_settings;
 mod directory_lock;
 mod node;
+mod operator_files;
 mod options;
 mod process_limits;
 
@@ -13,4 +14,5 @@ pub use cluster_settings::ClusterSettings;
 pub use levada_extension::ModuleHost;
 pub use levada_server::{ClusterSecret, OptionError, ServerOptions, StartError as ServerStartError};
 pub use node::{Node, ReadyError, ShutdownError, StartError, recover, start, start_with, start_with_modules};
-pub use options::{EngineSettings, KafkaSettings, NodeOptions};
+pub use operator_files::OperatorFiles;
+pub use options::{Auth, EngineSettings, KafkaSettings, NodeOptions};

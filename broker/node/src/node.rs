@@ -7,9 +7,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_access::Secret;
 use levada_engine::{
     AccessOptions, CloseError, ClusterOptions, Engine, EngineOptions, GroupOptions, NodeFailure, OpenError,
-    RecoveredCluster,
+    RecoveredCluster, new_operator_token,
 };
 use levada_extension::ModuleHost;
 use levada_kafka::{KafkaListener, KafkaOptions};
@@ -24,6 +25,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::NodeOptions;
 use crate::directory_lock::DirectoryLock;
+use crate::operator_files::OperatorFiles;
 use crate::process_limits::{OpenFiles, handle_file_size_signal, raise_file_size_limit};
 
 /// How long a shutdown lets requests finish by themselves before the engine closes, which ends the waiting reads.
@@ -102,6 +104,7 @@ pub struct Node {
     /// The node waits for its cluster only as long as this exists.
     waits_for_cluster: Option<oneshot::Sender<()>>,
     shutdown_timeout: Duration,
+    operator_token: Secret,
     /// Locks the data directory until the logs are closed.
     lock: Arc<DirectoryLock>,
 }
@@ -171,13 +174,22 @@ pub async fn start_with(
         server.add_metrics(kafka.metrics());
     }
     let cluster = options.cluster.options(&server, kafka.as_ref(), options.kafka.advertise.clone());
-    let engine_options = engine_options(&options, cluster, &lock, logs_max)?;
+    let token = new_operator_token();
+    let operator_token = token.secret.clone();
+    // Other credentials work without the files, and a broker on a full disk must start so that topics can be deleted.
+    if let Err(error) =
+        (OperatorFiles { token: token.secret.clone(), address: server.address() }).write(&options.data_dir)
+    {
+        tracing::warn!(%error, "the operator token was not written to the data directory");
+    }
+    let access = AccessOptions { mode: options.login_mode(), operator_token: Some(token), jwt: None };
+    let engine_options = engine_options(&options, cluster, access, &lock, logs_max)?;
     let (engine, (waits, gives_up)) = (server.engine_for_peers(), oneshot::channel());
     let streams_memory_bytes = options.engine.streams_memory_bytes as u64;
     let opening = tokio::task::spawn_blocking(move || open(prepare(engine_options)?, streams_memory_bytes));
     let opening = Some(tokio::spawn(publish_engine(opening, Arc::clone(&engine), for_clients, gives_up)));
     let shutdown_timeout = options.shutdown_timeout;
-    Ok(Node { server, kafka, engine, opening, waits_for_cluster: Some(waits), shutdown_timeout, lock })
+    Ok(Node { server, kafka, engine, opening, waits_for_cluster: Some(waits), shutdown_timeout, operator_token, lock })
 }
 
 /// Founds a new cluster from the data directory of a stopped node, after its cluster has lost its quorum for ever. It blocks.
@@ -234,6 +246,7 @@ async fn publish_engine(
 fn engine_options(
     options: &NodeOptions,
     cluster: ClusterOptions,
+    access: AccessOptions,
     lock: &DirectoryLock,
     log_files_max: usize,
 ) -> Result<EngineOptions, StartError> {
@@ -242,7 +255,7 @@ fn engine_options(
         storage: Arc::new(lock.storage(&options.data_dir)?),
         data_dir: options.data_dir.clone(),
         clock: Arc::new(SystemClock),
-        access: AccessOptions::default(),
+        access,
         authorizer: Arc::new(AllowAll),
         auto_create_topics: options.creates_topics(),
         num_partitions: settings.num_partitions,
@@ -274,6 +287,12 @@ impl Node {
     #[must_use]
     pub fn kafka_address(&self) -> Option<SocketAddr> {
         self.kafka.as_ref().map(KafkaListener::address)
+    }
+
+    /// The token with which a client logs in as `operator`, at this node and until it stops.
+    #[must_use]
+    pub fn operator_token(&self) -> &Secret {
+        &self.operator_token
     }
 
     /// The engine, once it is open.

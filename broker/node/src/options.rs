@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use levada_engine::{GroupOptions, TRANSACTION_TIMEOUT_MS_CEILING};
+use levada_engine::{GroupOptions, LoginMode, TRANSACTION_TIMEOUT_MS_CEILING};
 use levada_kafka::{InvalidAddress, KafkaOptions};
 use levada_model::limits::{COMPACTION_MEMORY_BYTES, PARTITIONS_MAX, PRODUCER_EXPIRATION_MS, TRANSACTION_TIMEOUT_MS};
 use levada_server::{OptionError, ServerOptions};
@@ -26,6 +26,8 @@ pub struct NodeOptions {
     pub data_dir: PathBuf,
     /// How long a shutdown waits for running requests.
     pub shutdown_timeout: Duration,
+    /// Whether clients have to log in.
+    pub auth: Auth,
     /// The settings of the engine.
     pub engine: EngineSettings,
     /// The options of the HTTP server.
@@ -34,6 +36,18 @@ pub struct NodeOptions {
     pub kafka: KafkaSettings,
     /// The settings of the node as a member of a cluster.
     pub cluster: ClusterSettings,
+}
+
+/// Whether clients have to log in.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Auth {
+    /// If a listener is beyond loopback, or a principal is stored.
+    #[default]
+    Auto,
+    /// Always.
+    On,
+    /// Never. The node does not start if a principal is stored.
+    Off,
 }
 
 /// The settings of the Kafka listener. Its limit of connections and its time-outs are those of the HTTP server.
@@ -75,6 +89,7 @@ impl Default for NodeOptions {
         Self {
             data_dir: PathBuf::from("./levada-data"),
             shutdown_timeout: Duration::from_secs(30),
+            auth: Auth::default(),
             engine: EngineSettings::default(),
             server: ServerOptions::default(),
             kafka: KafkaSettings::default(),
@@ -114,6 +129,14 @@ impl NodeOptions {
         self.server.is_local() && self.kafka.listen.is_none_or(|address| address.ip().to_canonical().is_loopback())
     }
 
+    pub(crate) fn login_mode(&self) -> LoginMode {
+        match self.auth {
+            Auth::Auto if self.is_local() => LoginMode::WithPrincipals,
+            Auth::Auto | Auth::On => LoginMode::On,
+            Auth::Off => LoginMode::Off,
+        }
+    }
+
     /// The checked options of the Kafka listener, if there is one.
     pub(crate) fn kafka_options(&self) -> Result<Option<KafkaOptions>, OptionError> {
         let advertise = self.kafka.advertise.as_ref().map(|text| {
@@ -122,7 +145,6 @@ impl NodeOptions {
             parsed.map_err(|rule| OptionError::new("--kafka-advertise", text, rule))
         });
         let (Some(listen), advertise) = (self.kafka.listen, advertise.transpose()?) else { return Ok(None) };
-        self.server.check_address("--kafka-listen", listen)?;
         let ServerOptions { max_connections, body_timeout: read_timeout, write_timeout, .. } = self.server;
         Ok(Some(KafkaOptions { listen, advertise, max_connections, read_timeout, write_timeout }))
     }
@@ -174,6 +196,22 @@ mod tests {
         assert!(!options.creates_topics());
         options.engine.auto_create_topics = Some(true);
         assert!(options.creates_topics());
+    }
+
+    #[test]
+    fn any_listener_beyond_loopback_turns_the_login_on_unless_it_is_off() {
+        let local = ["127.0.0.1:0", "127.0.0.2:0", "[::1]:0", "[::ffff:127.0.0.1]:0"];
+        for address in local.into_iter().chain(["0.0.0.0:0", "[::]:0", "192.0.2.1:0", "[::ffff:192.0.2.1]:0"]) {
+            let (mut http, mut kafka) = (NodeOptions::default(), NodeOptions::default());
+            http.server.listen = address.parse().expect("an address");
+            kafka.kafka.listen = Some(http.server.listen);
+            let auto = if local.contains(&address) { LoginMode::WithPrincipals } else { LoginMode::On };
+            for options in [http, kafka] {
+                let modes =
+                    [Auth::Auto, Auth::On, Auth::Off].map(|auth| NodeOptions { auth, ..options.clone() }.login_mode());
+                assert_eq!(modes, [auto, LoginMode::On, LoginMode::Off], "{address}");
+            }
+        }
     }
 
     #[test]

@@ -130,9 +130,6 @@ pub type WebFiles = &'static [(&'static str, &'static [u8])];
 pub struct ServerOptions {
     /// The address to listen on; port 0 selects a free port.
     pub listen: SocketAddr,
-    /// Whether clients on the network may use this server without a login. There is no login yet, so an address beyond
-    /// loopback needs this.
-    pub without_login: bool,
     /// The secret that all nodes have. Without one, only nodes on this machine may call this one.
     pub cluster_secret: Option<ClusterSecret>,
     /// Names (`host` or `host:port`) that requests may have in `Host`, besides loopback and the listen address.
@@ -171,7 +168,6 @@ impl Default for ServerOptions {
     fn default() -> Self {
         Self {
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 8080)),
-            without_login: false,
             cluster_secret: None,
             allowed_hosts: Vec::new(),
             allowed_origins: Vec::new(),
@@ -199,25 +195,11 @@ impl ServerOptions {
         self.listen.ip().to_canonical().is_loopback()
     }
 
-    /// Checks an address on which the node listens.
-    ///
-    /// # Errors
-    /// If it is beyond loopback, and clients on the network are not allowed.
-    pub fn check_address(&self, option: &'static str, address: SocketAddr) -> Result<(), OptionError> {
-        if !address.ip().to_canonical().is_loopback() && !self.without_login {
-            let rule = "this address can be reached from the network, and there is no login yet: everyone who can connect \
-                        may read, write and delete all data; listen on 127.0.0.1, or accept this with --auth=off";
-            return Err(OptionError::new(option, address, rule));
-        }
-        Ok(())
-    }
-
     /// Checks all options.
     ///
     /// # Errors
     /// The first option with an invalid value.
     pub fn check(&self) -> Result<(), OptionError> {
-        self.check_address("--listen", self.listen)?;
         self.allowed_hosts.iter().try_for_each(|host| parse_host(host).map(drop))?;
         self.allowed_origins.iter().try_for_each(|origin| parse_origin(origin).map(drop))?;
         let connections = 1..=Semaphore::MAX_PERMITS.min(u32::MAX as usize);
@@ -280,23 +262,6 @@ fn has_valid_port(host: &Authority) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_listener_beyond_loopback_is_rejected_unless_no_login_is_accepted() {
-        for local in ["127.0.0.1:0", "127.0.0.2:0", "[::1]:0", "[::ffff:127.0.0.1]:0"] {
-            listening(local, false).check().expect(local);
-        }
-        for open in ["0.0.0.0:0", "[::]:0", "192.168.1.2:0", "[::ffff:10.0.0.1]:0"] {
-            let error = listening(open, false).check().expect_err(open).to_string();
-            assert!(error.contains(" for --listen: ") && error.contains("--auth=off"), "{error}");
-            listening(open, true).check().expect(open);
-        }
-    }
-
-    fn listening(address: &str, without_login: bool) -> ServerOptions {
-        let listen = address.parse().expect("an address");
-        ServerOptions { listen, without_login, ..ServerOptions::default() }
-    }
 
     type Change = fn(&mut ServerOptions);
 

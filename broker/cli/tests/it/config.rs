@@ -12,7 +12,7 @@ use crate::program::{Server, levada, program, run, write_file};
 const SETTINGS: &[(&str, &str, &str)] = &[
     ("data-dir", "/tmp/a", "/tmp/b"),
     ("listen", "127.0.0.1:1", "[::1]:2"),
-    ("auth", "off", "off"),
+    ("auth", "off", "on"),
     ("demo", "true", "true"),
     ("demo-pace-ms", "1", "2"),
     ("allowed-hosts", "a.example,b.example", "c.example"),

@@ -112,8 +112,7 @@ async fn the_listener_is_off_by_default_and_its_options_are_checked() {
     let taken = format!("--kafka-listen={}", broker.address());
     let dir = format!("--data-dir={}", broker.dir.path().join("other").display());
     for (flags, code, words) in [
-        (&["--kafka-listen=0.0.0.0:0"][..], 2, "--auth=off"),
-        (&["--kafka-advertise=a:1"], 2, "it needs --kafka-listen"),
+        (&["--kafka-advertise=a:1"][..], 2, "it needs --kafka-listen"),
         (&[LISTEN, "--kafka-advertise=a"], 2, "expected the host and the port"),
         (&[&taken, "--demo"], 1, "choose another address with --kafka-listen"),
     ] {

@@ -74,13 +74,10 @@ fn a_file_size_limit_makes_segments_smaller() {
 }
 
 #[test]
-fn a_network_address_needs_auth_off_and_prints_a_warning() {
+fn auth_off_on_a_network_address_prints_a_warning() {
     let dir = TempDir::new().expect("a temporary directory");
     let mut serve = program();
     serve.args(["serve", "--log-level", "off", "--listen", "0.0.0.0:0", "--data-dir"]).arg(dir.path());
-    let error = run(&mut serve, b"").failed(2);
-    assert!(error.contains("--listen") && error.contains("--auth=off"), "{error}");
-
     let mut child = serve.arg("--auth=off").stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it starts");
     let mut warning = String::new();
     let err = child.stderr.take().expect("it is piped");

@@ -1,0 +1,102 @@
+//! What a broker prints when it is ready: its address, how to log in, and warnings about a network.
+//!
+//! The link to the dashboard is a secret. It goes to a terminal or into JSON, and never to where a system keeps logs.
+
+use std::fs::File;
+use std::io::{self, IsTerminal as _};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::MetadataExt as _;
+
+use levada_model::Principal;
+use levada_node::{Node, OperatorFiles};
+use serde_json::{Value, json};
+use tracing::info;
+
+use crate::config::ServeConfig;
+use crate::output::{Format, Printer, note, stderr};
+
+/// Prints the warnings, and then the address. `scheme` is that of the node's HTTP server.
+pub(super) fn announce(node: &Node, scheme: &str, config: &ServeConfig, printer: Printer) {
+    let (url, data_dir) = (format!("{scheme}://{}", node.address()), &config.data_dir);
+    let mut ready = json!({ "url": url, "address": node.address().to_string(), "data_dir": data_dir });
+    let mut text = format!("levada serves {} at {url}", data_dir.display());
+    if let Some(address) = node.kafka_address() {
+        ready["kafka_address"] = json!(address);
+        info!(%address, "Kafka clients can connect");
+    }
+    let engine = node.engine().filter(|engine| engine.needs_login());
+    if !config.options().is_local() {
+        if engine.is_none() {
+            note("warning: without a login (--auth=off), everyone who can connect may read, write and delete all data");
+        } else if scheme == "http" {
+            note(
+                "warning: without TLS, others on the network can read tokens and records; add --tls-cert or --tls=self-signed",
+            );
+        }
+    }
+    if let Some(engine) = engine {
+        let (local, path) = (local_url(scheme, node.address()), OperatorFiles::token_path(data_dir));
+        let code = may_print_secrets(printer.format()).then(|| engine.create_login_code(&Principal::operator()).ok());
+        let link = code.flatten().map(|code| login_link(&local, code.secret.expose()));
+        let dashboard = match &link {
+            Some(link) => format!("{link}\n                   This link works once, within an hour."),
+            None => "`levada login-link` prints a link that logs you in".to_owned(),
+        };
+        text += &format!(
+            "\n\nClients have to log in.\n  dashboard:       {dashboard}\n  operator token:  {}\n  for a program:   \
+             export LEVADA_URL={local} LEVADA_DATA_DIR={}\n                   levada token create NAME\n                   \
+             levada grant NAME produce PREFIX",
+            path.display(),
+            shell_word(&std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.clone()).to_string_lossy()),
+        );
+        (ready["operator_token_file"], ready["login_link"]) = (json!(path), json!(link));
+    }
+    print(printer, ready, text);
+}
+
+/// The link with which a browser logs in. Browsers do not send what follows `#`, so the code reaches no log.
+pub(crate) fn login_link(url: &str, code: &str) -> String {
+    format!("{}/#login={code}", url.trim_end_matches('/'))
+}
+
+/// Where programs on this machine reach a listener.
+pub(super) fn local_url(scheme: &str, address: SocketAddr) -> String {
+    // 0.0.0.0 and [::] stand for all addresses, and a client cannot connect to them on every system.
+    let ip = match address.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    format!("{scheme}://{}", SocketAddr::new(ip, address.port()))
+}
+
+/// Text that goes to a file or a pipe is usually the log of a service or of a container.
+fn may_print_secrets(format: Format) -> bool {
+    if format == Format::Text { io::stdout().is_terminal() } else { !is_journal() }
+}
+
+/// Whether standard output is systemd's journal (systemd.exec(5)). Children inherit the variable, so the file has to match.
+fn is_journal() -> bool {
+    let file = io::stdout().as_fd().try_clone_to_owned().and_then(|own| File::from(own).metadata());
+    file.is_ok_and(|file| std::env::var("JOURNAL_STREAM") == Ok(format!("{}:{}", file.dev(), file.ino())))
+}
+
+fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|char| char.is_alphanumeric() || "/._-".contains(char));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+/// The broker runs whether or not standard output accepts the line, so another thread waits for that.
+fn print(printer: Printer, ready: Value, text: String) {
+    let format = printer.format();
+    drop(printer);
+    tokio::task::spawn_blocking(move || {
+        // The lines of the start come first.
+        stderr::flush();
+        let format = if format == Format::Json { Format::Ndjson } else { format };
+        if let Err(error) = Printer::new(format).result(&ready, text) {
+            tracing::warn!(%error, "the address of the broker was not printed");
+        }
+    });
+}
