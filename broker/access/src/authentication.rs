@@ -48,6 +48,9 @@ pub enum LoginError {
     /// The JWT is invalid, for this reason.
     #[error("the JWT is invalid: {0}")]
     InvalidJwt(String),
+    /// The client's certificate names no principal, for this reason.
+    #[error("the client certificate is invalid: {0}")]
+    InvalidCertificate(String),
     /// The user or the proof of SCRAM is wrong.
     #[error("the user or the password is wrong; the user of a token is its id")]
     WrongPassword,

@@ -14,6 +14,7 @@ mod quota;
 mod scram;
 mod subject;
 mod ticket;
+mod trust;
 
 pub use audit::{AuditEntry, AuditImage, AuditOutcome};
 pub use authentication::{ExternalIdentity, JwtVerifier, LoginError};
@@ -25,3 +26,4 @@ pub use quota::{Balances, Quota, QuotaExceeded, Quotas};
 pub use scram::{SCRAM_ITERATIONS, ScramKeys, ScramMechanism};
 pub use subject::{Subject, SubjectError, SubjectKind};
 pub use ticket::{Ticket, TicketKey};
+pub use trust::{Fingerprint, Invitation, NodeKeys, TrustChange, TrustImage};
