@@ -39,6 +39,31 @@ impl AccessImage {
         who.read_login(|login| self.check(who, login, now).map(drop))
     }
 
+    /// Checks an operation on a broker that needs no login. It allows everything, except to a ticket: a page of any origin can
+    /// use that, so it never reads more than its topics.
+    ///
+    /// # Errors
+    /// When the ticket has ended, or is for something else.
+    pub fn authorize_without_login(
+        &self,
+        who: &Principal,
+        operation: Operation,
+        resource: Resource<'_>,
+        now: Timestamp,
+    ) -> Result<(), Denied> {
+        let checked = self.check_without_login(who, now);
+        let checked = checked.and_then(|()| who.read_login(|login| check_ticket(login, operation, resource)));
+        checked.map_err(|cause| Denied::new(who, operation, resource, cause))
+    }
+
+    /// Checks that a ticket is still valid, on a broker that needs no login. Its maker may be anonymous.
+    ///
+    /// # Errors
+    /// When not.
+    pub fn check_without_login(&self, who: &Principal, now: Timestamp) -> Result<(), DenialCause> {
+        who.read_login(|login| if login.ticket_topics.is_some() { self.check_credential(login, now) } else { Ok(()) })
+    }
+
     /// When a login ends by itself. A rotation can move that time.
     #[must_use]
     pub fn expiry(&self, login: &Login) -> Option<Timestamp> {
@@ -51,12 +76,15 @@ impl AccessImage {
         if who.is_anonymous() {
             return Err(DenialCause::NoLogin);
         }
-        let stored = login.credential.map(|id| self.credentials.get(&id).ok_or(DenialCause::Revoked)).transpose()?;
-        if [stored.and_then(|stored| stored.expires), login.expires].into_iter().flatten().any(|end| end <= now) {
-            return Err(DenialCause::Expired);
-        }
+        self.check_credential(login, now)?;
         let own = self.subject(who.as_str());
         if own.is_some_and(|row| row.disabled) { Err(DenialCause::Revoked) } else { Ok(own) }
+    }
+
+    fn check_credential(&self, login: &Login, now: Timestamp) -> Result<(), DenialCause> {
+        let stored = login.credential.map(|id| self.credentials.get(&id).ok_or(DenialCause::Revoked)).transpose()?;
+        let mut ends = [stored.and_then(|stored| stored.expires), login.expires].into_iter().flatten();
+        if ends.any(|end| end <= now) { Err(DenialCause::Expired) } else { Ok(()) }
     }
 
     fn check_grants(

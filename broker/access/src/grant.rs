@@ -70,12 +70,14 @@ impl Grant {
     }
 
     /// Whether both are about the same resources.
-    pub(crate) fn has_resources_of(&self, other: &Self) -> bool {
+    #[must_use]
+    pub fn has_resources_of(&self, other: &Self) -> bool {
         (self.resource, self.pattern, &self.name) == (other.resource, other.pattern, &other.name)
     }
 
     /// Why the grant could never allow anything, if so.
-    pub(crate) fn fault(&self) -> Option<&'static str> {
+    #[must_use]
+    pub fn fault(&self) -> Option<&'static str> {
         let has_topic_rule =
             matches!(self.resource, ResourceKind::Topic | ResourceKind::Module | ResourceKind::Processor);
         if self.operations.is_empty() {

@@ -81,7 +81,9 @@ codes! {
     InvalidGroupName = "invalid-group-name", 400, final, "The group name is invalid.";
     InvalidModuleName = "invalid-module-name", 400, final, "The module name is invalid.";
     InvalidProcessorName = "invalid-processor-name", 400, final, "The processor name is invalid.";
+    InvalidPrincipalName = "invalid-principal-name", 400, final, "The name of the principal, or of the group of principals, is invalid.";
     InvalidCursor = "invalid-cursor", 400, final, "The cursor is invalid.";
+    Unauthenticated = "unauthenticated", 401, final, "The request has no credential, or one that is invalid, expired or revoked.";
     Denied = "denied", 403, final, "The request is not allowed.";
     CrossSite = "cross-site", 403, final, "Web pages of other sites may not write here.";
     InternalTopic = "internal-topic", 403, final, "Only the broker may change this topic.";
@@ -97,6 +99,8 @@ codes! {
     ModuleNotFound = "module-not-found", 404, final, "The module or its version does not exist.";
     ProcessorNotFound = "processor-not-found", 404, final, "The processor does not exist.";
     NodeNotFound = "node-not-found", 404, final, "The cluster has no node with this id.";
+    PrincipalNotFound = "principal-not-found", 404, final, "The principal does not exist.";
+    TokenNotFound = "token-not-found", 404, final, "The token does not exist, or was revoked.";
     WindowNotFound = "window-not-found", 404, final, "The state of the processor has no such key and window.";
     NoRecord = "no-record", 404, final, "The offset has no record.";
     MethodNotAllowed = "method-not-allowed", 405, final, "The path does not support this method.";
@@ -126,6 +130,7 @@ codes! {
     ProcessorStateless = "processor-stateless", 409, final, "The processor has no aggregate, and so no state.";
     ProcessorsFull = "processors-full", 409, final, "The maximum number of processors is reached.";
     NodeInUse = "node-in-use", 409, final, "The cluster still needs the node.";
+    LoginOff = "login-off", 409, final, "A node runs with --auth=off, so no principal can be stored.";
     OffsetOutOfRange = "offset-out-of-range", 410, final, "The offset is before the start of the log; its record was deleted.";
     CursorGone = "cursor-gone", 410, final, "The cursor belongs to another topic or group, or to a deleted topic.";
     PreconditionFailed = "precondition-failed", 412, final, "The topic has another version than the one in If-Match.";
@@ -155,7 +160,10 @@ codes! {
     IdempotencyKeyReused = "idempotency-key-reused", 422, final, "The idempotency key was used with another body.";
     UnknownProducer = "unknown-producer", 422, final, "The producer id and epoch were not assigned by this cluster, or not for this use.";
     TransactionalIdsFull = "transactional-ids-full", 422, final, "The maximum number of transactional ids is reached.";
+    AccessFull = "access-full", 422, final, "The maximum number of principals, groups, tokens, grants or quotas is reached.";
     UpgradeRequired = "upgrade-required", 426, final, "This path is only for WebSockets.";
+    QuotaExceeded = "quota-exceeded", 429, retry, "The principal has reached one of its quotas at this node.";
+    StorageQuota = "storage-quota", 429, retry, "The topics with this prefix have reached their storage quota.";
     HeadersTooLarge = "headers-too-large", 431, final, "The request has too many headers, or they are too large.";
     Internal = "internal", 500, broken, "The broker has a bug; its log has the details.";
     UnsupportedTransferEncoding = "unsupported-transfer-encoding", 501, final, "The body has another Transfer-Encoding than chunked.";
@@ -171,6 +179,7 @@ codes! {
     LeaderSettling = "leader-settling", 503, retry, "The leader does not know yet how far the partition is committed.";
     NoQuorum = "no-quorum", 503, retry, "The metadata cannot be changed or confirmed, because no majority of the voters responds.";
     NodeUnreachable = "node-unreachable", 503, retry, "Another node that is needed for the request does not respond.";
+    UpgradePending = "upgrade-pending", 503, retry, "A node runs an older version, which does not know principals.";
     CoordinatorLoading = "coordinator-loading", 503, retry, "The coordinator is loading; the request may have been executed.";
     PartitionUnavailable = "partition-unavailable", 503, retry, "Files of the partition are missing; an operator must restore them.";
     StorageFailed = "storage-failed", 503, retry, "The disk could not be read.";
@@ -290,6 +299,10 @@ pub struct Members {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub limit_value: Option<u64>,
+    /// The time after which a request passes again (`quota-exceeded`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub retry_after_ms: Option<u64>,
     /// Partitions whose commit was rejected (`illegal-generation`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<RefusedCommit>,

@@ -2,10 +2,12 @@
 //!
 //! Not here: HTTP itself (no axum), and what the engine does.
 
+mod access;
 mod cluster;
 mod depth;
 mod error;
 mod groups;
+mod login;
 pub mod media;
 mod modules;
 mod processors;
@@ -25,6 +27,11 @@ mod transactions;
 mod value_text;
 mod ws;
 
+pub use access::{
+    AlterPrincipal, AlterQuotas, ChangeGrants, ChangedGrants, Grant, GrantList, OperationWord, PatternWord,
+    PresetGrant, PresetWord, Principal, PrincipalList, QuotaList, Quotas, ResourceWord, SetProcessorOwner,
+    StorageQuota, StorageQuotas,
+};
 pub use cluster::{
     ChangedPartitions, Cluster, ElectLeaders, HealthReport, HealthStatus, Node, PartitionCounts, PartitionReplicas,
     ReassignPartition,
@@ -35,6 +42,10 @@ pub use groups::{
     GroupGap, GroupHeartbeat, GroupLag, GroupList, GroupMember, GroupOffset, GroupOffsets, GroupPartition, GroupPlace,
     GroupRecords, GroupStart, GroupState, GroupSummary, JoinGroup, JoinedGroup, MemberState, OffsetPlace, OffsetReset,
     ReadGroup, RefusedCommit, RejectRecords, ResetCause, SetGroupOffset, SetGroupOffsets, SetGroupOffsetsResult,
+};
+pub use login::{
+    CreateSession, CreateTicket, CreateToken, CreatedTicket, CreatedToken, LoginCode, LoginInfo, LoginWarning,
+    LoginWarningCode, RotateToken, SecretText, Token, TokenList, Whoami,
 };
 pub use modules::{
     DryRunDifference, DryRunFault, DryRunGroup, DryRunMember, DryRunModule, DryRunOutput, DryRunSide, DryRunTopic,

@@ -203,6 +203,16 @@ pub(crate) fn whole_if_there<'de, T: TryFrom<u64>, D: Deserializer<'de>>(
     whole(deserializer).map(Some)
 }
 
+/// The same for a field that may be null.
+pub(crate) fn required_whole_or_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    Ok(Option::<Whole<u64>>::deserialize(deserializer)?.map(|Whole(n)| n))
+}
+
+/// The same for a field that may be absent or null, with different meanings.
+pub(crate) fn whole_or_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<u64>>, D::Error> {
+    required_whole_or_null(deserializer).map(Some)
+}
+
 /// Reads an integer with these limits.
 pub(crate) fn whole_within<'de, D: Deserializer<'de>>(
     deserializer: D,

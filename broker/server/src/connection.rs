@@ -5,11 +5,12 @@
 
 mod activity;
 mod body;
+mod gate;
 mod head_rules;
 mod permits;
 mod service;
 
-pub(crate) use head_rules::HeadRules;
+pub(crate) use gate::{Client, Gate};
 pub(crate) use permits::{ConnectionPermit, Permits};
 pub(crate) use service::{HttpService, no_route, note_route};
 
@@ -167,7 +168,8 @@ impl Acceptor {
         stream.set_nodelay(true)?;
         limit_unsent(&stream)?;
         let (local, remote) = (LocalAddress(stream.local_addr()?), stream.peer_addr()?.ip());
-        let info = ConnectionInfo { local, remote, permit, phase: self.phase.clone() };
+        let client = Arc::new(Client::new(remote, false, None));
+        let info = ConnectionInfo { local, remote, client, permit, phase: self.phase.clone() };
         let activity = Arc::new(Activity::new(&self.open));
         let _listed = self.open.list(&activity);
         let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&activity)));
@@ -219,7 +221,7 @@ impl Acceptor {
                 request.extensions_mut().insert(info.clone());
             }
             request.extensions_mut().insert(info.local);
-            self.service.respond(request).await
+            self.service.respond(request, &info.client).await
         };
         Ok(response.map(|body| ResponseBody::new(body, busy)))
     }
@@ -254,6 +256,8 @@ pub(crate) struct ConnectionInfo {
     local: LocalAddress,
     remote: IpAddr,
     /// To be kept until the socket is closed.
+    pub(crate) client: Arc<Client>,
+    /// The same.
     pub(crate) permit: Arc<ConnectionPermit>,
     /// The phase of the server.
     pub(crate) phase: watch::Receiver<Phase>,

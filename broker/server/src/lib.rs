@@ -1,13 +1,15 @@
 //! The HTTP server, as a library: a [`Server`] with its [`ServerOptions`] and a [`Backend`] that is opened elsewhere.
 //!
 //! The modules depend on each other in one direction. From the bottom: `backend`, `options`, `metrics`, `readers`, `sample_ring`,
-//! `response`, `problems` (errors of the engine), `state`, `request`, `cursor`, `openapi`, `peers` (calls between nodes),
-//! `connection` (sockets and what happens with every request), `routes` (a folder for each subject, and the router) and `server`.
+//! `response`, `problems` (errors of the engine), `state`, `request`, `cursor`, `login`, `openapi`, `peers` (calls between
+//! nodes), `connection` (sockets and what happens with every request), `routes` (a folder for each subject, and the router) and
+//! `server`.
 //! Not here: wire types (`levada_api`), and what the calls do (`levada_engine`, `levada_processors`).
 
 mod backend;
 mod connection;
 mod cursor;
+mod login;
 mod metrics;
 mod openapi;
 mod options;
@@ -22,5 +24,5 @@ mod server;
 mod state;
 
 pub use backend::Backend;
-pub use options::{ClusterSecret, OptionError, ServerOptions, WebFiles};
+pub use options::{ClusterSecret, OidcOptions, OptionError, ServerOptions, WebFiles};
 pub use server::{Server, StartError};

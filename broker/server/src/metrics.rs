@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use axum::extract::MatchedPath;
 use http::{Method, StatusCode};
+use levada_access::Quota;
 use levada_engine::{GroupStats, Health};
 use levada_processors::Durations;
 use parking_lot::Mutex;
@@ -41,6 +42,8 @@ pub(crate) struct Metrics {
     connections: Gauge,
     websockets: Gauge,
     subscriptions: Gauge,
+    failed_logins: Counter,
+    exceeded_quotas: Family<QuotaLabels, Counter>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -103,6 +106,11 @@ impl EncodeLabelValue for Route {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct QuotaLabels {
+    quota: &'static str,
+}
+
 /// The state of groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct GroupLabels {
@@ -155,7 +163,20 @@ impl Metrics {
         registry.register("http_connections", "Open connections", connections.clone());
         registry.register("websockets", "Open WebSockets, which are also counted as connections", websockets.clone());
         registry.register("websocket_subscriptions", "Subscriptions through WebSockets", subscriptions.clone());
+        let (failed_logins, exceeded_quotas) = (Counter::default(), Family::<QuotaLabels, Counter>::default());
+        registry.register("http_failed_logins", "Credentials that were rejected", failed_logins.clone());
+        registry.register(
+            "http_exceeded_quotas",
+            "Requests that a quota has rejected or slowed",
+            exceeded_quotas.clone(),
+        );
+        for quota in Quota::ALL {
+            // An alert sees the first increase only of a series that exists.
+            exceeded_quotas.get_or_create(&QuotaLabels { quota: quota.as_str() }).inc_by(0);
+        }
         Self {
+            failed_logins,
+            exceeded_quotas,
             registry,
             others: Mutex::default(),
             requests,
@@ -178,6 +199,16 @@ impl Metrics {
         let labels = RouteLabels { method, route: route.clone() };
         self.durations.get_or_create(&labels).observe(took.as_secs_f64());
         self.requests.get_or_create(&RequestLabels { method, route, status: status.as_u16() }).inc();
+    }
+
+    /// Counts a credential that is rejected.
+    pub(crate) fn login_failed(&self) {
+        self.failed_logins.inc();
+    }
+
+    /// Counts a request that a quota rejects or slows. The service does this for responses with status 429.
+    pub(crate) fn quota_exceeded(&self, quota: Quota) {
+        self.exceeded_quotas.get_or_create(&QuotaLabels { quota: quota.as_str() }).inc();
     }
 
     /// Counts a running request until the guard is dropped.

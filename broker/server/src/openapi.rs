@@ -32,6 +32,22 @@ const GROUP_PATTERN: &str = r"^[^\x00-\x1f\x7f-\x9f]{1,249}$";
 /// The same for processors, whose names are shorter.
 const PROCESSOR_PATTERN: &str = "^[a-zA-Z0-9._-]{1,200}$";
 
+/// The operations that need no login. The gate rejects all others without one.
+const OPEN_OPERATIONS: [(&str, &str); 7] = [
+    ("GET", "/healthz"),
+    ("GET", "/readyz"),
+    ("GET", "/openapi.json"),
+    ("GET", "/v1/login"),
+    ("POST", "/v1/session"),
+    ("GET", "/v1/session/oidc"),
+    ("GET", "/v1/session/oidc/callback"),
+];
+
+/// Whether an operation needs no login.
+pub(crate) fn is_open_operation(method: &str, path: &str) -> bool {
+    OPEN_OPERATIONS.contains(&(method, path))
+}
+
 /// The start of the document; the paths come from the handlers.
 #[derive(OpenApi)]
 #[openapi(
@@ -53,12 +69,14 @@ fn skeleton() -> utoipa::openapi::OpenApi {
 const DESCRIPTION: &str = "A durable partitioned log over HTTP.\n\nNames are snake_case, times are milliseconds since 1970 \
     (UTC), integers are below 2^53. Requests may have a date instead of a time, like `2026-01-31T12:00:00Z`; without a zone it \
     is UTC. Unknown or repeated fields and query parameters are rejected, and the error names them.\n\n\
+    A broker that needs a login takes a token as `Authorization: Bearer TOKEN`. The dashboard has a cookie instead, and other web \
+    pages have a ticket.\n\n\
     Every response with status 400 or above is `application/problem+json` (RFC 9457). All values of its `code` are listed at \
     the end, under *Errors*.\n\nIf a path has responses or bodies of several media types, `content` has only the usual one, \
     because generated clients expect one type. The description and `x-other-content` name the others.";
 
 /// The groups of operations with their descriptions, the most important ones first.
-const TAGS: [(&str, &str); 9] = [
+const TAGS: [(&str, &str); 10] = [
     ("Topics", "Create, list, change and delete topics"),
     ("Produce", "Store records"),
     ("Read", "Read records of a partition or a topic, also live"),
@@ -67,6 +85,7 @@ const TAGS: [(&str, &str); 9] = [
     ("WebSocket", "Many subscriptions through one connection"),
     ("Modules", "Upload, list, test and delete WebAssembly modules, which filter, change, check and partition records"),
     ("Processors", "Filter, change and aggregate records from topic to topic, and query their windows"),
+    ("Access", "Log in, and manage tokens, tickets, principals, grants and quotas"),
     ("Cluster", "Nodes, health and metrics"),
 ];
 
@@ -106,11 +125,13 @@ fn complete(document: &utoipa::openapi::OpenApi) -> Value {
                 for response in operation["responses"].as_object_mut().expect("responses are an object").values_mut() {
                     keep_usual_content(response);
                 }
+                complete_login(path, method, operation);
                 complete_responses(path, method, operation);
                 complete_names(operation);
             }
         }
     }
+    add_security(&mut document);
     bound_integers(&mut document);
     open_free_objects(&mut document);
     document
@@ -127,6 +148,51 @@ fn keep_usual_content(message: &mut Value) {
     if !others.is_empty() {
         message["x-other-content"] = others.into();
     }
+}
+
+/// The schemes are named once for all operations, and as optional. Some generators would otherwise require a token for each call,
+/// and a `ticket` parameter would change the signatures of their methods.
+fn add_security(document: &mut Value) {
+    document["security"] = json!([{ "token": [] }, { "basic": [] }, { "ticket": [] }, {}]);
+    document["components"]["securitySchemes"] = json!({
+        "token": {
+            "type": "http",
+            "scheme": "bearer",
+            "description": "A token from `levada token create`, a JWT, or a ticket. A web page that opens a WebSocket sends it as \
+                a second subprotocol, `levada.token.TOKEN`.",
+        },
+        "basic": {
+            "type": "http",
+            "scheme": "basic",
+            "description": "Any user, and the token as the password, for clients that can only put it into a URL.",
+        },
+        "ticket": {
+            "type": "apiKey",
+            "in": "query",
+            "name": "ticket",
+            "description": "A ticket from `POST /v1/tickets`, never a token. It reads its topics with GET, also as event streams \
+                and through the WebSocket, from a page of any origin.",
+        },
+    });
+}
+
+/// Adds the rejections of the gate.
+fn complete_login(path: &str, method: &str, operation: &mut Value) {
+    if is_open_operation(&method.to_uppercase(), path) {
+        operation["security"] = json!([]);
+        return;
+    }
+    let stores_records = matches!(operation["tags"][0].as_str(), Some("Produce" | "Transactions"));
+    let responses = &mut operation["responses"];
+    responses["401"]["description"] = json!("`unauthenticated`");
+    let own = responses["403"]["description"].as_str().unwrap_or_default();
+    let common = ["`denied`", "`cross-site`"].into_iter().filter(|code| !own.contains(code));
+    let codes: Vec<_> = common.chain(Some(own).filter(|own| !own.is_empty())).collect();
+    responses["403"]["description"] = json!(codes.join(", "));
+    responses["429"] = json!({
+        "description": if stores_records { "`quota-exceeded`, `storage-quota`" } else { "`quota-exceeded`" },
+        "headers": { "retry-after": { "description": "Seconds until a retry", "schema": { "type": "string" } } },
+    });
 }
 
 fn complete_responses(path: &str, method: &str, operation: &mut Value) {

@@ -3,14 +3,16 @@
 //! Not here: the options of the node and of the engine.
 
 use std::fmt::Display;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::HeaderValue;
 use http::uri::Authority;
+use levada_access::Secret;
 use levada_model::limits::{BODY_BYTES_MAX, MODULE_BYTES_MAX};
+use reqwest::Url;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 use tokio::sync::Semaphore;
@@ -125,6 +127,19 @@ impl ClusterSecret {
 /// Files for browsers: the path of each, such as `/index.html`, and its content.
 pub type WebFiles = &'static [(&'static str, &'static [u8])];
 
+/// The company login of the dashboard (OpenID Connect).
+#[derive(Clone, Debug)]
+pub struct OidcOptions {
+    /// The provider's URL, exactly as its ID tokens have it in `iss`.
+    pub issuer: String,
+    /// The broker's id at the provider.
+    pub client_id: String,
+    /// Its secret there; none for a public client.
+    pub client_secret: Option<Secret>,
+    /// The claim of the ID token with the user's groups.
+    pub groups_claim: String,
+}
+
 /// The options of the HTTP server.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
@@ -136,6 +151,10 @@ pub struct ServerOptions {
     pub allowed_hosts: Vec<String>,
     /// Origins (`scheme://host[:port]`) whose web pages may read and write.
     pub allowed_origins: Vec<String>,
+    /// The URL under which browsers reach the server, if a proxy is in front of it.
+    pub public_url: Option<String>,
+    /// The company login of the dashboard.
+    pub oidc: Option<OidcOptions>,
     /// Largest request body after decompression, in bytes.
     pub max_body_bytes: usize,
     /// Largest module, in bytes.
@@ -171,6 +190,8 @@ impl Default for ServerOptions {
             cluster_secret: None,
             allowed_hosts: Vec::new(),
             allowed_origins: Vec::new(),
+            public_url: None,
+            oidc: None,
             max_body_bytes: BODY_BYTES_MAX,
             max_module_bytes: MODULE_BYTES_MAX,
             max_connections: 10_000,
@@ -195,6 +216,18 @@ impl ServerOptions {
         self.listen.ip().to_canonical().is_loopback()
     }
 
+    /// `public_url` as browsers write an origin, without a slash at its end.
+    ///
+    /// # Errors
+    /// When it has more than a scheme, a host and a port.
+    pub fn public_origin(&self) -> Result<Option<String>, OptionError> {
+        let Some(text) = &self.public_url else { return Ok(None) };
+        let origin = Url::parse(text).ok().filter(|url| is_plain_url(url) && url.path() == "/");
+        let rule = "expected http:// or https://, a host and an optional port, such as https://broker.example.org";
+        let origin = origin.ok_or_else(|| OptionError::new("--public-url", without_user(text), rule))?;
+        Ok(Some(origin.origin().ascii_serialization()))
+    }
+
     /// Checks all options.
     ///
     /// # Errors
@@ -202,6 +235,8 @@ impl ServerOptions {
     pub fn check(&self) -> Result<(), OptionError> {
         self.allowed_hosts.iter().try_for_each(|host| parse_host(host).map(drop))?;
         self.allowed_origins.iter().try_for_each(|origin| parse_origin(origin).map(drop))?;
+        self.public_origin()?;
+        self.oidc.as_ref().map_or(Ok(()), OidcOptions::check)?;
         let connections = 1..=Semaphore::MAX_PERMITS.min(u32::MAX as usize);
         OptionError::check_number("--max-body-bytes", self.max_body_bytes, 1..=BODY_BYTES_CEILING)?;
         OptionError::check_number("--max-module-bytes", self.max_module_bytes, 1..=MODULE_BYTES_MAX)?;
@@ -216,6 +251,40 @@ impl ServerOptions {
         OptionError::check_time("--ws-ping-interval-ms", self.ws_ping_interval)?;
         OptionError::check_time("--ws-slow-reader-timeout-ms", self.ws_slow_reader_timeout)
     }
+}
+
+impl OidcOptions {
+    fn check(&self) -> Result<(), OptionError> {
+        if !Url::parse(&self.issuer).is_ok_and(|url| is_plain_url(&url) && is_safe_url(&url)) {
+            let rule = "expected a URL with https and without a query, such as https://login.example.org; http only on loopback";
+            return Err(OptionError::new("--oidc-issuer", without_user(&self.issuer), rule));
+        }
+        if self.client_id.is_empty() {
+            return Err(OptionError::new("--oidc-client-id", "", "expected the broker's id at the provider"));
+        }
+        Ok(())
+    }
+}
+
+/// Whether nobody on the network can read or change a request to this URL.
+pub(crate) fn is_safe_url(url: &Url) -> bool {
+    url.scheme() == "https" || (url.scheme() == "http" && url.host_str().is_some_and(is_loopback_host))
+}
+
+/// Whether the host of a URL is this machine.
+pub(crate) fn is_loopback_host(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// Whether it has HTTP's schemes, and no user, query or fragment.
+fn is_plain_url(url: &Url) -> bool {
+    matches!(url.scheme(), "http" | "https") && !url.as_str().contains(['@', '?', '#'])
+}
+
+/// A URL for an error, without a password.
+fn without_user(url: &str) -> String {
+    url.rsplit_once('@').map_or_else(|| url.to_owned(), |(_, rest)| format!("…@{rest}"))
 }
 
 /// A host of `allowed_hosts`, in lower case.

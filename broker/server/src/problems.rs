@@ -3,6 +3,7 @@
 //!
 //! Not here: problems as responses (`response`), and requests that never reach the engine.
 
+pub(crate) mod access;
 pub(crate) mod cluster;
 pub(crate) mod fetch;
 pub(crate) mod groups;
@@ -17,8 +18,9 @@ use levada_api::{Effect, ErrorCode, Problem, echo};
 use levada_extension::{ModuleCallError, StopCause};
 use levada_model::{Denied, GroupName, NameError};
 
+/// 401 if the client has to log in again, else 403.
 pub(crate) fn denied(error: &Denied) -> Problem {
-    Problem::new(ErrorCode::Denied, error.to_string())
+    Problem::new(if error.needs_login() { ErrorCode::Unauthenticated } else { ErrorCode::Denied }, error.to_string())
 }
 
 pub(crate) fn topic_name(error: &NameError) -> Problem {

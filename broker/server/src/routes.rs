@@ -1,8 +1,9 @@
 //! The routes: a folder or file for each subject, and the router of all of them.
 //!
 //! They depend on each other in one direction, from the bottom: `read`, `produce`, `groups`, `topics`, `modules`,
-//! `processors`, `transactions`, `cluster`, `activity`, `pages`, `docs`, `ws`.
+//! `processors`, `transactions`, `cluster`, `activity`, `access`, `pages`, `docs`, `ws`.
 
+mod access;
 mod activity;
 mod cluster;
 mod docs;
@@ -18,6 +19,7 @@ mod transactions;
 mod ws;
 
 pub(crate) use activity::take_samples;
+pub(crate) use pages::file_paths;
 
 use axum::{Router, middleware};
 
@@ -30,6 +32,7 @@ use crate::state::AppState;
 pub(crate) fn router(state: AppState, dashboard: WebFiles) -> Router {
     let api = cluster::routes()
         .merge(activity::routes())
+        .merge(access::routes())
         .merge(topics::routes())
         .merge(produce::routes())
         .merge(read::routes())

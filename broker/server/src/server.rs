@@ -18,10 +18,10 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::backend::Backend;
-use crate::connection::{Acceptor, HeadRules, HttpService, Permits, Phase};
+use crate::connection::{Acceptor, Gate, HttpService, Permits, Phase};
 use crate::options::{OptionError, ServerOptions};
 use crate::peers::{HttpPeers, PeerEndpoint};
-use crate::routes::{router, take_samples};
+use crate::routes::{file_paths, router, take_samples};
 use crate::state::AppState;
 
 /// Connections that the system accepts before the server does, if its own limit (`net.core.somaxconn`) allows as many. It drops
@@ -72,13 +72,13 @@ impl Server {
             reason = "the Date header reads the system's clock, whatever the broker's is"
         )]
         check_clock(SystemTime::now())?;
-        let head_rules = HeadRules::new(options)?;
+        let state = AppState::new(options, backend);
+        let gate = Gate::new(options, state.clone(), file_paths(options.dashboard))?;
         let connections_max = u32::try_from(options.max_connections).expect("the options were checked");
         let listener =
             listen(options.listen).map_err(|source| StartError::Listen { address: options.listen, source })?;
         let address = listener.local_addr().map_err(|source| StartError::Listen { address: options.listen, source })?;
-        let state = AppState::new(options, backend);
-        let service = HttpService::new(router(state.clone(), options.dashboard), head_rules, state.clone());
+        let service = HttpService::new(router(state.clone(), options.dashboard), gate, state.clone());
         let (phase, phase_changes) = watch::channel(Phase::Serving);
         let permits = Arc::new(Permits::new(connections_max, state.metrics().connections().clone()));
         let endpoint = PeerEndpoint::new(options.cluster_secret.clone(), state.engine_for_peers());

@@ -230,13 +230,14 @@ impl FromRequestParts<AppState> for OpenBackend {
     }
 }
 
-/// Extracts the client's principal. All clients are anonymous until there are tokens.
+/// Extracts the client's principal, which the gate has found. An open route has none.
 pub(crate) struct Caller(pub(crate) Principal);
 
 impl<S: Sync> FromRequestParts<S> for Caller {
-    type Rejection = std::convert::Infallible;
+    type Rejection = ProblemResponse;
 
-    async fn from_request_parts(_: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
-        Ok(Self(Principal::anonymous()))
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
+        let who = parts.extensions.get().cloned().map(Self);
+        who.ok_or_else(|| Problem::new(ErrorCode::Unauthenticated, "this needs a login").into())
     }
 }

@@ -5,7 +5,8 @@ use std::net::IpAddr;
 
 use http::request::Parts;
 use http::uri::Authority;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Version, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, Version, header};
+use levada_access::SecretKind;
 use levada_api::{ErrorCode, Problem, echo};
 use levada_model::limits::CURSOR_CHARS_MAX;
 
@@ -22,8 +23,19 @@ const HEALTH_PATHS: [&str; 2] = ["/healthz", "/readyz"];
 pub(crate) struct HeadRules {
     hosts: Vec<String>,
     origins: Vec<HeaderValue>,
+    /// The origin of the server's own pages behind a proxy, which may change `Host`.
+    public_origin: Option<HeaderValue>,
     headers_max: usize,
     header_bytes_max: usize,
+}
+
+/// The rules that a request does not need, because a web page gains nothing without a credential.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Exemptions {
+    /// It needs a login, and DNS rebinding gets no cookie. This does not apply if the options name the hosts.
+    pub(super) any_host: bool,
+    /// It passes only with its ticket.
+    pub(super) any_origin: bool,
 }
 
 impl HeadRules {
@@ -32,7 +44,14 @@ impl HeadRules {
     pub(crate) fn new(options: &ServerOptions) -> Result<Self, OptionError> {
         let hosts = options.allowed_hosts.iter().map(|host| parse_host(host)).collect::<Result<_, _>>()?;
         let origins = options.allowed_origins.iter().map(|origin| parse_origin(origin)).collect::<Result<_, _>>()?;
-        Ok(Self { hosts, origins, headers_max: options.max_headers, header_bytes_max: options.max_header_bytes })
+        let public_origin = options.public_origin()?.and_then(|origin| origin.try_into().ok());
+        Ok(Self {
+            hosts,
+            origins,
+            public_origin,
+            headers_max: options.max_headers,
+            header_bytes_max: options.max_header_bytes,
+        })
     }
 
     /// The origins that may read and write from web pages.
@@ -50,37 +69,64 @@ impl HeadRules {
     ///
     /// # Errors
     /// Why the request is rejected.
-    pub(crate) fn check(&self, parts: &Parts) -> Result<(), Problem> {
+    pub(super) fn check(&self, parts: &Parts, exemptions: Exemptions) -> Result<(), Problem> {
         self.check_size(parts)?;
         check_transfer_encoding(&parts.headers)?;
         let host = host(parts)?;
         let local = parts.extensions.get::<LocalAddress>().map(|local| local.0.ip());
         let mut named = [host.as_ref(), parts.uri.authority()].into_iter().flatten();
-        if let Some(other) = named.find(|name| !self.allows_host(name, local))
+        if !(exemptions.any_host && self.hosts.is_empty())
+            && let Some(other) = named.find(|name| !self.allows_host(name, local))
             && !HEALTH_PATHS.contains(&parts.uri.path())
         {
             let detail = format!("the host {other} is not allowed; allow it with --allowed-hosts");
             return Err(Problem::new(ErrorCode::MisdirectedRequest, detail));
         }
-        // Through a WebSocket a page could write and read, whatever the method that opens it.
-        let reads = matches!(parts.method, Method::GET | Method::HEAD | Method::OPTIONS)
-            && !parts.headers.contains_key(header::UPGRADE);
-        if !is_cross_site(&parts.headers, host.as_ref()) || self.allows_origin(&parts.headers) {
+        if exemptions.any_origin
+            || !self.is_cross_site(&parts.headers, host.as_ref())
+            || self.allows_origin(&parts.headers)
+        {
             return Ok(());
         }
         let origin = parts.headers.get(header::ORIGIN).map(|origin| String::from_utf8_lossy(origin.as_bytes()));
         let remedy = remedy(origin.as_deref());
         let origin = echo(origin.as_deref().unwrap_or_default());
-        if !reads {
-            tracing::warn!(%origin, path = parts.uri.path(), remedy, "rejected a request of another site's web page");
+        if !only_reads(parts) {
+            tracing::warn!(%origin, path = logged_path(&parts.uri), remedy, "rejected a request of another site's web page");
             let detail = format!("web pages of other sites may not write here, nor open a WebSocket; {remedy}");
             return Err(Problem::new(ErrorCode::CrossSite, detail));
         }
         // A link to this server has no origin.
         if !origin.is_empty() {
-            tracing::info!(%origin, path = parts.uri.path(), remedy, "another site's web page cannot read the response");
+            tracing::info!(%origin, path = logged_path(&parts.uri), remedy, "another site's web page cannot read the response");
         }
         Ok(())
+    }
+
+    /// Checks that a request with the cookie of a session comes from one of the server's own pages. `SameSite` ignores ports, so a
+    /// browser also sends the cookie for the pages of other servers on this host. Allowed origins are no exception.
+    ///
+    /// # Errors
+    /// When it does not, or writes without saying where it comes from.
+    pub(super) fn check_cookie_use(&self, parts: &Parts) -> Result<(), Problem> {
+        let headers = &parts.headers;
+        let is_foreign = self.is_cross_site(headers, host(parts)?.as_ref())
+            || headers.get(SEC_FETCH_SITE).is_some_and(|site| site == "same-site");
+        if is_foreign || !(only_reads(parts) || headers.contains_key(header::ORIGIN)) {
+            let detail = "the cookie of a session works only with the Origin of this broker's own pages; send a token, or behind a \
+                          proxy start the broker with --public-url";
+            return Err(Problem::new(ErrorCode::CrossSite, detail));
+        }
+        Ok(())
+    }
+
+    /// Whether a browser sends this for a page of another site (Fetch §3.1, Fetch Metadata §2.2). Programs that are no browsers
+    /// send neither header.
+    fn is_cross_site(&self, headers: &HeaderMap, host: Option<&Authority>) -> bool {
+        let mut others =
+            headers.get_all(header::ORIGIN).iter().filter(|origin| self.public_origin.as_ref() != Some(*origin));
+        others.any(|origin| host.is_none_or(|host| !is_same_origin(origin, host)))
+            || headers.get(SEC_FETCH_SITE).is_some_and(|site| site == "cross-site")
     }
 
     fn check_size(&self, parts: &Parts) -> Result<(), Problem> {
@@ -98,7 +144,7 @@ impl HeadRules {
         Ok(())
     }
 
-    /// Loopback names, the address that the connection came to, and the allowed hosts; loopback with any port.
+    /// Loopback names, the address that the connection came to, the allowed hosts and the public URL; loopback with any port.
     fn allows_host(&self, named: &Authority, local: Option<IpAddr>) -> bool {
         let host = named.host();
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
@@ -110,10 +156,18 @@ impl HeadRules {
         {
             return true;
         }
-        self.hosts
-            .iter()
-            .any(|allowed| host.eq_ignore_ascii_case(allowed) || named.as_str().eq_ignore_ascii_case(allowed))
+        let mut allowed = self.hosts.iter();
+        allowed.any(|allowed| host.eq_ignore_ascii_case(allowed) || named.as_str().eq_ignore_ascii_case(allowed))
+            || self.public_origin.as_ref().is_some_and(|origin| is_same_origin(origin, named))
     }
+}
+
+/// The path of a request for the log. It ends where a token seems to begin, which a user has pasted in the place of its id.
+pub(super) fn logged_path(uri: &Uri) -> &str {
+    const START: &str = "lvd_";
+    let path = uri.path();
+    let token = path.match_indices(START).find(|(at, _)| SecretKind::Token.id_in(&path[*at..]).is_some());
+    token.map_or(path, |(at, _)| &path[..at + START.len()])
 }
 
 fn too_large(setting: &str, limit: usize, detail: &str) -> Problem {
@@ -159,13 +213,9 @@ fn host(parts: &Parts) -> Result<Option<Authority>, Problem> {
     Err(Problem::new(ErrorCode::InvalidRequest, detail))
 }
 
-/// Whether a browser sends this for a page of another site (Fetch §3.1, Fetch Metadata §2.2). Programs that are no browsers
-/// send neither header.
-fn is_cross_site(headers: &HeaderMap, host: Option<&Authority>) -> bool {
-    if headers.get_all(header::ORIGIN).iter().any(|origin| host.is_none_or(|host| !is_same_origin(origin, host))) {
-        return true;
-    }
-    headers.get(SEC_FETCH_SITE).is_some_and(|site| site == "cross-site")
+/// Through a WebSocket a page could write and read, whatever the method that opens it.
+fn only_reads(parts: &Parts) -> bool {
+    matches!(parts.method, Method::GET | Method::HEAD | Method::OPTIONS) && !parts.headers.contains_key(header::UPGRADE)
 }
 
 /// What the operator of the server, or the author of the page, can do.
@@ -216,7 +266,7 @@ mod tests {
         }
         let mut parts = request.body(()).expect("valid").into_parts().0;
         parts.extensions.insert(LocalAddress("192.0.2.7:8080".parse().expect("an address")));
-        rules.check(&parts).err().map(|problem| problem.code)
+        rules.check(&parts, Exemptions::default()).err().map(|problem| problem.code)
     }
 
     #[test]
@@ -301,7 +351,7 @@ mod tests {
         ] {
             let request = Request::builder().method(Method::POST).uri("/v1/topics").header("host", "localhost");
             let parts = request.header("origin", origin).body(()).expect("valid").into_parts().0;
-            let problem = rules.check(&parts).expect_err(origin);
+            let problem = rules.check(&parts, Exemptions::default()).expect_err(origin);
             assert!(problem.detail.contains(words), "{problem:?}");
         }
     }

@@ -1,4 +1,4 @@
-//! What happens with every request around its route: its id, the check of its head, CORS, panics, problems in place of bare
+//! What happens with every request around its route: its id, the gate, CORS, panics, problems in place of bare
 //! error statuses, headers of every response, metrics and the access log.
 
 use std::panic::AssertUnwindSafe;
@@ -12,7 +12,9 @@ use axum::extract::{MatchedPath, Request};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
+use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
+use levada_access::Quota;
 use levada_api::media::PROBLEM;
 use levada_api::{ErrorCode, Problem};
 use levada_model::{ByteBudget, TopicName};
@@ -21,7 +23,8 @@ use tower::{Layer, service_fn};
 use tower_http::cors::{AllowHeaders, AllowOrigin, Cors, CorsLayer};
 use uuid::Uuid;
 
-use super::HeadRules;
+use super::head_rules::logged_path;
+use super::{Client, Gate};
 use crate::problems::topic_name;
 use crate::response::{ProblemResponse, count_memory, is_event_stream_request, problem_as_event};
 use crate::state::AppState;
@@ -38,40 +41,56 @@ type Inner = BoxCloneSyncService<Request, Response, std::convert::Infallible>;
 /// The whole service, as connections call it.
 pub(crate) struct HttpService {
     state: AppState,
-    head_rules: Arc<HeadRules>,
-    router: Router,
-    /// The same router for pages of allowed origins.
+    routes: Arc<GatedRouter>,
+    /// The same routes for pages of allowed origins.
     cors: Cors<Inner>,
+    /// The same routes for pages of any origin that have a ticket.
+    ticket_cors: Cors<Inner>,
+}
+
+/// The router, which no request reaches except through the gate.
+struct GatedRouter {
+    gate: Gate,
+    router: Router,
+    unread: ByteBudget,
 }
 
 impl HttpService {
-    pub(crate) fn new(router: Router, head_rules: HeadRules, state: AppState) -> Self {
-        let head_rules = Arc::new(head_rules);
-        let cors = cors_layer(&head_rules);
-        let (inner, rules, unread) = (router.clone(), Arc::clone(&head_rules), state.unread_responses().clone());
+    pub(crate) fn new(router: Router, gate: Gate, state: AppState) -> Self {
+        let allowed = AllowOrigin::list(gate.head_rules.origins().iter().cloned());
+        let routes = Arc::new(GatedRouter { gate, router, unread: state.unread_responses().clone() });
+        let shared = Arc::clone(&routes);
         let inner = BoxCloneSyncService::new(service_fn(move |request: Request| {
-            let (router, rules, unread) = (inner.clone(), Arc::clone(&rules), unread.clone());
-            async move { Ok(route(router, &rules, &unread, request).await) }
+            let (routes, (mut parts, body)) = (Arc::clone(&shared), request.into_parts());
+            let (client, id): (Arc<Client>, HeaderValue) = parts.extensions.remove().expect("`respond` adds them");
+            async move { Ok(routes.route(parts, body, &client, &id).await) }
         }));
-        Self { state, head_rules, router, cors: cors.layer(inner) }
+        let methods = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
+        let cors = cors_layer(allowed, &methods).layer(inner.clone());
+        Self { state, routes, cors, ticket_cors: cors_layer(AllowOrigin::any(), &methods[..2]).layer(inner) }
     }
 
     /// Responds to one request.
-    pub(crate) async fn respond(&self, request: Request) -> Response {
+    pub(crate) async fn respond(&self, request: Request, client: &Arc<Client>) -> Response {
         let started = Instant::now();
         let running = self.state.metrics().running();
         let id = request_id(request.headers());
         let (method, uri) = (request.method().clone(), request.uri().clone());
-        tracing::trace!(target: "levada::access", %method, path = uri.path(), ?id, "request received");
+        tracing::trace!(target: "levada::access", %method, path = logged_path(&uri), ?id, "request received");
         let is_for_events = is_event_stream_request(&request);
         if is_for_events {
             self.state.wait_until_open().await;
         }
-        let mut response = if self.head_rules.allows_origin(request.headers()) {
-            self.cors.clone().oneshot(request).await.unwrap_or_else(|never| match never {})
+        let (mut parts, body) = request.into_parts();
+        let mut response = if let Some(cors) = self.cors_for(&parts) {
+            parts.extensions.insert((Arc::clone(client), id.clone()));
+            cors.clone().oneshot(Request::from_parts(parts, body)).await.unwrap_or_else(|never| match never {})
         } else {
-            route(self.router.clone(), &self.head_rules, self.state.unread_responses(), request).await
+            self.routes.route(parts, body, client, &id).await
         };
+        if let Some(quota) = response.extensions().get::<Quota>() {
+            self.state.metrics().quota_exceeded(*quota);
+        }
         if is_for_events {
             response = problem_as_event(response).await;
         }
@@ -80,8 +99,16 @@ impl HttpService {
         let elapsed = started.elapsed();
         drop(running);
         self.state.metrics().responded(&method, route, response.status(), elapsed);
-        log(&method, uri.path(), response.status(), &id, elapsed);
+        log(&method, &uri, response.status(), &id, elapsed);
         response
+    }
+
+    fn cors_for(&self, parts: &Parts) -> Option<&Cors<Inner>> {
+        let gate = &self.routes.gate;
+        if gate.head_rules.allows_origin(&parts.headers) {
+            return Some(&self.cors);
+        }
+        gate.is_for_any_page(parts).then_some(&self.ticket_cors)
     }
 
     fn finish(&self, response: &mut Response, path: &str, id: HeaderValue) {
@@ -91,29 +118,30 @@ impl HttpService {
         if path.starts_with("/v1") {
             headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
-        if !self.head_rules.origins().is_empty() && !headers.contains_key(header::VARY) {
+        if !self.routes.gate.head_rules.origins().is_empty() && !headers.contains_key(header::VARY) {
             headers.insert(header::VARY, HeaderValue::from_static("origin"));
         }
     }
 }
 
-/// Checks the head and calls the router. Panics are caught, and every error becomes a problem.
-async fn route(router: Router, head_rules: &HeadRules, unread: &ByteBudget, request: Request) -> Response {
-    let (parts, body) = request.into_parts();
-    if let Err(problem) = head_rules.check(&parts) {
-        return ProblemResponse(problem).into_response();
-    }
-    let (method, uri) = (parts.method.clone(), parts.uri.clone());
-    let response = router.oneshot(Request::from_parts(parts, body));
-    let response = match AssertUnwindSafe(response).catch_unwind().await {
-        Ok(response) => response.unwrap_or_else(|never| match never {}),
-        Err(_) => {
-            tracing::error!(%method, path = uri.path(), "a handler panicked; this is a bug of the broker");
-            let detail = "the broker has a bug; find the reason in its log by the id of this request";
-            ProblemResponse(Problem::new(ErrorCode::Internal, detail)).into_response()
+impl GatedRouter {
+    /// Asks the gate and calls the router. Panics are caught, and every error becomes a problem.
+    async fn route(&self, mut parts: Parts, body: Body, client: &Client, id: &HeaderValue) -> Response {
+        if let Err(problem) = self.gate.admit(&mut parts, client, id) {
+            return ProblemResponse(problem).into_response();
         }
-    };
-    count_memory(as_problem(response, &method, &uri), unread, &method, &uri)
+        let (method, uri) = (parts.method.clone(), parts.uri.clone());
+        let response = self.router.clone().oneshot(Request::from_parts(parts, body));
+        let response = match AssertUnwindSafe(response).catch_unwind().await {
+            Ok(response) => response.unwrap_or_else(|never| match never {}),
+            Err(_) => {
+                tracing::error!(%method, path = logged_path(&uri), "a handler panicked; this is a bug of the broker");
+                let detail = "the broker has a bug; find the reason in its log by the id of this request";
+                ProblemResponse(Problem::new(ErrorCode::Internal, detail)).into_response()
+            }
+        };
+        count_memory(as_problem(response, &method, &uri), &self.unread, &method, &uri)
+    }
 }
 
 /// Replaces a bare error status of the libraries by a problem; keeps its headers, such as `Allow`.
@@ -174,8 +202,8 @@ pub(crate) async fn no_route() -> Response {
     response
 }
 
-fn cors_layer(head_rules: &HeadRules) -> CorsLayer {
-    let methods = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
+/// It never allows credentials, so no other page can read what it has requested with the cookie or a client certificate.
+fn cors_layer(origins: AllowOrigin, methods: &[Method]) -> CorsLayer {
     let exposed = [
         header::ALLOW,
         header::ETAG,
@@ -193,8 +221,8 @@ fn cors_layer(head_rules: &HeadRules) -> CorsLayer {
         HeaderName::from_static("levada-aborted-transactions"),
     ];
     CorsLayer::new()
-        .allow_origin(AllowOrigin::list(head_rules.origins().iter().cloned()))
-        .allow_methods(methods)
+        .allow_origin(origins)
+        .allow_methods(methods.to_vec())
         // `Record-Header-NAME` has no list of names.
         .allow_headers(AllowHeaders::mirror_request())
         .expose_headers(exposed)
@@ -220,13 +248,19 @@ fn new_request_id() -> HeaderValue {
     HeaderValue::try_from(id).expect("digits are plain text")
 }
 
-fn log(method: &Method, path: &str, status: StatusCode, id: &HeaderValue, elapsed: Duration) {
+fn log(method: &Method, uri: &Uri, status: StatusCode, id: &HeaderValue, elapsed: Duration) {
     let (status, id) = (status.as_u16(), id.to_str().unwrap_or_default());
     let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
     match status {
-        500 => tracing::error!(target: "levada::access", %method, path, status, id, micros, "responded"),
-        400.. => tracing::info!(target: "levada::access", %method, path, status, id, micros, "responded"),
-        _ => tracing::debug!(target: "levada::access", %method, path, status, id, micros, "responded"),
+        500 => {
+            tracing::error!(target: "levada::access", %method, path = logged_path(uri), status, id, micros, "responded")
+        }
+        400.. => {
+            tracing::info!(target: "levada::access", %method, path = logged_path(uri), status, id, micros, "responded")
+        }
+        _ => {
+            tracing::debug!(target: "levada::access", %method, path = logged_path(uri), status, id, micros, "responded")
+        }
     }
 }
 
@@ -243,12 +277,14 @@ mod tests {
     fn service(router: Router) -> HttpService {
         let options = ServerOptions::default();
         let state = AppState::new(&options, Arc::new(SetOnce::new()));
-        HttpService::new(router, HeadRules::new(&options).expect("the defaults are valid"), state)
+        let gate = Gate::new(&options, state.clone(), vec!["/broken"]).expect("the defaults are valid");
+        HttpService::new(router, gate, state)
     }
 
     async fn get_problem(service: &HttpService, path: &str) -> (StatusCode, HeaderMap, Problem) {
         let request = Request::builder().uri(path).header(header::HOST, "localhost").body(Body::empty());
-        let (parts, body) = service.respond(request.expect("valid")).await.into_parts();
+        let client = Arc::new(Client::new([127, 0, 0, 1].into(), false, None));
+        let (parts, body) = service.respond(request.expect("valid"), &client).await.into_parts();
         let body = body.collect().await.expect("a body").to_bytes();
         (parts.status, parts.headers, serde_json::from_slice(&body).expect("a problem"))
     }
@@ -258,9 +294,9 @@ mod tests {
         async fn broken() {
             panic!("a secret");
         }
-        let service = service(Router::new().route("/v1/broken", get(broken)));
+        let service = service(Router::new().route("/broken", get(broken)));
         for _ in 0..2 {
-            let (status, headers, problem) = get_problem(&service, "/v1/broken").await;
+            let (status, headers, problem) = get_problem(&service, "/broken").await;
             assert_eq!((status.as_u16(), problem.code, problem.effect), (500, ErrorCode::Internal, Effect::Possible));
             assert!(headers.contains_key(X_REQUEST_ID) && !problem.detail.contains("a secret"));
         }
@@ -268,8 +304,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_bare_error_status_becomes_a_problem() {
-        let service = service(Router::new().route("/v1/bare", get(|| async { StatusCode::NOT_FOUND })));
-        let (status, headers, problem) = get_problem(&service, "/v1/bare").await;
+        let service = service(Router::new().route("/v1/login", get(|| async { StatusCode::NOT_FOUND })));
+        let (status, headers, problem) = get_problem(&service, "/v1/login").await;
         assert_eq!((status.as_u16(), problem.code), (404, ErrorCode::NotFound));
         assert_eq!(headers[header::CONTENT_TYPE], "application/problem+json");
         assert_eq!(headers[header::CACHE_CONTROL], "no-store");

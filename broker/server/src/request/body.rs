@@ -57,7 +57,11 @@ impl FromRequest<AppState> for ModuleBytes {
     }
 }
 
-async fn whole(request: Request, limits: BodyLimits, all: &ByteBudget) -> Result<(Bytes, HeldBytes), ProblemResponse> {
+pub(super) async fn whole(
+    request: Request,
+    limits: BodyLimits,
+    all: &ByteBudget,
+) -> Result<(Bytes, HeldBytes), ProblemResponse> {
     let (parts, body) = request.into_parts();
     let encoding = encoding(&parts.headers)?;
     // The declared length is used only to reject the body, before hyper sends `100 Continue`.
@@ -299,7 +303,8 @@ fn unsupported(got: &HeaderValue) -> Problem {
 }
 
 fn too_large(BodyLimits { bytes_max, setting, .. }: BodyLimits) -> Problem {
-    let detail = format!("the body has more than {bytes_max} bytes after decompression (setting {setting})");
+    let kind = if setting.starts_with("--") { "setting " } else { "" };
+    let detail = format!("the body has more than {bytes_max} bytes after decompression ({kind}{setting})");
     Problem::new(ErrorCode::BodyTooLarge, detail).limited(setting, bytes_max as u64)
 }
 

@@ -3,15 +3,17 @@
 use axum::extract::{FromRequest, Request};
 use bytes::Bytes;
 use levada_api::media::JSON;
-use levada_api::{ErrorCode, Problem, strict};
+use levada_api::{CreateSession, ErrorCode, Problem, strict};
 use levada_input::{Door, decode_document, explain_json};
 use levada_model::HeldBytes;
+use levada_model::limits::CREDENTIAL_BYTES_MAX;
 use levada_threads::{CpuWork, run_cpu_work};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
+use super::body::whole;
 use super::{BodyBytes, compression_of, content_type, memory_full, unsupported_media_type};
 use crate::response::ProblemResponse;
-use crate::state::AppState;
+use crate::state::{AppState, BodyLimits};
 
 /// The byte order mark of UTF-8.
 pub(crate) const BOM: &[u8] = "\u{feff}".as_bytes();
@@ -23,13 +25,30 @@ impl<T: DeserializeOwned + Send + 'static> FromRequest<AppState> for JsonBody<T>
     type Rejection = ProblemResponse;
 
     async fn from_request(request: Request, state: &AppState) -> Result<Self, ProblemResponse> {
-        let is_json = content_type(request.headers()).is_some_and(|media| media == JSON || media.ends_with("+json"));
-        if !is_json {
-            return Err(unsupported_media_type(request.headers(), &[JSON]).into());
-        }
+        check_media_type(&request)?;
         let (read, _held) = read_json(request, state, |body| strict::from_json(body)).await?;
         Ok(Self(read))
     }
+}
+
+/// The one body that is read before a login. So it is not much larger than a credential.
+pub(crate) struct LoginBody(pub(crate) CreateSession);
+
+impl FromRequest<AppState> for LoginBody {
+    type Rejection = ProblemResponse;
+
+    async fn from_request(request: Request, state: &AppState) -> Result<Self, ProblemResponse> {
+        check_media_type(&request)?;
+        let small = BodyLimits { bytes_max: CREDENTIAL_BYTES_MAX + 100, setting: "size of a login", ..state.limits() };
+        let limits = if small.bytes_max < state.limits().bytes_max { small } else { state.limits() };
+        let (body, _held) = whole(request, limits, state.incoming()).await?;
+        Ok(Self(strict::from_json(&body).map_err(|problem| with_cause(problem, &body))?))
+    }
+}
+
+fn check_media_type(request: &Request) -> Result<(), Problem> {
+    let is_json = content_type(request.headers()).is_some_and(|media| media == JSON || media.ends_with("+json"));
+    if is_json { Ok(()) } else { Err(unsupported_media_type(request.headers(), &[JSON])) }
 }
 
 /// Parses a whole body with `parse`, which gets it as UTF-8 without a byte order mark. Keep the share of the memory for all bodies

@@ -12,6 +12,9 @@ use percent_encoding::percent_decode_str;
 
 use crate::response::ProblemResponse;
 
+/// The start of the parameter that only the gate reads. No handler sees it, so no error can repeat it.
+pub(crate) const TICKET_PARAMETER: &str = "ticket=";
+
 /// The query of a request. Read the parameters of the endpoint, then call [`finish`](Self::finish).
 #[derive(Debug)]
 pub(crate) struct Params {
@@ -42,7 +45,7 @@ impl<S: Sync> FromRequestParts<S> for NoParams {
 impl Params {
     fn parse(query: &str) -> Result<Self, Problem> {
         let mut left: Vec<(String, String)> = Vec::new();
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+        for pair in query.split('&').filter(|pair| !pair.is_empty() && !pair.starts_with(TICKET_PARAMETER)) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let (name, value) = (decode(name)?, decode(value)?);
             if left.iter().any(|(other, _)| *other == name) {

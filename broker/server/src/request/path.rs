@@ -2,10 +2,14 @@
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use http::request::Parts;
+use levada_access::Subject;
 use levada_api::{ErrorCode, Problem, echo};
 use levada_engine::TransactionHandle;
 use levada_model::limits::JSON_INTEGER_MAX;
-use levada_model::{GroupName, MemberId, ModuleName, NodeId, Offset, PartitionIndex, ProcessorName, TopicName};
+use levada_model::{
+    CredentialId, CredentialIdError, GroupName, MemberId, ModuleName, NodeId, Offset, PartitionIndex, ProcessorName,
+    TopicName,
+};
 
 use super::params::{digits, invalid_value, json_integer};
 use crate::problems::{group_name, module_name, processor_name, topic_name, unknown_member};
@@ -138,6 +142,34 @@ impl<S: Sync> FromRequestParts<S> for ProcessorPath {
         let name = segment(parts, "processor", |name| ProcessorName::new(name).map_err(|error| processor_name(&error)))
             .await?;
         Ok(Self(name))
+    }
+}
+
+/// `{name}` of a principal or of a group of principals.
+pub(crate) struct SubjectPath(pub(crate) Subject);
+
+impl<S: Sync> FromRequestParts<S> for SubjectPath {
+    type Rejection = ProblemResponse;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
+        let name = segment(parts, "name", |name| {
+            Subject::new(name).map_err(|error| Problem::new(ErrorCode::InvalidPrincipalName, error.to_string()))
+        });
+        Ok(Self(name.await?))
+    }
+}
+
+/// `{id}` of a token. The error does not repeat it, since it may be the whole token.
+pub(crate) struct TokenPath(pub(crate) CredentialId);
+
+impl<S: Sync> FromRequestParts<S> for TokenPath {
+    type Rejection = ProblemResponse;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
+        let id = segment(parts, "id", |id| {
+            id.parse().map_err(|error: CredentialIdError| Problem::new(ErrorCode::InvalidParameter, error.to_string()))
+        });
+        Ok(Self(id.await?))
     }
 }
 

@@ -31,9 +31,12 @@ pub(crate) fn is_event_stream_request(request: &Request) -> bool {
         && request.uri().path().starts_with("/v1/")
 }
 
-/// A response after which the client connects again: 503 becomes a stream whose only event is the problem.
+/// A response after which the client connects again: 503 and 429 become a stream whose only event is the problem. The exception is
+/// the 429 for one connection too many, since waiting does not end that.
 pub(crate) async fn problem_as_event(response: Response) -> Response {
-    if response.status() != StatusCode::SERVICE_UNAVAILABLE {
+    let is_slowed =
+        response.status() == StatusCode::TOO_MANY_REQUESTS && !response.headers().contains_key(header::CONNECTION);
+    if response.status() != StatusCode::SERVICE_UNAVAILABLE && !is_slowed {
         return response;
     }
     let (parts, problem) = response.into_parts();

@@ -2,13 +2,16 @@
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
+use levada_access::Quota;
 use levada_api::media::PROBLEM;
 use levada_api::{ErrorCode, Problem};
 
 use super::json::to_line;
 
-/// Seconds after which a client may retry.
-const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
+/// The time after which a client may retry, unless the problem has its own.
+const RETRY_AFTER_MS: u64 = 1_000;
+/// A 401 needs one (RFC 9110 §15.5.2). For `Basic`, a browser would ask its user for a password and then send it by itself.
+const CHALLENGE: HeaderValue = HeaderValue::from_static("Bearer realm=\"levada\"");
 
 /// The response to a request that failed.
 #[derive(Debug)]
@@ -25,13 +28,24 @@ impl IntoResponse for ProblemResponse {
         let Self(problem) = self;
         let status = StatusCode::from_u16(problem.status).expect("codes have valid statuses");
         let mut response = (status, [(header::CONTENT_TYPE, PROBLEM)], to_line(&problem)).into_response();
+        let quota = Quota::ALL.into_iter().find(|quota| problem.members.limit.as_deref() == Some(quota.as_str()));
+        if let Some(quota) = quota {
+            // For the metrics.
+            response.extensions_mut().insert(quota);
+        }
         let headers = response.headers_mut();
-        if matches!(problem.code, ErrorCode::BodyTooLarge | ErrorCode::RequestTimeout) {
-            // The rest of the body is not read, so no further request can follow on this connection.
+        // The rest of the body is not read, or the connection is one too many.
+        if matches!(problem.code, ErrorCode::BodyTooLarge | ErrorCode::RequestTimeout)
+            || quota == Some(Quota::Connections)
+        {
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         if matches!(problem.status, 429 | 503) && problem.retryable {
-            headers.insert(header::RETRY_AFTER, RETRY_AFTER);
+            let seconds = problem.members.retry_after_ms.unwrap_or(RETRY_AFTER_MS).div_ceil(1_000);
+            headers.insert(header::RETRY_AFTER, seconds.into());
+        }
+        if problem.code == ErrorCode::Unauthenticated {
+            headers.insert(header::WWW_AUTHENTICATE, CHALLENGE);
         }
         if problem.code == ErrorCode::UpgradeRequired {
             // RFC 9110 §15.5.22, RFC 6455 §4.4.

@@ -6,11 +6,12 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::header;
 use levada_api::{HealthReport, HealthStatus};
+use levada_model::{Operation, Resource};
 
 use crate::openapi::{ApiRouter, operation};
 use crate::request::NoParams;
 use crate::response::{Json, ProblemResponse};
-use crate::state::AppState;
+use crate::state::{AppState, Caller};
 
 /// The media type of OpenMetrics text, which Prometheus reads.
 const METRICS_TEXT: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -40,9 +41,23 @@ async fn ready(State(state): State<AppState>, _: NoParams) -> Result<Json<Health
 
 /// Read the metrics for Prometheus
 #[utoipa::path(get, path = "/metrics", operation_id = "read_metrics", tag = "Cluster",
-    responses((status = 200, description = "OpenMetrics text", body = String,
-        content_type = "application/openmetrics-text")))]
-async fn metrics(State(state): State<AppState>, _: NoParams) -> Result<Response, ProblemResponse> {
-    let page = state.metrics().page(state.backend().ok());
+    responses(
+        (status = 200, description = "OpenMetrics text", body = String, content_type = "application/openmetrics-text"),
+        (status = 503, description = "`starting`, if the broker listens on a network"),
+    ))]
+async fn metrics(
+    State(state): State<AppState>,
+    caller: Result<Caller, ProblemResponse>,
+    _: NoParams,
+) -> Result<Response, ProblemResponse> {
+    // There is no caller while the engine opens.
+    let backend = match caller {
+        Ok(Caller(who)) => {
+            state.engine()?.authorize(&who, Operation::Describe, Resource::Cluster)?;
+            Some(state.backend()?)
+        }
+        Err(_) => None,
+    };
+    let page = state.metrics().page(backend);
     Ok(([(header::CONTENT_TYPE, METRICS_TEXT)], page).into_response())
 }

@@ -40,15 +40,29 @@ const PLAIN: WebFiles = &[
 /// A route for each file. They also work while the engine opens.
 pub(super) fn routes(dashboard: WebFiles) -> Router<AppState> {
     let mut router = Router::new();
-    for &(path, content) in if dashboard.is_empty() { PLAIN } else { dashboard } {
+    for &(path, content) in files(dashboard) {
         let file = Arc::new(WebFile { path, content, encoding: OnceCell::new() });
         let handler = get(move |headers: HeaderMap| async move { file.respond(&headers).await });
         let screens = SCREENS.into_iter().filter(|_| path == INDEX);
-        for route in screens.chain([path]).chain(path.strip_suffix("index.html")) {
+        for route in screens.chain(paths_of(path)) {
             router = router.route(route, handler.clone());
         }
     }
     router
+}
+
+/// The paths of all files, without the screens. They need no login.
+pub(crate) fn file_paths(dashboard: WebFiles) -> Vec<&'static str> {
+    files(dashboard).iter().flat_map(|(path, _)| paths_of(path)).collect()
+}
+
+fn files(dashboard: WebFiles) -> WebFiles {
+    if dashboard.is_empty() { PLAIN } else { dashboard }
+}
+
+/// An index also has the path of its folder.
+fn paths_of(file: &'static str) -> impl Iterator<Item = &'static str> {
+    [file].into_iter().chain(file.strip_suffix("index.html"))
 }
 
 struct WebFile {

@@ -27,6 +27,7 @@ const VERBS: &[&str] = &[
     "execute",
     "explain",
     "find",
+    "finish",
     "heartbeat",
     "join",
     "leave",
@@ -42,6 +43,8 @@ const VERBS: &[&str] = &[
     "remove",
     "reset",
     "resume",
+    "revoke",
+    "rotate",
     "set",
     "truncate",
 ];

@@ -23,6 +23,8 @@ pub(crate) struct Harness {
     pub(crate) contract: Arc<Contract>,
     /// Its module host.
     pub(crate) modules: HostHandle,
+    /// The credential of its requests.
+    pub(crate) token: Option<String>,
     client: reqwest::Client,
     dir: Arc<TempDir>,
 }
@@ -112,7 +114,7 @@ impl Harness {
         let node = levada_node::start_with(options, prepare).await.expect("the node starts");
         let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
         let (client, modules) = (client.build().expect("a client"), HostHandle::default());
-        Self { node, contract, modules, client, dir: Arc::new(dir) }
+        Self { node, contract, modules, token: None, client, dir: Arc::new(dir) }
     }
 
     /// Shuts the node down and starts another one with the same directory.
@@ -133,7 +135,7 @@ impl Harness {
         change(&mut options);
         let mut node = levada_node::start_with(options, prepare).await.expect("the node starts");
         node.opened().await.expect("the engine opens");
-        Self { node, contract, modules, client: self.client, dir }
+        Self { node, contract, modules, token: None, client: self.client, dir }
     }
 
     /// The directory, which is deleted with its last reference.
@@ -153,6 +155,11 @@ impl Harness {
 
     /// A request to be sent with [`send`](Self::send) or [`stream`](Self::stream).
     pub(crate) fn request(&self, method: Method, path: &str) -> reqwest::RequestBuilder {
+        self.token.iter().fold(self.request_without_login(method, path), reqwest::RequestBuilder::bearer_auth)
+    }
+
+    /// The same without the credential.
+    pub(crate) fn request_without_login(&self, method: Method, path: &str) -> reqwest::RequestBuilder {
         self.client.request(method, self.url(path))
     }
 

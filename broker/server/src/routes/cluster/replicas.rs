@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::StatusCode;
 use levada_api::{ChangedPartitions, Cluster, ElectLeaders, Node, PartitionReplicas, Problem, ReassignPartition};
 use levada_engine::{ClusterDescription, Election, ElectionOutcome};
-use levada_model::{NodeId, PartitionIndex, TopicName};
+use levada_model::{NodeId, Operation, PartitionIndex, Resource, TopicName};
 use tokio::time::timeout;
 
 use crate::metrics::PartitionHealth;
@@ -36,12 +36,17 @@ pub(super) fn routes() -> ApiRouter {
 /// It also works without a quorum, and then has a `warning`.
 #[utoipa::path(get, path = "/v1/cluster", operation_id = "describe_cluster", tag = "Cluster",
     responses((status = 200, description = "The cluster as this node sees it", body = Cluster)))]
-async fn describe(OpenEngine(engine): OpenEngine, _: NoParams) -> Json<Cluster> {
+async fn describe(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    _: NoParams,
+) -> Result<Json<Cluster>, ProblemResponse> {
+    engine.authorize(&who, Operation::Describe, Resource::Cluster)?;
     let confirmed = timeout(CONFIRM_TIMEOUT, engine.confirm_metadata()).await;
     let warning = confirmed.unwrap_or_else(|_| Err(engine.no_quorum())).err().map(|error| error.to_string());
     let cluster = engine.describe_cluster();
     let PartitionHealth { counts, out_of_sync } = PartitionHealth::of(&cluster);
-    Json(Cluster {
+    Ok(Json(Cluster {
         cluster_id: cluster.cluster_id.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         node: cluster.node.0,
@@ -50,7 +55,7 @@ async fn describe(OpenEngine(engine): OpenEngine, _: NoParams) -> Json<Cluster> 
         nodes: nodes(&cluster),
         partitions: counts,
         out_of_sync: out_of_sync.iter().map(partition).collect(),
-    })
+    }))
 }
 
 /// Drain a node

@@ -1,0 +1,248 @@
+//! JWTs (RFC 7519) of another issuer, and that issuer's public keys (RFC 7517). Not here: where the keys come from.
+//!
+//! Only `sub` identifies a user: other claims, such as an e-mail address, can often be changed by the user. The header of a JWT
+//! only selects among the given keys and algorithms; keys and URLs in it are ignored (RFC 8725).
+
+use std::fmt;
+use std::str::FromStr;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use jsonwebtoken::{Algorithm, DecodingKey};
+use levada_model::Timestamp;
+use levada_model::limits::{JSON_INTEGER_MAX, PRINCIPAL_GROUPS_MAX};
+use serde_json::Value;
+use thiserror::Error;
+
+use crate::{ExternalIdentity, JwtVerifier, LoginError, Subject};
+
+/// How far the issuer's clock may be ahead, so that a new JWT works at once. `exp` has no leeway: clients renew before it.
+const CLOCK_LEEWAY_MS: i64 = 60_000;
+/// The sizes of an RSA modulus that aws-lc accepts, in Base64 characters: 2,048 to 8,192 bits.
+const RSA_MODULUS_CHARS: std::ops::RangeInclusive<usize> = 342..=1_367;
+
+/// An algorithm with public keys. There is none with a shared secret, and none without a signature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JwtAlgorithm {
+    name: &'static str,
+    /// `crv` of its keys, or `RSA`.
+    key_kind: &'static str,
+    algorithm: Algorithm,
+}
+
+/// What a JWT must say.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JwtRules {
+    /// The value of `iss`.
+    pub issuer: String,
+    /// The value of `aud`, or one of its values.
+    pub audience: String,
+    /// The allowed values of `alg`.
+    pub algorithms: Vec<JwtAlgorithm>,
+    /// The claim with the names of groups, or a path to it, such as `realm_access.roles`.
+    pub groups_claim: String,
+}
+
+/// The keys of an issuer, with the rules for its JWTs.
+#[derive(Clone, Debug)]
+pub struct JwtIssuer {
+    rules: JwtRules,
+    keys: Vec<Key>,
+}
+
+/// Why a text is no usable JWKS document. The message contains no part of a key.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub struct JwksError(String);
+
+#[derive(Clone, Debug)]
+struct Key {
+    id: Option<String>,
+    /// The allowed algorithms that fit it; at least one.
+    algorithms: Vec<JwtAlgorithm>,
+    key: DecodingKey,
+}
+
+impl JwtAlgorithm {
+    /// All algorithms.
+    pub const ALL: [Self; 9] = [
+        Self::new("RS256", "RSA", Algorithm::RS256),
+        Self::new("RS384", "RSA", Algorithm::RS384),
+        Self::new("RS512", "RSA", Algorithm::RS512),
+        Self::new("PS256", "RSA", Algorithm::PS256),
+        Self::new("PS384", "RSA", Algorithm::PS384),
+        Self::new("PS512", "RSA", Algorithm::PS512),
+        Self::new("ES256", "P-256", Algorithm::ES256),
+        Self::new("ES384", "P-384", Algorithm::ES384),
+        Self::new("EdDSA", "Ed25519", Algorithm::EdDSA),
+    ];
+
+    const fn new(name: &'static str, key_kind: &'static str, algorithm: Algorithm) -> Self {
+        Self { name, key_kind, algorithm }
+    }
+}
+
+impl FromStr for JwtAlgorithm {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|algorithm| algorithm.name == name);
+        found.ok_or_else(|| format!("expected one of {}", names(&Self::ALL)))
+    }
+}
+
+impl fmt::Display for JwtAlgorithm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+impl JwtIssuer {
+    /// Reads a JWKS document. Keys for other uses and algorithms are skipped.
+    ///
+    /// # Errors
+    /// When it is malformed, or has no key for the allowed algorithms.
+    pub fn new(jwks: &[u8], rules: JwtRules) -> Result<Self, JwksError> {
+        let form = r#"expected a JWKS document, such as {"keys": [{"kty": "RSA", "n": "…", "e": "AQAB"}]}"#;
+        let document: Value =
+            serde_json::from_slice(jwks).map_err(|error| JwksError(format!("it is not JSON ({error}); {form}")))?;
+        let listed = document["keys"].as_array().ok_or_else(|| JwksError(form.to_owned()))?;
+        let mut keys = Vec::new();
+        for (index, key) in listed.iter().enumerate() {
+            keys.extend(read_key(key, &rules).map_err(|rule| JwksError(format!("/keys/{index}: {rule}")))?);
+        }
+        if keys.is_empty() {
+            return Err(JwksError(format!("it has no public key for signatures with {}", names(&rules.algorithms))));
+        }
+        Ok(Self { rules, keys })
+    }
+
+    /// The identity in an ID token of OpenID Connect (Core 1.0 §3.1.3.7), for the login that was begun with `nonce`.
+    ///
+    /// # Errors
+    /// When the token is not valid at this time, or belongs to another login.
+    pub fn verify_id_token(&self, jwt: &str, nonce: &str, now: Timestamp) -> Result<ExternalIdentity, LoginError> {
+        let claims = self.signed_claims(jwt)?;
+        if claims["nonce"] != nonce {
+            return Err(invalid("its nonce belongs to another login"));
+        }
+        if claims.get("azp").is_some_and(|party| *party != self.rules.audience) {
+            return Err(invalid("its azp names another client"));
+        }
+        self.identity(&claims, now)
+    }
+
+    /// Checks at most one signature. The claims are not parsed before that.
+    fn signed_claims(&self, jwt: &str) -> Result<Value, LoginError> {
+        let malformed =
+            || invalid("expected a header, claims and a signature, in Base64 for URLs and separated by dots");
+        let (message, signature) = jwt.rsplit_once('.').ok_or_else(malformed)?;
+        let (header, claims) = message.split_once('.').ok_or_else(malformed)?;
+        let header = read_object(header).ok_or_else(malformed)?;
+        let Some(algorithm) = self.rules.algorithms.iter().find(|allowed| header["alg"] == allowed.name) else {
+            return Err(invalid(format!("its alg is not one of {}", names(&self.rules.algorithms))));
+        };
+        if header.get("crit").is_some() {
+            return Err(invalid("it needs an extension (crit) that the broker does not know"));
+        }
+        let key = self.find_key(*algorithm, header["kid"].as_str());
+        let key = key.ok_or_else(|| invalid("its kid and alg select no key of the issuer"))?;
+        match jsonwebtoken::crypto::verify(signature, message.as_bytes(), key, algorithm.algorithm) {
+            Ok(true) => read_object(claims).ok_or_else(malformed),
+            _ => Err(invalid("its signature is wrong")),
+        }
+    }
+
+    /// The key with this id. If the JWT or the key has no id, the only key that fits.
+    fn find_key(&self, algorithm: JwtAlgorithm, id: Option<&str>) -> Option<&DecodingKey> {
+        let fitting: Vec<_> = self.keys.iter().filter(|key| key.algorithms.contains(&algorithm)).collect();
+        match fitting[..] {
+            [only] if id.is_none() || only.id.is_none() => Some(&only.key),
+            _ => fitting.into_iter().find(|key| id.is_some() && key.id.as_deref() == id).map(|key| &key.key),
+        }
+    }
+
+    fn identity(&self, claims: &Value, now: Timestamp) -> Result<ExternalIdentity, LoginError> {
+        let JwtRules { issuer, audience, groups_claim, .. } = &self.rules;
+        if claims["iss"] != *issuer {
+            return Err(invalid(format!("its iss is not {issuer}")));
+        }
+        if !texts(&claims["aud"]).any(|own| own == audience) {
+            return Err(invalid(format!("its aud does not contain {audience}")));
+        }
+        let expires = time(&claims["exp"]).ok_or_else(|| invalid("it has no exp"))?;
+        if expires <= now {
+            return Err(LoginError::Expired);
+        }
+        let latest_start = now.0.saturating_add(CLOCK_LEEWAY_MS);
+        if claims.get("nbf").is_some_and(|start| time(start).is_none_or(|start| start.0 > latest_start)) {
+            return Err(invalid("it is not valid yet (nbf); compare the clocks of the issuer and the broker"));
+        }
+        let principal = claims["sub"].as_str().and_then(|sub| Subject::of_jwt(sub).ok());
+        let principal = principal.ok_or_else(|| invalid("it has no sub that can be the name of a principal"))?;
+        let listed =
+            claims.get(groups_claim).unwrap_or_else(|| groups_claim.split('.').fold(claims, |at, name| &at[name]));
+        // No grant can name a group with an invalid name, so it is left out.
+        let groups: Vec<_> = texts(listed).filter_map(|name| Subject::group(name).ok()).collect();
+        if groups.len() > PRINCIPAL_GROUPS_MAX {
+            return Err(invalid(format!(
+                "it names more than {PRINCIPAL_GROUPS_MAX} groups; let the issuer filter them"
+            )));
+        }
+        Ok(ExternalIdentity { principal, groups, expires: Some(expires) })
+    }
+}
+
+impl JwtVerifier for JwtIssuer {
+    fn verify(&self, jwt: &str, now: Timestamp) -> Result<ExternalIdentity, LoginError> {
+        self.identity(&self.signed_claims(jwt)?, now)
+    }
+}
+
+/// None if it is no key for signatures with an allowed algorithm.
+fn read_key(key: &Value, rules: &JwtRules) -> Result<Option<Key>, String> {
+    let kind = if text(key, "kty")? == "RSA" { "RSA" } else { key["crv"].as_str().unwrap_or_default() };
+    let fitting = rules.algorithms.iter().copied().filter(|allowed| allowed.key_kind == kind);
+    let algorithms: Vec<_> = fitting.filter(|allowed| key.get("alg").is_none_or(|own| own == allowed.name)).collect();
+    if algorithms.is_empty() || key.get("use").is_some_and(|purpose| purpose != "sig") {
+        return Ok(None);
+    }
+    if key.get("d").is_some() {
+        return Err("it is a private key; give the broker only the public part".to_owned());
+    }
+    let decoded = match kind {
+        "RSA" if !RSA_MODULUS_CHARS.contains(&text(key, "n")?.len()) => {
+            return Err("expected an RSA key of 2,048 to 8,192 bits".to_owned());
+        }
+        "RSA" => DecodingKey::from_rsa_components(text(key, "n")?, text(key, "e")?),
+        "Ed25519" => DecodingKey::from_ed_components(text(key, "x")?),
+        _ => DecodingKey::from_ec_components(text(key, "x")?, text(key, "y")?),
+    };
+    let decoded = decoded.map_err(|_| "its numbers are not Base64 for URLs, without padding".to_owned())?;
+    Ok(Some(Key { id: key["kid"].as_str().map(str::to_owned), algorithms, key: decoded }))
+}
+
+fn text<'a>(key: &'a Value, name: &str) -> Result<&'a str, String> {
+    key[name].as_str().ok_or_else(|| format!("expected a text in the field {name}"))
+}
+
+/// One text, or the texts of a list.
+fn texts(value: &Value) -> impl Iterator<Item = &str> {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter_map(Value::as_str)
+}
+
+/// Seconds since 1970, which may have a fraction.
+fn time(seconds: &Value) -> Option<Timestamp> {
+    Some(Timestamp(((seconds.as_f64()? * 1000.0) as i64).min(JSON_INTEGER_MAX.cast_signed())))
+}
+
+fn read_object(base64: &str) -> Option<Value> {
+    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(base64).ok()?).ok().filter(Value::is_object)
+}
+
+fn names(algorithms: &[JwtAlgorithm]) -> String {
+    algorithms.iter().map(|algorithm| algorithm.name).collect::<Vec<_>>().join(", ")
+}
+
+fn invalid(reason: impl Into<String>) -> LoginError {
+    LoginError::InvalidJwt(reason.into())
+}

@@ -1,0 +1,193 @@
+//! The gate in front of the router: it checks the head of a request, finds its principal, and counts it against the quotas.
+//!
+//! It is closed by default. Only the files for browsers and the operations that `openapi` lists as open pass without a login, and
+//! nothing reads a body before it. Not here: what a principal may do, which the engine checks in each call.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use http::request::Parts;
+use http::{HeaderValue, Method, header};
+use levada_access::{ExternalIdentity, LoginError, Quota, QuotaExceeded};
+use levada_api::{ErrorCode, Problem};
+use levada_engine::{CountedConnection, Engine, Meter, Presented};
+use levada_model::{Login, Principal, RequestSource};
+use parking_lot::Mutex;
+
+use super::head_rules::{Exemptions, HeadRules};
+use crate::login::{Cookie, Sent, Site, Visitor};
+use crate::openapi::is_open_operation;
+use crate::options::{OptionError, ServerOptions};
+use crate::problems::access::{login_failed, quota_exceeded};
+use crate::state::AppState;
+
+/// The paths whose handlers need a [`Visitor`] begin like this.
+const LOGIN_PATHS: [&str; 2] = ["/v1/login", "/v1/session"];
+/// These paths have the same pages for everyone: the dashboard's screens, and Swagger UI.
+const OPEN_FOLDERS: [&str; 2] = ["/ui", "/docs"];
+
+/// Decides whether a request reaches the router, and as which principal.
+pub(crate) struct Gate {
+    state: AppState,
+    pub(super) head_rules: HeadRules,
+    site: Arc<Site>,
+    /// The paths of the files for browsers.
+    open_files: Vec<&'static str>,
+}
+
+/// The other end of a connection. Keep it until the socket is closed: it counts against the quota of connections.
+pub(crate) struct Client {
+    address: IpAddr,
+    is_tls: bool,
+    /// The identity in its certificate, if it has sent one.
+    certificate: Option<Result<ExternalIdentity, LoginError>>,
+    /// The principal of its last request. Through a proxy, several principals can use one connection.
+    counted: Mutex<Option<(Principal, CountedConnection)>>,
+}
+
+impl Client {
+    pub(crate) fn new(
+        address: IpAddr,
+        is_tls: bool,
+        certificate: Option<Result<ExternalIdentity, LoginError>>,
+    ) -> Self {
+        Self { address: address.to_canonical(), is_tls, certificate, counted: Mutex::default() }
+    }
+
+    fn source(&self, request_id: &HeaderValue) -> RequestSource {
+        RequestSource { address: Some(self.address), request_id: request_id.to_str().ok().map(Box::from) }
+    }
+
+    /// Counts the connection once, and each request.
+    fn count(&self, who: &Principal, meter: &Meter) -> Result<(), QuotaExceeded> {
+        let mut counted = self.counted.lock();
+        if counted.as_ref().is_none_or(|(last, _)| last != who) {
+            *counted = Some((who.clone(), meter.connect()?));
+        }
+        meter.check(Quota::Requests)?;
+        meter.charge(Quota::Requests, 1);
+        Ok(())
+    }
+}
+
+impl Gate {
+    /// # Errors
+    /// When an option of the heads or of the login is invalid.
+    pub(crate) fn new(
+        options: &ServerOptions,
+        state: AppState,
+        open_files: Vec<&'static str>,
+    ) -> Result<Self, OptionError> {
+        Ok(Self { state, head_rules: HeadRules::new(options)?, site: Arc::new(Site::new(options)?), open_files })
+    }
+
+    /// Whether a page of any origin may read the response: the request has a ticket, or is the preflight of one that may have one.
+    /// A browser never adds a ticket by itself, so a page that has one has got it from its own server.
+    pub(super) fn is_for_any_page(&self, parts: &Parts) -> bool {
+        if !parts.headers.contains_key(header::ORIGIN) || self.is_open(parts) {
+            return false;
+        }
+        let asked = parts.headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS).and_then(|list| list.to_str().ok());
+        let is_preflight = parts.method == Method::OPTIONS
+            && asked.is_some_and(|list| list.split(',').any(|name| name.trim() == header::AUTHORIZATION));
+        is_preflight || Sent::find(&parts.headers, &parts.uri).is_some_and(|sent| sent.is_ticket())
+    }
+
+    /// Adds the principal to a request that may pass. The request of an open route gets none.
+    ///
+    /// # Errors
+    /// Why it may not.
+    pub(super) fn admit(&self, parts: &mut Parts, client: &Client, id: &HeaderValue) -> Result<(), Problem> {
+        let engine = self.state.engine();
+        // Until the engine is open nothing is served, and a client must get 503 whatever its `Host` is.
+        let needs_login = engine.as_ref().ok().is_none_or(|engine| engine.needs_login());
+        let is_open = self.is_open(parts);
+        let sent = if is_open { None } else { Sent::find(&parts.headers, &parts.uri) };
+        let has_ticket = sent.as_ref().is_some_and(Sent::is_ticket);
+        self.head_rules.check(parts, Exemptions { any_host: needs_login, any_origin: has_ticket })?;
+        if !needs_login {
+            self.site.watch_for_proxy(&parts.headers);
+        }
+        // Whether the node needs a login is not known yet, and its metrics have only the counters of its listeners.
+        let is_early_scrape = engine.is_err() && self.site.is_local && parts.uri.path() == "/metrics" && !has_ticket;
+        if !is_open && !is_early_scrape {
+            let engine = engine?;
+            let who = self.log_in(engine, parts, sent, client, id, needs_login || has_ticket)?;
+            if has_ticket && !matches!(parts.method, Method::GET | Method::HEAD) {
+                return Err(Problem::new(
+                    ErrorCode::Denied,
+                    "a ticket only reads its own topics, with GET; use a token",
+                ));
+            }
+            client.count(&who, &engine.meter(&who)).map_err(|error| quota_exceeded(&error))?;
+            parts.extensions.insert(who);
+        }
+        if LOGIN_PATHS.iter().any(|start| parts.uri.path().starts_with(start)) {
+            let (site, is_secure) = (Arc::clone(&self.site), self.site.is_secure(client.is_tls));
+            parts.extensions.insert(Visitor { site, source: client.source(id), is_secure });
+        }
+        Ok(())
+    }
+
+    fn is_open(&self, parts: &Parts) -> bool {
+        let path = parts.uri.path();
+        let method = if parts.method == Method::HEAD { "GET" } else { parts.method.as_str() };
+        if is_open_operation(method, path) {
+            return true;
+        }
+        let mut rests = OPEN_FOLDERS.iter().filter_map(|folder| path.strip_prefix(folder));
+        !path.starts_with("/v1/")
+            && (rests.any(|rest| rest.is_empty() || rest.starts_with('/')) || self.open_files.contains(&path))
+    }
+
+    /// Unless `is_strict`, a client without a valid credential is anonymous: programs send any `Authorization` to a broker that
+    /// needs none.
+    fn log_in(
+        &self,
+        engine: &Engine,
+        parts: &Parts,
+        sent: Option<Sent<'_>>,
+        client: &Client,
+        id: &HeaderValue,
+        is_strict: bool,
+    ) -> Result<Principal, Problem> {
+        match self.authenticate(engine, parts, sent, client, id) {
+            Some(Ok(who)) => Ok(who),
+            _ if !is_strict => Ok(Principal::new("anonymous", Login::default(), client.source(id))),
+            Some(Err(problem)) => {
+                self.state.metrics().login_failed();
+                Err(problem)
+            }
+            None => {
+                let detail = "this needs a login: send the header Authorization: Bearer TOKEN; a token in the URL does not count";
+                Err(Problem::new(ErrorCode::Unauthenticated, detail))
+            }
+        }
+    }
+
+    /// Checks the first credential of a request, and never the next one. None if it has none.
+    fn authenticate(
+        &self,
+        engine: &Engine,
+        parts: &Parts,
+        sent: Option<Sent<'_>>,
+        client: &Client,
+        id: &HeaderValue,
+    ) -> Option<Result<Principal, Problem>> {
+        let presented = match &sent {
+            Some(Sent::Bearer(text)) => Ok(Presented::Bearer(text)),
+            Some(Sent::Ticket(text)) => Ok(Presented::Ticket(text)),
+            Some(Sent::Malformed(rule)) => Err(Problem::new(ErrorCode::Unauthenticated, *rule)),
+            None => match self.session(engine, parts, client) {
+                Some(session) => self.head_rules.check_cookie_use(parts).map(|()| Presented::Session(session)),
+                None => client.certificate.as_ref()?.as_ref().map(Presented::External).map_err(login_failed),
+            },
+        };
+        Some(presented.and_then(|it| engine.authenticate(it, client.source(id)).map_err(|error| login_failed(&error))))
+    }
+
+    fn session<'a>(&self, engine: &Engine, parts: &'a Parts, client: &Client) -> Option<&'a str> {
+        parts.headers.get(header::COOKIE)?;
+        Cookie::of_session(engine, self.site.is_secure(client.is_tls)).find(&parts.headers)
+    }
+}

@@ -1,0 +1,78 @@
+//! The credential that a client has put into its request. Not here: those that a browser adds by itself, the cookie and the client
+//! certificate.
+
+use std::borrow::Cow;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use http::{HeaderMap, HeaderValue, Uri, header};
+use levada_access::Ticket;
+
+use crate::request::TICKET_PARAMETER;
+
+/// The start of the WebSocket subprotocol with a credential. A page cannot add a header to the handshake.
+const PROTOCOL_PREFIX: &str = "levada.token.";
+
+/// A credential, not yet checked. It has no `Debug`, so that it reaches no log.
+pub(crate) enum Sent<'a> {
+    /// A token, a JWT or a ticket, from a header.
+    Bearer(Cow<'a, str>),
+    /// What should be a ticket, from the query.
+    Ticket(&'a str),
+    /// A header that contains no credential, with the rule.
+    Malformed(&'static str),
+}
+
+impl<'a> Sent<'a> {
+    /// The first of: `Authorization`, the WebSocket subprotocol, `?ticket=`.
+    pub(crate) fn find(headers: &'a HeaderMap, uri: &'a Uri) -> Option<Self> {
+        let pairs = uri.query().unwrap_or_default().split('&');
+        let mut tickets = pairs.filter_map(|pair| pair.strip_prefix(TICKET_PARAMETER));
+        let in_query = match (tickets.next(), tickets.next()) {
+            (None, _) => None,
+            (Some(ticket), None) if Ticket::looks_like(ticket) => Some(Self::Ticket(ticket)),
+            // A token in a URL is rejected whatever else the request has, so that its owner notices.
+            _ => return Some(Self::Ticket("")),
+        };
+        in_authorization(headers).or_else(|| in_protocol(headers)).or(in_query)
+    }
+
+    /// Whether it is meant as a ticket.
+    pub(crate) fn is_ticket(&self) -> bool {
+        match self {
+            Self::Bearer(text) => Ticket::looks_like(text),
+            Self::Ticket(_) => true,
+            Self::Malformed(_) => false,
+        }
+    }
+}
+
+fn in_authorization(headers: &HeaderMap) -> Option<Sent<'_>> {
+    let mut all = headers.get_all(header::AUTHORIZATION).iter();
+    Some(match (all.next()?, all.next()) {
+        (only, None) => read_authorization(only).map_or_else(Sent::Malformed, Sent::Bearer),
+        _ => Sent::Malformed("the request has several Authorization headers; send one"),
+    })
+}
+
+/// RFC 6750 §2.1, and RFC 7617 with the token as the password.
+fn read_authorization(value: &HeaderValue) -> Result<Cow<'_, str>, &'static str> {
+    match value.to_str().ok().and_then(|text| text.split_once(' ')) {
+        Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => Ok(token.trim_ascii().into()),
+        Some((scheme, pair)) if scheme.eq_ignore_ascii_case("basic") => password(pair.trim_ascii())
+            .map(Cow::Owned)
+            .ok_or("invalid Authorization header: expected Basic with any user, and the token as the password"),
+        _ => Err("invalid Authorization header: expected Bearer, a space and the token"),
+    }
+}
+
+fn password(base64: &str) -> Option<String> {
+    let pair = BASE64_STANDARD.decode(base64).ok()?;
+    let password = &pair[pair.iter().position(|byte| *byte == b':')? + 1..];
+    String::from_utf8(password.to_vec()).ok().filter(|password| !password.is_empty())
+}
+
+fn in_protocol(headers: &HeaderMap) -> Option<Sent<'_>> {
+    let lists = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|list| list.to_str().ok());
+    let mut protocols = lists.flat_map(|list| list.split(','));
+    protocols.find_map(|protocol| protocol.trim_ascii().strip_prefix(PROTOCOL_PREFIX)).map(|it| Sent::Bearer(it.into()))
+}

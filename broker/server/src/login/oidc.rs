@@ -1,0 +1,264 @@
+//! The company login of the dashboard: OpenID Connect's code flow with PKCE (RFC 7636).
+//!
+//! The server keeps nothing for a login that has begun, since anyone can begin one. The browser keeps one random value in a cookie,
+//! and the state, the nonce and the verifier derive from it. Errors are sentences for the user, without any token.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use http::header;
+use levada_access::{ExternalIdentity, JwtAlgorithm, JwtIssuer, JwtRules};
+use levada_api::echo;
+use levada_model::Timestamp;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::redirect::Policy;
+use reqwest::{RequestBuilder, Url};
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::timeout;
+
+use crate::options::{OidcOptions, OptionError, is_safe_url};
+
+/// Longest time for one request to the provider, and longest wait for a turn to send one.
+const PROVIDER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Largest response of the provider.
+const RESPONSE_BYTES_MAX: usize = 256 << 10;
+/// Most codes that are exchanged at the same time.
+const EXCHANGES_MAX: usize = 8;
+/// How long the provider's description and keys are used.
+const PROVIDER_AGE_MS_MAX: u64 = 10 * 60 * 1000;
+/// How long they are not fetched again, also after a failure or for an unknown key.
+const PROVIDER_AGE_MS_MIN: u64 = 5_000;
+/// The characters that are encoded in a form (RFC 3986 §2.3).
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// The broker as a client of the provider.
+pub(crate) struct Oidc {
+    options: OidcOptions,
+    http: reqwest::Client,
+    /// Locked during a fetch, so that there is only one.
+    discovered: Mutex<Option<Discovered>>,
+    exchanges: Semaphore,
+}
+
+/// One login of one browser: the value of its cookie.
+pub(crate) struct OidcAttempt(pub(crate) String);
+
+struct Discovered {
+    at: Timestamp,
+    provider: Result<Arc<Provider>, String>,
+}
+
+/// What the provider says about itself (Discovery 1.0 §3).
+struct Provider {
+    authorization_endpoint: Url,
+    token_endpoint: Url,
+    scope: &'static str,
+    accepts_basic: bool,
+    issuer: JwtIssuer,
+}
+
+impl OidcAttempt {
+    /// How long the user has for the provider's pages.
+    pub(crate) const LIFETIME_S: u64 = 10 * 60;
+
+    pub(crate) fn new() -> Self {
+        let mut random = [0; 32];
+        getrandom::fill(&mut random).expect("the system has random numbers");
+        Self(BASE64_URL_SAFE_NO_PAD.encode(random))
+    }
+
+    /// The value that the provider returns with its redirect. Another browser cannot finish this login.
+    pub(crate) fn state(&self) -> String {
+        self.derive("state")
+    }
+
+    fn derive(&self, purpose: &str) -> String {
+        digest(&format!("{purpose} {}", self.0))
+    }
+}
+
+impl Oidc {
+    /// It does not ask the provider: the broker starts and serves tokens while that is down.
+    ///
+    /// # Errors
+    /// When the system has no certificate authorities.
+    pub(crate) fn new(options: OidcOptions) -> Result<Self, OptionError> {
+        let mut http = reqwest::Client::builder().redirect(Policy::none()).timeout(PROVIDER_TIMEOUT);
+        if options.issuer.starts_with("http:") {
+            // The provider is on this machine.
+            http = http.no_proxy().tls_certs_only([]);
+        }
+        let http = http.build().map_err(|error| OptionError::new("--oidc-issuer", &options.issuer, cause(&error)))?;
+        Ok(Self { options, http, discovered: Mutex::default(), exchanges: Semaphore::new(EXCHANGES_MAX) })
+    }
+
+    /// The value of `iss` that the provider's redirect may have (RFC 9207).
+    pub(crate) fn issuer(&self) -> &str {
+        &self.options.issuer
+    }
+
+    /// The provider's page on which the user logs in.
+    pub(crate) async fn login_page(
+        &self,
+        attempt: &OidcAttempt,
+        callback: &str,
+        now: Timestamp,
+    ) -> Result<Url, String> {
+        let provider = self.provider(PROVIDER_AGE_MS_MAX, now).await?;
+        let mut page = provider.authorization_endpoint.clone();
+        page.query_pairs_mut().extend_pairs([
+            ("response_type", "code"),
+            ("client_id", &self.options.client_id),
+            ("redirect_uri", callback),
+            ("scope", provider.scope),
+            ("state", &attempt.state()),
+            ("nonce", &attempt.derive("nonce")),
+            ("code_challenge", &digest(&attempt.derive("verifier"))),
+            ("code_challenge_method", "S256"),
+        ]);
+        Ok(page)
+    }
+
+    /// The user who has got this code from the provider.
+    pub(crate) async fn identify(
+        &self,
+        attempt: &OidcAttempt,
+        code: &str,
+        callback: &str,
+        now: Timestamp,
+    ) -> Result<ExternalIdentity, String> {
+        let provider = self.provider(PROVIDER_AGE_MS_MAX, now).await?;
+        let turn = timeout(PROVIDER_TIMEOUT, self.exchanges.acquire()).await.map_err(|_| busy())?;
+        let tokens = fetch_json(self.token_request(&provider, attempt, code, callback), "token endpoint").await?;
+        drop(turn);
+        let id_token = tokens["id_token"].as_str().ok_or("the provider has returned no ID token")?;
+        let nonce = attempt.derive("nonce");
+        let identity = match provider.issuer.verify_id_token(id_token, &nonce, now) {
+            Ok(identity) => Ok(identity),
+            // The provider may have a new key.
+            Err(_) => self.provider(PROVIDER_AGE_MS_MIN, now).await?.issuer.verify_id_token(id_token, &nonce, now),
+        };
+        let identity = identity.map_err(|error| format!("the provider's ID token is rejected: {error}"))?;
+        // An ID token lives for minutes, and its end does not limit the session (Core 1.0 §2).
+        Ok(ExternalIdentity { expires: None, ..identity })
+    }
+
+    /// RFC 6749 §2.3.1 and §4.1.3.
+    fn token_request(&self, provider: &Provider, attempt: &OidcAttempt, code: &str, callback: &str) -> RequestBuilder {
+        let (id, verifier) = (self.options.client_id.as_str(), attempt.derive("verifier"));
+        let mut request = self.http.post(provider.token_endpoint.clone());
+        let mut form = vec![
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", callback),
+            ("code_verifier", &verifier),
+        ];
+        match &self.options.client_secret {
+            Some(secret) if provider.accepts_basic => {
+                request = request.basic_auth(encode(id), Some(encode(secret.expose())))
+            }
+            Some(secret) => form.extend([("client_id", id), ("client_secret", secret.expose())]),
+            None => form.push(("client_id", id)),
+        }
+        let form: Vec<_> = form.into_iter().map(|(name, value)| format!("{name}={}", encode(value))).collect();
+        request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(form.join("&"))
+    }
+
+    async fn provider(&self, age_ms_max: u64, now: Timestamp) -> Result<Arc<Provider>, String> {
+        let mut discovered = timeout(PROVIDER_TIMEOUT, self.discovered.lock()).await.map_err(|_| busy())?;
+        if let Some(Discovered { at, provider }) = &*discovered
+            && now.0.abs_diff(at.0) < if provider.is_ok() { age_ms_max } else { PROVIDER_AGE_MS_MIN }
+        {
+            return provider.clone();
+        }
+        let provider = self.discover().await.map(Arc::new);
+        if let Err(error) = &provider {
+            tracing::warn!(error, "the provider of the company login cannot be used");
+        }
+        *discovered = Some(Discovered { at: now, provider: provider.clone() });
+        provider
+    }
+
+    async fn discover(&self) -> Result<Provider, String> {
+        let OidcOptions { issuer, client_id, groups_claim, .. } = &self.options;
+        let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+        let description = fetch_json(self.http.get(url), "discovery document").await?;
+        if description["issuer"] != *issuer {
+            let own = echo(description["issuer"].as_str().unwrap_or_default());
+            return Err(format!("the provider calls itself {own:?}; --oidc-issuer must have exactly that value"));
+        }
+        let keys = fetch_json(self.http.get(self.endpoint(&description, "jwks_uri")?), "jwks_uri").await?;
+        let rules = JwtRules {
+            issuer: issuer.clone(),
+            audience: client_id.clone(),
+            algorithms: JwtAlgorithm::ALL.into(),
+            groups_claim: groups_claim.clone(),
+        };
+        let methods = &description["token_endpoint_auth_methods_supported"];
+        Ok(Provider {
+            authorization_endpoint: self.endpoint(&description, "authorization_endpoint")?,
+            token_endpoint: self.endpoint(&description, "token_endpoint")?,
+            // Some providers name groups only for this scope, and others reject a scope that they do not know.
+            scope: if lists(&description["scopes_supported"], "groups") { "openid groups" } else { "openid" },
+            accepts_basic: methods.is_null() || lists(methods, "client_secret_basic"),
+            issuer: JwtIssuer::new(keys.to_string().as_bytes(), rules)
+                .map_err(|error| format!("the provider's keys cannot be used: {error}"))?,
+        })
+    }
+
+    /// Only a provider on this machine may name an endpoint without https.
+    fn endpoint(&self, description: &Value, name: &str) -> Result<Url, String> {
+        let url = description[name].as_str().and_then(|text| Url::parse(text).ok()).filter(is_safe_url);
+        let url = url.filter(|url| url.scheme() == "https" || self.options.issuer.starts_with("http:"));
+        url.ok_or_else(|| format!("the provider's discovery document has no {name} with https"))
+    }
+}
+
+/// A text as a part of a form or of a URL.
+pub(crate) fn encode(text: &str) -> String {
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+async fn fetch_json(request: RequestBuilder, what: &str) -> Result<Value, String> {
+    let broken = |error| format!("the provider's {what} cannot be read: {}", cause(&error));
+    let mut response = request.header(header::ACCEPT, "application/json").send().await.map_err(broken)?;
+    let mut body = Vec::new();
+    while let Some(piece) = response.chunk().await.map_err(broken)? {
+        if body.len() + piece.len() > RESPONSE_BYTES_MAX {
+            return Err(format!("the provider's {what} has returned more than {RESPONSE_BYTES_MAX} bytes"));
+        }
+        body.extend_from_slice(&piece);
+    }
+    let (status, json) = (response.status(), serde_json::from_slice::<Value>(&body).ok());
+    if !status.is_success() {
+        // RFC 6749 §5.2. The description beside it could repeat a secret.
+        let code = json.as_ref().and_then(|json| json["error"].as_str()).map(|code| format!(" ({:?})", echo(code)));
+        return Err(format!(
+            "the provider's {what} has returned status {}{}",
+            status.as_u16(),
+            code.unwrap_or_default()
+        ));
+    }
+    json.ok_or_else(|| format!("the provider's {what} has not returned JSON"))
+}
+
+/// The last error of the chain, which says what to repair.
+fn cause(error: &reqwest::Error) -> String {
+    let chain = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
+    chain.last().expect("the chain begins with the error").to_string()
+}
+
+fn lists(list: &Value, item: &str) -> bool {
+    list.as_array().is_some_and(|list| list.iter().any(|own| own == item))
+}
+
+fn digest(text: &str) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(text))
+}
+
+fn busy() -> String {
+    "too many logins wait for the provider; try again".to_owned()
+}

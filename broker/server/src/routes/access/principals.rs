@@ -1,0 +1,101 @@
+//! Principals: list, describe, change and delete them.
+
+use std::ops::Bound;
+
+use http::StatusCode;
+use levada_access::{AccessChange, AccessImage, Subject, SubjectImage};
+use levada_api::{AlterPrincipal, ErrorCode, Principal, PrincipalList, Problem};
+
+use super::conversion::{cut_page, group_names, groups, subjects_from};
+use crate::request::{JsonBody, NoParams, Page, PageParams, Params, SubjectPath};
+use crate::response::{Json, ProblemResponse};
+use crate::state::{Caller, OpenEngine};
+
+/// List principals, sorted by name
+#[utoipa::path(get, path = "/v1/principals", operation_id = "list_principals", tag = "Access",
+    params(("prefix" = Option<String>, Query, description = "Only the names that begin like this"), PageParams),
+    responses((status = 200, description = "A page of principals", body = PrincipalList)))]
+pub(super) async fn list(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    mut params: Params,
+) -> Result<Json<PrincipalList>, ProblemResponse> {
+    let prefix = params.text("prefix").unwrap_or_default();
+    let Page { limit, after } = Page::<Subject>::read(&mut params)?;
+    params.finish()?;
+    let image = engine.describe_access(&who)?;
+    let after = after.as_ref().map(Subject::as_str).filter(|after| **after >= *prefix);
+    let rows = subjects_from(&image, after.map_or(Bound::Included(&prefix), Bound::Excluded));
+    let rows = rows.take_while(|(name, _)| name.as_str().starts_with(&prefix));
+    let rows = rows.filter(|(name, _)| name.is_principal()).take(limit + 1);
+    let mut principals: Vec<_> = rows.map(|(name, row)| principal(name, row)).collect();
+    let next_cursor = cut_page(&mut principals, limit, |principal| principal.name.clone());
+    Ok(Json(PrincipalList { principals, next_cursor }))
+}
+
+/// Describe a principal
+#[utoipa::path(get, path = "/v1/principals/{name}", operation_id = "describe_principal", tag = "Access",
+    params(("name" = String, Path, description = "The principal's name")),
+    responses(
+        (status = 200, description = "The principal", body = Principal),
+        (status = 404, description = "`principal-not-found`"),
+    ))]
+pub(super) async fn describe(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    SubjectPath(name): SubjectPath,
+    _: NoParams,
+) -> Result<Json<Principal>, ProblemResponse> {
+    find(&*engine.describe_access(&who)?, &name)
+}
+
+/// Create or change a principal
+///
+/// The first principal turns the login on at all nodes.
+#[utoipa::path(patch, path = "/v1/principals/{name}", operation_id = "alter_principal", tag = "Access",
+    request_body = AlterPrincipal,
+    params(("name" = String, Path, description = "A name of `a-z 0-9 . _ -`, `jwt:SUB` or `cert:NAME`")),
+    responses(
+        (status = 200, description = "The principal", body = Principal),
+        (status = 409, description = "`login-off`"),
+        (status = 422, description = "`invalid-field`, `access-full`"),
+    ))]
+pub(super) async fn alter(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    SubjectPath(name): SubjectPath,
+    _: NoParams,
+    JsonBody(request): JsonBody<AlterPrincipal>,
+) -> Result<Json<Principal>, ProblemResponse> {
+    let groups = request.groups.as_deref().map(groups).transpose()?;
+    let change = AccessChange::PutPrincipal { name: name.clone(), groups, disabled: request.disabled };
+    find(&*engine.change_access(&who, vec![change]).await?, &name)
+}
+
+/// Delete a principal with its tokens, grants and quotas
+#[utoipa::path(delete, path = "/v1/principals/{name}", operation_id = "delete_principal", tag = "Access",
+    params(("name" = String, Path, description = "The principal's name; `group:NAME` deletes the grants and quotas of a group")),
+    responses(
+        (status = 204, description = "The principal is deleted"),
+        (status = 404, description = "`principal-not-found`"),
+    ))]
+pub(super) async fn delete(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    SubjectPath(name): SubjectPath,
+    _: NoParams,
+) -> Result<StatusCode, ProblemResponse> {
+    engine.change_access(&who, vec![AccessChange::DeleteSubject(name)]).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn find(image: &AccessImage, name: &Subject) -> Result<Json<Principal>, ProblemResponse> {
+    match image.subject(name.as_str()).filter(|_| name.is_principal()) {
+        Some(row) => Ok(Json(principal(name, row))),
+        None => Err(Problem::new(ErrorCode::PrincipalNotFound, format!("there is no principal {name}")).into()),
+    }
+}
+
+fn principal(name: &Subject, row: &SubjectImage) -> Principal {
+    Principal { name: name.to_string(), groups: group_names(&row.groups), disabled: row.disabled }
+}

@@ -1,0 +1,141 @@
+//! Tokens: create, list, rotate and revoke them. And tickets, which web pages get in their place.
+
+use http::StatusCode;
+use levada_access::Secret;
+use levada_api::{CreateTicket, CreateToken, CreatedTicket, CreatedToken, RotateToken, SecretText, Token, TokenList};
+use levada_engine::{NewToken, TokenInfo};
+use levada_model::limits::{TICKET_LIFETIME_MS, TOKEN_LIFETIME_MS};
+use levada_model::{CredentialId, TopicName};
+
+use super::conversion::{cut_page, groups, subject, subject_parameter};
+use crate::problems::{invalid_field, topic_name};
+use crate::request::{JsonBody, NoParams, Page, PageParams, Params, TokenPath};
+use crate::response::{Json, ProblemResponse};
+use crate::state::{Caller, OpenEngine};
+
+/// How long a token works after its rotation, unless the request sets that.
+const ROTATION_GRACE_MS: u64 = 60 * 60 * 1000;
+
+/// Create a token
+///
+/// It has all permissions of its principal. A principal may create its own tokens. Those of others, and `groups`, need the permission
+/// to alter the cluster. The first principal turns the login on at all nodes.
+#[utoipa::path(post, path = "/v1/tokens", operation_id = "create_token", tag = "Access", request_body = CreateToken,
+    responses(
+        (status = 201, description = "The token, which is shown only here", body = CreatedToken),
+        (status = 409, description = "`login-off`"),
+        (status = 422, description = "`invalid-field`, `access-full`"),
+    ))]
+pub(super) async fn create(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    _: NoParams,
+    JsonBody(request): JsonBody<CreateToken>,
+) -> Result<(StatusCode, Json<CreatedToken>), ProblemResponse> {
+    let lifetime_ms = match (request.lifetime_ms, request.never_expires) {
+        (Some(Some(0)), _) => return Err(invalid_field("/lifetime_ms", "expected 1 or more").into()),
+        (Some(Some(_)), true) => return Err(invalid_field("/never_expires", "the token has a lifetime_ms").into()),
+        (Some(lifetime_ms), _) => lifetime_ms,
+        (None, never_expires) => (!never_expires).then_some(TOKEN_LIFETIME_MS),
+    };
+    let new = NewToken {
+        principal: subject("/principal", &request.principal)?,
+        lifetime_ms,
+        description: request.description.unwrap_or_default(),
+        groups: Some(groups(&request.groups)?).filter(|groups| !groups.is_empty()),
+    };
+    Ok(created(engine.create_token(&who, new).await?))
+}
+
+/// List tokens, sorted by id
+///
+/// A principal that may not alter the cluster gets only its own.
+#[utoipa::path(get, path = "/v1/tokens", operation_id = "list_tokens", tag = "Access",
+    params(("principal" = Option<String>, Query, description = "Only the tokens of this principal"), PageParams),
+    responses((status = 200, description = "A page of tokens, without their secrets", body = TokenList)))]
+pub(super) async fn list(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    mut params: Params,
+) -> Result<Json<TokenList>, ProblemResponse> {
+    let principal = subject_parameter(&mut params, "principal")?;
+    let Page { limit, after } = Page::<CredentialId>::read(&mut params)?;
+    params.finish()?;
+    let mut tokens: Vec<_> =
+        engine.tokens(&who, principal.as_ref(), after, limit + 1)?.into_iter().map(token).collect();
+    let next_cursor = cut_page(&mut tokens, limit, |token| token.id.clone());
+    Ok(Json(TokenList { tokens, next_cursor }))
+}
+
+/// Replace a token
+///
+/// The new token has the principal, the description and the lifetime of the old one, which ends after `grace_ms`.
+#[utoipa::path(post, path = "/v1/tokens/{id}/rotate", operation_id = "rotate_token", tag = "Access", request_body = RotateToken,
+    params(("id" = String, Path, description = "The token's id")),
+    responses(
+        (status = 201, description = "The new token, which is shown only here", body = CreatedToken),
+        (status = 404, description = "`token-not-found`"),
+        (status = 422, description = "`invalid-field`, `access-full`"),
+    ))]
+pub(super) async fn rotate(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    TokenPath(id): TokenPath,
+    _: NoParams,
+    JsonBody(request): JsonBody<RotateToken>,
+) -> Result<(StatusCode, Json<CreatedToken>), ProblemResponse> {
+    Ok(created(engine.rotate_token(&who, id, request.grace_ms.unwrap_or(ROTATION_GRACE_MS)).await?))
+}
+
+/// Revoke a token
+///
+/// Its sessions, tickets and open connections end too.
+#[utoipa::path(delete, path = "/v1/tokens/{id}", operation_id = "revoke_token", tag = "Access",
+    params(("id" = String, Path, description = "The token's id")),
+    responses(
+        (status = 204, description = "The token is revoked"),
+        (status = 404, description = "`token-not-found`"),
+    ))]
+pub(super) async fn revoke(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    TokenPath(id): TokenPath,
+    _: NoParams,
+) -> Result<StatusCode, ProblemResponse> {
+    engine.revoke_token(&who, id).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Create a ticket for a web page
+///
+/// A page of any origin sends it as `?ticket=`, with `fetch`, `EventSource` or a WebSocket. It reads only these topics, at any node,
+/// and only while the caller may. It ends with the caller's credential at the latest.
+#[utoipa::path(post, path = "/v1/tickets", operation_id = "create_ticket", tag = "Access", request_body = CreateTicket,
+    responses(
+        (status = 201, description = "The ticket", body = CreatedTicket),
+        (status = 422, description = "`invalid-field`"),
+    ))]
+pub(super) async fn create_ticket(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    _: NoParams,
+    JsonBody(request): JsonBody<CreateTicket>,
+) -> Result<(StatusCode, Json<CreatedTicket>), ProblemResponse> {
+    let topics = request.topics.iter().enumerate().map(|(index, name)| {
+        TopicName::new(name).map_err(|error| topic_name(&error).at(format!("/topics/{index}"), error.to_string()))
+    });
+    let topics = topics.collect::<Result<_, _>>()?;
+    let ticket = engine.create_ticket(&who, topics, request.lifetime_ms.unwrap_or(TICKET_LIFETIME_MS)).await?;
+    let ticket = CreatedTicket { ticket: SecretText(ticket.secret.expose().to_owned()), expires_at: ticket.expires.0 };
+    Ok((StatusCode::CREATED, Json(ticket)))
+}
+
+fn token(TokenInfo { id, principal, description, created_at, expires }: TokenInfo) -> Token {
+    Token { id: id.into(), principal, description, created_at: created_at.0, expires_at: expires.map(|end| end.0) }
+}
+
+fn created((info, secret): (TokenInfo, Secret)) -> (StatusCode, Json<CreatedToken>) {
+    let Token { id, principal, description, created_at, expires_at } = token(info);
+    let token = SecretText(secret.expose().to_owned());
+    (StatusCode::CREATED, Json(CreatedToken { id, token, principal, description, created_at, expires_at }))
+}
