@@ -21,11 +21,13 @@ FILES = {
     "offsets": "OffsetCommit OffsetFetch OffsetDelete TxnOffsetCommit",
     "transactions": "InitProducerId AddPartitionsToTxn AddOffsetsToTxn EndTxn DescribeProducers DescribeTransactions "
     "ListTransactions",
+    "access": "SaslHandshake SaslAuthenticate DescribeAcls CreateAcls DeleteAcls DescribeUserScramCredentials "
+    "AlterUserScramCredentials DescribeClientQuotas AlterClientQuotas",
 }
 # Later versions are not stable yet, or only Kafka's brokers send them.
 LAST_VERSIONS = {"InitProducerId": 5, "AddPartitionsToTxn": 3}
 TYPES = {"bool": "bool", "int8": "i8", "int16": "i16", "int32": "i32", "int64": "i64", "string": "String"}
-TYPES |= {"uuid": "uuid::Uuid", "bytes": "bytes::Bytes", "records": "bytes::BytesMut"}
+TYPES |= {"uuid": "uuid::Uuid", "bytes": "bytes::Bytes", "records": "bytes::BytesMut", "float64": "crate::codec::Float"}
 
 
 def snake(name):
@@ -58,6 +60,8 @@ class Module:
     def add_structure(self, message, name, fields):
         name = re.sub(f"^{self.api}(?![a-z])", "", name) or name.removeprefix("ConsumerProtocol")
         name = "ResponseEntry" if name == "Result" else name
+        if (self.api, message["type"], name) == ("AlterClientQuotas", "response", "EntryData"):
+            name = "ResponseEntryData"  # The request has another structure of this name.
         self.structures.setdefault(name, None)
         lines = [self.field(message, field) for field in fields if self.is_offered(field)]
         assert self.structures[name] in (None, lines), f"{self.api} has two structures {name}"
@@ -70,6 +74,7 @@ class Module:
 
     def field(self, message, field):
         name, element, rules = snake(field["name"]), field["type"].removeprefix("[]"), rust_range(field["versions"])
+        name = "r#match" if name == "match" else name
         if element == "records" and message["type"] == "response":
             return f"{name}: crate::codec::Records [{rules}],"  # Never null: clients fail on that.
         common = {structure["name"]: structure["fields"] for structure in message.get("commonStructs", [])}

@@ -5,6 +5,8 @@
 //! The engine often returns without waiting. So a loop with much work for each element calls `consume_budget`, which lets other
 //! connections use the thread.
 
+mod access;
+mod acls;
 mod brokers;
 mod classic;
 mod configs;
@@ -17,9 +19,12 @@ mod names;
 mod nodes;
 mod offset_commit;
 mod offset_fetch;
+mod passwords;
 mod produce;
 mod producers;
+mod quotas;
 mod replicas;
+mod sasl;
 mod settings;
 mod topics;
 mod transactions;
@@ -134,6 +139,15 @@ handlers! {
     describe_producers => producers::describe_producers,
     describe_transactions => producers::describe_transactions,
     list_transactions => producers::list_transactions,
+    sasl_handshake => sasl::sasl_handshake,
+    sasl_authenticate => sasl::sasl_authenticate,
+    describe_acls => acls::describe_acls,
+    create_acls => acls::create_acls,
+    delete_acls => acls::delete_acls,
+    describe_user_scram_credentials => passwords::describe_user_scram_credentials,
+    alter_user_scram_credentials => passwords::alter_user_scram_credentials,
+    describe_client_quotas => quotas::describe_client_quotas,
+    alter_client_quotas => quotas::alter_client_quotas,
 }
 
 impl Wait {
@@ -146,6 +160,13 @@ impl Wait {
             Self::Short
         }
     }
+}
+
+/// Whether a client may send such a request before it has logged in.
+pub(crate) fn is_open(api: &Api) -> bool {
+    use messages::{api_versions, sasl_authenticate, sasl_handshake};
+    [api_versions::Request::API.key, sasl_handshake::Request::API.key, sasl_authenticate::Request::API.key]
+        .contains(&api.key)
 }
 
 /// Decodes a request, and adds its elements to `memory`. Bytes after it are ignored, as in Kafka: librdkafka sends some.

@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use crate::error_code::ErrorCode;
 use crate::failure::Failure;
+use crate::login::ClientLogin;
 use crate::options::AdvertisedAddress;
 
 /// How long a request waits for the newest metadata. Without a quorum, clients still need what this node knows.
@@ -40,6 +41,7 @@ pub(crate) struct Call<'a> {
 pub(crate) struct Session {
     /// The address of the client.
     pub(crate) peer: SocketAddr,
+    pub(crate) login: ClientLogin,
     /// The id of this node.
     pub(crate) node_id: i32,
     /// The address at which this client reaches this node.
@@ -51,9 +53,10 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(peer: SocketAddr, node: NodeId, advertised: AdvertisedAddress) -> Self {
+    pub(crate) fn new(peer: SocketAddr, login: ClientLogin, node: NodeId, advertised: AdvertisedAddress) -> Self {
         Self {
             peer,
+            login,
             node_id: node.0.cast_signed(),
             advertised,
             new_members: Mutex::default(),
@@ -68,6 +71,11 @@ impl Session {
 }
 
 impl Call<'_> {
+    /// Checks an operation for which the request makes no call of the engine.
+    pub(crate) fn authorize(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Failure> {
+        Ok(self.engine.authorize(self.who, operation, resource)?)
+    }
+
     /// Waits, once in a request, until this node has the changes that were made through other nodes. Returns whether it has.
     pub(crate) async fn catch_up(&self) -> bool {
         let confirmed = async { timeout(CATCH_UP_WAIT, self.engine.confirm_metadata()).await == Ok(Ok(())) };
@@ -113,12 +121,12 @@ impl Call<'_> {
                 (11, Alter),
             ],
             Resource::Group(_) => &[(3, Read), (6, Delete), (8, Describe)],
-            _ => &[(5, Create), (7, Alter), (8, Describe), (10, Describe), (12, Write)],
+            _ => &[(5, Create), (7, Alter), (8, Describe), (10, Describe)],
         };
-        bits.iter()
-            .filter(|(_, operation)| self.engine.allows(self.who, *operation, resource))
-            .map(|(bit, _)| 1 << bit)
-            .sum()
+        let allowed = bits.iter().filter(|(_, operation)| self.engine.allows(self.who, *operation, resource));
+        // Every client may be an idempotent producer.
+        let idempotent_write = if resource == Resource::Cluster { 1 << 12 } else { 0 };
+        allowed.fold(idempotent_write, |all, (bit, _)| all | 1 << bit)
     }
 
     /// The topic that a request names: by its id if it has no name. A topic with a valid name need not exist.
@@ -126,8 +134,18 @@ impl Call<'_> {
         if !name.is_empty() || id.is_nil() {
             return topic_name(name);
         }
-        let name = self.engine.topic_name(self.who, TopicId(id)).filter(|name| !name.is_internal());
-        name.ok_or_else(|| Failure::new(ErrorCode::UNKNOWN_TOPIC_ID, format!("no topic has the id {id}")))
+        self.name_of(self.who, id).ok_or_else(|| match self.name_of(&Principal::broker(), id) {
+            // After the other code, a client that has lost its permission would retry. Nobody can guess an id.
+            Some(_) => {
+                let message = format!("{} may not describe the topic with the id {id}", self.who);
+                Failure::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, message)
+            }
+            None => Failure::new(ErrorCode::UNKNOWN_TOPIC_ID, format!("no topic has the id {id}")),
+        })
+    }
+
+    fn name_of(&self, who: &Principal, id: Uuid) -> Option<TopicName> {
+        self.engine.topic_name(who, TopicId(id)).filter(|name| !name.is_internal())
     }
 }
 

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use levada_tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -15,7 +16,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// One connection. Its client id is `test`.
 pub struct TestClient {
-    stream: TcpStream,
+    stream: Stream,
     last_id: i32,
 }
 
@@ -29,8 +30,13 @@ pub struct SentRequest<R> {
 impl TestClient {
     /// Connects.
     pub async fn connect(address: SocketAddr) -> Self {
-        let stream = TcpStream::connect(address).await.expect("the broker listens");
-        stream.set_nodelay(true).expect("the socket is open");
+        Self::over(Stream::Plain(TcpStream::connect(address).await.expect("the broker listens")))
+    }
+
+    /// Uses an open connection, which may have TLS.
+    #[must_use]
+    pub fn over(stream: Stream) -> Self {
+        stream.tcp().set_nodelay(true).expect("the socket is open");
         Self { stream, last_id: 0 }
     }
 
@@ -83,7 +89,7 @@ impl TestClient {
 
     /// Sends any bytes. Returns false if the broker has closed the connection.
     pub async fn send_bytes(&mut self, bytes: &[u8]) -> bool {
-        self.stream.write_all(bytes).await.is_ok()
+        self.stream.write_all(bytes).await.is_ok() && self.stream.flush().await.is_ok()
     }
 
     /// The next frame without its length; none if the broker has closed the connection.

@@ -18,7 +18,7 @@ pub use decoder::{DecodeError, Decoder};
 pub use encoder::Encoder;
 #[cfg(feature = "testing")]
 pub use sample::Sample;
-pub use values::Records;
+pub use values::{Float, Records};
 
 /// The key of ApiVersions.
 pub(crate) const API_VERSIONS_KEY: i16 = 18;
@@ -128,8 +128,15 @@ impl Api {
     }
 
     /// The frame of a response without its length, in pieces.
-    pub(crate) fn encode_response(&self, version: i16, correlation_id: i32, response: &dyn Wire) -> Vec<Bytes> {
+    pub(crate) fn encode_response(
+        &self,
+        version: i16,
+        correlation_id: i32,
+        throttle_ms: i32,
+        response: &dyn Wire,
+    ) -> Vec<Bytes> {
         let mut output = Encoder::new(version, self.is_flexible(version));
+        output.throttle_ms = throttle_ms;
         correlation_id.encode(&mut output);
         // A client must read the response to ApiVersions before it knows which headers the broker has.
         if self.key != API_VERSIONS_KEY {

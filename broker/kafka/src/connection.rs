@@ -2,8 +2,11 @@
 //!
 //! Several Produce requests may be in progress at once, so that one sync serves them all. Any other request runs alone,
 //! after all earlier ones are answered, as in Kafka.
+//!
+//! Not here: who the client is (`login`).
 
 mod frames;
+mod throttle;
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -11,29 +14,36 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_engine::Engine;
+use levada_engine::{CountedConnection, Engine};
 use levada_model::{ByteBudget, HeldBytes, Principal, limits};
+use levada_tls::{Protocol, Stream};
 use parking_lot::Mutex;
-use tokio::io::{self, AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{self, AsyncBufReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::{Semaphore, SemaphorePermit, SetOnce, mpsc};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::{self, BegunProduce, Wait};
 use crate::call::{Call, Session};
 use crate::codec::{Api, ApiRequest, RequestHeader, Wire};
 use crate::failure::ConnectionError;
+use crate::login::ClientLogin;
 use crate::messages::produce;
 use crate::metrics::Metrics;
 use crate::options::KafkaOptions;
-use frames::{Frame, read_frame, write_frame};
+use frames::{Frame, read_frame, read_start, write_frame};
+use throttle::Throttle;
 
+const IDLE_MAX: Duration = Duration::from_millis(limits::KAFKA_IDLE_MS_MAX);
 /// One read of the socket gets several small requests. Larger ones are read directly into their own memory.
 const READ_BUFFER_BYTES: usize = 4 << 10;
 /// How long a closing connection discards input. With unread input the system would reset the connection, and the client
 /// could lose its last responses.
 const LINGER: Duration = Duration::from_millis(200);
+/// Most warnings about closed connections in a second. The others have the level debug, so that no client can flood the log.
+const WARNINGS_A_SECOND_MAX: u32 = 10;
+
+type Input<'a> = BufReader<ReadHalf<&'a mut Stream>>;
 
 /// What all connections share.
 pub(crate) struct Shared {
@@ -48,13 +58,15 @@ pub(crate) struct Shared {
     other_requests: ByteBudget,
     /// The memory of responses that clients have not read yet. The engine limits that of their records.
     outgoing: ByteBudget,
+    /// When the current second of warnings began, and how many it has.
+    warnings: Mutex<(Instant, u32)>,
 }
 
 struct Connection<'a> {
     shared: &'a Shared,
     engine: &'a Engine,
-    who: Principal,
     session: Session,
+    admit: &'a (dyn Fn() + Sync),
     /// One permit for each byte of requests that may be in progress.
     window: Semaphore,
 }
@@ -64,6 +76,7 @@ struct Exchange<'a> {
     api: &'static Api,
     version: i16,
     correlation_id: i32,
+    throttle_ms: i32,
     response: PendingResponse,
     request_memory: HeldBytes,
     read_memory: Option<HeldBytes>,
@@ -73,35 +86,62 @@ struct Exchange<'a> {
 enum PendingResponse {
     Complete(Box<dyn Wire + Send>),
     Produce(BegunProduce),
+    /// A message of SASL without a header.
+    Raw(Bytes),
 }
 
-/// Serves a connection until it ends.
-pub(crate) async fn serve(shared: &Shared, mut stream: TcpStream, peer: SocketAddr) {
-    match exchange_frames(shared, &mut stream, peer).await {
-        Ok(()) => {}
-        Err(ConnectionError::Io(error)) => tracing::debug!(%peer, %error, "a Kafka connection broke"),
-        Err(reason) => {
-            shared.metrics.rejected.inc();
-            tracing::warn!(%peer, %reason, "a Kafka connection was closed");
-        }
+/// Serves a connection whose first bytes have arrived, until it ends. It calls `admit` once, when the client needs no further login.
+pub(crate) async fn serve(shared: &Shared, socket: TcpStream, peer: SocketAddr, admit: &(dyn Fn() + Sync)) {
+    // For the handshake of TLS and the login together.
+    let deadline = Instant::now() + shared.options.read_timeout;
+    let mut stream = match shared.unless_draining(open(shared, socket, deadline)).await {
+        Some(Ok(stream)) => stream,
+        Some(Err(error)) => return shared.report(peer, &error),
+        None => return,
+    };
+    if let Err(error) = exchange_frames(shared, &mut stream, peer, deadline, admit).await {
+        shared.report(peer, &error);
     }
-    if stream.shutdown().await.is_ok() {
-        let _ = timeout(LINGER, io::copy(&mut stream, &mut io::sink())).await;
-    }
+    let closing = async {
+        stream.shutdown().await?;
+        io::copy(&mut stream, &mut io::sink()).await
+    };
+    let _ = timeout(LINGER, closing).await;
 }
 
-async fn exchange_frames(shared: &Shared, stream: &mut TcpStream, peer: SocketAddr) -> Result<(), ConnectionError> {
-    stream.set_nodelay(true)?;
+async fn open(shared: &Shared, socket: TcpStream, deadline: Instant) -> Result<Stream, ConnectionError> {
+    socket.set_nodelay(true)?;
+    let Some(acceptor) = &shared.options.tls else { return Ok(Stream::Plain(socket)) };
+    if Protocol::peek(&socket).await? == Protocol::Plain {
+        // It gets no alert, whose first bytes Java's client would take for the length of a huge frame.
+        return Err(ConnectionError::NoTls);
+    }
+    let accepted = timeout_at(deadline, acceptor.accept(socket)).await;
+    accepted.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(ConnectionError::Handshake)
+}
+
+async fn exchange_frames(
+    shared: &Shared,
+    stream: &mut Stream,
+    peer: SocketAddr,
+    deadline: Instant,
+    admit: &(dyn Fn() + Sync),
+) -> Result<(), ConnectionError> {
     let Some(engine) = shared.wait_for_input(shared.engine.wait()).await else { return Ok(()) };
-    let advertised = shared.options.advertise.clone().unwrap_or(stream.local_addr()?.into());
-    let session = Session::new(peer, engine.node_id(), advertised);
-    let window = Semaphore::new(limits::KAFKA_INFLIGHT_BYTES_MAX);
-    let connection = Connection { shared, engine, who: Principal::anonymous(), session, window };
-    let (input, output) = stream.split();
+    let advertised = shared.options.advertise.clone().unwrap_or(stream.tcp().local_addr()?.into());
+    let login = ClientLogin::new(engine, peer, stream.is_tls(), stream.client_identity());
+    let session = Session::new(peer, login, engine.node_id(), advertised);
+    let connection =
+        Connection { shared, engine, session, admit, window: Semaphore::new(limits::KAFKA_INFLIGHT_BYTES_MAX) };
+    let (input, output) = io::split(stream);
     let (begun, to_send) = mpsc::channel(limits::KAFKA_INFLIGHT_PRODUCES_MAX);
     // After an invalid request, the earlier ones still get their responses.
     let reading = async { Ok(connection.read(BufReader::with_capacity(READ_BUFFER_BYTES, input), begun).await) };
-    tokio::try_join!(biased; reading, connection.write(output, to_send))?.0
+    tokio::select! {
+        biased;
+        ended = async { tokio::try_join!(biased; reading, connection.write(output, to_send)) } => ended?.0,
+        error = connection.session.login.until_ended(engine, deadline) => Err(error),
+    }
 }
 
 impl Shared {
@@ -114,12 +154,20 @@ impl Shared {
             produces: ByteBudget::new(limits::INCOMING_BYTES_MAX, limits::INCOMING_BYTES_FREE),
             other_requests: ByteBudget::new(limits::INCOMING_BYTES_MAX, limits::INCOMING_BYTES_FREE),
             outgoing: ByteBudget::new(limits::ANSWERS_BYTES_MAX, limits::ANSWER_BYTES_FREE),
+            warnings: Mutex::new((Instant::now(), 0)),
         }
     }
 
+    /// Waits for the first bytes of a new connection, and returns whether they have come. A client that has to log in gets less time.
+    pub(crate) async fn wait_for_start(&self, socket: &TcpStream) -> bool {
+        let needs_login = self.engine.get().is_some_and(Engine::needs_login);
+        let wait_max = if needs_login { self.options.read_timeout } else { IDLE_MAX };
+        matches!(self.unless_draining(timeout(wait_max, socket.peek(&mut [0]))).await, Some(Ok(Ok(1..))))
+    }
+
     /// The result of `input`; none if the connection is idle for too long, or the listener drains.
-    pub(crate) async fn wait_for_input<T>(&self, input: impl Future<Output = T>) -> Option<T> {
-        self.unless_draining(timeout(Duration::from_millis(limits::KAFKA_IDLE_MS_MAX), input)).await?.ok()
+    async fn wait_for_input<T>(&self, input: impl Future<Output = T>) -> Option<T> {
+        self.unless_draining(timeout(IDLE_MAX, input)).await?.ok()
     }
 
     async fn unless_draining<T>(&self, work: impl Future<Output = T>) -> Option<T> {
@@ -129,53 +177,115 @@ impl Shared {
             _ = self.draining.wait() => None,
         }
     }
+
+    /// Logs and counts why a connection ends.
+    fn report(&self, peer: SocketAddr, reason: &ConnectionError) {
+        if let ConnectionError::Io(error) = reason {
+            return tracing::debug!(%peer, %error, "a Kafka connection broke");
+        }
+        self.metrics.rejected.inc();
+        if self.may_warn() {
+            tracing::warn!(%peer, %reason, "a Kafka connection was closed");
+        } else {
+            tracing::debug!(%peer, %reason, "a Kafka connection was closed");
+        }
+    }
+
+    fn may_warn(&self) -> bool {
+        let (begun, count) = &mut *self.warnings.lock();
+        if begun.elapsed() >= Duration::from_secs(1) {
+            (*begun, *count) = (Instant::now(), 0);
+        }
+        *count += 1;
+        *count <= WARNINGS_A_SECOND_MAX
+    }
 }
 
 impl Connection<'_> {
     async fn read<'a>(
         &'a self,
-        mut input: BufReader<ReadHalf<'_>>,
+        mut input: Input<'_>,
         begun: mpsc::Sender<Exchange<'a>>,
     ) -> Result<(), ConnectionError> {
-        let (shared, mut largest_bytes) = (self.shared, 0);
+        let (shared, mut largest_bytes, mut counted) = (self.shared, 0, None);
+        self.count(&mut counted)?;
         while !shared.draining.initialized()
             && let Ok(place) = begun.reserve().await
             && let Some(available) = shared.wait_for_input(input.fill_buf()).await
             && !available?.is_empty()
-            && let Some(frame) = shared.unless_draining(read_frame(shared, &mut input, largest_bytes)).await
+            && let Some(frame) = shared.unless_draining(self.next_frame(&mut input, largest_bytes)).await
         {
-            let frame = frame?;
+            let (frame, throttle) = frame?;
             largest_bytes = largest_bytes.max(frame.bytes.len());
-            let Some(exchange) = self.begin(frame, &mut input).await? else { break };
+            let Some(exchange) = self.begin(frame, &throttle, &mut input).await? else { break };
+            if !api::is_open(exchange.api) {
+                // Clients take a denial as final. If only the login has ended, they must connect and log in again.
+                self.engine.check_login(self.session.login.who()).map_err(ConnectionError::LoginEnded)?;
+            }
+            self.count(&mut counted)?;
             place.send(exchange);
+            self.session.login.check_exchange()?;
         }
         Ok(())
+    }
+
+    /// Counts the connection for its principal, as soon as it has one.
+    fn count(&self, counted: &mut Option<(Principal, CountedConnection)>) -> Result<(), ConnectionError> {
+        let who = self.session.login.who();
+        if counted.as_ref().is_some_and(|(old, _)| old == who) || self.session.login.is_missing(self.engine) {
+            return Ok(());
+        }
+        if counted.replace((who.clone(), self.engine.meter(who).connect()?)).is_none() {
+            (self.admit)();
+        }
+        Ok(())
+    }
+
+    /// A request gets memory only when the login and the quotas allow it.
+    async fn next_frame(
+        &self,
+        input: &mut Input<'_>,
+        largest_bytes: usize,
+    ) -> Result<(Frame, Throttle), ConnectionError> {
+        let (Self { shared, engine, .. }, login) = (self, &self.session.login);
+        let start = read_start(shared, input, login.expects_raw_frame()).await?;
+        if !api::is_open(start.api) && login.is_missing(engine) {
+            return Err(login.missing_for(start.api.name));
+        }
+        let throttle = Throttle::pass(engine, login.who(), start.api, IDLE_MAX).await?;
+        Ok((read_frame(shared, input, start, largest_bytes).await?, throttle))
     }
 
     /// Returns none if the request was cancelled; then the connection ends.
     async fn begin(
         &self,
-        Frame { api, bytes, mut memory }: Frame,
-        input: &mut BufReader<ReadHalf<'_>>,
+        Frame { api, is_raw, bytes, mut memory }: Frame,
+        throttle: &Throttle,
+        input: &mut Input<'_>,
     ) -> Result<Option<Exchange<'_>>, ConnectionError> {
         let (frame_bytes, is_produce) = (bytes.len(), api.key == produce::Request::API.key);
         self.shared.metrics.requests.get_or_create(&[("api", api.name)]).inc();
         let permits = limits::KAFKA_INFLIGHT_BYTES_MAX.min(if is_produce { frame_bytes } else { usize::MAX });
         let window = self.window.acquire_many(permits as u32).await.expect("the semaphore is never closed");
-        let (RequestHeader { version, correlation_id, client_id, .. }, body) =
-            RequestHeader::decode(bytes).map_err(ConnectionError::Header)?;
-        let (Self { engine, who, session, .. }, client_id) = (self, client_id.unwrap_or_default());
+        let (RequestHeader { version, correlation_id, client_id, .. }, body) = if is_raw {
+            (RequestHeader::default(), bytes)
+        } else {
+            RequestHeader::decode(bytes).map_err(ConnectionError::Header)?
+        };
+        let (Self { engine, session, .. }, client_id) = (self, client_id.unwrap_or_default());
         tracing::trace!(peer = %session.peer, client_id, api = api.name, version, "a Kafka request begins");
         let mut call = Call {
             engine,
-            who,
+            who: session.login.who(),
             version,
             client_id,
             session,
             read_memory: Mutex::default(),
             caught_up: Default::default(),
         };
-        let response = if !api.versions.contains(&version) {
+        let response = if is_raw {
+            PendingResponse::Raw(session.login.respond(engine, &body)?.message)
+        } else if !api.versions.contains(&version) {
             // Only ApiVersions comes here. Every client can read version 0 of its response.
             call.version = 0;
             PendingResponse::Complete(Box::new(api::unsupported_version()))
@@ -191,10 +301,12 @@ impl Connection<'_> {
             }
         };
         let (version, read_memory) = (call.version, call.read_memory.into_inner());
+        throttle.charge(frame_bytes, read_memory.as_ref().map_or(0, HeldBytes::bytes));
         Ok(Some(Exchange {
             api,
             version,
             correlation_id,
+            throttle_ms: throttle.wait_ms(),
             response,
             request_memory: memory,
             read_memory,
@@ -204,19 +316,22 @@ impl Connection<'_> {
 
     async fn write(
         &self,
-        mut output: WriteHalf<'_>,
+        mut output: WriteHalf<&mut Stream>,
         mut to_send: mpsc::Receiver<Exchange<'_>>,
     ) -> Result<(), ConnectionError> {
         while let Some(exchange) = to_send.recv().await {
-            let response = match exchange.response {
-                PendingResponse::Complete(response) => response,
+            let Exchange { api, version, correlation_id, throttle_ms, .. } = exchange;
+            let pieces = match exchange.response {
+                PendingResponse::Complete(response) => {
+                    api.encode_response(version, correlation_id, throttle_ms, &*response)
+                }
                 PendingResponse::Produce(begun) => match begun.finish().await? {
-                    Some(response) => Box::new(response),
+                    Some(response) => api.encode_response(version, correlation_id, throttle_ms, &response),
                     None => continue,
                 },
+                PendingResponse::Raw(message) => vec![message],
             };
-            let pieces = exchange.api.encode_response(exchange.version, exchange.correlation_id, &*response);
-            drop((response, exchange.request_memory));
+            drop(exchange.request_memory);
             let bytes: usize = pieces.iter().map(Bytes::len).sum();
             let mut memory = self.shared.outgoing.join();
             if !memory.set(bytes.saturating_sub(exchange.read_memory.as_ref().map_or(0, HeldBytes::bytes))) {
@@ -229,7 +344,7 @@ impl Connection<'_> {
 }
 
 /// Returns when the client has closed the connection. Never returns if it has sent another request before.
-async fn closed(input: &mut BufReader<ReadHalf<'_>>) {
+async fn closed(input: &mut Input<'_>) {
     if input.fill_buf().await.is_ok_and(|next| !next.is_empty()) {
         pending::<()>().await;
     }

@@ -1,6 +1,7 @@
 //! Which error of the engine has which Kafka code, and which errors end a connection. The code decides whether a client
 //! retries, so handlers choose none for errors of the engine.
 
+mod access;
 mod groups;
 mod records;
 pub(crate) mod transactions;
@@ -8,13 +9,16 @@ pub(crate) mod transactions;
 use std::fmt::Display;
 use std::io;
 
+use levada_access::{LoginError, QuotaExceeded};
 use levada_engine::{AdminError, TopicError};
+use levada_model::Denied;
 use levada_model::limits::DETAIL_CHARS_MAX;
 use thiserror::Error;
 
 use crate::codec::{Api, DecodeError};
 use crate::error_code::ErrorCode;
 
+pub(crate) use access::LoginFailure;
 pub(crate) use records::{batch_code, read_code};
 
 /// An error in a response.
@@ -31,8 +35,24 @@ pub(crate) enum ConnectionError {
     Io(#[from] io::Error),
     #[error("the client sent HTTP to the Kafka port; use the address of --listen")]
     Http,
-    #[error("the client began TLS, but this port has none; set security.protocol=PLAINTEXT")]
+    #[error("the client began TLS, but this port has none; set security.protocol=PLAINTEXT or SASL_PLAINTEXT")]
     Tls,
+    #[error("the client did not begin TLS, but this port needs it; set security.protocol=SASL_SSL or SSL")]
+    NoTls,
+    #[error("the handshake of TLS failed: {0}")]
+    Handshake(io::Error),
+    #[error("the client's certificate is rejected: {0}")]
+    Certificate(LoginError),
+    #[error("the client sent {request} without a login; set security.protocol={protocol}, and give it a token")]
+    NoLogin { request: &'static str, protocol: &'static str },
+    #[error("the client did not log in within the time of --body-timeout-ms")]
+    LoginTooSlow,
+    #[error("the login failed: {0}")]
+    Login(#[from] LoginFailure),
+    #[error(transparent)]
+    LoginEnded(Denied),
+    #[error(transparent)]
+    Quota(#[from] QuotaExceeded),
     #[error("invalid length {length} of a request: expected {min} to {max} bytes")]
     Length { length: i32, min: usize, max: usize },
     #[error("the client sent API key {0}, which the broker does not offer")]
@@ -66,8 +86,8 @@ pub(crate) fn code_and_message<T>(result: &Result<T, Failure>) -> (ErrorCode, Op
 
 impl From<TopicError> for Failure {
     fn from(error: TopicError) -> Self {
-        let code = match error {
-            TopicError::Denied(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+        let code = match &error {
+            TopicError::Denied(denied) => access::denied_code(denied),
             TopicError::NotFound(_) | TopicError::NoPartition { .. } => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             TopicError::Exists(_) => ErrorCode::TOPIC_ALREADY_EXISTS,
             TopicError::Reserved(_) | TopicError::Internal(_) => ErrorCode::INVALID_TOPIC_EXCEPTION,
@@ -92,8 +112,8 @@ impl From<TopicError> for Failure {
 
 impl From<AdminError> for Failure {
     fn from(error: AdminError) -> Self {
-        let code = match error {
-            AdminError::Denied(_) => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+        let code = match &error {
+            AdminError::Denied(denied) => access::denied_code(denied),
             AdminError::NoTopic(_) | AdminError::NoPartition(..) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             AdminError::NoNode(_) | AdminError::InvalidReplicas(_) | AdminError::NodeNeeded(_) => {
                 ErrorCode::INVALID_REPLICA_ASSIGNMENT

@@ -1,7 +1,7 @@
 //! The Kafka wire protocol: Kafka's clients and tools use the same engine as the HTTP server.
 //!
-//! `api` has the table of all requests and their handlers, `connection` their order and limits. Not here: what a request
-//! does to topics, groups and transactions (`levada_engine`).
+//! `api` has the table of all requests and their handlers, `connection` their order and limits, and `login` the client's
+//! identity. Not here: what a request does to topics, groups and transactions (`levada_engine`).
 
 mod api;
 mod call;
@@ -12,9 +12,11 @@ mod connection;
 mod error_code;
 mod failure;
 mod listener;
+mod login;
 pub mod messages;
 mod metrics;
 mod options;
+pub mod sasl;
 
 pub use api::APIS;
 #[cfg(feature = "testing")]

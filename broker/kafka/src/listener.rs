@@ -37,7 +37,7 @@ pub struct KafkaListener {
 struct Connections {
     shared: Arc<Shared>,
     tasks: JoinSet<()>,
-    /// Those that have sent nothing yet, by their number.
+    /// Those that have sent nothing yet, or have not logged in, by their number.
     silent: Arc<Mutex<BTreeMap<u64, AbortHandle>>>,
     accepted: u64,
     was_full: bool,
@@ -109,7 +109,7 @@ impl Connections {
         while self.tasks.join_next().await.is_some() {}
     }
 
-    /// At the limit, a new connection replaces the oldest silent one. If there is none, the new one is closed.
+    /// At the limit, a new connection replaces the oldest one that is silent or has not logged in. If there is none, the new one is closed.
     async fn add(&mut self, stream: TcpStream, peer: SocketAddr) {
         let connections_max = self.shared.options.max_connections;
         let is_full = self.tasks.len() >= connections_max;
@@ -127,12 +127,11 @@ impl Connections {
         // Locked first, so that the task cannot remove its entry before it exists.
         let mut entries = self.silent.lock();
         let task = self.tasks.spawn(async move {
-            let has_input = shared.wait_for_input(stream.peek(&mut [0])).await.is_some();
-            silent.lock().remove(&number);
-            if has_input {
+            if shared.wait_for_start(&stream).await {
                 // Boxed, so that a silent connection needs neither this state nor a buffer.
-                Box::pin(connection::serve(&shared, stream, peer)).await;
+                Box::pin(connection::serve(&shared, stream, peer, &|| drop(silent.lock().remove(&number)))).await;
             }
+            silent.lock().remove(&number);
         });
         entries.insert(number, task);
     }

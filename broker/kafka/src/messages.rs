@@ -71,6 +71,7 @@ macro_rules! structures {
     )*};
 }
 
+mod access;
 mod configs;
 mod groups;
 mod nodes;
@@ -80,6 +81,7 @@ mod replicas;
 mod topics;
 mod transactions;
 
+pub use access::*;
 pub use configs::*;
 pub use groups::*;
 pub use nodes::*;

@@ -4,6 +4,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 use std::time::Duration;
 
+use levada_tls::Acceptor;
 use thiserror::Error;
 
 /// The options of the Kafka listener.
@@ -13,9 +14,11 @@ pub struct KafkaOptions {
     pub listen: SocketAddr,
     /// The address that clients get for this node; none: the local address of their connection.
     pub advertise: Option<AdvertisedAddress>,
+    /// With it, every client has to use TLS.
+    pub tls: Option<Acceptor>,
     /// Most open connections.
     pub max_connections: usize,
-    /// Longest wait for the next piece of a request.
+    /// Longest wait for the next piece of a request. The handshake of TLS and the login have this time together.
     pub read_timeout: Duration,
     /// How long a client may read nothing of its response.
     pub write_timeout: Duration,

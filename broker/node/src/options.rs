@@ -146,7 +146,7 @@ impl NodeOptions {
         });
         let (Some(listen), advertise) = (self.kafka.listen, advertise.transpose()?) else { return Ok(None) };
         let ServerOptions { max_connections, body_timeout: read_timeout, write_timeout, .. } = self.server;
-        Ok(Some(KafkaOptions { listen, advertise, max_connections, read_timeout, write_timeout }))
+        Ok(Some(KafkaOptions { listen, advertise, tls: None, max_connections, read_timeout, write_timeout }))
     }
 
     /// Checks the options of the node and of all its parts.

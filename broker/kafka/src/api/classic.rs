@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use levada_engine::{ClassicJoin, ClassicJoined, ClassicProtocol, new_member_id};
-use levada_model::{GroupName, MemberId, limits};
+use levada_model::{GroupName, MemberId, Operation, Resource, limits};
 use tokio::task::coop::consume_budget;
 
 use super::names::{caller, code_of, group_name, host, instance_id, member_id};
@@ -59,6 +59,7 @@ async fn join(call: &Call<'_>, request: &join_group::Request) -> Result<join_gro
     let instance_id = instance_id(request.group_instance_id.as_deref())?;
     let mut member_id = (!request.member_id.is_empty()).then(|| member_id(&request.member_id)).transpose()?;
     if member_id.is_none() && instance_id.is_none() && call.version >= MEMBER_ID_REQUIRED_FROM {
+        call.authorize(Operation::Read, Resource::Group(&group))?;
         return Ok(rejected_join(ErrorCode::MEMBER_ID_REQUIRED, reserve_id(call, group).into()));
     }
     let new_id = member_id.take_if(|id| take_reserved_id(call, &group, id)).unwrap_or_else(new_member_id);

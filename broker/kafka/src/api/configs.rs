@@ -148,16 +148,15 @@ async fn describe(
     name: &str,
 ) -> Result<Vec<describe_configs::ResourceResult>, Failure> {
     let node = call.session.node_id;
+    if [BROKER, BROKER_LOGGER, CLIENT_METRICS].contains(&resource_type) {
+        call.authorize(Operation::Describe, Resource::Cluster)?;
+    }
     match resource_type {
         TOPIC => {
             let topic = call.engine.describe_topic(call.who, &topic_name(name)?)?;
             Ok(settings::of_topic(&topic.config, &topic.effective_config))
         }
         GROUP => Ok(settings::of_group(call.engine.group_session_timeout(call.who, &group_name(name)?).await?)),
-        BROKER if !call.engine.allows(call.who, Operation::Describe, Resource::Cluster) => Err(Failure::new(
-            ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
-            format!("{} may not describe the cluster", call.who),
-        )),
         BROKER if name == node.to_string() => Ok(settings::of_broker(call)),
         BROKER if !name.is_empty() => {
             Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("this is node {node}, not {name}")))
@@ -174,13 +173,12 @@ async fn alter(call: &Call<'_>, alteration: &Alteration<'_>) -> Result<(), Failu
     if let Some(repeated) = operations.iter().find(|operation| !names.insert(&operation.name)) {
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("{} is changed twice", repeated.name)));
     }
+    if resource_type == BROKER {
+        call.authorize(Operation::Alter, Resource::Cluster)?;
+    }
     match resource_type {
         TOPIC => change_topic(call, name, validate_only, |topic| topic_change(topic, alteration)).await,
         GROUP => alter_group(call, alteration).await,
-        BROKER if !call.engine.allows(call.who, Operation::Alter, Resource::Cluster) => Err(Failure::new(
-            ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
-            format!("{} may not alter the cluster", call.who),
-        )),
         // No client has set anything, so nothing is left to delete. After a reassignment, tools delete its throttles.
         BROKER if operations.iter().all(|operation| operation.config_operation == DELETE) => Ok(()),
         _ => Err(Failure::new(
@@ -212,8 +210,8 @@ async fn alter_group(call: &Call<'_>, alteration: &Alteration<'_>) -> Result<(),
             }
         }
     }
-    let Some(timeout_ms) = change else { return Ok(()) };
     let group = group_name(alteration.name)?;
+    let Some(timeout_ms) = change else { return call.authorize(Operation::Alter, Resource::Group(&group)) };
     Ok(call.engine.set_group_session_timeout(call.who, &group, timeout_ms, alteration.validate_only).await?)
 }
 

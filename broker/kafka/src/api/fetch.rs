@@ -1,4 +1,6 @@
 //! Fetch. The broker starts no fetch sessions (KIP-227): it returns session id 0, and clients then send full requests.
+//!
+//! Followers have their own calls between nodes. So a replica id has no meaning here: every client is a consumer.
 
 use std::sync::atomic::Ordering;
 

@@ -6,6 +6,7 @@ use levada_model::{Operation, Resource};
 
 use super::APIS;
 use super::brokers::{Brokers, CoordinatorKey};
+use super::names::{group_name, transactional_id};
 use crate::call::Call;
 use crate::codec::{Api, ApiRequest};
 use crate::error_code::ErrorCode;
@@ -91,11 +92,8 @@ pub(super) async fn describe_log_dirs(
     call: &Call<'_>,
     request: describe_log_dirs::Request,
 ) -> describe_log_dirs::Response {
-    if !call.engine.allows(call.who, Operation::Describe, Resource::Cluster) {
-        return describe_log_dirs::Response {
-            error_code: ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
-            ..Default::default()
-        };
+    if let Err(failure) = call.authorize(Operation::Describe, Resource::Cluster) {
+        return describe_log_dirs::Response { error_code: failure.code, ..Default::default() };
     }
     let requested = request.topics.iter().flatten();
     let requested: HashSet<_> =
@@ -131,9 +129,7 @@ async fn coordinator(call: &Call<'_>, brokers: &Brokers, key_type: i8, key: Stri
         GROUP_KEY | TRANSACTION_KEY => {
             let key =
                 if key_type == GROUP_KEY { CoordinatorKey::Group(&key) } else { CoordinatorKey::TransactionalId(&key) };
-            // The one code that all clients retry here.
-            let found = brokers.coordinator(call, key).await;
-            found.map_err(|failure| Failure { code: ErrorCode::COORDINATOR_NOT_AVAILABLE, ..failure })
+            find_broker(call, brokers, key).await
         }
         other => {
             let message = format!("invalid key type {other}: expected 0 (group) or 1 (transaction)");
@@ -143,6 +139,26 @@ async fn coordinator(call: &Call<'_>, brokers: &Brokers, key_type: i8, key: Stri
     let (error_code, error_message) = code_and_message(&found);
     let (node_id, host, port) = found.map_or((-1, String::new(), -1), |it| (it.broker_id, it.host.clone(), it.port));
     find_coordinator::Coordinator { key, node_id, host, port, error_code, error_message }
+}
+
+async fn find_broker<'a>(
+    call: &Call<'_>,
+    brokers: &'a Brokers,
+    key: CoordinatorKey<'_>,
+) -> Result<&'a describe_cluster::Broker, Failure> {
+    // An invalid name needs no permission. The coordinator rejects it, with a code that clients expect there.
+    match key {
+        CoordinatorKey::Group(name) => {
+            group_name(name).map_or(Ok(()), |group| call.authorize(Operation::Describe, Resource::Group(&group)))?
+        }
+        CoordinatorKey::TransactionalId(id) => transactional_id(id)
+            .map_or(Ok(()), |id| call.authorize(Operation::Describe, Resource::TransactionalId(&id)))?,
+    }
+    // The one code that all clients retry here.
+    brokers
+        .coordinator(call, key)
+        .await
+        .map_err(|failure| Failure { code: ErrorCode::COORDINATOR_NOT_AVAILABLE, ..failure })
 }
 
 fn offered(api: &Api) -> ApiVersion {

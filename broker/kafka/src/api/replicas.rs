@@ -53,8 +53,8 @@ pub(super) async fn alter_partition_reassignments(call: &Call<'_>, request: alte
 }
 
 pub(super) async fn list_partition_reassignments(call: &Call<'_>, request: list::Request) -> list::Response {
-    if !call.engine.allows(call.who, Operation::Describe, Resource::Cluster) {
-        return list::Response { error_code: ErrorCode::CLUSTER_AUTHORIZATION_FAILED, ..Default::default() };
+    if let Err(Failure { code, message }) = call.authorize(Operation::Describe, Resource::Cluster) {
+        return list::Response { error_code: code, error_message: Some(message), ..Default::default() };
     }
     call.catch_up().await;
     let requested: HashSet<_> = (request.topics.iter().flatten())

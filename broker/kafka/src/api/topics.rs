@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use levada_engine::{AlterTopic, CreateTopic, OffsetQuery, TopicDescription, TopicError};
-use levada_model::{NodeId, Offset, TopicName};
+use levada_model::{NodeId, Offset, Operation, Principal, Resource, TopicName};
 use tokio::task::coop::consume_budget;
 use uuid::Uuid;
 
@@ -264,9 +264,11 @@ async fn deletable_topic(call: &Call<'_>, name: &str) -> Result<TopicName, Failu
 async fn truncate(call: &Call<'_>, topic: &TopicName, wanted: &delete_records::Partition) -> Result<Offset, Failure> {
     let address = lookups::address(topic, wanted.partition_index, -1);
     let before = if wanted.offset == ALL_RECORDS {
+        // The lookup needs the permission to read, which a client that deletes may lack.
+        call.authorize(Operation::Delete, Resource::Topic(topic))?;
         let end = call
             .engine
-            .find_offset(call.who, &address, OffsetQuery::Latest, levada_engine::Isolation::ReadUncommitted)
+            .find_offset(&Principal::broker(), &address, OffsetQuery::Latest, levada_engine::Isolation::ReadUncommitted)
             .await;
         end.map_err(|error| Failure::new(read_code(&error), error))?.expect("a log has an end").offset
     } else {

@@ -15,13 +15,22 @@ pub struct Encoder {
     flexible: bool,
     /// Whether the field that is being written may be null.
     pub(super) nullable: bool,
+    /// Unless it is 0, it replaces the field `throttle_time_ms`. Nearly all responses have that, and no handler knows its value.
+    pub(super) throttle_ms: i32,
 }
 
 impl Encoder {
     /// An encoder of messages of this version.
     #[must_use]
     pub fn new(version: i16, flexible: bool) -> Self {
-        Self { pieces: Vec::new(), last: BytesMut::with_capacity(128), version, flexible, nullable: true }
+        Self {
+            pieces: Vec::new(),
+            last: BytesMut::with_capacity(128),
+            version,
+            flexible,
+            nullable: true,
+            throttle_ms: 0,
+        }
     }
 
     /// All that was written, in order.
@@ -37,6 +46,9 @@ impl Encoder {
         for (field, value) in fields.iter().zip(values) {
             match field.tag {
                 _ if !field.versions.contains(&self.version) => {}
+                None if self.throttle_ms != 0 && field.name == "throttle_time_ms" => {
+                    self.last.put_i32(self.throttle_ms)
+                }
                 None => self.field(field, *value),
                 Some(tag) if tags.contains(&field.tag) => {
                     let mut content = Self::new(self.version, true);

@@ -14,6 +14,16 @@ const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Records(pub Vec<Bytes>);
 
+/// A number with a fraction. Two are equal if their bits are, so that every message equals its copy.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Float(pub f64);
+
+impl PartialEq for Float {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.to_bits() == other.0.to_bits()
+    }
+}
+
 impl Length {
     /// The bytes of null, which is the length -1.
     pub(super) fn null(self, flexible: bool) -> &'static [u8] {
@@ -46,6 +56,22 @@ macro_rules! integers {
 }
 
 integers!(i8, i16, i32, i64);
+
+impl Wire for Float {
+    fn decode(&mut self, input: &mut Decoder) -> Result<(), DecodeError> {
+        self.0 = f64::from_be_bytes(input.fixed()?);
+        Ok(())
+    }
+
+    fn encode(&self, output: &mut Encoder) {
+        output.put(&self.0.to_be_bytes());
+    }
+
+    #[cfg(feature = "testing")]
+    fn fill(&mut self, sample: &mut super::Sample) {
+        self.0 = sample.number().into();
+    }
+}
 
 impl Wire for bool {
     fn decode(&mut self, input: &mut Decoder) -> Result<(), DecodeError> {

@@ -9,14 +9,16 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Shared;
-use crate::api::APIS;
+use crate::api::{APIS, is_open};
 use crate::codec::{API_VERSIONS_KEY, Api, ApiRequest};
 use crate::failure::ConnectionError;
-use crate::messages::produce;
+use crate::messages::{produce, sasl_authenticate};
 
 const LENGTH_BYTES: usize = 4;
 /// Key, version, correlation id and the length of the client id.
 const HEADER_BYTES_MIN: usize = 10;
+/// Largest frame of the requests that need no login: a credential, and what surrounds it.
+const OPEN_BYTES_MAX: usize = limits::CREDENTIAL_BYTES_MAX + (4 << 10);
 /// The least and the most memory that a frame gets before its bytes have arrived.
 const FIRST_BYTES_MIN: usize = 4 << 10;
 const FIRST_BYTES_MAX: usize = 2 << 20;
@@ -25,27 +27,54 @@ const FIRST_BYTES_MAX: usize = 2 << 20;
 const MEMORY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(100));
 const MEMORY_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// A request in a version that the broker serves, or any version of ApiVersions.
+/// The first bytes of a request in a version that the broker serves, or in any version of ApiVersions. They decide whether and when
+/// the broker reads the rest.
+pub(super) struct FrameStart {
+    pub(super) api: &'static Api,
+    length: usize,
+    /// The API's key and version. None for a message of SASL without a header.
+    head: Option<[u8; 4]>,
+}
+
+/// A whole request.
 pub(super) struct Frame {
     pub(super) api: &'static Api,
+    /// Whether it is a message of SASL without a header.
+    pub(super) is_raw: bool,
     /// Without the length. It has its own allocation, because the tail cache keeps produced batches.
     pub(super) bytes: BytesMut,
     pub(super) memory: HeldBytes,
 }
 
-/// Reads the next frame. Its memory grows with the bytes that the client has really sent: in this frame, or in the largest
+/// Reads the start of the next frame, which takes no memory.
+pub(super) async fn read_start(
+    shared: &Shared,
+    input: &mut (impl AsyncRead + Unpin),
+    is_raw: bool,
+) -> Result<FrameStart, ConnectionError> {
+    let mut start = [0; 8];
+    let wanted = if is_raw { &mut start[..LENGTH_BYTES] } else { &mut start[..] };
+    Transfer::of_request(shared).step(0, input.read_exact(wanted)).await?;
+    let [a, b, c, d, head @ ..] = start;
+    if is_raw {
+        let length = check_length(i32::from_be_bytes([a, b, c, d]), 0, OPEN_BYTES_MAX)?;
+        return Ok(FrameStart { api: sasl_authenticate::Request::API, length, head: None });
+    }
+    let (api, length) = check_start(start)?;
+    Ok(FrameStart { api, length, head: Some(head) })
+}
+
+/// Reads the rest of a frame. Its memory grows with the bytes that the client has really sent: in this frame, or in the largest
 /// earlier one. So the frames of a steady producer are never moved.
 pub(super) async fn read_frame(
     shared: &Shared,
     input: &mut (impl AsyncRead + Unpin),
+    FrameStart { api, length, head }: FrameStart,
     largest_bytes: usize,
 ) -> Result<Frame, ConnectionError> {
-    let transfer = Transfer { begun: Instant::now(), pause_max: shared.options.read_timeout, subject: "request" };
-    let mut start = [0; 8];
-    transfer.step(0, input.read_exact(&mut start)).await?;
-    let (api, length) = check_start(start)?;
+    let transfer = Transfer::of_request(shared);
     let budget = if api.key == produce::Request::API.key { &shared.produces } else { &shared.other_requests };
-    let (mut bytes, mut memory) = (start[LENGTH_BYTES..].to_vec(), budget.join());
+    let (mut bytes, mut memory) = (head.map(Vec::from).unwrap_or_default(), budget.join());
     while bytes.len() < length {
         let received = bytes.len();
         if received >= memory.bytes() {
@@ -57,7 +86,7 @@ pub(super) async fn read_frame(
     }
     shared.metrics.received_bytes.inc_by((LENGTH_BYTES + length) as u64);
     // Neither conversion copies the bytes.
-    Ok(Frame { api, bytes: Bytes::from(bytes).into(), memory })
+    Ok(Frame { api, is_raw: head.is_none(), bytes: Bytes::from(bytes).into(), memory })
 }
 
 /// Writes a frame whose pieces have `bytes` together.
@@ -78,6 +107,8 @@ pub(super) async fn write_frame(
         IoSlice::advance_slices(&mut rest, count);
         sent += count;
     }
+    // TLS may still have the last bytes in its buffer.
+    transfer.step(sent, async { output.flush().await.map(|()| sent) }).await?;
     shared.metrics.sent_bytes.inc_by(sent as u64);
     Ok(())
 }
@@ -93,18 +124,23 @@ fn check_start(start: [u8; 8]) -> Result<(&'static Api, usize), ConnectionError>
     }
     let (length, key, version) =
         (i32::from_be_bytes([a, b, c, d]), i16::from_be_bytes([e, f]), i16::from_be_bytes([g, h]));
-    let max = if key == produce::Request::API.key {
-        limits::KAFKA_PRODUCE_BYTES_MAX
-    } else {
-        limits::KAFKA_REQUEST_BYTES_MAX
+    let api = APIS.iter().copied().find(|api| api.key == key);
+    let max = match api {
+        Some(api) if is_open(api) => OPEN_BYTES_MAX,
+        _ if key == produce::Request::API.key => limits::KAFKA_PRODUCE_BYTES_MAX,
+        _ => limits::KAFKA_REQUEST_BYTES_MAX,
     };
-    let bytes = usize::try_from(length).ok().filter(|bytes| (HEADER_BYTES_MIN..=max).contains(bytes));
-    let bytes = bytes.ok_or(ConnectionError::Length { length, min: HEADER_BYTES_MIN, max })?;
-    let api = *APIS.iter().find(|api| api.key == key).ok_or(ConnectionError::UnknownApi(key))?;
+    let bytes = check_length(length, HEADER_BYTES_MIN, max)?;
+    let api = api.ok_or(ConnectionError::UnknownApi(key))?;
     if !api.versions.contains(&version) && key != API_VERSIONS_KEY {
         return Err(ConnectionError::Version { api, version });
     }
     Ok((api, bytes))
+}
+
+fn check_length(length: i32, min: usize, max: usize) -> Result<usize, ConnectionError> {
+    let bytes = usize::try_from(length).ok().filter(|bytes| (min..=max).contains(bytes));
+    bytes.ok_or(ConnectionError::Length { length, min, max })
 }
 
 async fn reserve(memory: &mut HeldBytes, bytes: usize) -> Result<(), ConnectionError> {
@@ -129,6 +165,10 @@ struct Transfer {
 }
 
 impl Transfer {
+    fn of_request(shared: &Shared) -> Self {
+        Self { begun: Instant::now(), pause_max: shared.options.read_timeout, subject: "request" }
+    }
+
     /// Runs one read or write, after `bytes` of the frame. Returns how many it has moved, at least one.
     async fn step(&self, bytes: usize, io: impl Future<Output = io::Result<usize>>) -> Result<usize, ConnectionError> {
         let earned = Duration::from_secs(bytes as u64 / limits::INCOMING_BYTES_A_SECOND_MIN);

@@ -3,6 +3,7 @@
 use levada_engine::{GroupError, GroupSettingError, KafkaGroupError, KafkaMemberError};
 
 use super::Failure;
+use super::access::denied_code;
 use crate::error_code::ErrorCode;
 
 impl From<GroupError> for Failure {
@@ -45,7 +46,7 @@ impl From<KafkaGroupError> for Failure {
 
 pub(super) fn group_code(error: &GroupError) -> ErrorCode {
     match error {
-        GroupError::Denied(_) => ErrorCode::GROUP_AUTHORIZATION_FAILED,
+        GroupError::Denied(denied) => denied_code(denied),
         GroupError::Internal(_) => ErrorCode::INVALID_GROUP_ID,
         GroupError::NotFound(_) => ErrorCode::GROUP_ID_NOT_FOUND,
         GroupError::UnknownMember(_) => ErrorCode::UNKNOWN_MEMBER_ID,

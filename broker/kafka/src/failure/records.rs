@@ -5,6 +5,7 @@ use levada_extension::ModuleCallError;
 use levada_log::{AppendError, BatchError, CompressionError, RecordsError};
 use levada_model::{ClusterCause, ClusterError};
 
+use super::access::denied_code;
 use super::transactions::produce_code;
 use crate::error_code::ErrorCode;
 
@@ -34,7 +35,7 @@ pub(crate) fn read_code(error: &KafkaReadError) -> ErrorCode {
         KafkaReadError::LeaderEpoch { requested, current } if requested < current => ErrorCode::FENCED_LEADER_EPOCH,
         KafkaReadError::LeaderEpoch { .. } => ErrorCode::UNKNOWN_LEADER_EPOCH,
         KafkaReadError::Fetch(error) => match error {
-            FetchError::Denied(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+            FetchError::Denied(denied) => denied_code(denied),
             FetchError::NotFound(_) | FetchError::NoPartition { .. } | FetchError::OtherTopic { .. } => {
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             }
@@ -65,7 +66,7 @@ fn faults_code(faults: &[(u32, RecordFault)]) -> ErrorCode {
 
 fn refusal_code(error: &ProduceError, version: i16) -> ErrorCode {
     match error {
-        ProduceError::Denied(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+        ProduceError::Denied(denied) => denied_code(denied),
         ProduceError::NotFound(_) | ProduceError::AutoCreate(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         ProduceError::Internal(_) => ErrorCode::INVALID_TOPIC_EXCEPTION,
         ProduceError::TooManyRecords => ErrorCode::MESSAGE_TOO_LARGE,

@@ -3,6 +3,7 @@
 use levada_engine::TransactionError;
 
 use super::Failure;
+use super::access::denied_code;
 use super::groups::group_code;
 use crate::error_code::ErrorCode;
 
@@ -55,7 +56,8 @@ pub(crate) fn produce_code(error: &TransactionError, version: i16) -> ErrorCode 
 /// The code for the newest clients.
 pub(super) fn transaction_code(error: &TransactionError) -> ErrorCode {
     match error {
-        TransactionError::Denied(_) | TransactionError::ReservedId => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        TransactionError::Denied(denied) => denied_code(denied),
+        TransactionError::ReservedId => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
         TransactionError::InvalidTimeout { .. } => ErrorCode::INVALID_TRANSACTION_TIMEOUT,
         TransactionError::UnknownProducer(..) => ErrorCode::INVALID_PRODUCER_ID_MAPPING,
         // Every end of a transaction, also by its time-out, begins a new epoch. Kafka Streams recovers from the codes for

@@ -41,7 +41,7 @@ pub(crate) fn join(member_id: &str) -> join_group::Request {
 }
 
 /// The leader assigns each member its own id.
-fn sync(joined: &join_group::Response) -> sync_group::Request {
+pub(crate) fn sync(joined: &join_group::Response) -> sync_group::Request {
     let assignments = joined.members.iter().map(|member| sync_group::RequestAssignment {
         member_id: member.member_id.clone(),
         assignment: member.member_id.clone().into(),
@@ -55,7 +55,7 @@ fn sync(joined: &join_group::Response) -> sync_group::Request {
     }
 }
 
-fn beat(joined: &join_group::Response) -> heartbeat::Request {
+pub(crate) fn beat(joined: &join_group::Response) -> heartbeat::Request {
     heartbeat::Request {
         group_id: GROUP.into(),
         generation_id: joined.generation_id,

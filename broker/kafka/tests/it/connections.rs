@@ -33,6 +33,10 @@ async fn every_offered_version_gets_a_response() {
     let mut client = broker.client().await;
     for (request, frame) in all.0 {
         assert!(client.send_bytes(&frame).await && client.receive_frame().await.is_some(), "{request}");
+        // A failed login closes the connection.
+        if request.starts_with("Sasl") {
+            client = broker.client().await;
+        }
     }
 }
 

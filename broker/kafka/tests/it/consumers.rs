@@ -19,7 +19,7 @@ fn stay(member_epoch: i32) -> Request {
     Request { group_id: GROUP.into(), member_id: MEMBER.into(), member_epoch, ..Default::default() }
 }
 
-fn join() -> Request {
+pub(crate) fn join() -> Request {
     Request {
         rebalance_timeout_ms: i32::MAX,
         subscribed_topic_names: Some(vec!["t".into()]),

@@ -73,7 +73,7 @@ impl Broker {
     }
 
     /// The same engine behind a listener with other options.
-    pub(crate) fn with_options(self, change: fn(&mut KafkaOptions)) -> Self {
+    pub(crate) fn with_options(self, change: impl FnOnce(&mut KafkaOptions)) -> Self {
         Self { listener: listen(&self.engine, change), ..self }
     }
 
@@ -95,7 +95,7 @@ impl Broker {
     pub(crate) async fn create_topic_with(&self, topic: &str, partitions: u32, config: Value) -> Uuid {
         let new =
             CreateTopic { name: name(topic), partitions, config: serde_json::from_value(config).expect("an object") };
-        self.engine.create_topic(&me(), new).await.expect("the topic is created").id.0
+        self.engine.create_topic(&Principal::operator(), new).await.expect("the topic is created").id.0
     }
 
     /// Waits until the metrics of the listener have this line, after their prefix.
@@ -121,10 +121,16 @@ pub(crate) fn name(topic: &str) -> TopicName {
     TopicName::new(topic).expect("a valid name")
 }
 
-fn listen(engine: &Engine, change: fn(&mut KafkaOptions)) -> KafkaListener {
+fn listen(engine: &Engine, change: impl FnOnce(&mut KafkaOptions)) -> KafkaListener {
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
-    let mut options =
-        KafkaOptions { listen, advertise: None, max_connections: 1_000, read_timeout: LONG, write_timeout: LONG };
+    let mut options = KafkaOptions {
+        listen,
+        advertise: None,
+        tls: None,
+        max_connections: 1_000,
+        read_timeout: LONG,
+        write_timeout: LONG,
+    };
     change(&mut options);
     KafkaListener::start(options, Arc::new(SetOnce::from(engine.clone()))).expect("a free port")
 }

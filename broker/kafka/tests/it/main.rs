@@ -1,5 +1,6 @@
 //! The Kafka listener over real sockets, with a client that sends any request in any version.
 
+mod acls;
 mod admin;
 mod classic;
 mod cluster;
@@ -9,9 +10,12 @@ mod consumers;
 mod fairness;
 mod fetch;
 mod harness;
+mod logins;
 mod metadata;
 mod offsets;
 mod permissions;
+mod principals;
 mod produce;
+mod quotas;
 mod records;
 mod transactions;

@@ -25,7 +25,7 @@ pub(crate) fn codes(response: offset_commit::Response) -> Vec<ErrorCode> {
 }
 
 /// For partition 0 of `t`, in any version.
-fn request(topic_id: Uuid, require_stable: bool) -> offset_fetch::Request {
+pub(crate) fn request(topic_id: Uuid, require_stable: bool) -> offset_fetch::Request {
     let topics = Some(vec![offset_fetch::RequestTopics { name: "t".into(), topic_id, partition_indexes: vec![0] }]);
     let groups = vec![offset_fetch::RequestGroup { group_id: GROUP.into(), topics, ..Default::default() }];
     let topics = Some(vec![offset_fetch::RequestTopic { name: "t".into(), partition_indexes: vec![0] }]);

@@ -1,0 +1,11 @@
+//! Feeds any bytes to the parsers of SASL's messages.
+
+#![no_main]
+#![expect(clippy::disallowed_methods, reason = "the macro of libFuzzer writes a file for debugging")]
+
+#[path = "../sasl.rs"]
+mod sasl;
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    sasl::parse(bytes);
+});

@@ -1,0 +1,83 @@
+//! How a connection keeps to the quotas of its principal.
+
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use levada_access::{AccessChange, Quota};
+use levada_kafka::TestClient;
+use levada_kafka::messages::{metadata, sasl_authenticate, sasl_handshake};
+use levada_model::Operation::{Read, Write};
+use levada_model::ResourceKind::Topic;
+use tokio::time::timeout;
+
+use crate::harness::Broker;
+use crate::principals::{bearer_message, subject};
+use crate::records::{BY_NAME, batch, fetch_request, produce_request, store};
+
+/// The clock of the broker stands still, so a request that is held back gets no response however long the test waits.
+const A_WHILE: Duration = Duration::from_millis(100);
+
+/// A broker with the topic `t`, and the token of a principal with this quota.
+async fn start(quota: Quota, limit: u64) -> (Broker, TestClient, String) {
+    let broker = Broker::start().await;
+    broker.create_topic("t", 1).await;
+    broker.change_access(vec![AccessChange::SetQuota(subject("a"), quota, NonZeroU64::new(limit))]).await;
+    let (client, token) = broker.user("a", &[(Topic, Read), (Topic, Write)]).await;
+    (broker, client, token)
+}
+
+#[tokio::test]
+async fn a_producer_over_its_rate_gets_the_time_to_wait_and_is_not_read_on_any_connection() {
+    let (broker, mut client, token) = start(Quota::BytesIn, 1_000).await;
+    let request = produce_request(0, batch(&[&"a".repeat(2_000)]));
+    let debt = TestClient::frame(BY_NAME, 1, &request).len() as i32 - 4 - 1_000;
+    let response = client.call_in(BY_NAME, &request).await;
+    assert_eq!((response.responses[0].partition_responses[0].base_offset, response.throttle_time_ms), (0, debt + 1));
+
+    let mut second = broker.client_with(&token).await;
+    let sent = second.send(BY_NAME, &request).await;
+    assert!(timeout(A_WHILE, second.receive_frame()).await.is_err());
+    let fetched = client.call_in(BY_NAME, &fetch_request(&[0])).await;
+    assert_eq!((fetched.responses[0].partitions[0].high_watermark, fetched.throttle_time_ms), (1, 0));
+    broker.clock.advance(response.throttle_time_ms.into());
+    assert_eq!(second.receive(sent).await.responses[0].partition_responses[0].base_offset, 1);
+}
+
+#[tokio::test]
+async fn a_consumer_over_its_rate_waits_until_the_quota_is_removed() {
+    let (broker, mut client, _) = start(Quota::BytesOut, 1_000).await;
+    store(&mut client, 0, batch(&[&"a".repeat(2_000)])).await;
+    let response = client.call_in(BY_NAME, &fetch_request(&[0])).await;
+    let bytes = response.responses[0].partitions[0].records.0.concat().len() as i32;
+    assert_eq!(response.throttle_time_ms, bytes - 1_000 + 1);
+    let sent = client.send(BY_NAME, &fetch_request(&[0])).await;
+    assert!(timeout(A_WHILE, client.receive_frame()).await.is_err());
+    broker.change_access(vec![AccessChange::SetQuota(subject("a"), Quota::BytesOut, None)]).await;
+    assert_eq!(client.receive(sent).await.throttle_time_ms, 0);
+}
+
+#[tokio::test]
+async fn all_requests_count_except_those_of_the_login() {
+    let (broker, mut client, token) = start(Quota::Requests, 2).await;
+    for throttle_time_ms in [0, 1] {
+        assert_eq!(client.call(&metadata::Request::default()).await.throttle_time_ms, throttle_time_ms);
+    }
+    let mut second = broker.client_with(&token).await;
+    let sent = second.send(12, &metadata::Request::default()).await;
+    assert!(timeout(A_WHILE, second.receive_frame()).await.is_err());
+    broker.clock.advance(1);
+    assert_eq!(second.receive(sent).await.throttle_time_ms, 500);
+}
+
+/// Clients take an error of the login as final, but connect again after a close.
+#[tokio::test]
+async fn a_connection_over_the_quota_is_closed_without_an_error() {
+    let (broker, first, token) = start(Quota::Connections, 1).await;
+    let mut second = broker.client().await;
+    second.call(&sasl_handshake::Request { mechanism: "OAUTHBEARER".into() }).await;
+    second.send(2, &sasl_authenticate::Request { auth_bytes: bearer_message(&token).into() }).await;
+    assert_eq!(second.receive_frame().await, None);
+    drop((first, second));
+    broker.wait_for_metric("connections 0").await;
+    broker.client_with(&token).await;
+}
