@@ -70,4 +70,20 @@ function connect() {
     setTimeout(connect, 2000);
   };
 }
-connect();
+
+// Uses the code of a one-time link, if the address has one. Returns whether the page may read.
+async function logIn() {
+  const code = new URLSearchParams(location.hash.slice(1)).get('login');
+  if (code) {
+    history.replaceState(null, '', location.pathname);
+    await fetch('/v1/session', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ code }) });
+  }
+  return (await fetch('/v1/whoami')).status !== 401;
+}
+
+async function start() {
+  if (await logIn().catch(() => true)) connect();
+  else say('This broker needs a login. Open the link that `levada login-link` prints.');
+}
+addEventListener('hashchange', () => location.reload());
+start();
