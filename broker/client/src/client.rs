@@ -1,17 +1,18 @@
 //! The connection to one server: its address, TLS, the login, and sending a request. Not here: the requests, which are in files named after
 //! their subject.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use levada_api::Problem;
+use levada_api::{Effect, ErrorCode, Problem};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Identity, Method, RequestBuilder, Response, Url};
 use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep_until};
 
-use crate::ClientError;
 use crate::error::root_cause;
+use crate::{Backoff, ClientError};
 
 /// Longest silence within a response: above the longest `wait_ms` and several heartbeats of a live stream.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
@@ -19,6 +20,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(90);
 /// compiles one module at a time.
 const COMPILING_SILENCE_MAX: Duration = Duration::from_secs(1800);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long one request waits for the quota of its principal.
+const QUOTA_WAIT_MAX: Duration = Duration::from_secs(30);
 /// The name of this client in the description of a consumer group.
 const USER_AGENT: &str = concat!("levada-client/", env!("CARGO_PKG_VERSION"));
 
@@ -80,6 +83,17 @@ impl Client {
         })
     }
 
+    /// The address and the port of a URL on this machine. The name `localhost` has no one address.
+    #[must_use]
+    pub fn loopback_target(url: &str) -> Option<(Option<IpAddr>, u16)> {
+        let url = parse_url(url).ok()?;
+        let ip = match url.host_str()? {
+            "localhost" => None,
+            host => Some(host.trim_matches(['[', ']']).parse().ok().filter(IpAddr::is_loopback)?),
+        };
+        Some((ip, url.port_or_known_default()?))
+    }
+
     /// The server's address, without a user or a password.
     #[must_use]
     pub fn url(&self) -> &str {
@@ -114,10 +128,29 @@ impl Client {
         Ok(url)
     }
 
-    /// Sends a request. A response without success (2xx) is an error.
-    pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Response, ClientError> {
-        let response = request.send().await.map_err(|error| self.failure(error))?;
-        if response.status().is_success() { Ok(response) } else { Err(self.read_error(response).await) }
+    /// Sends a request. A response without success (2xx) is an error. A request that a quota has rejected without an effect is
+    /// sent again after its `Retry-After`.
+    pub(crate) async fn send(&self, mut request: RequestBuilder) -> Result<Response, ClientError> {
+        let (deadline, mut backoff) = (Instant::now() + QUOTA_WAIT_MAX, Backoff::default());
+        loop {
+            // The copy shares the bytes of the body. A stream has no copy.
+            let copy = request.try_clone();
+            let response = request.send().await.map_err(|error| self.failure(error))?;
+            if response.status().is_success() {
+                return Ok(response);
+            }
+            let error = self.read_error(response).await;
+            let is_throttled =
+                error.problem().is_some_and(|it| (it.code, it.effect) == (ErrorCode::QuotaExceeded, Effect::None));
+            let pause = backoff.next_pause(error.retry_after());
+            match copy {
+                Some(copy) if is_throttled && pause < deadline.saturating_duration_since(Instant::now()) => {
+                    request = copy
+                }
+                _ => return Err(error),
+            }
+            sleep_until(Instant::now() + pause).await;
+        }
     }
 
     /// Sends a request and reads the JSON of its response.
@@ -139,13 +172,21 @@ impl Client {
         segments: &[&str],
         split: impl Fn(P) -> (Vec<T>, Option<String>),
     ) -> Result<Vec<T>, ClientError> {
+        self.pages_where(segments, None, split).await
+    }
+
+    /// The same with a parameter that selects items.
+    pub(crate) async fn pages_where<P: DeserializeOwned, T>(
+        &self,
+        segments: &[&str],
+        filter: Option<(&str, &str)>,
+        split: impl Fn(P) -> (Vec<T>, Option<String>),
+    ) -> Result<Vec<T>, ClientError> {
         let mut all = Vec::new();
         let mut cursor: Option<String> = None;
         loop {
-            let mut request = self.request(Method::GET, segments)?;
-            if let Some(cursor) = &cursor {
-                request = request.query(&[("cursor", cursor)]);
-            }
+            let query: Vec<_> = filter.into_iter().chain(cursor.as_deref().map(|cursor| ("cursor", cursor))).collect();
+            let request = self.request(Method::GET, segments)?.query(&query);
             let (items, next) = split(self.send_for_json(request).await?);
             all.extend(items);
             match next {

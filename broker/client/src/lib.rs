@@ -4,6 +4,7 @@
 //! Payloads are bytes or JSON text, never parsed trees. Not here: the types and error codes of the interface (`levada-api`), and
 //! the command line.
 
+mod access;
 mod client;
 mod cluster;
 mod error;
@@ -12,6 +13,7 @@ mod follow;
 mod group_consumer;
 mod groups;
 mod lines;
+mod login;
 mod modules;
 mod processors;
 mod produce;

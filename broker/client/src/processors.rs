@@ -3,8 +3,8 @@
 
 use levada_api::media::JSON;
 use levada_api::{
-    Processor, ProcessorDryRun, ProcessorList, ProcessorLog, ProcessorReset, ResetProcessor, StatePage,
-    WindowExplanation,
+    Processor, ProcessorDryRun, ProcessorList, ProcessorLog, ProcessorReset, ResetProcessor, SetProcessorOwner,
+    StatePage, WindowExplanation,
 };
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, StatusCode};
@@ -65,6 +65,15 @@ impl Client {
     /// See [`ClientError`].
     pub async fn processor(&self, name: &str) -> Result<Processor, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", PROCESSORS, name])?).await
+    }
+
+    /// Gives a processor to another principal, with whose permissions it runs from then on.
+    ///
+    /// # Errors
+    /// See [`ClientError`]; `denied` if that principal lacks a permission.
+    pub async fn set_processor_owner(&self, name: &str, owner: &str) -> Result<Processor, ClientError> {
+        let change = SetProcessorOwner { owner: owner.to_owned() };
+        self.send_for_json(self.request(Method::PUT, &["v1", PROCESSORS, name, "owner"])?.json(&change)).await
     }
 
     /// A page of the committed state of a processor.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use levada_api::{ErrorCode, LineAnswer, Problem};
-use levada_client::{AcksWord, Client, ClientError, FetchQuery, NewRecord, RawOptions};
+use levada_client::{AcksWord, Client, ClientError, ClientOptions, FetchQuery, NewRecord, RawOptions};
 
 use crate::script::{Reply, Script};
 
@@ -24,6 +24,19 @@ async fn an_unreachable_server_is_a_retryable_error() {
     let error = Client::new(&url).expect("a valid address").cluster().await.expect_err("the port is closed");
     assert!(error.to_string().starts_with(&format!("cannot connect to {url}: Connection refused")), "{error}");
     assert!(error.is_retryable());
+}
+
+#[tokio::test]
+async fn a_request_has_its_token_and_is_repeated_after_a_quota_but_not_after_a_401() {
+    let [throttled, revoked] =
+        [ErrorCode::QuotaExceeded, ErrorCode::Unauthenticated].map(|code| Reply::problem(&Problem::new(code, "")));
+    let script = Script::new(vec![throttled, revoked], |_| Reply::HangUp).await;
+    let options = ClientOptions { token: Some("lvd_1"), ..ClientOptions::default() };
+    let client = Client::with_options(&script.url, options).expect("a valid address");
+    let error = client.create_topic("t", 1, Default::default()).await.expect_err("the token is revoked");
+    assert!(error.problem().is_some_and(|problem| problem.status == 401) && !error.is_retryable(), "{error}");
+    let [first, second] = &script.requests()[..] else { panic!("{:?}", script.requests()) };
+    assert_eq!((second.header("authorization"), &second.body), (Some("Bearer lvd_1"), &first.body));
 }
 
 #[tokio::test]
