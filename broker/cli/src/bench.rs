@@ -113,7 +113,7 @@ pub(crate) async fn run(command: BenchCommand, connection: &Connection, printer:
 
 async fn produce(command: BenchProduce, connection: &Connection, mut printer: Printer) -> anyhow::Result<ExitCode> {
     if command.create {
-        create_topic(&command, &connection.client()?).await?;
+        create_topic(&command, &connection.client().await?).await?;
     }
     let record = NewRecord::json(random_value(command.record_size)).context("the value is JSON")?;
     let records = command.records.or(command.seconds.is_none().then_some(100_000));
@@ -122,7 +122,7 @@ async fn produce(command: BenchProduce, connection: &Connection, mut printer: Pr
     let mut workers = JoinSet::new();
     for number in 0..command.connections {
         // Each client has its own connections.
-        let producer = Producer::new(connection.client()?, &command.topic, command.batching.options());
+        let producer = Producer::new(connection.client().await?, &command.topic, command.batching.options());
         let share = records.map(|records| share(records, command.connections, number));
         workers.spawn(send_records(producer, record.clone(), command.record_size, share, deadline, meter.clone()));
     }
@@ -219,7 +219,7 @@ fn share(records: u64, connections: u32, connection: u32) -> u64 {
 }
 
 async fn consume(command: BenchConsume, connection: &Connection, mut printer: Printer) -> anyhow::Result<ExitCode> {
-    let topic = connection.client()?.topic(&command.topic).await?;
+    let topic = connection.client().await?.topic(&command.topic).await?;
     let partitions: Vec<u32> = topic.partitions.iter().map(|partition| partition.partition).collect();
     let limit = ReadLimit {
         deadline: command.seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds)),
@@ -234,7 +234,7 @@ async fn consume(command: BenchConsume, connection: &Connection, mut printer: Pr
             own.extend(partitions.get(number % partitions.len().max(1)));
         }
         let reader = Reader {
-            client: connection.client()?,
+            client: connection.client().await?,
             topic: command.topic.clone(),
             batch: command.batch,
             limit: limit.clone(),

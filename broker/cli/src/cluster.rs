@@ -12,6 +12,7 @@ use levada_client::Client;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
+pub(crate) use self::local::LOCAL_DATA_DIR;
 use crate::Connection;
 use crate::output::{Printer, node_list, note, table};
 
@@ -83,22 +84,23 @@ pub(crate) async fn run(
 ) -> anyhow::Result<ExitCode> {
     match command {
         ClusterCommand::Local(command) => local::run(&command, printer).await?,
-        ClusterCommand::Describe { wait } => return describe(&connection.client()?, wait, printer).await,
+        ClusterCommand::Describe { wait } => return describe(&connection.client().await?, wait, printer).await,
         ClusterCommand::Drain { node, cancel } => {
-            connection.client()?.set_draining(node, !cancel).await?;
+            connection.client().await?.set_draining(node, !cancel).await?;
             let state = if cancel { "not draining" } else { "draining; `levada cluster describe` shows the progress" };
             printer.result(&json!({ "node": node, "draining": !cancel }), format!("node {node} is {state}"))?;
         }
         ClusterCommand::Remove { node } => {
-            connection.client()?.remove_node(node).await?;
+            connection.client().await?.remove_node(node).await?;
             printer.result(&json!({ "removed": node }), format!("removed node {node}"))?;
         }
         ClusterCommand::Reassign { topic, partition, replicas } => {
-            let changed = connection.client()?.reassign(&ReassignPartition { topic, partition, replicas }).await?;
+            let changed =
+                connection.client().await?.reassign(&ReassignPartition { topic, partition, replicas }).await?;
             printer.result(&changed, partition_table(&changed.partitions, "nothing has changed"))?;
         }
         ClusterCommand::Elect { topic, partition, unclean } => {
-            let changed = connection.client()?.elect(&ElectLeaders { topic, partition, unclean }).await?;
+            let changed = connection.client().await?.elect(&ElectLeaders { topic, partition, unclean }).await?;
             printer.result(&changed, partition_table(&changed.partitions, "no leader has changed"))?;
         }
         ClusterCommand::Recover { data_dir, .. } => recover(&data_dir, printer)?,

@@ -19,6 +19,9 @@ use crate::host::Limits;
 /// The heading of the options for clusters.
 const CLUSTER: &str = "Cluster";
 
+/// The heading of the options for the logins of an identity provider.
+const COMPANY: &str = "Company logins";
+
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
@@ -34,7 +37,7 @@ pub(crate) enum LogFormat {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Auth {
-    /// Only if a listener is beyond loopback, or a principal is stored.
+    /// Only if a listener is beyond loopback, a principal is stored, or a company login is set up.
     #[default]
     Auto,
     /// Always, also on loopback, such as behind a proxy.
@@ -68,6 +71,11 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_AUTH", value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     auth: Option<Auth>,
+    /// The address at which browsers reach this broker behind a proxy, e.g. `https://levada.example`. With https, they send the
+    /// cookie of the dashboard only over TLS.
+    #[arg(long, env = "LEVADA_PUBLIC_URL", value_name = "URL")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    public_url: Option<String>,
     /// Write live data for a first try: a week of real earthquake reports, repeated in the topic `earthquakes`.
     #[arg(long, env = "LEVADA_DEMO", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -203,6 +211,40 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_LOG_LEVEL", value_name = "FILTER")]
     #[serde(skip_serializing_if = "Option::is_none")]
     log_level: Option<String>,
+    /// Accept JWTs that a public key in this file (JWKS) has signed. The file is read again every 10 seconds.
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_KEYS", value_name = "FILE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    jwt_keys: Option<PathBuf>,
+    /// The value that a JWT must have in `iss`.
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_ISSUER", value_name = "URL")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    jwt_issuer: Option<String>,
+    /// The value that a JWT must have in `aud`.
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_AUDIENCE", value_name = "NAME")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    jwt_audience: Option<String>,
+    /// The algorithms that a JWT may have, separated by commas; also RS384, RS512, PS256, PS384, PS512 and ES384.
+    /// [default: RS256,ES256,EdDSA]
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_ALGORITHMS", value_name = "NAME", value_delimiter = ',')]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    jwt_algorithms: Option<Vec<String>>,
+    /// The claim with the groups of a user, also in the company login of the dashboard. It can be a path, such as
+    /// `realm_access.roles`. [default: groups]
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_GROUPS_CLAIM", value_name = "CLAIM")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    jwt_groups_claim: Option<String>,
+    /// Let people log in to the dashboard at this provider of OpenID Connect.
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_ISSUER", value_name = "URL")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oidc_issuer: Option<String>,
+    /// The broker's id at that provider.
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_CLIENT_ID", value_name = "ID")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oidc_client_id: Option<String>,
+    /// A file with the broker's secret at that provider. A public client has none.
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_CLIENT_SECRET_FILE", value_name = "FILE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oidc_client_secret_file: Option<PathBuf>,
     /// Nodes of the cluster to join, separated by commas. Without it, an empty data directory founds a new cluster.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_JOIN", value_name = "HOST:PORT", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -250,6 +292,7 @@ pub(crate) struct ServeConfig {
     pub(crate) kafka_listen: Option<SocketAddr>,
     pub(crate) kafka_advertise: Option<String>,
     pub(crate) auth: Auth,
+    pub(crate) public_url: Option<String>,
     pub(crate) demo: bool,
     pub(crate) demo_pace_ms: u64,
     pub(crate) allowed_hosts: Vec<String>,
@@ -283,6 +326,14 @@ pub(crate) struct ServeConfig {
     pub(crate) ws_slow_reader_timeout_ms: u64,
     pub(crate) log_format: LogFormat,
     pub(crate) log_level: String,
+    pub(crate) jwt_keys: Option<PathBuf>,
+    pub(crate) jwt_issuer: Option<String>,
+    pub(crate) jwt_audience: Option<String>,
+    pub(crate) jwt_algorithms: Vec<String>,
+    pub(crate) jwt_groups_claim: String,
+    pub(crate) oidc_issuer: Option<String>,
+    pub(crate) oidc_client_id: Option<String>,
+    pub(crate) oidc_client_secret_file: Option<PathBuf>,
     pub(crate) join: Vec<String>,
     pub(crate) advertise: Option<String>,
     pub(crate) cluster_secret_file: Option<PathBuf>,
@@ -303,6 +354,7 @@ impl Default for ServeConfig {
             kafka_listen: kafka.listen,
             kafka_advertise: kafka.advertise,
             auth: Auth::default(),
+            public_url: server.public_url,
             demo: false,
             demo_pace_ms: 400,
             allowed_hosts: server.allowed_hosts,
@@ -335,6 +387,14 @@ impl Default for ServeConfig {
             ws_slow_reader_timeout_ms: ms(server.ws_slow_reader_timeout),
             log_format: LogFormat::default(),
             log_level: "info".to_owned(),
+            jwt_keys: None,
+            jwt_issuer: None,
+            jwt_audience: None,
+            jwt_algorithms: ["RS256", "ES256", "EdDSA"].map(str::to_owned).into(),
+            jwt_groups_claim: "groups".to_owned(),
+            oidc_issuer: None,
+            oidc_client_id: None,
+            oidc_client_secret_file: None,
             join: cluster.join,
             advertise: cluster.advertise,
             cluster_secret_file: None,

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 pub(crate) use group::GroupArgs;
 use template::Template;
 
+use crate::access::entry_line;
 use crate::dlq::{DeadLetterLine, describe_record, warning_line};
 use crate::failure::Usage;
 use crate::input::{position, separator};
@@ -102,6 +103,8 @@ pub(crate) enum RecordStyle {
     Warning,
     /// A dead letter with all its details.
     DeadLetter,
+    /// An entry of the audit topic, without its record.
+    Audit,
 }
 
 pub(crate) async fn run(command: ConsumeCommand, client: &Client, printer: Printer) -> anyhow::Result<ExitCode> {
@@ -290,6 +293,12 @@ impl RecordPrinter {
                 describe_record(record).lines().try_for_each(|line| self.printer.line(line))?
             }
             RecordStyle::DeadLetter => self.printer.item(&serde_json::to_string(&DeadLetterLine::new(record)?)?)?,
+            RecordStyle::Audit if is_text => {
+                self.printer.line(entry_line(record.value.as_deref().unwrap_or_default()))?
+            }
+            RecordStyle::Audit => {
+                self.printer.item(&String::from_utf8_lossy(record.value.as_deref().unwrap_or(b"null")))?
+            }
             RecordStyle::Value(_) if !is_text => self.printer.item(&record.to_line())?,
             RecordStyle::Value(template) => {
                 template.lines(topic, record).try_for_each(|line| self.printer.bytes_line(&[&line]))?;

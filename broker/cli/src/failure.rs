@@ -93,6 +93,14 @@ fn hint(error: &ClientError) -> Option<&'static str> {
             ErrorCode::ModuleNotFound => Some("`levada module list` lists all modules"),
             ErrorCode::ProcessorNotFound => Some("`levada processor list` lists all processors"),
             ErrorCode::ProcessorRunning => Some("pause it first with `levada processor pause NAME`"),
+            ErrorCode::Unauthenticated => Some(
+                "give a token with --token-file or LEVADA_TOKEN. To get one, run `levada token create NAME` on the broker's \
+                 machine, as a user who can read its data directory; name that with LEVADA_DATA_DIR if it is not the default",
+            ),
+            ErrorCode::Denied => Some("`levada whoami` shows what you may do"),
+            ErrorCode::TokenNotFound => Some("`levada token list` lists all tokens"),
+            ErrorCode::PrincipalNotFound => Some("`levada principal list` lists all principals"),
+            ErrorCode::QuotaExceeded | ErrorCode::StorageQuota => Some("`levada quota list` lists all quotas"),
             ErrorCode::NodeNotFound => Some("`levada cluster describe` lists all nodes"),
             ErrorCode::GroupNotFound => Some("`levada group list` lists all groups"),
             ErrorCode::GroupNotEmpty => Some("stop its members first; `levada group describe NAME` shows them"),

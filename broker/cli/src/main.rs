@@ -1,10 +1,12 @@
 //! `levada`, the one program: the broker, and the commands for it. Here are the outline of the command line and the exit codes (1
 //! failure, 2 wrong usage). Not here: what the commands do.
 
+mod access;
 mod allocator;
 mod bench;
 mod cluster;
 mod config;
+mod connection;
 mod consume;
 mod demo;
 mod dlq;
@@ -29,13 +31,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
-use levada_client::Client;
+use connection::{Connection, GLOBAL};
 use output::{Format, Printer};
-
-/// The heading of options that every command has.
-const GLOBAL: &str = "Global options";
 
 /// A durable, partitioned log over plain HTTP.
 #[derive(Debug, Parser)]
@@ -48,17 +47,6 @@ struct Cli {
     output: Format,
     #[command(subcommand)]
     command: Command,
-}
-
-/// How to connect to a broker.
-#[derive(Clone, Debug, Args)]
-struct Connection {
-    /// Address of the broker, or of any node of a cluster, with http:// or https://.
-    #[arg(long, global = true, help_heading = GLOBAL, env = "LEVADA_URL", default_value = "http://127.0.0.1:8080")]
-    url: String,
-    /// For https: trust the certificate authorities in this file (PEM) instead of those of the system.
-    #[arg(long, global = true, help_heading = GLOBAL, env = "LEVADA_CA_FILE", value_name = "FILE")]
-    ca_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -90,6 +78,8 @@ enum Command {
     /// Show dead letters, and send them back to their topics.
     #[command(subcommand)]
     Dlq(dlq::DlqCommand),
+    #[command(flatten)]
+    Access(access::AccessCommand),
     /// Print the log files of a broker, or check them for damage.
     #[command(subcommand)]
     Log(log::LogCommand),
@@ -137,30 +127,20 @@ async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     match cli.command {
         Command::Serve(command) => serve::run(*command, printer).await,
         Command::Cluster(command) => cluster::run(command, &connection, printer).await,
-        Command::Topic(command) => topic::run(command, &connection.client()?, printer).await,
-        Command::Produce(command) => produce::run(command, connection.client()?, printer).await,
-        Command::Consume(command) => consume::run(command, &connection.client()?, printer).await,
-        Command::Group(command) => group::run(command, &connection.client()?, printer).await,
-        Command::Transaction(command) => transaction::run(command, &connection.client()?, printer).await,
+        Command::Topic(command) => topic::run(command, &connection.client().await?, printer).await,
+        Command::Produce(command) => produce::run(command, connection.client().await?, printer).await,
+        Command::Consume(command) => consume::run(command, &connection.client().await?, printer).await,
+        Command::Group(command) => group::run(command, &connection.client().await?, printer).await,
+        Command::Transaction(command) => transaction::run(command, &connection.client().await?, printer).await,
         Command::Module(command) => module::run(command, &connection, printer).await,
-        Command::Processor(command) => processor::run(command, &connection.client()?, printer).await,
-        Command::Dlq(command) => dlq::run(command, &connection.client()?, printer).await,
+        Command::Processor(command) => processor::run(command, &connection.client().await?, printer).await,
+        Command::Dlq(command) => dlq::run(command, &connection.client().await?, printer).await,
+        Command::Access(command) => access::run(command, &connection, printer).await,
         Command::Log(command) => log::run(command, printer),
         Command::Bench(command) => bench::run(command, &connection, printer).await,
         Command::Completions { shell } => print_completions(shell),
         Command::Man { dir } => write_man_pages(&dir),
         Command::CompileModule => unreachable!("`main` runs it without a runtime"),
-    }
-}
-
-impl Connection {
-    /// A client with its own connections.
-    fn client(&self) -> anyhow::Result<Client> {
-        let Some(path) = &self.ca_file else { return Ok(Client::new(&self.url)?) };
-        let authorities = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let text = levada_input::decode_document(&authorities);
-        Client::with_authorities(&self.url, text.as_ref().map_or(&authorities[..], |text| text.as_bytes()))
-            .with_context(|| path.display().to_string())
     }
 }
 

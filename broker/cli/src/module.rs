@@ -106,18 +106,24 @@ pub(crate) async fn run(
     mut printer: Printer,
 ) -> anyhow::Result<ExitCode> {
     match command {
-        ModuleCommand::Push(push) => run_push(push, &connection.client()?, &mut printer).await?,
-        ModuleCommand::List => list(&connection.client()?.modules().await?, &mut printer)?,
-        ModuleCommand::Describe(ModuleArg { name }) => describe(&name, &connection.client()?, &mut printer).await?,
+        ModuleCommand::Push(push) => run_push(push, &connection.client().await?, &mut printer).await?,
+        ModuleCommand::List => list(&connection.client().await?.modules().await?, &mut printer)?,
+        ModuleCommand::Describe(ModuleArg { name }) => {
+            describe(&name, &connection.client().await?, &mut printer).await?
+        }
         ModuleCommand::Activate(Activate { name, number }) => {
-            let module = connection.client()?.activate_module(&name, number).await?;
+            let client = connection.client().await?;
+            note_users(&name, &client, &printer).await;
+            let module = client.activate_module(&name, number).await?;
             printer.result(&module, format!("version {number} of {name} is active"))?;
         }
-        ModuleCommand::Logs(command) => logs(command, &connection.client()?, &mut printer).await?,
+        ModuleCommand::Logs(command) => logs(command, &connection.client().await?, &mut printer).await?,
         ModuleCommand::Test(command) => return dry_run::test(command, &mut printer).await,
-        ModuleCommand::DryRun(command) => return dry_run::run(command, &connection.client()?, &mut printer).await,
+        ModuleCommand::DryRun(command) => {
+            return dry_run::run(command, &connection.client().await?, &mut printer).await;
+        }
         ModuleCommand::Delete(ModuleArg { name }) => {
-            connection.client()?.delete_module(&name).await?;
+            connection.client().await?.delete_module(&name).await?;
             printer.result(&json!({ "deleted": name }), format!("deleted module {name}"))?;
         }
         ModuleCommand::New(new) => run_new(new, &mut printer)?,
@@ -127,6 +133,9 @@ pub(crate) async fn run(
 
 async fn run_push(push: Push, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let wasm = read(&push.file)?;
+    if push.activate {
+        note_users(&push.name, client, printer).await;
+    }
     let (put, is_new) = client.put_module(&push.name, wasm.into(), push.activate).await?;
     let PutModule { name, version, active_version, .. } = &put;
     let uploaded = if is_new { "uploaded" } else { "already uploaded:" };
@@ -138,6 +147,20 @@ async fn run_push(push: Push, client: &Client, printer: &mut Printer) -> anyhow:
         ));
     }
     Ok(())
+}
+
+/// Shows what an activation changes. If the module cannot be described, the activation reports why.
+async fn note_users(name: &str, client: &Client, printer: &Printer) {
+    if let (Format::Text, Ok(module)) = (printer.format(), client.module(name).await)
+        && !module.used_by.is_empty()
+    {
+        note(format!("{name} is used by: {}; each gets the new version, unless it pins one", users_text(&module)));
+    }
+}
+
+fn users_text(module: &Module) -> String {
+    let used: Vec<_> = module.used_by.iter().map(|used| format!("{} of {}", used.kind.as_str(), used.name)).collect();
+    if used.is_empty() { "nothing".to_owned() } else { used.join(", ") }
 }
 
 /// Reads a file that the command line names.
@@ -180,10 +203,8 @@ fn text(module: &Module, stats: Option<&ModuleStats>) -> String {
             version.digest.clone(),
         ]
     });
-    let used: Vec<_> = module.used_by.iter().map(|used| format!("{} of {}", used.kind.as_str(), used.name)).collect();
-    let used = if used.is_empty() { "nothing".to_owned() } else { used.join(", ") };
     let table = table(["VERSION", "WORLDS", "BYTES", "UPLOADED", "DIGEST"], rows);
-    let mut text = format!("{table}\n\nused by: {used}");
+    let mut text = format!("{table}\n\nused by: {}", users_text(module));
     if let Some(stats) = stats {
         text.push_str(&format!(
             "\nversion {}: {} calls, {} records, {} ms CPU time, 99% of calls within {} us, at most {} bytes of memory, {} traps, \

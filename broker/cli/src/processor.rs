@@ -33,6 +33,8 @@ pub(crate) enum ProcessorCommand {
     Pause(ProcessorName),
     /// Resume a paused processor.
     Resume(ProcessorName),
+    /// Give a processor to another principal. It then runs with the permissions of that principal.
+    SetOwner(SetOwner),
     /// Change the position of a paused processor, and discard its state.
     Reset(Reset),
     /// Delete a processor with its positions and its state.
@@ -76,6 +78,14 @@ pub(crate) struct DryRun {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct SetOwner {
+    /// Name of the processor.
+    name: String,
+    /// Name of the principal, or `operator`.
+    owner: String,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct Reset {
     /// Name of the processor.
     name: String,
@@ -114,6 +124,10 @@ pub(crate) async fn run(command: ProcessorCommand, client: &Client, mut printer:
         }
         ProcessorCommand::Resume(ProcessorName { name }) => {
             describe(&client.resume_processor(&name).await?, &mut printer)?
+        }
+        ProcessorCommand::SetOwner(SetOwner { name, owner }) => {
+            let processor = client.set_processor_owner(&name, &owner).await?;
+            printer.result(&processor, format!("processor {name} runs with the permissions of {owner}"))?;
         }
         ProcessorCommand::Reset(Reset { name, to, dry_run }) => {
             let reset = client.reset_processor(&name, &ResetProcessor { start: to, dry_run }).await?;

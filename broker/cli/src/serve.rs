@@ -1,6 +1,7 @@
 //! `levada serve`: starts the broker, prints its address, and shuts it down. Not here: the settings (`config.rs`) and the node
 //! itself (`levada-node`).
 
+mod company_login;
 mod log;
 pub(crate) mod ready;
 
@@ -69,6 +70,7 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     let modules = config.modules.then_some(limits);
     let mut options = config.options();
     options.server.cluster_secret = config.cluster_secret_file.as_deref().map(read_secret).transpose()?;
+    (options.jwt, options.server.oidc) = (company_login::jwt(&config)?, company_login::oidc(&config)?);
     let started = match start_node(options.clone(), modules).await {
         Err(error @ StartError::Kafka { .. }) if config.kafka_listen.is_none() => {
             note(format!("warning: the demo runs without Kafka clients: {error}"));
@@ -133,7 +135,7 @@ async fn start_node(options: NodeOptions, modules: Option<Limits>) -> Result<Nod
 }
 
 impl ServeConfig {
-    /// The options of the node, without the secret in its file.
+    /// The options of the node, without those that need a file.
     pub(crate) fn options(&self) -> NodeOptions {
         NodeOptions {
             data_dir: self.data_dir.clone(),
@@ -143,6 +145,7 @@ impl ServeConfig {
                 Auth::On => levada_node::Auth::On,
                 Auth::Off => levada_node::Auth::Off,
             },
+            jwt: None,
             engine: EngineSettings {
                 auto_create_topics: self.auto_create_topics,
                 num_partitions: self.num_partitions,
@@ -171,6 +174,7 @@ impl ServeConfig {
             },
             server: ServerOptions {
                 listen: self.listen,
+                public_url: self.public_url.clone(),
                 allowed_hosts: self.allowed_hosts.clone(),
                 allowed_origins: self.allowed_origins.clone(),
                 max_body_bytes: self.max_body_bytes,

@@ -5,14 +5,17 @@
 
 mod cluster_settings;
 mod directory_lock;
+mod jwt_keys;
 mod node;
 mod operator_files;
 mod options;
 mod process_limits;
 
 pub use cluster_settings::ClusterSettings;
+pub use jwt_keys::JwtSettings;
+pub use levada_access::Secret;
 pub use levada_extension::ModuleHost;
-pub use levada_server::{ClusterSecret, OptionError, ServerOptions, StartError as ServerStartError};
+pub use levada_server::{ClusterSecret, OidcOptions, OptionError, ServerOptions, StartError as ServerStartError};
 pub use node::{Node, ReadyError, ShutdownError, StartError, recover, start, start_with, start_with_modules};
 pub use operator_files::OperatorFiles;
 pub use options::{Auth, EngineSettings, KafkaSettings, NodeOptions};

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_access::Secret;
+use levada_access::{JwtVerifier, Secret};
 use levada_engine::{
     AccessOptions, CloseError, ClusterOptions, Engine, EngineOptions, GroupOptions, NodeFailure, OpenError,
     RecoveredCluster, new_operator_token,
@@ -20,11 +20,12 @@ use levada_server::{Backend, OptionError, Server, ServerOptions};
 use levada_threads::boxed;
 use thiserror::Error;
 use tokio::sync::{SetOnce, oneshot};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout_at};
 
 use crate::NodeOptions;
 use crate::directory_lock::DirectoryLock;
+use crate::jwt_keys::JwtKeys;
 use crate::operator_files::OperatorFiles;
 use crate::process_limits::{OpenFiles, handle_file_size_signal, raise_file_size_limit};
 
@@ -105,6 +106,8 @@ pub struct Node {
     waits_for_cluster: Option<oneshot::Sender<()>>,
     shutdown_timeout: Duration,
     operator_token: Secret,
+    /// Reads the keys of JWTs again, until it is dropped.
+    _reload: JoinSet<()>,
     /// Locks the data directory until the logs are closed.
     lock: Arc<DirectoryLock>,
 }
@@ -150,6 +153,7 @@ pub async fn start_with(
     prepare: impl FnOnce(EngineOptions) -> Result<EngineOptions, OpenError> + Send + 'static,
 ) -> Result<Node, StartError> {
     options.check()?;
+    let jwt_keys = options.jwt.as_ref().map(JwtKeys::open).transpose()?.map(Arc::new);
     let lock = Arc::new(DirectoryLock::acquire(&options.data_dir)?);
     if let Err(error) = handle_file_size_signal() {
         tracing::warn!(%error, "a write beyond the limit of file sizes (ulimit -f) will end the process");
@@ -182,14 +186,26 @@ pub async fn start_with(
     {
         tracing::warn!(%error, "the operator token was not written to the data directory");
     }
-    let access = AccessOptions { mode: options.login_mode(), operator_token: Some(token), jwt: None };
+    let _reload = jwt_keys.iter().map(|keys| Arc::clone(keys).follow()).collect();
+    let jwt = jwt_keys.map(|keys| keys as Arc<dyn JwtVerifier>);
+    let access = AccessOptions { mode: options.login_mode(), operator_token: Some(token), jwt };
     let engine_options = engine_options(&options, cluster, access, &lock, logs_max)?;
     let (engine, (waits, gives_up)) = (server.engine_for_peers(), oneshot::channel());
     let streams_memory_bytes = options.engine.streams_memory_bytes as u64;
     let opening = tokio::task::spawn_blocking(move || open(prepare(engine_options)?, streams_memory_bytes));
     let opening = Some(tokio::spawn(publish_engine(opening, Arc::clone(&engine), for_clients, gives_up)));
     let shutdown_timeout = options.shutdown_timeout;
-    Ok(Node { server, kafka, engine, opening, waits_for_cluster: Some(waits), shutdown_timeout, operator_token, lock })
+    Ok(Node {
+        server,
+        kafka,
+        engine,
+        opening,
+        waits_for_cluster: Some(waits),
+        shutdown_timeout,
+        operator_token,
+        _reload,
+        lock,
+    })
 }
 
 /// Founds a new cluster from the data directory of a stopped node, after its cluster has lost its quorum for ever. It blocks.

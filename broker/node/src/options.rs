@@ -10,6 +10,7 @@ use levada_model::limits::{COMPACTION_MEMORY_BYTES, PARTITIONS_MAX, PRODUCER_EXP
 use levada_server::{OptionError, ServerOptions};
 
 use crate::cluster_settings::ClusterSettings;
+use crate::jwt_keys::JwtSettings;
 use crate::process_limits::memory_bytes;
 
 /// Least memory for compaction: some ten thousand keys a pass.
@@ -28,6 +29,8 @@ pub struct NodeOptions {
     pub shutdown_timeout: Duration,
     /// Whether clients have to log in.
     pub auth: Auth,
+    /// Which JWTs log a client in; none: no JWT does.
+    pub jwt: Option<JwtSettings>,
     /// The settings of the engine.
     pub engine: EngineSettings,
     /// The options of the HTTP server.
@@ -41,7 +44,7 @@ pub struct NodeOptions {
 /// Whether clients have to log in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Auth {
-    /// If a listener is beyond loopback, or a principal is stored.
+    /// If a listener is beyond loopback, a principal is stored, or the options name an issuer of logins.
     #[default]
     Auto,
     /// Always.
@@ -90,6 +93,7 @@ impl Default for NodeOptions {
             data_dir: PathBuf::from("./levada-data"),
             shutdown_timeout: Duration::from_secs(30),
             auth: Auth::default(),
+            jwt: None,
             engine: EngineSettings::default(),
             server: ServerOptions::default(),
             kafka: KafkaSettings::default(),
@@ -131,10 +135,16 @@ impl NodeOptions {
 
     pub(crate) fn login_mode(&self) -> LoginMode {
         match self.auth {
-            Auth::Auto if self.is_local() => LoginMode::WithPrincipals,
+            Auth::Auto if self.is_local() && self.issuer_flag().is_none() => LoginMode::WithPrincipals,
             Auth::Auto | Auth::On => LoginMode::On,
             Auth::Off => LoginMode::Off,
         }
+    }
+
+    /// An option that has an effect only with a login.
+    fn issuer_flag(&self) -> Option<&'static str> {
+        let flags = [("--jwt-keys", self.jwt.is_some()), ("--oidc-issuer", self.server.oidc.is_some())];
+        flags.into_iter().find_map(|(flag, is_set)| is_set.then_some(flag))
     }
 
     /// The checked options of the Kafka listener, if there is one.
@@ -155,6 +165,10 @@ impl NodeOptions {
     /// The first option with an invalid value.
     pub fn check(&self) -> Result<(), OptionError> {
         self.server.check()?;
+        if let (Auth::Off, Some(flag)) = (self.auth, self.issuer_flag()) {
+            return Err(OptionError::new("--auth", "off", format!("{flag} needs a login; leave out one of the two")));
+        }
+        self.jwt.iter().try_for_each(|jwt| jwt.rules().map(drop))?;
         self.kafka_options()?;
         self.engine.check()?;
         self.cluster.check(&self.server)?;

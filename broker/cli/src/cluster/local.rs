@@ -18,6 +18,9 @@ use crate::failure::Usage;
 use crate::output::{Printer, note, table};
 use crate::signals::Signals;
 
+/// Where the data directories of the nodes are by default.
+pub(crate) const LOCAL_DATA_DIR: &str = "levada-cluster";
+
 #[derive(Debug, Args)]
 #[command(
     after_help = "Prints the process id and the command of each node. If you kill a node, the others continue, and you \
@@ -25,7 +28,7 @@ can start it again with its command. Ctrl-C stops the nodes that this command ha
 )]
 pub(crate) struct LocalCommand {
     /// Directory for the data directories of the nodes.
-    #[arg(long, value_name = "DIR", default_value = "levada-cluster")]
+    #[arg(long, value_name = "DIR", default_value = LOCAL_DATA_DIR)]
     data_dir: PathBuf,
     /// An address for each node, separated by commas.
     #[arg(

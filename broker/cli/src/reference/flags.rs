@@ -8,9 +8,7 @@ use toml::Table;
 use super::{Page, assert_committed, code, escape, wrap};
 use crate::Cli;
 use crate::config::{ServeConfig, ServeFlags};
-
-/// The only setting of the packaged file. The unit `levada.service` may write there.
-const DATA_DIR: &str = "/var/lib/levada";
+use crate::connection::PACKAGE_DATA_DIR as DATA_DIR;
 
 #[test]
 fn the_page_of_flags_is_up_to_date() {

@@ -7,6 +7,7 @@ use std::io::{self, IsTerminal as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 
 use levada_model::Principal;
 use levada_node::{Node, OperatorFiles};
@@ -38,18 +39,9 @@ pub(super) fn announce(node: &Node, scheme: &str, config: &ServeConfig, printer:
     if let Some(engine) = engine {
         let (local, path) = (local_url(scheme, node.address()), OperatorFiles::token_path(data_dir));
         let code = may_print_secrets(printer.format()).then(|| engine.create_login_code(&Principal::operator()).ok());
-        let link = code.flatten().map(|code| login_link(&local, code.secret.expose()));
-        let dashboard = match &link {
-            Some(link) => format!("{link}\n                   This link works once, within an hour."),
-            None => "`levada login-link` prints a link that logs you in".to_owned(),
-        };
-        text += &format!(
-            "\n\nClients have to log in.\n  dashboard:       {dashboard}\n  operator token:  {}\n  for a program:   \
-             export LEVADA_URL={local} LEVADA_DATA_DIR={}\n                   levada token create NAME\n                   \
-             levada grant NAME produce PREFIX",
-            path.display(),
-            shell_word(&std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.clone()).to_string_lossy()),
-        );
+        let link =
+            code.flatten().map(|code| login_link(config.public_url.as_ref().unwrap_or(&local), code.secret.expose()));
+        text += &next_steps(&local, node.address(), data_dir, link.as_deref());
         (ready["operator_token_file"], ready["login_link"]) = (json!(path), json!(link));
     }
     print(printer, ready, text);
@@ -60,15 +52,48 @@ pub(crate) fn login_link(url: &str, code: &str) -> String {
     format!("{}/#login={code}", url.trim_end_matches('/'))
 }
 
-/// Where programs on this machine reach a listener.
+/// The URL of a listener for programs on this machine.
 pub(super) fn local_url(scheme: &str, address: SocketAddr) -> String {
-    // 0.0.0.0 and [::] stand for all addresses, and a client cannot connect to them on every system.
-    let ip = match address.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
-        ip => ip,
+    format!("{scheme}://{}", local_address(address))
+}
+
+/// 0.0.0.0 and `[::]` stand for all addresses, and a client cannot connect to them on every system.
+pub(crate) fn local_address(listener: SocketAddr) -> SocketAddr {
+    match listener.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, listener.port()).into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, listener.port()).into(),
+        _ => listener,
+    }
+}
+
+/// How the operator logs in, and lets a program in.
+fn next_steps(url: &str, listener: SocketAddr, data_dir: &Path, link: Option<&str>) -> String {
+    let data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
+    let token_path = OperatorFiles::token_path(&data_dir);
+    let (variable, path) = if local_address(listener).ip().is_loopback() {
+        ("LEVADA_DATA_DIR", &data_dir)
+    } else {
+        ("LEVADA_TOKEN_FILE", &token_path)
     };
-    format!("{scheme}://{}", SocketAddr::new(ip, address.port()))
+    let mut text = format!("\n\nClients have to log in. The operator token is in {}.", token_path.display());
+    text.extend(link.map(|link| {
+        format!(
+            "\nThis link opens the dashboard once, within an hour, also with another name of this node:\n\n  {link}"
+        )
+    }));
+    text + &format!(
+        "
+
+On this machine:
+
+  export LEVADA_URL={} {variable}={}
+  levada login-link                   # a new link to the dashboard
+  levada token create NAME            # a token for a program
+  levada grant NAME produce PREFIX    # what that program may do
+",
+        shell_word(url),
+        shell_word(&path.to_string_lossy()),
+    )
 }
 
 /// Text that goes to a file or a pipe is usually the log of a service or of a container.
@@ -83,7 +108,7 @@ fn is_journal() -> bool {
 }
 
 fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|char| char.is_alphanumeric() || "/._-".contains(char));
+    let is_plain = text.chars().all(|char| char.is_alphanumeric() || "/:._-".contains(char));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 

@@ -43,6 +43,8 @@ const SETTINGS: &[(&str, &str, &str)] = &[
     ("sse-heartbeat-ms", "1", "2"),
     ("ws-ping-interval-ms", "1", "2"),
     ("ws-slow-reader-timeout-ms", "1", "2"),
+    ("jwt-algorithms", "ES384,PS256", "RS512"),
+    ("jwt-groups-claim", "roles", "a.b"),
     ("join", "a.example:1,b.example:2", "c.example:3"),
     ("voters", "5", "5"),
     ("node-timeout-ms", "1", "2"),

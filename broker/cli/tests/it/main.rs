@@ -26,6 +26,7 @@ mod module_proofs;
 mod modules;
 mod produce;
 mod program;
+mod security;
 mod serve;
 mod shutdown;
 mod topics;

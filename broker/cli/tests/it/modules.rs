@@ -47,6 +47,8 @@ fn a_module_is_uploaded_used_and_deleted() {
     server.levada(&[&config[..], &["validator.config={\"at_least\":5}"]].concat()).ok();
     let described = server.levada(&["module", "describe", "strong"]).ok();
     assert!(described.contains("used by: validator of quakes") && described.contains("calls"), "{described}");
+    let activated = server.levada(&["module", "activate", "strong", "1"]);
+    assert!(activated.err.starts_with("strong is used by: validator of quakes;"), "{activated:?}");
     let refused = server.levada(&["module", "delete", "strong"]).failed(1);
     assert!(refused.contains("validator of quakes"), "{refused}");
     server.levada(&["topic", "alter", "quakes", "--reset", "validator", "--reset", "validator.config"]).ok();

@@ -126,6 +126,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-tls",
             "levada-engine",
             "levada-extension",
+            "levada-input",
             "levada-kafka",
             "levada-log",
             "levada-model",

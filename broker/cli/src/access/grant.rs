@@ -1,0 +1,192 @@
+//! `levada grant` and `levada revoke`. The words for operations and presets are those of the JSON.
+
+use anyhow::bail;
+use clap::{Args, Subcommand};
+use levada_api::{ChangeGrants, Grant, OperationWord, PatternWord, PresetGrant, PresetWord, ResourceWord};
+use levada_client::Client;
+use serde_json::{Value, from_value, json};
+
+use super::{explain, subject};
+use crate::failure::Usage;
+use crate::output::{Printer, one_line, plain, table};
+
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, disable_help_subcommand = true)]
+#[command(after_help = "Examples:
+  levada grant sensor produce telemetry.
+  levada grant group:analysts consume
+  levada grant ada admin
+  levada grant billing read,write --topic invoices
+  levada grant billing read --group billing- --prefix
+  levada grant list billing
+
+For the names that begin with PREFIX:
+  produce  write to topics, and use transactional ids
+  consume  read topics, be a member of consumer groups, use modules
+  develop  everything with topics, consumer groups, transactional ids, modules and processors
+For the whole cluster:
+  monitor  describe everything, and read the metrics
+  admin    everything, also with principals and nodes")]
+pub(crate) struct GrantCommand {
+    #[command(subcommand)]
+    list: Option<List>,
+    #[command(flatten)]
+    args: Option<GrantArgs>,
+}
+
+#[derive(Debug, Subcommand)]
+enum List {
+    /// List all grants.
+    List {
+        /// Only those to this principal, to `group:NAME` or to `everyone`.
+        name: Option<String>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct GrantArgs {
+    /// A principal, `group:NAME` for a group of principals, or `everyone` who has logged in.
+    name: String,
+    /// `produce`, `consume`, `develop`, `monitor` or `admin`. Or, with a flag for the resource, operations separated by commas:
+    /// `describe`, `read`, `write`, `create`, `alter`, `delete`.
+    #[arg(value_parser = permission)]
+    permission: Permission,
+    /// For `produce`, `consume` and `develop`: the start of the names. [default: all names]
+    #[arg(value_name = "PREFIX", conflicts_with = "resource")]
+    start: Option<String>,
+    /// The operations are on this topic.
+    #[arg(long, group = "resource", value_name = "NAME")]
+    topic: Option<String>,
+    /// The operations are on this consumer group.
+    #[arg(long, group = "resource", value_name = "NAME")]
+    group: Option<String>,
+    /// The operations are on this transactional id.
+    #[arg(long, group = "resource", value_name = "ID")]
+    transactional_id: Option<String>,
+    /// The operations are on this module.
+    #[arg(long, group = "resource", value_name = "NAME")]
+    module: Option<String>,
+    /// The operations are on this processor.
+    #[arg(long, group = "resource", value_name = "NAME")]
+    processor: Option<String>,
+    /// The operations are on the cluster.
+    #[arg(long, group = "resource")]
+    cluster: bool,
+    /// The operations are also on all names that begin with that name.
+    #[arg(long, requires = "resource")]
+    prefix: bool,
+}
+
+#[derive(Clone, Debug)]
+enum Permission {
+    Preset(PresetWord),
+    Operations(Vec<OperationWord>),
+}
+
+pub(super) async fn run(command: GrantCommand, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
+    let Some(args) = command.args else {
+        let name = command.list.and_then(|List::List { name }| name);
+        let grants = client.grants(name.as_deref().map(subject).transpose()?).await?;
+        return Ok(printer.list(&grants, grant_table(&grants))?);
+    };
+    let (added, name) = (client.add_grants(&args.request()?).await?, &args.name);
+    let text = match &added.grants[..] {
+        [] => format!("{name} already has this grant"),
+        grants => format!("{name} may now{}", sentences(grants)),
+    };
+    printer.result(&added, text)?;
+    // A grant creates its principal, so a mistyped name is no error.
+    let is_local = !name.contains(':') && name != "everyone";
+    if is_local && client.tokens(Some(name)).await.is_ok_and(|tokens| tokens.is_empty()) {
+        explain(printer, format!("{name} has no token yet; `levada token create {name}` creates one"));
+    }
+    Ok(())
+}
+
+/// It fails if nothing was removed: the user must not believe that a permission is gone.
+pub(super) async fn revoke(args: &GrantArgs, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
+    let (removed, name) = (client.revoke_grants(&args.request()?).await?, &args.name);
+    if removed.grants.is_empty() {
+        bail!("{name} has no such grant; name the same resource or prefix as `levada grant list {name}` shows");
+    }
+    printer.result(&removed, format!("revoked from {name}:{}", sentences(&removed.grants)))?;
+    if client.grants(Some(name)).await.is_ok_and(|left| !left.is_empty()) {
+        explain(printer, format!("{name} has other grants; `levada grant list {name}` shows them"));
+    }
+    Ok(())
+}
+
+pub(super) fn grant_table(grants: &[Grant]) -> String {
+    let rows = grants.iter().map(|grant| [grant.to.clone(), operations_text(grant), resources_text(grant)]);
+    if grants.is_empty() { "no grants".to_owned() } else { table(["TO", "OPERATIONS", "ON"], rows) }
+}
+
+impl GrantArgs {
+    fn request(&self) -> Result<ChangeGrants, Usage> {
+        let (to, mut request) = (subject(&self.name)?.to_owned(), ChangeGrants::default());
+        let rule = match (&self.permission, self.resource()) {
+            (Permission::Preset(PresetWord::Monitor | PresetWord::Admin), None) if self.start.is_some() => {
+                "monitor and admin are for the whole cluster; leave out the prefix, or use develop"
+            }
+            (Permission::Preset(preset), None) => {
+                let prefix = self.start.clone().unwrap_or_default();
+                request.presets.push(PresetGrant { to, preset: *preset, prefix });
+                return Ok(request);
+            }
+            (Permission::Operations(operations), Some((resource, name))) => {
+                let pattern = if self.prefix || self.cluster { PatternWord::Prefix } else { PatternWord::Literal };
+                request.grants.push(Grant { to, resource, pattern, name, operations: operations.clone() });
+                return Ok(request);
+            }
+            (Permission::Preset(_), Some(_)) => "for one resource, name operations, such as `read --topic orders`",
+            (Permission::Operations(_), None) => {
+                "operations need a resource: --topic, --group, --transactional-id, --module, --processor or --cluster"
+            }
+        };
+        Err(Usage(rule.to_owned()))
+    }
+
+    fn resource(&self) -> Option<(ResourceWord, String)> {
+        let named = [
+            (ResourceWord::Topic, &self.topic),
+            (ResourceWord::Group, &self.group),
+            (ResourceWord::TransactionalId, &self.transactional_id),
+            (ResourceWord::Module, &self.module),
+            (ResourceWord::Processor, &self.processor),
+            (ResourceWord::Cluster, &self.cluster.then(String::new)),
+        ];
+        named.into_iter().find_map(|(kind, name)| Some((kind, name.clone()?)))
+    }
+}
+
+fn permission(text: &str) -> Result<Permission, &'static str> {
+    let operations = || from_value(Value::from_iter(text.split(','))).map(Permission::Operations);
+    from_value(json!(text)).map(Permission::Preset).or_else(|_| operations()).map_err(|_| {
+        "expected produce, consume, develop, monitor or admin, or operations: describe, read, write, create, alter, delete"
+    })
+}
+
+/// An indented line for each grant, such as `write topics that begin with telemetry.`.
+fn sentences(grants: &[Grant]) -> String {
+    grants.iter().map(|grant| format!("\n  {} {}", operations_text(grant), resources_text(grant))).collect()
+}
+
+fn operations_text(grant: &Grant) -> String {
+    grant.operations.iter().map(|operation| plain(&json!(operation))).collect::<Vec<_>>().join(", ")
+}
+
+fn resources_text(grant: &Grant) -> String {
+    let kind = match grant.resource {
+        ResourceWord::Topic => "topic",
+        ResourceWord::Group => "consumer group",
+        ResourceWord::TransactionalId => "transactional id",
+        ResourceWord::Module => "module",
+        ResourceWord::Processor => "processor",
+        ResourceWord::Cluster => return "the cluster".to_owned(),
+    };
+    match (grant.pattern, one_line(grant.name.as_bytes())) {
+        (PatternWord::Literal, name) => format!("{kind} {name}"),
+        (PatternWord::Prefix, name) if name.is_empty() => format!("all {kind}s"),
+        (PatternWord::Prefix, name) => format!("{kind}s that begin with {name}"),
+    }
+}

@@ -1,0 +1,140 @@
+//! `levada token` and `levada ticket`. As text, standard output gets only the new secret, so that a shell can take it.
+
+use clap::{Args, Subcommand};
+use levada_api::{CreateTicket, CreateToken, CreatedToken, RotateToken, Token};
+use levada_client::Client;
+use levada_model::CredentialId;
+use serde_json::json;
+
+use super::{duration_ms, explain, subject};
+use crate::failure::Usage;
+use crate::output::{Printer, table, time_text};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TokenCommand {
+    /// Create a token, and its principal if that is new. The first principal turns the login on.
+    #[command(after_help = "Examples:
+  TOKEN=$(levada token create sensor)
+  levada token create sensor-17 --groups sensors --lifetime never > sensor-17.token")]
+    Create {
+        /// Name of the principal: a-z 0-9 . _ -
+        name: String,
+        /// What the token is for.
+        #[arg(long, value_name = "TEXT")]
+        description: Option<String>,
+        /// How long it is valid, such as `90d` or `12h`, or `never` to expire. [default: a year]
+        #[arg(long, value_name = "DURATION", value_parser = lifetime)]
+        lifetime: Option<Lifetime>,
+        /// All groups of the principal, separated by commas. Without it they do not change.
+        #[arg(long, value_name = "GROUP", value_delimiter = ',')]
+        groups: Vec<String>,
+    },
+    /// List tokens, without their secrets.
+    List {
+        /// Only those of this principal.
+        name: Option<String>,
+    },
+    /// Create a token that replaces another one.
+    Rotate {
+        /// Id of the old token, from `levada token list`.
+        id: String,
+        /// How long the old token still works.
+        #[arg(long, value_name = "DURATION", value_parser = duration_ms, default_value = "1h")]
+        grace: u64,
+    },
+    /// Revoke a token. Its connections, sessions and tickets end too.
+    Revoke {
+        /// Id of the token, from `levada token list`.
+        id: String,
+    },
+}
+
+/// Milliseconds; none: for ever.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Lifetime(Option<u64>);
+
+#[derive(Debug, Args)]
+pub(crate) struct TicketCommand {
+    /// The topics that the ticket reads.
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// How long it is valid, such as `30s`; at most a day. [default: 10 minutes]
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
+    lifetime: Option<u64>,
+}
+
+pub(super) async fn run(command: TokenCommand, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
+    match command {
+        TokenCommand::Create { name, description, lifetime, groups } => {
+            let lifetime_ms = lifetime.map(|Lifetime(ms)| ms);
+            let new = CreateToken { principal: name, description, lifetime_ms, groups, ..CreateToken::default() };
+            let created = client.create_token(&new).await?;
+            print_created(&created, printer)?;
+            // A principal that creates its own token may not list grants.
+            if new.groups.is_empty() && has_no_permissions(&created.principal, client).await.unwrap_or(false) {
+                let name = &created.principal;
+                explain(
+                    printer,
+                    format!("{name} has no grant yet; give it one, e.g. `levada grant {name} produce PREFIX`"),
+                );
+            }
+        }
+        TokenCommand::List { name } => list(client.tokens(name.as_deref().map(subject).transpose()?).await?, printer)?,
+        TokenCommand::Rotate { id, grace } => {
+            let id = token_id(&id)?;
+            let created = client.rotate_token(&id, RotateToken { grace_ms: Some(grace) }).await?;
+            print_created(&created, printer)?;
+            let end = time_text(created.created_at.saturating_add_unsigned(grace));
+            explain(printer, format!("the old token {id} ends at {end} at the latest"));
+        }
+        TokenCommand::Revoke { id } => {
+            let id = token_id(&id)?;
+            client.revoke_token(&id).await?;
+            printer.result(&json!({ "revoked": id }), format!("revoked token {id}"))?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn ticket(command: TicketCommand, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
+    let request = CreateTicket { topics: command.topics, lifetime_ms: command.lifetime };
+    let created = client.create_ticket(&request).await?;
+    printer.result(&created, &created.ticket.0)?;
+    let (topics, end) = (request.topics.join(", "), time_text(created.expires_at));
+    explain(printer, format!("with ?ticket= in its URL, a page reads {topics} until {end}"));
+    Ok(())
+}
+
+fn print_created(created: &CreatedToken, printer: &mut Printer) -> std::io::Result<()> {
+    printer.result(created, &created.token.0)?;
+    let CreatedToken { id, principal, expires_at, .. } = created;
+    let end = expires_at.map_or_else(|| "until it is revoked".to_owned(), |time| format!("until {}", time_text(time)));
+    explain(printer, format!("created token {id} for {principal}, valid {end}; it is shown only this once"));
+    Ok(())
+}
+
+async fn has_no_permissions(name: &str, client: &Client) -> anyhow::Result<bool> {
+    Ok(client.principal(name).await?.groups.is_empty() && client.grants(Some(name)).await?.is_empty())
+}
+
+fn list(mut tokens: Vec<Token>, printer: &mut Printer) -> std::io::Result<()> {
+    if tokens.is_empty() {
+        return printer.list(&tokens, "no tokens");
+    }
+    tokens.sort_by(|one, other| (&one.principal, one.created_at).cmp(&(&other.principal, other.created_at)));
+    let rows = tokens.iter().map(|token| {
+        let expires = token.expires_at.map_or_else(|| "never".to_owned(), time_text);
+        [token.id.clone(), token.principal.clone(), time_text(token.created_at), expires, token.description.clone()]
+    });
+    printer.list(&tokens, table(["ID", "PRINCIPAL", "CREATED", "EXPIRES", "DESCRIPTION"], rows))
+}
+
+/// An id, or the id in a whole token, which must not reach the path of a request.
+fn token_id(text: &str) -> Result<String, Usage> {
+    let id = text.strip_prefix("lvd_").and_then(|rest| rest.split('_').next()).unwrap_or(text).parse::<CredentialId>();
+    id.map(String::from).map_err(|error| Usage(format!("{error}; `levada token list` shows the ids")))
+}
+
+fn lifetime(text: &str) -> Result<Lifetime, String> {
+    if text == "never" { Ok(Lifetime(None)) } else { duration_ms(text).map(|ms| Lifetime(Some(ms))) }
+}
