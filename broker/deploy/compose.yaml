@@ -2,19 +2,18 @@
 #
 #     openssl rand -hex 32 > cluster-secret && chmod 644 cluster-secret
 #     docker compose --project-name levada up --detach --build
+#     docker compose --project-name levada exec node-1 levada token create NAME
 #
-# The broker has no login yet: everyone who can connect may read, write and delete all data. So the ports are published on
-# loopback only. HTTP has the ports 8081 to 8083, and Kafka 9092 to 9094.
+# Clients have to log in. They use no TLS, so the ports are published on loopback only. HTTP has the ports 8081 to 8083, and Kafka
+# 9092 to 9094.
 
 x-node: &node
   build:
     context: ../..
     dockerfile: broker/deploy/Containerfile
   environment:
-    LEVADA_AUTH: "off"
     LEVADA_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
     LEVADA_KAFKA_LISTEN: 0.0.0.0:9092
-    LEVADA_ALLOWED_HOSTS: node-1,node-2,node-3
   secrets: [cluster-secret]
   restart: unless-stopped
   stop_grace_period: 2m
