@@ -2,6 +2,7 @@
 
 const INTEGER = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
 const SHORT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 2 });
+const LIST = new Intl.ListFormat('en-GB');
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
 const TIME_UNITS = [
   ['d', 86_400_000],
@@ -22,6 +23,11 @@ export function formatRate(rate: number): string {
 /** "1 record", "1,200 records". */
 export function plural(count: number, noun: string, nouns = `${noun}s`): string {
   return `${formatCount(count)} ${count === 1 ? noun : nouns}`;
+}
+
+/** "read, write and alter". */
+export function formatList(words: string[]): string {
+  return LIST.format(words);
 }
 
 export function formatBytes(bytes: number): string {

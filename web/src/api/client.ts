@@ -22,6 +22,11 @@ export class ApiError extends Error {
     return new ApiError(error instanceof Error ? error.message : String(error));
   }
 
+  /** Whether a permission is missing. The message names it. */
+  get isDenied(): boolean {
+    return this.problem?.code === 'denied';
+  }
+
   /** What the broker says about the field at a JSON pointer, or about a part of that field. */
   at(pointer: string): string | undefined {
     return this.problem?.errors?.find((error) => `${error.pointer}/`.startsWith(`${pointer}/`))?.detail;

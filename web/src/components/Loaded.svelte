@@ -10,6 +10,8 @@
 
 {#if resource.value !== undefined && resource.error?.problem?.retryable !== false}
   {@render children(resource.value)}
+{:else if resource.error?.isDenied}
+  <State kind="empty" title="You may not see {what}" text={resource.error.message} />
 {:else if resource.error}
   <State kind="error" title="Cannot load {what}" text={resource.error.message}>
     <button class="btn small" onclick={() => resource.refresh()}>Retry now</button>

@@ -12,6 +12,7 @@
     valueOf,
     type StoredRecord,
   } from '../records/payload';
+  import { session } from '../state/session.svelte';
   import CopyButton from './CopyButton.svelte';
   import Icon from './Icon.svelte';
   import PayloadText from './PayloadText.svelte';
@@ -92,7 +93,7 @@
         text={location.origin + recordHref(topic, record.partition, record.offset)}
         label="Copy link"
       />
-      <CopyButton text="curl {quoteForShell(address)}" label="Copy as curl" />
+      <CopyButton text="curl {quoteForShell(address)}{session.curlLogin}" label="Copy as curl" />
       {#if value}<a
           class="btn small"
           href="{address}?raw"

@@ -9,7 +9,10 @@
 <nav class="tabs" aria-label={label}>
   {#each Object.entries(tabs) as [id, text], index (id)}
     {const tab = $derived(index === 0 ? undefined : id)}
-    <a href={router.withQuery({ tab })} aria-current={router.query('tab') === tab ? 'page' : undefined}>
+    <a
+      href={router.withQuery({ tab, cursor: undefined })}
+      aria-current={router.query('tab') === tab ? 'page' : undefined}
+    >
       {text}
     </a>
   {/each}

@@ -5,6 +5,7 @@
   import { href } from '../links';
   import { router } from '../state/router.svelte';
   import { samples } from '../state/samples.svelte';
+  import Brand from './Brand.svelte';
   import { MAIN_SECTIONS, SECTIONS } from './sections';
 
   let { onkeys }: { onkeys: () => void } = $props();
@@ -22,14 +23,9 @@
 </script>
 
 <nav aria-label="Pages">
-  <a class="brand" href="/">
-    <svg width="22" height="22" aria-hidden="true">
-      <path class="level" d="M7 11.5h8V17H7z" /><path class="banks" d="M1.5 5.5H6V18h10V5.5h4.5" />
-    </svg>
-    levada
-  </a>
-  {#each SECTIONS as { id, title, icon }, index (id)}
-    {#if index === MAIN_SECTIONS}<hr />{/if}
+  <a class="brand" href="/"><Brand /></a>
+  {#each SECTIONS as { id, title, icon, startsGroup }, index (id)}
+    {#if startsGroup}<hr />{/if}
     <a
       class={['section', { more: index >= MAIN_SECTIONS }]}
       href={href(id)}
@@ -58,30 +54,15 @@
     flex-direction: column;
     height: 100vh;
     padding: 14px 12px;
+    overflow-y: auto;
   }
   .brand {
-    display: flex;
-    align-items: center;
-    gap: 9px;
-    height: 28px;
     margin-bottom: 18px;
     padding: 0 8px;
-    font-size: 17px;
-    font-weight: 600;
-    letter-spacing: -0.015em;
-  }
-  .level {
-    fill: var(--water);
-  }
-  .banks {
-    fill: none;
-    stroke: var(--ink);
-    stroke-width: 1.8;
-    stroke-linejoin: round;
-    stroke-linecap: round;
   }
   .section {
     display: flex;
+    flex: none;
     align-items: center;
     gap: 10px;
     height: var(--control);
@@ -112,7 +93,7 @@
   .foot {
     display: grid;
     margin-top: auto;
-    padding: 0 8px;
+    padding: 12px 8px 0;
     font-size: 12px;
     line-height: 24px;
   }

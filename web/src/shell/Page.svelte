@@ -3,6 +3,8 @@
   import PageTitle from '../components/PageTitle.svelte';
   import State from '../components/State.svelte';
   import { samples } from '../state/samples.svelte';
+  import { session } from '../state/session.svelte';
+  import LimitedPage from './LimitedPage.svelte';
   import type { Section } from './sections';
 
   let { section, name }: { section?: Section; name?: string } = $props();
@@ -26,7 +28,9 @@
 {/snippet}
 
 <svelte:boundary {failed} onerror={(error) => reportError(error)}>
-  {#if section && name === undefined}
+  {#if section?.needsCluster && !session.seesCluster}
+    <LimitedPage title={section.title} />
+  {:else if section && name === undefined}
     {#await section.index() then { default: Index }}<Index />{:catch error}{@render failed(error)}{/await}
   {:else if section?.detail && name !== undefined}
     {#await section.detail() then { default: Detail }}<Detail {name} />{:catch error}{@render failed(

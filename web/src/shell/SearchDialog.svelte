@@ -12,6 +12,12 @@
 
   const PAGES: Destination[] = [
     ...SECTIONS.map(({ id, title, icon }) => ({ name: title, kind: 'page', icon, href: href(id) })),
+    {
+      name: 'Principals',
+      kind: 'page',
+      icon: 'principal',
+      href: href('tokens', undefined, { tab: 'principals' }),
+    },
     { name: 'Create a topic', kind: 'action', icon: 'plus', href: href('topics', undefined, { new: 1 }) },
     {
       name: 'Create a processor',
@@ -19,6 +25,9 @@
       icon: 'plus',
       href: href('processors', undefined, { new: 1 }),
     },
+    { name: 'Create a token', kind: 'action', icon: 'plus', href: href('tokens', undefined, { new: 1 }) },
+    { name: 'Add a grant', kind: 'action', icon: 'plus', href: href('grants', undefined, { new: 1 }) },
+    { name: 'Set a quota', kind: 'action', icon: 'plus', href: href('quotas', undefined, { new: 1 }) },
   ];
 
   const objects = new Resource(loadDestinations);

@@ -11,7 +11,8 @@ export interface Destination {
   href: string;
 }
 
-const RESULTS_MAX = 12;
+/** An empty query lists every page: narrow screens have no other way to most of them. */
+const RESULTS_MAX = 14;
 
 export async function loadDestinations(): Promise<Destination[]> {
   const [topics, processors, modules, groups] = await Promise.all([

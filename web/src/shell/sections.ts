@@ -8,6 +8,10 @@ export interface Section {
   id: string;
   title: string;
   icon: IconName;
+  /** The side bar has a line above it. */
+  startsGroup?: boolean;
+  /** It shows nothing without the permission to describe the cluster. */
+  needsCluster?: boolean;
   index: () => Promise<{ default: Component }>;
   /** The page at `/ui/ID/NAME`. It is created again when the name changes. */
   detail?: () => Promise<{ default: Component<{ name: string }> }>;
@@ -21,6 +25,7 @@ export const SECTIONS: Section[] = [
     id: '',
     title: 'Overview',
     icon: 'overview',
+    needsCluster: true,
     index: () => import('../pages/overview/OverviewPage.svelte'),
   },
   {
@@ -55,6 +60,7 @@ export const SECTIONS: Section[] = [
     id: 'produce',
     title: 'Produce',
     icon: 'out',
+    startsGroup: true,
     index: () => import('../pages/produce/ProducePage.svelte'),
   },
   {
@@ -70,5 +76,21 @@ export const SECTIONS: Section[] = [
     icon: 'transaction',
     index: () => import('../pages/transactions/TransactionsPage.svelte'),
   },
-  { id: 'server', title: 'Server', icon: 'server', index: () => import('../pages/server/ServerPage.svelte') },
+  {
+    id: 'server',
+    title: 'Server',
+    icon: 'server',
+    needsCluster: true,
+    index: () => import('../pages/server/ServerPage.svelte'),
+  },
+  {
+    id: 'tokens',
+    title: 'Tokens',
+    icon: 'token',
+    startsGroup: true,
+    index: () => import('../pages/tokens/TokensPage.svelte'),
+  },
+  { id: 'grants', title: 'Grants', icon: 'grant', index: () => import('../pages/grants/GrantsPage.svelte') },
+  { id: 'quotas', title: 'Quotas', icon: 'quota', index: () => import('../pages/quotas/QuotasPage.svelte') },
+  { id: 'audit', title: 'Audit', icon: 'audit', index: () => import('../pages/audit/AuditPage.svelte') },
 ];

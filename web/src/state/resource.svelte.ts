@@ -1,6 +1,8 @@
 // Requests as reactive state: a `Resource` reads, an `Action` changes something.
 
+import { untrack } from 'svelte';
 import { ApiError } from '../api/client';
+import { session } from './session.svelte';
 
 const RETRY_MS = 2000;
 
@@ -8,7 +10,8 @@ const RETRY_MS = 2000;
  * Data of a component; create it while the component starts.
  *
  * It loads again when state changes that `load` reads before its first `await`, every `everyMs` while the tab is
- * visible, and after a temporary error. The last value stays until the next one arrives.
+ * visible, and after a temporary error. The last value stays until the next one arrives. Without a permission it
+ * does not poll, and waits for a change of the user's grants.
  */
 export class Resource<T> {
   value = $state.raw<T>();
@@ -21,6 +24,10 @@ export class Resource<T> {
       const abort = new AbortController();
       void this.#load(load, abort.signal, everyMs);
       return () => abort.abort();
+    });
+    $effect(() => {
+      void session.permissions;
+      untrack(() => this.error?.isDenied && this.refresh());
     });
   }
 
@@ -37,6 +44,7 @@ export class Resource<T> {
     } catch (error) {
       if (signal.aborted) return;
       this.error = ApiError.from(error);
+      if (this.error.isDenied) return;
       if (this.error.problem?.retryable ?? true) waitMs = RETRY_MS;
     }
     if (waitMs === undefined) return;

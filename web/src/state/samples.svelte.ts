@@ -1,6 +1,7 @@
 // The broker's metric samples of the last 15 minutes. Their stream also shows whether the broker responds.
 
 import type { Schemas } from '../api/client';
+import { session } from './session.svelte';
 
 export type Sample = Schemas['Sample'];
 
@@ -55,8 +56,21 @@ class Samples {
     if (document.hidden) return;
     this.#source = new EventSource(`/v1/samples?after=${this.#received.at(-1)?.time ?? 0}`);
     this.#source.onmessage = ({ data }: MessageEvent<string>) => this.#receive(JSON.parse(data) as Sample);
-    this.#source.onerror = () => this.#retryLater();
+    this.#source.onerror = () => {
+      // An event stream hides its status, so only another request shows an ended session or a lost permission.
+      session.check();
+      this.#retryLater();
+    };
     this.#expectSample();
+  }
+
+  /** Closes the stream, and forgets what it has sent. */
+  clear(): void {
+    this.#close();
+    clearTimeout(this.#publishTimer);
+    this.#received = [];
+    this.all = [];
+    this.retryAt = undefined;
   }
 
   #receive(sample: Sample) {

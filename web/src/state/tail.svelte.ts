@@ -5,6 +5,7 @@ import { subscribe, type Subscription } from '../client/levada';
 import { parseFilter, type Filter } from '../records/filter';
 import type { StoredRecord } from '../records/payload';
 import { interleave, keepLast } from '../records/rows';
+import { session } from './session.svelte';
 
 const DRAW_MS = 200;
 /** The records between two draws. It limits a page to 20,000 records a second. */
@@ -23,7 +24,8 @@ export class Tail {
   error = $state.raw<ApiError>();
 
   readonly #topic: string;
-  readonly #from: string;
+  /** The start, and then the cursor after the received records. */
+  #from: string;
   readonly #filter: Filter;
   #subscription?: Subscription;
   #counts = { ...this.counts };
@@ -39,7 +41,9 @@ export class Tail {
     this.#filter = filter;
   }
 
-  start(): void {
+  /** `resumes`: it continues after the end of a session. */
+  start(resumes = false): void {
+    const droppedEarlier = this.#counts.dropped;
     this.#subscription = subscribe({
       topics: [this.#topic],
       from: this.#from,
@@ -48,14 +52,23 @@ export class Tail {
       filterConfig: this.#filter.module?.config,
       credit: CREDIT,
       onRecords: (records) => this.#receive(records),
-      onProgress: ({ lag, dropped }) => {
-        Object.assign(this.#counts, { lag, dropped });
+      onProgress: ({ cursor, lag, dropped }) => {
+        [this.#from, resumes] = [cursor, false];
+        Object.assign(this.#counts, { lag, dropped: droppedEarlier + dropped });
         this.#reachedEnd ||= lag === 0;
         if (this.#reachedEnd && !this.caughtUp) this.#draw();
         else void this.#drawSoon();
       },
       onGap: ({ from, to }) => (this.#counts.removed += to - from),
-      onError: (problem) => (this.error = ApiError.from(problem)),
+      onConnection: (connected) => {
+        if (!connected) session.check();
+      },
+      onError: (problem) => {
+        session.check();
+        // The user may have logged in again. A new connection has the new cookie.
+        if (problem.status === 401 && !resumes) this.start(true);
+        else this.error = ApiError.from(problem);
+      },
     });
   }
 

@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Page } from '@playwright/test';
 import { expect, readFeed, test, type Broker } from '../browser/harness';
-import { ROOT } from '../browser/harness/broker';
+import { bearer, ROOT } from '../browser/harness/broker';
+import { createToken, logIn } from '../browser/harness/logins';
 import {
   consume,
   FIRST_VERSION,
@@ -60,6 +61,68 @@ test('a broker at work', async ({ page, broker }) => {
   end.abort();
   await traffic;
 });
+
+test.describe(() => {
+  test.use({ serve: '--auth=on' });
+  test('a broker with a login', async ({ page, broker }) => {
+    await prepareAccess(broker);
+    await page.goto('/');
+    await capture(page, 'login', 'needs a login');
+    await logIn(page, broker.readOperatorToken(), 'operator');
+    for (const [name, text] of [
+      ['tokens', 'expires in'],
+      ['grants', 'that begin with'],
+      ['quotas', 'Share of the limit'],
+      ['audit', 'create token'],
+    ] as const) {
+      await page.goto(`/ui/${name}`);
+      await capture(page, name, text);
+    }
+  });
+});
+
+async function prepareAccess(broker: Broker) {
+  await broker.feed('earthquakes');
+  await broker.feed('flights', { count: 2000 });
+  for (const [principal, description, days, groups] of [
+    ['station-anchorage', 'Sends the earthquakes of Alaska', 365, ['stations']],
+    ['station-pasadena', 'Sends the earthquakes of California', 9, ['stations']],
+    ['website', 'Makes the tickets of the live map', 90, []],
+    ['prometheus', 'Reads the metrics', 365, []],
+  ] as const)
+    await broker.request('POST', '/v1/tokens', {
+      principal,
+      description,
+      groups,
+      lifetime_ms: days * 24 * HOUR_MS,
+    });
+  const { token } = await createToken(broker, 'delay-board', 'develop', 'flights');
+  await broker.request('POST', '/v1/grants', {
+    presets: [
+      { to: 'group:stations', preset: 'produce', prefix: 'earthquakes' },
+      { to: 'prometheus', preset: 'monitor', prefix: '' },
+    ],
+    grants: ['earthquakes', 'flights'].map((name) => ({
+      to: 'website',
+      resource: 'topic',
+      pattern: 'literal',
+      name,
+      operations: ['read'],
+    })),
+  });
+  await broker.request('PATCH', '/v1/quotas/everyone', { requests_per_second: 2000, connections: 100 });
+  await broker.request('PATCH', '/v1/quotas/group:stations', {
+    bytes_in_per_second: 2 ** 16,
+    connections: 4,
+  });
+  await broker.request('PATCH', '/v1/quotas/website', {
+    bytes_out_per_second: 2 ** 23,
+    module_ms_per_second: 100,
+  });
+  const quotas = ['earthquakes', 'flights'].map((prefix) => ({ prefix, max_bytes: 2 ** 20 }));
+  await broker.request('PATCH', '/v1/storage-quotas', { quotas });
+  await broker.request('POST', '/v1/topics', { name: 'flights.delayed' }, bearer(token));
+}
 
 async function prepare(broker: Broker) {
   await broker.feed('earthquakes');

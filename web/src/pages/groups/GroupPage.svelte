@@ -13,6 +13,7 @@
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
   import { groupMetric, samples } from '../../state/samples.svelte';
+  import { session } from '../../state/session.svelte';
   import CheckList from './CheckList.svelte';
   import Members from './Members.svelte';
   import NextStep from './NextStep.svelte';
@@ -86,15 +87,15 @@
         {#if selected}<NextStep {group} diagnosis={selected} />{/if}
       </div>
       <div>
-        <Plot
-          title="Trend of the lag"
-          values={[
-            ...samples.series(groupMetric(name, 'lag')),
-            sum(report.partitions, ({ position }) => (position.commit ? position.lag : 0)),
-          ]}
-          format={formatCount}
-          waiting={isStuck(report.worst)}
-        />
+        {#if session.seesCluster}<Plot
+            title="Trend of the lag"
+            values={[
+              ...samples.series(groupMetric(name, 'lag')),
+              sum(report.partitions, ({ position }) => (position.commit ? position.lag : 0)),
+            ]}
+            format={formatCount}
+            waiting={isStuck(report.worst)}
+          />{/if}
         {#if selected}<CheckList diagnosis={selected} />{/if}
       </div>
     </section>

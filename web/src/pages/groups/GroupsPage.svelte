@@ -14,6 +14,7 @@
   import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
   import { groupMetric, samples } from '../../state/samples.svelte';
+  import { session } from '../../state/session.svelte';
   import { isStuck, topicsOf } from './ladder';
   import { reportOn, statusOf } from './report';
 
@@ -84,7 +85,9 @@
               <tr>
                 <th>Group</th><th class="opt">Topics</th><th class="num opt">Members</th><th class="num">
                   Lag
-                </th><th class="num opt">Time lag</th><th class="opt">Trend</th><th>State</th>
+                </th><th class="num opt">Time lag</th>{#if session.seesCluster}<th class="opt">
+                    Trend
+                  </th>{/if}<th>State</th>
               </tr>
             </thead>
             <tbody>
@@ -97,12 +100,12 @@
                   <td class="num opt">{group.members.length}</td>
                   <td class={['num', { wait: isStuck(worst) }]}>{formatCount(lag)}</td>
                   <td class="num opt mid">{lagMs === undefined ? 'unknown' : formatDuration(lagMs)}</td>
-                  <td class="opt">
-                    <Sparkline
-                      values={samples.series(groupMetric(group.group, 'lag'))}
-                      waiting={isStuck(worst)}
-                    />
-                  </td>
+                  {#if session.seesCluster}<td class="opt">
+                      <Sparkline
+                        values={samples.series(groupMetric(group.group, 'lag'))}
+                        waiting={isStuck(worst)}
+                      />
+                    </td>{/if}
                   <td><Status {kind} text={text.replace(/^(is|has) /, '')} /></td>
                 </tr>
               {/each}

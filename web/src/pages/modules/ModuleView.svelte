@@ -15,6 +15,7 @@
   import DryRunResult from './DryRunResult.svelte';
   import InputSentence from './InputSentence.svelte';
   import Upload from './Upload.svelte';
+  import Users from './Users.svelte';
   import Versions from './Versions.svelte';
   import { cellsOf } from './comparison';
   import { dryRun, emptyConfig, type DryRunInputs, type readUsage } from './inputs';
@@ -73,6 +74,7 @@
   const activation = new Action();
   /** The version that the button activates: the selected one, or if that is active, the one that it is compared with. */
   const candidate = $derived(version === active ? inputs.against : version);
+  const changesUsers = $derived(candidate > 0 && module.used_by.length > 0);
 
   async function activate() {
     const against = version === active ? candidate : active;
@@ -93,6 +95,11 @@
       worlds={selected?.worlds ?? []}
       topics={usage.topics}
     />{/if}
+  {#if changesUsers}
+    <p id="activation" class="lead">
+      An activation changes <Users {module} /> at once, except where a version is pinned.
+    </p>
+  {/if}
   {#snippet actions()}
     {#if version === active && ['transform', 'aggregator'].includes(inputs.world) && !configError}
       <a
@@ -108,7 +115,11 @@
       </a>
     {/if}
     {#if candidate > 0}
-      <button class={['btn', { go: candidate > active }]} onclick={() => activation.run(activate)}>
+      <button
+        class={['btn', { go: candidate > active }]}
+        aria-describedby={changesUsers ? 'activation' : undefined}
+        onclick={() => activation.run(activate)}
+      >
         {candidate > active ? 'Activate' : 'Roll back to'} version {candidate}
       </button>
     {/if}

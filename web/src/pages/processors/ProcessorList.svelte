@@ -12,6 +12,7 @@
   import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
   import { processorMetric, samples } from '../../state/samples.svelte';
+  import { session } from '../../state/session.svelte';
   import { statusOf, summaryOf } from './stages';
 
   const resource = new Resource(listProcessors, 2000);
@@ -45,9 +46,9 @@
               <tr>
                 <th>Processor</th><th class="opt">Reads</th><th class="opt">Computes</th><th class="opt">
                   Writes
-                </th><th class="num opt">Records/s</th><th class="opt">Trend</th><th class="num">Lag</th><th>
-                  State
-                </th>
+                </th>{#if session.seesCluster}<th class="num opt">Records/s</th><th class="opt">
+                    Trend
+                  </th>{/if}<th class="num">Lag</th><th> State </th>
               </tr>
             </thead>
             <tbody>
@@ -59,8 +60,8 @@
                   <td class="mid opt">{document.sources.map(({ topic }) => topic).join(', ')}</td>
                   <td class="opt">{summaryOf(document)}</td>
                   <td class="mid opt">{document.sink.topic}</td>
-                  <td class="num opt">{formatRate(rates.at(-1) ?? 0)}</td>
-                  <td class="opt"><Sparkline values={rates} /></td>
+                  {#if session.seesCluster}<td class="num opt">{formatRate(rates.at(-1) ?? 0)}</td>
+                    <td class="opt"><Sparkline values={rates} /></td>{/if}
                   <td class="num">{formatCount(sum(tasks, ({ lag }) => lag))}</td>
                   <td>
                     <Status {...statusOf(processor)} />

@@ -9,9 +9,11 @@
   import { formatCount } from '../../format';
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
+  import { session } from '../../state/session.svelte';
   import Controls from './Controls.svelte';
   import Errors from './Errors.svelte';
   import Output from './Output.svelte';
+  import Owner from './Owner.svelte';
   import Tasks from './Tasks.svelte';
   import Topology from './Topology.svelte';
   import Warning from './Warning.svelte';
@@ -42,6 +44,11 @@
           <span>{lag > 0 ? `lag ${formatCount(lag)}` : 'no lag'}</span>
           <span>{document.guarantee === 'at-least-once' ? 'at least once' : 'exactly once'}</span>
           <span>version {processor.version}</span>
+          {#if session.login?.required}<Owner
+              processor={name}
+              owner={processor.owner}
+              onchange={() => resource.refresh()}
+            />{/if}
           {#if waiting && processor.state === 'running'}<span class="wait">{waiting}</span>{/if}
         </div>
         {#snippet actions()}<Controls {name} {processor} onchange={() => resource.refresh()} />{/snippet}

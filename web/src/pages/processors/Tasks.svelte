@@ -5,6 +5,7 @@
   import Time from '../../components/Time.svelte';
   import { formatBytes, formatCount } from '../../format';
   import { processorMetric, samples } from '../../state/samples.svelte';
+  import { session } from '../../state/session.svelte';
   import type { Processor } from './requests';
 
   let { processor }: { processor: Processor } = $props();
@@ -21,15 +22,19 @@
   ] as const;
 </script>
 
-<div>
-  <Plot title="Records in" unit="/s" values={samples.rates(processorMetric(processor.name, 'records_in'))} />
-  <Plot
-    title="Records out"
-    unit="/s"
-    values={samples.rates(processorMetric(processor.name, 'records_out'))}
-  />
-  <Plot title="Lag" waiting values={samples.series(processorMetric(processor.name, 'lag'))} />
-</div>
+{#if session.seesCluster}<div>
+    <Plot
+      title="Records in"
+      unit="/s"
+      values={samples.rates(processorMetric(processor.name, 'records_in'))}
+    />
+    <Plot
+      title="Records out"
+      unit="/s"
+      values={samples.rates(processorMetric(processor.name, 'records_out'))}
+    />
+    <Plot title="Lag" waiting values={samples.series(processorMetric(processor.name, 'lag'))} />
+  </div>{/if}
 <Scroller label="Tasks" maxHeight="520px">
   <table>
     <thead>

@@ -10,6 +10,7 @@
   import { parsePosition } from '../../records/payload';
   import { Action, Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
+  import { session } from '../../state/session.svelte';
   import { checkValue, draftOf, encodeBody, newDraft, PLACEHOLDERS, toCurl } from './draft';
   import DraftFields from './DraftFields.svelte';
   import FileUpload from './FileUpload.svelte';
@@ -27,7 +28,9 @@
 
   const topic = $derived(router.query('topic') ?? '');
   const unknown = $derived(topic && topics.value?.every(({ name }) => name !== topic));
-  const curl = $derived(toCurl(location.origin, topic || 'TOPIC', encodeBody(draft, 1, 1)));
+  const curl = $derived(
+    toCurl(location.origin, topic || 'TOPIC', encodeBody(draft, 1, 1)) + session.curlLogin,
+  );
 
   const original = parsePosition(router.query('record'));
   if (original) void copying.run(async () => (draft = draftOf(await readRecord(topic, original))));

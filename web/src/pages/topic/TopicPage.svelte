@@ -3,12 +3,14 @@
   import { countBytes, countOffsets, listReaders, readTopic } from '../../api/topics';
   import Loaded from '../../components/Loaded.svelte';
   import PageTitle from '../../components/PageTitle.svelte';
+  import State from '../../components/State.svelte';
   import Tabs from '../../components/Tabs.svelte';
   import { formatBytes, formatDuration, formatRate, plural } from '../../format';
   import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
   import { samples, topicMetric } from '../../state/samples.svelte';
+  import { session } from '../../state/session.svelte';
   import PartitionsTab from './PartitionsTab.svelte';
   import ReadersTab from './ReadersTab.svelte';
   import RecordsTab from './RecordsTab.svelte';
@@ -42,7 +44,9 @@
           </b>
         </span>
       {/if}
-      <span><b>{formatRate(samples.rate(topicMetric(name, 'records_in')))}</b> in/s</span>
+      {#if session.seesCluster}<span>
+          <b>{formatRate(samples.rate(topicMetric(name, 'records_in')))}</b> in/s
+        </span>{/if}
       {#if readers.value}{@render fact(plural(readers.value.length, 'reader'))}{/if}
     </div>
   {/if}
@@ -66,6 +70,12 @@
       <SettingsTab {topic} readers={readers.value ?? []} onchange={() => resource.refresh()} />
     {:else if tab === 'readers'}
       <ReadersTab topic={name} {readers} />
+    {:else if !session.mayRead(topic)}
+      <State
+        kind="empty"
+        title="You may not read the records"
+        text="They need the permission to read the topic {name}."
+      />
     {:else}
       {#key topic.id}<RecordsTab {topic} />{/key}
     {/if}

@@ -5,13 +5,16 @@
   import Time from '../../components/Time.svelte';
   import { Resource } from '../../state/resource.svelte';
   import { samples, topicMetric } from '../../state/samples.svelte';
+  import { session } from '../../state/session.svelte';
 
   let { topic }: { topic: Topic } = $props();
 
   const name = $derived(topic.name);
   const sampled = $derived(samples.all.findLast(topicMetric(name, 'records_in'))?.time);
   /** 0 while no read is needed. It changes when records arrive that the samples leave out. */
-  const unsampledOffsets = $derived(samples.latest && !sampled ? countOffsets(topic.partitions) : 0);
+  const unsampledOffsets = $derived(
+    samples.latest && !sampled && session.mayRead(topic) ? countOffsets(topic.partitions) : 0,
+  );
 
   const read = new Resource(async (signal) => {
     if (unsampledOffsets === 0) return undefined;

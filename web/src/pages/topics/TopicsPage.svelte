@@ -11,6 +11,7 @@
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
   import { samples, topicMetric } from '../../state/samples.svelte';
+  import { session } from '../../state/session.svelte';
   import CreateTopicDialog from './CreateTopicDialog.svelte';
   import LastRecord from './LastRecord.svelte';
 
@@ -76,7 +77,11 @@
   {#if found.length === 0}
     <State
       kind="empty"
-      title={search ? `No topic has "${search}" in its name` : 'No topics yet'}
+      title={search
+        ? `No topic has "${search}" in its name`
+        : session.hasAllPermissions
+          ? 'No topics yet'
+          : 'No topics that you may see'}
       text="A topic is a log of records. Create one, and then produce to it."
     />
   {:else}
@@ -85,13 +90,15 @@
         <thead>
           <tr>
             {@render sortable('', 'Topic')}
-            <th class="opt">Last 3 minutes</th>
-            {@render sortable('rate', 'In/s', 'num')}
+            {#if session.seesCluster}<th class="opt">Last 3 minutes</th>
+              {@render sortable('rate', 'In/s', 'num')}{/if}
             {@render sortable('records', 'Records', 'num')}
             {@render sortable('size', 'Size', 'num')}
-            <th class="num opt">Partitions</th><th class="num opt">Readers</th><th class="num opt">
-              Last record
-            </th>
+            <th class="num opt">Partitions</th><th class="num opt">Readers</th>{#if session.seesCluster}<th
+                class="num opt"
+              >
+                Last record
+              </th>{/if}
           </tr>
         </thead>
         <tbody>
@@ -109,13 +116,13 @@
                     unavailable
                   </span>{/if}
               </td>
-              <td class="trend opt"><Sparkline values={rates} width={160} /></td>
-              <td class="num">{topic.internal ? '–' : formatRate(rates.at(-1) ?? 0)}</td>
+              {#if session.seesCluster}<td class="trend opt"><Sparkline values={rates} width={160} /></td>
+                <td class="num">{topic.internal ? '–' : formatRate(rates.at(-1) ?? 0)}</td>{/if}
               <td class="num">{formatCount(countOffsets(topic.partitions))}</td>
               <td class="num">{formatBytes(countBytes(topic.partitions))}</td>
               <td class="num opt">{formatCount(topic.partition_count)}</td>
               <td class="num opt">{readers.value?.filter((reader) => reader.topic === topic.name).length}</td>
-              <td class="num opt mid"><LastRecord {topic} /></td>
+              {#if session.seesCluster}<td class="num opt mid"><LastRecord {topic} /></td>{/if}
             </tr>
           {/each}
         </tbody>

@@ -1,10 +1,11 @@
 // The real program with a data directory of its own, and the requests that prepare a test.
-import { spawn, type ChildProcess } from 'node:child_process';
+import { execFile, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 
 export const ROOT = fileURLToPath(new URL('../../../..', import.meta.url));
 export const PROGRAM = process.env.LEVADA_PROGRAM ?? join(ROOT, 'target/debug/levada');
@@ -17,6 +18,10 @@ export function readFeed(feed: Feed): string[] {
   return readFileSync(join(ROOT, `broker/server/tests/data/${feed}.ndjson`), 'utf8')
     .trimEnd()
     .split('\n');
+}
+
+export function bearer(token: string) {
+  return { Authorization: `Bearer ${token}` };
 }
 
 export class Broker {
@@ -58,6 +63,17 @@ export class Broker {
     if (this.#process?.kill(signal)) await once(this.#process, 'exit');
   }
 
+  /** The token with all permissions. Each start has another one. */
+  readOperatorToken(): string {
+    return readFileSync(join(this.#directory, 'operator-token'), 'utf8').trim();
+  }
+
+  /** The output of another command of the program, which finds the operator token by itself. */
+  async run(...command: string[]): Promise<string> {
+    const env = { LEVADA_URL: this.url, LEVADA_DATA_DIR: this.#directory };
+    return (await promisify(execFile)(PROGRAM, command, { env })).stdout;
+  }
+
   /** The CPU time of the program so far. It needs Linux, which counts in steps of 10 ms. */
   readCpuMs(): number {
     const fields = readFileSync(`/proc/${String(this.#process?.pid)}/stat`, 'utf8').split(' ');
@@ -69,7 +85,10 @@ export class Broker {
     rmSync(this.#directory, { recursive: true });
   }
 
-  /** Sends a request and fails on an error status. A text is sent unchanged as JSON, and bytes as a module. */
+  /**
+   * Sends a request and fails on an error status. A text is sent unchanged as JSON, and bytes as a module. With
+   * `--auth=on` the operator sends it.
+   */
   async request<T = unknown>(method: string, path: string, body?: unknown, headers = {}): Promise<T> {
     const isModule = body instanceof Uint8Array;
     const response = await fetch(this.url + path, {
@@ -78,6 +97,7 @@ export class Broker {
       headers: {
         'Content-Type': isModule ? 'application/wasm' : 'application/json',
         Connection: 'close',
+        ...(this.#options.includes('--auth=on') && bearer(this.readOperatorToken())),
         ...headers,
       },
       body: isModule ? new Uint8Array(body) : typeof body === 'string' ? body : JSON.stringify(body),

@@ -12,10 +12,13 @@ interface Fixtures {
   /** More options of `levada serve`, such as `--demo`, with spaces between them. */
   serve: string;
   broker: Broker;
+  /** The test's own servers to which its page may send requests too. */
+  otherOrigins: string[];
 }
 
 export const test = base.extend<Fixtures>({
   serve: ['', { option: true }],
+  otherOrigins: [[], { option: true }],
 
   broker: async ({ serve }, use, info) => {
     const broker = new Broker(serve.split(' ').filter(Boolean));
@@ -30,8 +33,8 @@ export const test = base.extend<Fixtures>({
 
   baseURL: ({ broker }, use) => use(broker.url),
 
-  page: async ({ page, context, broker }, use) => {
-    if (process.env.LEVADA_DIST) await serveBuild(context, process.env.LEVADA_DIST);
+  page: async ({ page, context, broker, otherOrigins }, use) => {
+    if (process.env.LEVADA_DIST) await serveBuild(context, broker.url, process.env.LEVADA_DIST);
     const faults: string[] = [];
     page.on('pageerror', (error) => faults.push(error.stack ?? error.message));
     page.on('console', (message) => {
@@ -39,7 +42,8 @@ export const test = base.extend<Fixtures>({
     });
     page.on('request', (request) => {
       const url = request.url();
-      if (url.startsWith('http') && new URL(url).origin !== broker.url) faults.push(`request to ${url}`);
+      if (url.startsWith('http') && ![broker.url, ...otherOrigins].includes(new URL(url).origin))
+        faults.push(`request to ${url}`);
     });
     await use(page);
     expect(faults).toEqual([]);
@@ -47,10 +51,10 @@ export const test = base.extend<Fixtures>({
 });
 
 /** Serves the pages from a folder, so that a change can be tested without a new build of the program. */
-async function serveBuild(context: BrowserContext, folder: string): Promise<void> {
+async function serveBuild(context: BrowserContext, url: string, folder: string): Promise<void> {
   await context.grantPermissions(['local-network-access']);
   await context.route(
-    ({ pathname }) => /^\/($|ui\/|assets\/|client\/|examples\/)/.test(pathname),
+    ({ origin, pathname }) => origin === url && /^\/($|ui\/|assets\/|client\/|examples\/)/.test(pathname),
     (route) => {
       const { pathname } = new URL(route.request().url());
       return route.fulfill({ path: join(folder, /^\/($|ui\/)/.test(pathname) ? 'index.html' : pathname) });

@@ -1,0 +1,11 @@
+// What the broker sends to the dashboard after `#`. Browsers do not send that part, so it reaches no log.
+
+const ERROR_CHARACTERS_MAX = 300;
+
+/** The code of a one-time link, or why the company login failed. `undefined` for any other fragment. */
+export function parseLoginFragment(hash: string): { code?: string; error?: string } | undefined {
+  const fields = new URLSearchParams(hash.slice(1));
+  const [code, error] = [fields.get('login'), fields.get('login-error')];
+  if (code !== null) return { code };
+  return error === null ? undefined : { error: error.slice(0, ERROR_CHARACTERS_MAX) };
+}
