@@ -19,7 +19,7 @@
     <div class="stack">
       <div>
         <h2 id="first-principal">This broker needs no login yet</h2>
-        <p class="mid">{@render consequence()} So only the operator may create it.</p>
+        <p class="mid">{@render consequence()} So only the operator may do that.</p>
       </div>
       <OperatorHelp />
     </div>

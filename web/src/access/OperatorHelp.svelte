@@ -1,4 +1,6 @@
 <!-- @component How the operator of a broker gets in. -->
+<script lang="ts"></script>
+
 <dl class="mid">
   <dt>The operator token</dt>
   <dd>

@@ -25,7 +25,7 @@
 
 <style>
   ul {
-    max-width: 720px;
+    max-width: 920px;
     border-top: 1px solid var(--line);
   }
   li {

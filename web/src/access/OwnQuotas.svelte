@@ -5,9 +5,9 @@
   import { formatLimit, QUOTA_NAMES, QUOTAS } from './quotas';
 
   const figures = $derived(
-    QUOTA_NAMES.flatMap((quota): [string, string][] => {
+    QUOTA_NAMES.flatMap((quota): [string, string, string][] => {
       const limit = session.user?.quotas[quota];
-      return limit ? [[QUOTAS[quota].label, formatLimit(quota, limit)]] : [];
+      return limit ? [[QUOTAS[quota].label, formatLimit(quota, limit), 'at most']] : [];
     }),
   );
 </script>

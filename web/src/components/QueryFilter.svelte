@@ -32,6 +32,6 @@
 
 <style>
   input {
-    flex: 0 1 320px;
+    flex: 0 1 360px;
   }
 </style>

@@ -9,8 +9,9 @@
 
   const WARNING_TITLES: Record<string, string> = {
     'auth-off': 'The login is off',
-    'behind-proxy': 'Behind a proxy without a login',
+    'behind-proxy': 'Behind a proxy',
   };
+  const FLAG = /(--[\w=-]+)/;
   const ENDS_SOON_MS = 5 * 60_000;
 
   const leftMs = $derived(session.user?.expires_at ? session.user.expires_at - now() : Infinity);
@@ -25,7 +26,9 @@
 <div class="banners stack">
   {#each session.login?.warnings ?? [] as { code, detail } (code)}
     {const title = $derived(WARNING_TITLES[code])}
-    {#if title}<Notice {title}>{detail}</Notice>{/if}
+    {#if title}<Notice {title}><p>
+{#each detail.split(FLAG) as part, index (index)}{#if index % 2}<code class="nb">{part}</code>{:else}{part}{/if}{/each}
+</p></Notice>{/if}
   {/each}
   {#if session.notice}
     <Notice title={session.notice.title}>
@@ -55,5 +58,8 @@
   .banners:has(:global(*)) {
     gap: 8px;
     padding: 16px var(--page-margin) 0;
+  }
+  p::first-letter {
+    text-transform: uppercase;
   }
 </style>

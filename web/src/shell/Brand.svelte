@@ -1,4 +1,6 @@
 <!-- @component The mark and name of Levada. -->
+<script lang="ts"></script>
+
 <span>
   <svg width="22" height="22" aria-hidden="true">
     <path class="level" d="M7 11.5h8V17H7z" /><path class="banks" d="M1.5 5.5H6V18h10V5.5h4.5" />

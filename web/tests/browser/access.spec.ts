@@ -185,6 +185,7 @@ test.describe('with a login', () => {
       presets: [{ to: 'ana', preset: 'consume', prefix: 'shop.' }],
     });
     await expect(main).toContainText('ana may not read topic shop.orders');
+    await expect(main).toContainText('It continues by itself');
     await page.getByRole('button', { name: 'Change owner' }).click();
     await page.getByLabel('New owner').fill('operator');
     await page.keyboard.press('Enter');

@@ -40,7 +40,7 @@ test('only grants that differ in nothing but their kind become one rule', () => 
 });
 
 test.each<[Partial<Rule>, string]>([
-  [{ operations: ['write', 'read'] }, 'read and write topics that begin with'],
+  [{ operations: ['write', 'read'] }, 'read and write to topics that begin with'],
   [{ pattern: 'literal' }, 'read the topic'],
   [{ ...PRESETS.consume, name: '' }, 'read all topics, consumer groups and modules'],
   [{ resources: ['cluster'], name: '', operations: ['alter'] }, 'alter the cluster'],

@@ -30,7 +30,7 @@
   }
 </script>
 
-<div class="filters"><QueryFilter parameter="to" label="Whole name of a subject" /></div>
+<div class="filters"><QueryFilter parameter="to" label="Filter by subject (whole name)" /></div>
 <Loaded {resource} what="the grants">
   {#snippet children({ grants, next_cursor })}
     {const rules = $derived(rulesOf(grants))}
@@ -103,7 +103,11 @@
 
 <style>
   .subject {
-    width: 22%;
+    width: 18%;
+  }
+  td.prose:first-child {
+    min-width: 104px;
+    vertical-align: top;
   }
   .continued {
     border-bottom: 0;

@@ -7,6 +7,7 @@
   import Status from '../../components/Status.svelte';
   import Tabs from '../../components/Tabs.svelte';
   import { formatCount } from '../../format';
+  import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
   import { session } from '../../state/session.svelte';
@@ -56,7 +57,13 @@
       {#if failure}
         <div class="stack part">
           <p role="alert">
-            <b class="fail">{failure.reason}</b><br />Fix the module or the document, then resume.
+            <b class="fail">{failure.reason}</b><br />
+            {#if failure.reason.startsWith('its owner ')}
+              It continues by itself when its owner has the permissions again, or with another owner.
+              {#if session.seesCluster}<a class="link" href={href('grants', undefined, { to: processor.owner })}>Show the grants</a>{/if}
+            {:else}
+              Fix the module or the document, then resume.
+            {/if}
           </p>
           {#if failure.topic}<RecordAt
               topic={failure.topic}

@@ -44,10 +44,10 @@
   const changes = $derived(limits.filter(([quota, limit]) => limit !== (old?.[quota] ?? null)));
 
   async function save() {
-    const params = { path: { subject: subject.trim() } };
+    const params = { path: { name: subject.trim() } };
     const remove = changes.filter(([, limit]) => !limit).map(([quota]) => quota);
     const body = { ...Object.fromEntries(changes.filter(([, limit]) => limit)), remove };
-    await unwrap(api.PATCH('/v1/quotas/{subject}', { params, body }));
+    await unwrap(api.PATCH('/v1/quotas/{name}', { params, body }));
     session.check();
     onchange();
   }

@@ -50,7 +50,7 @@
   }
 </script>
 
-<div class="filters"><QueryFilter parameter="principal" label="Start of a name" /></div>
+<div class="filters"><QueryFilter parameter="principal" label="Filter by the start of the name" /></div>
 <Loaded {resource} what="the principals">
   {#snippet children({ principals, next_cursor })}
     {#if principals.length === 0}

@@ -43,6 +43,11 @@
   let revoking = $state.raw<Schemas['Token']>();
   let grace = $state('After 1 hour');
 
+  /** The broker sorts by id, so only a list of one page can have another order. */
+  function byPrincipal(a: Schemas['Token'], b: Schemas['Token']): number {
+    return a.principal.localeCompare(b.principal) || b.created_at - a.created_at;
+  }
+
   async function rotate(id: string) {
     const request = { params: { path: { id } }, body: { grace_ms: GRACES[grace] } };
     oncreate(await unwrap(api.POST('/v1/tokens/{id}/rotate', request)));
@@ -55,7 +60,7 @@
 </script>
 
 <div class="filters">
-  {#if session.mayManage}<QueryFilter parameter="principal" label="Whole name of a principal" />{/if}
+  {#if session.mayManage}<QueryFilter parameter="principal" label="Filter by principal (whole name)" />{/if}
 </div>
 <Loaded {resource} what="the tokens">
   {#snippet children({ tokens, next_cursor })}
@@ -77,7 +82,7 @@
             </tr>
           </thead>
           <tbody>
-            {#each tokens as token (token.id)}
+            {#each cursor || next_cursor ? tokens : tokens.toSorted(byPrincipal) as token (token.id)}
               {const expiry = $derived(expiryOf(token.expires_at, now()))}
               <tr>
                 <td class="prose">
