@@ -52,7 +52,10 @@ export function wordsOf({ operations, resources, pattern, name }: Rule): { verbs
   const verbs =
     operations.length === OPERATIONS.length
       ? 'do everything with'
-      : formatList(OPERATIONS.filter((operation) => operations.includes(operation))).replace(/write$/, 'write to');
+      : formatList(OPERATIONS.filter((operation) => operations.includes(operation))).replace(
+          /write$/,
+          'write to',
+        );
   const nouns = resources.filter((kind) => kind !== 'cluster').map((kind) => RESOURCE_NOUNS[kind]);
   const plurals = nouns.map((noun) => `${noun}s`);
   if (pattern === 'literal') return { verbs, objects: `the ${formatList(nouns)}` };

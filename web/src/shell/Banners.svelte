@@ -26,9 +26,13 @@
 <div class="banners stack">
   {#each session.login?.warnings ?? [] as { code, detail } (code)}
     {const title = $derived(WARNING_TITLES[code])}
-    {#if title}<Notice {title}><p>
-{#each detail.split(FLAG) as part, index (index)}{#if index % 2}<code class="nb">{part}</code>{:else}{part}{/if}{/each}
-</p></Notice>{/if}
+    {#if title}<Notice {title}>
+        <p>
+          {#each detail.split(FLAG) as part, index (index)}{#if index % 2}<code class="nb">
+                {part}
+              </code>{:else}{part}{/if}{/each}
+        </p>
+      </Notice>{/if}
   {/each}
   {#if session.notice}
     <Notice title={session.notice.title}>

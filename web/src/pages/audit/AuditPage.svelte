@@ -38,7 +38,7 @@
         <State
           kind="empty"
           title="No entries yet"
-          text="The broker creates the topic {AUDIT_TOPIC} with the first login. Changes without a login are not recorded."
+          text="The broker creates the topic {AUDIT_TOPIC} with its first entry. It makes entries only while clients have to log in."
         />
         <FirstPrincipal />
       {/if}

@@ -139,6 +139,8 @@
     <State kind="error" title="The config is not JSON" text={configError} />
   {:else if run.error?.problem?.code === 'invalid-module-config'}
     <State kind="empty" title="Change the config in the sentence above" text={run.error.message} />
+  {:else if run.error?.isDenied}
+    <State kind="empty" title="You may not try it on {inputs.topic}" text={run.error.message} />
   {:else if run.error}
     <State kind="error" title="The dry run failed" text={run.error.message} />
   {:else if fault}

@@ -7,6 +7,7 @@
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
   import { samples } from '../../state/samples.svelte';
+  import { session } from '../../state/session.svelte';
   import { DEMO_PROCESSOR, DEMO_TOPIC, findUntouchedDemo } from './demo';
   import FirstRun from './FirstRun.svelte';
   import { topicRate } from './flow';
@@ -33,7 +34,7 @@
         <a class="btn go" href={href('topics', undefined, { new: 1 })}>Create a topic</a>
         <a class="btn" href="/docs">Read the API reference</a>
       </State>
-    {:else if demo && router.query('view') !== 'flow'}<FirstRun
+    {:else if demo && session.mayRead(demo) && router.query('view') !== 'flow'}<FirstRun
         topic={demo}
         {arriving}
         processor={inventory.processors.find(({ name }) => name === DEMO_PROCESSOR)?.name}

@@ -6,6 +6,7 @@
   import Problem from '../../components/Problem.svelte';
   import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
+  import { session } from '../../state/session.svelte';
   import LetterList from '../dead-letters/LetterList.svelte';
   import { letterReader } from '../dead-letters/reader';
 
@@ -15,7 +16,7 @@
     document.on_error?.topic
       ? [document.on_error.topic]
       : document.sources.map(({ topic }) => `${topic}.dead-letter`),
-  );
+  ).filter((topic) => session.may('read', 'topic', topic));
   const readers = topics.map((topic) => letterReader(topic, 500));
   const resource = new Resource(() => Promise.all(readers.map((read) => read())), 2000);
 </script>

@@ -60,7 +60,12 @@
             <b class="fail">{failure.reason}</b><br />
             {#if failure.reason.startsWith('its owner ')}
               It continues by itself when its owner has the permissions again, or with another owner.
-              {#if session.seesCluster}<a class="link" href={href('grants', undefined, { to: processor.owner })}>Show the grants</a>{/if}
+              {#if session.seesCluster}<a
+                  class="link"
+                  href={href('grants', undefined, { to: processor.owner })}
+                >
+                  Show the grants
+                </a>{/if}
             {:else}
               Fix the module or the document, then resume.
             {/if}

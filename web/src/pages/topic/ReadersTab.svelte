@@ -8,7 +8,7 @@
   import { href } from '../../links';
   import type { Resource } from '../../state/resource.svelte';
 
-  let { topic, readers }: { topic: string; readers: Resource<Schemas['Reader'][]> } = $props();
+  let { topic, readers }: { topic: string; readers: Resource<Schemas['Reader'][] | undefined> } = $props();
 
   const KINDS = {
     group: 'Consumer group',
@@ -19,7 +19,7 @@
 </script>
 
 <Loaded resource={readers} what="the readers">
-  {#snippet children(list)}
+  {#snippet children(list = [])}
     {#if list.length === 0}
       <State
         kind="empty"

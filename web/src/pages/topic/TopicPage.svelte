@@ -19,7 +19,7 @@
   let { name }: { name: string } = $props();
 
   const resource = new Resource(() => readTopic(name), 2000);
-  const readers = new Resource(() => listReaders(name), 3000);
+  const readers = new Resource(async () => (session.seesCluster ? listReaders(name) : undefined), 3000);
   const tab = $derived(router.query('tab'));
 </script>
 
@@ -62,13 +62,18 @@
   {#snippet children(topic)}
     <Tabs
       label="Topic"
-      tabs={{ records: 'Records', partitions: 'Partitions', settings: 'Settings', readers: 'Readers' }}
+      tabs={{
+        records: 'Records',
+        partitions: 'Partitions',
+        settings: 'Settings',
+        ...(session.seesCluster && { readers: 'Readers' }),
+      }}
     />
     {#if tab === 'partitions'}
       <PartitionsTab {topic} onchange={() => resource.refresh()} />
     {:else if tab === 'settings'}
       <SettingsTab {topic} readers={readers.value ?? []} onchange={() => resource.refresh()} />
-    {:else if tab === 'readers'}
+    {:else if tab === 'readers' && session.seesCluster}
       <ReadersTab topic={name} {readers} />
     {:else if !session.mayRead(topic)}
       <State

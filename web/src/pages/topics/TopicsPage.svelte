@@ -23,7 +23,7 @@
   };
 
   const topics = new Resource(listTopics, 5000);
-  const readers = new Resource(() => listReaders(), 5000);
+  const readers = new Resource(async () => (session.seesCluster ? listReaders() : undefined), 5000);
   let limit = $state(PAGE_ROWS);
 
   const search = $derived(router.query('search') ?? '');
@@ -94,7 +94,7 @@
               {@render sortable('rate', 'In/s', 'num')}{/if}
             {@render sortable('records', 'Records', 'num')}
             {@render sortable('size', 'Size', 'num')}
-            <th class="num opt">Partitions</th><th class="num opt">Readers</th>{#if session.seesCluster}<th
+            <th class="num opt">Partitions</th>{#if session.seesCluster}<th class="num opt">Readers</th><th
                 class="num opt"
               >
                 Last record
@@ -121,8 +121,9 @@
               <td class="num">{formatCount(countOffsets(topic.partitions))}</td>
               <td class="num">{formatBytes(countBytes(topic.partitions))}</td>
               <td class="num opt">{formatCount(topic.partition_count)}</td>
-              <td class="num opt">{readers.value?.filter((reader) => reader.topic === topic.name).length}</td>
-              {#if session.seesCluster}<td class="num opt mid"><LastRecord {topic} /></td>{/if}
+              {#if session.seesCluster}<td class="num opt">
+                  {readers.value?.filter((reader) => reader.topic === topic.name).length}
+                </td><td class="num opt mid"><LastRecord {topic} /></td>{/if}
             </tr>
           {/each}
         </tbody>
