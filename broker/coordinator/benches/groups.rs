@@ -70,6 +70,7 @@ impl Group {
             member_id: member(index),
             instance_id: None,
             client: "bench".to_owned(),
+            principal: None,
             topics: topics.0.iter().map(|(name, _)| name.clone()).collect(),
             assignor: "cooperative-sticky".into(),
             session_timeout_ms: 45_000,

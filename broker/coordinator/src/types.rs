@@ -179,6 +179,9 @@ pub struct NewMember {
     pub instance_id: Option<InstanceId>,
     /// The client's own name (its user agent).
     pub client: String,
+    /// The name of the principal that may use the member. The engine sets it; none: any principal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub principal: Option<Arc<str>>,
     /// Topics, at least one, each once.
     pub topics: Vec<TopicName>,
     /// The assignor that it votes for, with its config: any text.

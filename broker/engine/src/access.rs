@@ -4,8 +4,10 @@
 
 mod login;
 mod meter;
+mod tally;
 
 use std::collections::{BTreeMap, HashMap};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +20,7 @@ use tokio::time::timeout;
 
 pub use login::Presented;
 pub use meter::{CountedConnection, Meter};
+pub(crate) use tally::{Tally, TallyKind};
 
 /// When clients have to log in. Once a principal is stored, they always have to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,6 +61,8 @@ pub(crate) struct Access {
     version: WatchedValue<u64>,
     login_codes: Mutex<BTreeMap<CredentialId, Arc<Credential>>>,
     usage: Mutex<HashMap<Box<str>, Arc<meter::Usage>>>,
+    /// What the audit topic does not have yet, besides the entries of commands.
+    pub(crate) tally: Tally,
 }
 
 /// A new token for [`AccessOptions::operator_token`].
@@ -92,6 +97,7 @@ impl Access {
             version: WatchedValue::default(),
             login_codes: Mutex::default(),
             usage: Mutex::default(),
+            tally: Tally::default(),
         }
     }
 
@@ -112,37 +118,78 @@ impl Access {
         self.needs_login_in(&self.metadata.image().access)
     }
 
-    /// Checks an operation. Without a login, everyone may do everything.
+    /// Whether a principal is stored. Until then each principal has all permissions or none, and a node may be too old for logins.
+    pub(crate) fn has_principals(&self) -> bool {
+        self.metadata.image().access.has_principals()
+    }
+
+    /// The principal that acts for a stored owner. What `anonymous` owns belongs to the operator while a login is needed.
+    pub(crate) fn owner(&self, stored: &Principal) -> Principal {
+        if stored.is_anonymous() && self.needs_login() { Principal::operator() } else { stored.clone() }
+    }
+
+    /// Checks an attempt to do an operation. A rejection goes to the audit topic.
     pub(crate) fn authorize(
         &self,
         who: &Principal,
         operation: Operation,
         resource: Resource<'_>,
     ) -> Result<(), Denied> {
+        self.check(who, operation, resource).map_err(|denied| self.reject(denied))
+    }
+
+    /// Checks an operation that nobody has attempted. Without a login, everything is allowed except to a ticket.
+    pub(crate) fn check(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         let image = &self.metadata.image().access;
-        if self.needs_login_in(image) { image.authorize(who, operation, resource, self.now()) } else { Ok(()) }
+        if self.needs_login_in(image) {
+            image.authorize(who, operation, resource, self.now())
+        } else {
+            image.authorize_without_login(who, operation, resource, self.now())
+        }
     }
 
     /// Checks that the client has a valid login, if it needs one.
     pub(crate) fn check_login(&self, who: &Principal) -> Result<(), Denied> {
-        let image = &self.metadata.image().access;
-        let checked = if self.needs_login_in(image) { image.check_login(who, self.now()) } else { Ok(()) };
-        checked.map_err(|cause| Denied::new(who, Operation::Describe, Resource::Cluster, cause))
+        let (image, now) = (&self.metadata.image().access, self.now());
+        let checked =
+            if self.needs_login_in(image) { image.check_login(who, now) } else { image.check_without_login(who, now) };
+        checked.map_err(|cause| self.reject(Denied::new(who, Operation::Describe, Resource::Cluster, cause)))
     }
 
     /// Returns when `check` fails. It runs now, after each change of the permissions, and when the login of `who` expires.
     pub(crate) async fn until_denied(&self, who: &Principal, check: AccessCheck<'_>) -> Denied {
         loop {
-            let seen = self.version.read(|version| *version);
+            // Both before the check, so that no change and no expiry comes in between.
+            let (seen, left) = (self.version(), self.time_left(who));
             if let Err(denied) = check() {
                 return denied;
             }
             let changed = self.version.wait_for(|version| (*version != seen).then_some(()));
-            match self.time_left(who).filter(|left| !left.is_zero()) {
+            match left.filter(|left| !left.is_zero()) {
                 Some(left) => drop(timeout(left, changed).await),
                 None => changed.await,
             }
         }
+    }
+
+    /// Runs work that may wait, until `check` fails. It also runs after the work, so no result outlives the permission. Work that
+    /// is ready at once costs only that one check.
+    pub(crate) async fn while_allowed<T>(
+        &self,
+        who: &Principal,
+        check: AccessCheck<'_>,
+        work: Pin<&mut (dyn Future<Output = T> + Send + '_)>,
+    ) -> Result<T, Denied> {
+        tokio::select! {
+            biased;
+            result = work => check().map(|()| result),
+            denied = self.until_denied(who, check) => Err(denied),
+        }
+    }
+
+    /// A number that grows when the permissions may have changed.
+    pub(crate) fn version(&self) -> u64 {
+        self.version.read(|version| *version)
     }
 
     /// The time until the login of a principal ends by itself.

@@ -1,22 +1,25 @@
-//! What the audit topic says about each command.
+//! What the audit topic says about each command. Not here: how the entries reach the topic (`audit_topic`).
 
 use std::sync::Arc;
 
 use levada_access::{AccessChange, AccessImage, AuditEntry, Credential, Verifier};
-use levada_cluster::ACCESS_LEVEL;
-use levada_metadata::Command;
+use levada_cluster::{ACCESS_LEVEL, ReplicaChange, RowChange};
+use levada_metadata::{Command, Image};
 use levada_model::{CredentialId, Principal};
 
 use crate::context::Context;
 
 impl Context {
-    /// The command with its entries for the audit topic, if a client that has logged in proposes it.
+    /// The command with its entries for the audit topic, if a client proposes it and has to log in, or will have to afterwards.
     pub(crate) fn audited(&self, who: &Principal, command: Command) -> Command {
         let image = self.metadata.image();
-        if who.is_anonymous() || *who == Principal::broker() || image.nodes.feature_level() < ACCESS_LEVEL {
+        let turns_login_on =
+            matches!(&command, Command::ChangeAccess(all) if all.iter().any(AccessChange::stores_subject));
+        let is_audited = (self.access.needs_login() || turns_login_on) && image.nodes.feature_level() >= ACCESS_LEVEL;
+        if !is_audited || *who == Principal::broker() {
             return command;
         }
-        let (actions, now) = (actions(&command, &image.access), self.access.now());
+        let (actions, now) = (actions(&command, &image), self.access.now());
         let entries =
             actions.into_iter().map(|(action, resource)| Arc::new(AuditEntry::new(who, action, resource, now)));
         Command::Audited { entries: entries.collect(), command: Box::new(command) }
@@ -24,11 +27,52 @@ impl Context {
 }
 
 /// What a command does, and to what.
-fn actions(command: &Command, access: &AccessImage) -> Vec<(&'static str, String)> {
-    match command {
-        Command::ChangeAccess(changes) => changes.iter().map(|change| access_action(change, access)).collect(),
-        _ => Vec::new(),
-    }
+fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
+    vec![match command {
+        Command::ChangeAccess(changes) => {
+            return changes.iter().map(|change| access_action(change, &image.access)).collect();
+        }
+        Command::CreateTopic { name, .. } => ("create topic", name.to_string()),
+        // Without the values: the config of a module may be large, or confidential.
+        Command::AlterTopic { name, partitions, config, .. } => {
+            let changed = partitions.iter().map(|_| "partitions").chain(config.keys().map(String::as_str));
+            ("alter topic", format!("{name}: {}", changed.collect::<Vec<_>>().join(", ")))
+        }
+        Command::DeleteTopic { name } => ("delete topic", name.to_string()),
+        Command::PutModule { name, version, activate, .. } => {
+            ("put module", format!("{name}: {}{}", version.digest, if *activate { ", active" } else { "" }))
+        }
+        Command::ActivateModule { name, version } => ("activate module", format!("{name}@{version}")),
+        Command::DeleteModule { name } => ("delete module", name.to_string()),
+        Command::PutProcessor { name, .. } => ("put processor", name.to_string()),
+        Command::ResetPositions { with: Some(command), .. } => return actions(command, image),
+        Command::ResetPositions { name, .. } | Command::ResetProcessor { name, .. } => {
+            ("reset processor", name.to_string())
+        }
+        Command::PauseProcessor { name, paused } => {
+            (if *paused { "pause processor" } else { "resume processor" }, name.to_string())
+        }
+        Command::DeleteProcessor { name, .. } => ("delete processor", name.to_string()),
+        Command::SetProcessorOwner { name, owner } => ("set owner of processor", format!("{name}: {owner}")),
+        Command::DrainNode { node, draining } => {
+            (if *draining { "drain node" } else { "undrain node" }, node.to_string())
+        }
+        Command::RemoveNode { node } => ("remove node", node.to_string()),
+        Command::ChangeReplicas(rows) => replicas_action(rows, image),
+        _ => return Vec::new(),
+    }]
+}
+
+/// One entry, since an election may change all partitions. A client's rows all have the same kind of change.
+fn replicas_action(rows: &[RowChange<ReplicaChange>], image: &Image) -> (&'static str, String) {
+    let action = match rows.first().map(|row| &row.change) {
+        Some(ReplicaChange::Reassign(_)) => "reassign partition",
+        Some(ReplicaChange::ElectUnclean(_)) => "elect unclean leaders",
+        _ => "elect leaders",
+    };
+    let [row] = rows else { return (action, format!("{} partitions", rows.len())) };
+    let topic = image.topics.iter().find(|(_, topic)| topic.id == row.topic);
+    (action, format!("{} partition {}", topic.map_or("", |(name, _)| name.as_str()), row.partition))
 }
 
 fn access_action(change: &AccessChange, access: &AccessImage) -> (&'static str, String) {

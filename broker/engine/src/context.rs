@@ -25,6 +25,7 @@ use crate::counters::Counters;
 use crate::error::{FetchError, TopicError};
 use crate::modules::Modules;
 use crate::producer_ids::ProducerIds;
+use crate::storage_quotas::StorageQuotas;
 
 /// What all parts of the engine share.
 pub(crate) struct Context {
@@ -35,6 +36,7 @@ pub(crate) struct Context {
     pub(crate) modules: Arc<Modules>,
     pub(crate) access: Arc<Access>,
     pub(crate) authorizer: Arc<dyn Authorizer>,
+    pub(crate) storage_quotas: StorageQuotas,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) counters: Counters,
     /// Set once, when the engine begins to close.
@@ -117,7 +119,27 @@ impl Context {
     /// Whether the principal may do an operation, for example to select what a list shows.
     pub(crate) fn allows(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> bool {
         self.authorizer.authorize(who, operation, resource).is_ok()
-            && self.access.authorize(who, operation, resource).is_ok()
+            && self.access.check(who, operation, resource).is_ok()
+    }
+
+    /// Checks an attempt to do an operation with each of these topics.
+    pub(crate) fn authorize_topics<'a>(
+        &self,
+        who: &Principal,
+        operation: Operation,
+        topics: impl IntoIterator<Item = &'a TopicName>,
+    ) -> Result<(), Denied> {
+        let mut last = None;
+        // A list of partitions names each topic many times.
+        let mut distinct = topics.into_iter().filter(|topic| last.replace(*topic) != Some(*topic));
+        distinct.try_for_each(|topic| self.authorize(who, operation, Resource::Topic(topic)))
+    }
+
+    /// Checks an attempt to create a resource, or to change it if it exists. A principal that may do neither always gets the same
+    /// error, which so does not say whether the resource exists.
+    pub(crate) fn authorize_put(&self, who: &Principal, resource: Resource<'_>, exists: bool) -> Result<(), Denied> {
+        let alters = exists && [Operation::Alter, Operation::Create].iter().any(|it| self.allows(who, *it, resource));
+        self.authorize(who, if alters { Operation::Alter } else { Operation::Create }, resource)
     }
 
     /// The topic of this name, also if another node has just created it.
@@ -150,17 +172,16 @@ impl Context {
         Ok(())
     }
 
-    /// The topic, if `who` may read it.
-    pub(crate) async fn readable_topic(&self, who: &Principal, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
-        match self.known_readable_topic(who, name) {
+    /// As [`find_topic`](Self::find_topic), for a read.
+    pub(crate) async fn topic_to_read(&self, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
+        match self.known_topic_to_read(name) {
             Err(FetchError::NotFound(name)) => self.find_topic(&name).await?.ok_or(FetchError::NotFound(name)),
             known => known,
         }
     }
 
     /// The same among the topics that this node knows now.
-    pub(crate) fn known_readable_topic(&self, who: &Principal, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
-        self.authorize(who, Operation::Read, Resource::Topic(name))?;
+    pub(crate) fn known_topic_to_read(&self, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
         if self.is_closing() {
             return Err(FetchError::Closing);
         }
@@ -170,35 +191,33 @@ impl Context {
     /// As [`read_topics`](Self::read_topics), for one topic.
     pub(crate) async fn read_topic<T, F: Future<Output = Result<T, FetchError>>>(
         &self,
-        who: &Principal,
         name: &TopicName,
         read: impl Fn(Arc<Topic>) -> F,
     ) -> Result<T, FetchError> {
-        self.read_topics(who, std::slice::from_ref(name), |topics| read(topics[0].clone())).await
+        self.read_topics(std::slice::from_ref(name), |topics| read(topics[0].clone())).await
     }
 
-    /// Runs `read` on the [`readable_topic`](Self::readable_topic) of each name. A node that was paused or cut off may
-    /// learn during the read that one was an earlier topic of its name. Then it reads the present ones.
+    /// Runs `read` on the topic of each name. A node that was paused or cut off may learn during the read that one was an earlier
+    /// topic of its name. Then it reads the present ones.
     pub(crate) async fn read_topics<T, F: Future<Output = Result<T, FetchError>>>(
         &self,
-        who: &Principal,
         names: &[TopicName],
         read: impl Fn(&[Arc<Topic>]) -> F,
     ) -> Result<T, FetchError> {
-        let topics = self.readable_topics(who, names).await?;
+        let topics = self.topics_to_read(names).await?;
         let result = read(&topics).await;
         if !topics.iter().any(|topic| topic.is_deleted()) || self.is_alone() {
             return result;
         }
         drop(result);
         self.reconciled().await;
-        read(&self.readable_topics(who, names).await?).await
+        read(&self.topics_to_read(names).await?).await
     }
 
-    async fn readable_topics(&self, who: &Principal, names: &[TopicName]) -> Result<Vec<Arc<Topic>>, FetchError> {
+    async fn topics_to_read(&self, names: &[TopicName]) -> Result<Vec<Arc<Topic>>, FetchError> {
         let mut topics = Vec::with_capacity(names.len());
         for name in names {
-            topics.push(self.readable_topic(who, name).await?);
+            topics.push(self.topic_to_read(name).await?);
         }
         Ok(topics)
     }

@@ -19,8 +19,7 @@ use levada_coordinator::TransactionHandle;
 use levada_extension::{Partitioner, TopicPartition};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_model::{
-    GroupName, MemberId, Operation, PartitionIndex, Principal, Record, Resource, Sequence, Timestamp, TopicName,
-    dead_letter,
+    GroupName, MemberId, PartitionIndex, Principal, Record, Sequence, Timestamp, TopicName, dead_letter,
 };
 use levada_partition::{NewAppend, PartitionError};
 use levada_threads::{CpuWork, run_cpu_work};
@@ -103,14 +102,15 @@ impl DeadLetters {
         let mut names = BTreeMap::new();
         for topic in sources.keys() {
             let name = letters_topic(topic)?;
-            self.context.authorize(who, Operation::Write, Resource::Topic(&name))?;
+            let has_room = self.context.storage_quotas.check(&name);
+            has_room.map_err(|error| GroupError::DeadLetters { topic: topic.clone(), reason: error.to_string() })?;
             names.insert(topic.clone(), name);
         }
         let letters = source::read_letters(&self.context, group, &reject, &sources).await?;
         let mut topics = BTreeMap::new();
         for (topic, name) in names {
             let new = CreateTopic { name, partitions: 1, config: BTreeMap::new() };
-            let created = self.topics.ensure_topic(new).await;
+            let created = self.topics.ensure_topic(who, new).await;
             topics.insert(topic.clone(), created.map_err(|error| topic_error(&topic, error))?);
         }
         self.store_letters(&topics, letters).await
@@ -123,13 +123,15 @@ impl DeadLetters {
     /// See [`DeadLetterError`].
     pub(crate) async fn store(
         &self,
+        who: &Principal,
         name: &TopicName,
         letter: &Record,
         location: &str,
         transaction: Option<TransactionHandle>,
     ) -> Result<(), DeadLetterError> {
+        self.context.storage_quotas.check(name)?;
         let new = CreateTopic { name: name.clone(), partitions: 1, config: BTreeMap::new() };
-        let topic = self.topics.ensure_topic(new).await?;
+        let topic = self.topics.ensure_topic(who, new).await?;
         let state = topic.state_full();
         check_replicas(&state, Acks::All)?;
         if state.config.cleanup.compact && letter.key.is_none() {

@@ -19,6 +19,7 @@ use levada_threads::{boxed, run_blocking, run_in_parallel, run_to_completion};
 use parking_lot::Mutex;
 
 use crate::access::AccessOptions;
+use crate::audit_topic::AuditTopic;
 use crate::cluster::Heartbeats;
 use crate::compaction::Compaction;
 use crate::context::Context;
@@ -150,6 +151,7 @@ pub(crate) struct Parts {
     pub(crate) dead_letters: Arc<DeadLetters>,
     pub(crate) executor: Executor,
     pub(crate) module_changes: Arc<ModuleChanges>,
+    audit: Arc<AuditTopic>,
     pub(crate) service: Arc<dyn Service>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) heartbeats: Arc<Heartbeats>,
@@ -219,12 +221,14 @@ impl Engine {
         self.parts.context.node()
     }
 
-    /// Runs the maintenance of all topics now, as at every interval, and the timers of groups and transactions.
+    /// Runs the maintenance of all topics now, as at every interval, and the timers of groups and transactions. It also writes
+    /// the sums of logins and rejections to the audit topic.
     #[boxed]
     pub async fn run_maintenance(&self) {
         self.parts.groups.shards().tick();
         self.parts.transactions.shards().tick();
         maintenance::run(&self.parts.topics).await;
+        self.parts.audit.flush().await;
     }
 
     /// Compacts the logs that need it now, as at every interval. Blocks.
@@ -243,6 +247,7 @@ impl Engine {
         if *closed {
             return Ok(());
         }
+        self.parts.audit.flush().await;
         self.hand_over().await;
         self.parts.service.stop().await;
         self.parts.context.catalog.routes().drain().await;

@@ -168,7 +168,7 @@ impl Executor {
             }
         }
         let group_offsets = match group_offsets {
-            Some(offsets) => Some(self.groups.check_pending(who, offsets).await?),
+            Some(offsets) => Some(self.groups.check_pending(offsets).await?),
             None => None,
         };
         let body = key.as_ref().map(|(_, digest)| BodyDigest(*digest));
@@ -232,7 +232,10 @@ impl Execution {
             let (writer, who) = (self.executor.writer.clone(), self.who.clone());
             request.once = Idempotence::Transaction { transaction, sequence: None };
             writes.spawn(async move {
-                let produced = writer.produce_in_own_transaction(&who, &topic, request).await;
+                let produced = match writer.begin(&who, &topic, request).await {
+                    Ok(accepted) => Ok(accepted.produced().await),
+                    Err(error) => Err(error),
+                };
                 let records = executed_records(produced, &topic, &indexes)?;
                 Ok(indexes.into_iter().zip(records).collect())
             });

@@ -26,7 +26,7 @@ use crate::context::Context;
 use crate::dead_letters::{DeadLetterError, DeadLetters};
 use crate::error::{FetchError, GroupError, ModuleError, ProduceError, TopicError, TransactionError};
 use crate::groups::Groups;
-use crate::modules::{Extension, FromModule};
+use crate::modules::{Extension, FromModule, ModuleUser};
 use crate::produce::{Accepted, ProduceRequest, RecordWriter};
 use crate::read::{FetchRequest, Fetched, PartitionReader, fetch};
 use crate::start;
@@ -102,15 +102,45 @@ impl EngineHandle {
         self.context.directory.time_range().latest
     }
 
-    /// Asks the authorizer.
-    pub fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
-        self.context.authorize(who, operation, resource)
-    }
-
     /// The file system, and the folder for temporary files. The folder may not exist yet; each start empties it.
     #[must_use]
     pub fn scratch_dir(&self) -> (Arc<dyn Storage>, PathBuf) {
         (self.context.directory.storage().clone(), start::scratch_dir(&self.context.data_dir))
+    }
+}
+
+/// Permissions.
+impl EngineHandle {
+    /// Checks an attempt to do an operation. A rejection goes to the audit topic.
+    pub fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
+        self.context.authorize(who, operation, resource)
+    }
+
+    /// The same for creating a resource, or changing it if it exists.
+    pub fn authorize_put(&self, who: &Principal, resource: Resource<'_>, exists: bool) -> Result<(), Denied> {
+        self.context.authorize_put(who, resource, exists)
+    }
+
+    /// Checks an operation that nobody has attempted, for example to select what a list shows.
+    pub fn check_access(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
+        self.context.access.check(who, operation, resource)
+    }
+
+    /// Checks that the client has a valid login, if it needs one.
+    pub fn check_login(&self, who: &Principal) -> Result<(), Denied> {
+        self.context.access.check_login(who)
+    }
+
+    /// Notes a rejection for the audit topic, and returns it.
+    #[must_use]
+    pub fn reject(&self, denied: Denied) -> Denied {
+        self.context.access.reject(denied)
+    }
+
+    /// The principal that acts for a stored owner. What `anonymous` owns belongs to the operator while a login is needed.
+    #[must_use]
+    pub fn owner(&self, stored: &Principal) -> Principal {
+        self.context.access.owner(stored)
     }
 }
 
@@ -134,10 +164,11 @@ impl EngineHandle {
     }
 
     /// Applies a command if the newest image meets a condition; no node changes topics, modules or processors in between. Returns
-    /// when the internal topics match the change.
+    /// when the internal topics match the change. The audit topic names `who`.
     #[boxed]
     pub async fn propose_if(
         &self,
+        who: &Principal,
         command: Command,
         condition: &(dyn Fn(&Image) -> bool + Sync),
     ) -> Result<Option<Change>, CommandError> {
@@ -146,11 +177,14 @@ impl EngineHandle {
             _ => CommandError::Closing,
         })?;
         let before = self.image();
-        let change = self.topics.propose_if(command, condition).await.map_err(|error| match error {
-            ProposeError::Refused(refusal) => CommandError::Refused(refusal),
-            ProposeError::Cluster(error) => CommandError::Cluster(error),
-            ProposeError::Fenced { reason, possible } => CommandError::Fenced { reason, possible },
-        })?;
+        let change =
+            self.topics.propose_if(self.context.audited(who, command), condition).await.map_err(
+                |error| match error {
+                    ProposeError::Refused(refusal) => CommandError::Refused(refusal),
+                    ProposeError::Cluster(error) => CommandError::Cluster(error),
+                    ProposeError::Fenced { reason, possible } => CommandError::Fenced { reason, possible },
+                },
+            )?;
         drop(changes);
         if change.as_ref().is_some_and(|change| change.image.states != before.states) {
             self.topics.follow_image().await;
@@ -185,7 +219,8 @@ impl EngineHandle {
     /// The topic, if `who` may read it; also if another node has just created it.
     #[boxed]
     pub async fn readable_topic(&self, who: &Principal, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
-        self.context.readable_topic(who, name).await
+        self.authorize(who, Operation::Read, Resource::Topic(name))?;
+        self.context.topic_to_read(name).await
     }
 
     /// The offset of a start position, between the log start and the high watermark.
@@ -243,6 +278,7 @@ impl EngineHandle {
         topic: &Arc<Topic>,
         request: ProduceRequest,
     ) -> Result<Accepted, ProduceError> {
+        self.context.access.check(who, Operation::Write, Resource::Topic(topic.name()))?;
         self.writer.produce_to(who, topic, request).await
     }
 
@@ -250,12 +286,14 @@ impl EngineHandle {
     #[boxed]
     pub async fn store_dead_letter(
         &self,
+        who: &Principal,
         topic: &TopicName,
         letter: &Record,
         location: &str,
         transaction: Option<TransactionHandle>,
     ) -> Result<(), DeadLetterError> {
-        self.dead_letters.store(topic, letter, location, transaction).await
+        self.context.access.check(who, Operation::Write, Resource::Topic(topic)).map_err(ProduceError::from)?;
+        self.dead_letters.store(who, topic, letter, location, transaction).await
     }
 
     /// Adds dead letters to the engine's statistics, once they are committed.
@@ -406,14 +444,32 @@ impl EngineHandle {
         extension.check(&self.context.modules, work).await
     }
 
-    /// Calls a module in one job on a thread of the host. Waits for `MODULE_WAIT_MS_MAX` at most.
+    /// Calls a module without records, in one job on a thread of the host. Waits for `MODULE_WAIT_MS_MAX` at most.
     pub async fn call_module<E: FromModule + ?Sized, R: Send + 'static>(
         &self,
         extension: &Arc<Extension<E>>,
         work: ModuleWork,
         call: impl FnOnce(&E, &dyn ModuleVersion) -> Result<R, ModuleCallError> + Send + 'static,
     ) -> Result<R, ModuleCallError> {
-        extension.call(&self.context.modules, work, call).await
+        extension.call(&self.module_user(&Principal::broker(), Arc::default()), work, call).await
+    }
+
+    /// A principal that runs modules on the records of these topics.
+    #[must_use]
+    pub fn module_user(&self, who: &Principal, topics: Arc<[TopicName]>) -> ModuleUser {
+        self.context.modules.user(who, topics)
+    }
+
+    /// A principal that runs the versions from [`dry_run_version`](Self::dry_run_version).
+    #[must_use]
+    pub fn dry_run_user(&self, who: &Principal) -> ModuleUser {
+        self.context.modules.dry_run_user(who)
+    }
+
+    /// The topics whose records a line of a version's log may contain; none if they are not known.
+    #[must_use]
+    pub fn topics_of_line(&self, version: &Arc<dyn ModuleVersion>, number: u64) -> Option<Arc<[TopicName]>> {
+        self.context.modules.topics_of_line(version, number)
     }
 }
 

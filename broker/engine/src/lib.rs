@@ -1,6 +1,6 @@
 //! The engine of one node: topics, records, consumer groups, transactions and modules.
 //!
-//! Every call names its [`Principal`](levada_model::Principal) and asks the authorizer. Not here: HTTP, wire types,
+//! Every call names its [`Principal`](levada_model::Principal) and checks its permissions. Not here: HTTP, wire types,
 //! WebAssembly (modules are called through the traits of `levada_extension`), and processors (a [`Service`] above the engine).
 //!
 //! Each group of modules uses only the groups above it. A good place to start is `calls`: every call of [`Engine`]
@@ -20,6 +20,7 @@ mod pattern;
 mod producer_ids;
 mod service;
 mod start;
+mod storage_quotas;
 
 // Topics and their logs.
 mod compaction;
@@ -39,6 +40,7 @@ mod module_changes;
 mod module_topic;
 
 // What runs without a call.
+mod audit_topic;
 mod cluster;
 mod maintenance;
 
@@ -105,7 +107,7 @@ pub use catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_dea
 pub use dead_letters::{DeadLetterError, Origin, RecordLocation};
 pub use groups::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use handle::{CommandError, EngineHandle};
-pub use modules::{Extension, FromModule, TimeSlice, config_error, host_error, in_parts, judge, run_on_host};
+pub use modules::{Extension, FromModule, LogTrace, ModuleUser, TimeSlice, config_error, host_error, in_parts, judge};
 pub use produce::choose_partitions;
 pub use read::Sections;
 pub use service::Service;

@@ -13,7 +13,7 @@ use levada_extension::{
 use levada_metadata::{
     Command, Image, ModuleImage, ModuleUse, ModuleVersionImage, Refusal, module_uses, topic_modules,
 };
-use levada_model::{ModuleName, ModuleRef, Principal, ProcessorName, Timestamp, TopicConfig};
+use levada_model::{ModuleName, ModuleRef, Principal, ProcessorName, Resource, Timestamp, TopicConfig};
 use levada_threads::run_blocking;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -38,7 +38,7 @@ pub struct ModuleInfo {
     pub active_version: u32,
     /// By number.
     pub versions: Vec<ModuleVersionInfo>,
-    /// The uses of all versions.
+    /// The uses of all versions, as far as the caller may describe them.
     pub used_by: Vec<ModuleUse>,
 }
 
@@ -81,13 +81,14 @@ pub(crate) struct ModuleChanges {
 
 /// A change of a module.
 struct Change {
+    who: Principal,
     name: ModuleName,
     version: Arc<ModuleVersionImage>,
     number: u32,
     /// The version, loaded, if it becomes the active one.
     active: Option<Arc<dyn ModuleVersion>>,
-    /// Who uploads it, and its bytes; none if it is only activated.
-    wasm: Option<(Principal, Bytes)>,
+    /// Its bytes; none if it is only activated.
+    wasm: Option<Bytes>,
     /// Its new chunks in the cluster.
     upload: Option<Upload>,
 }
@@ -132,7 +133,12 @@ impl ModuleChanges {
     ///
     /// # Errors
     /// See [`ModuleError`].
-    pub(crate) async fn activate(self: &Arc<Self>, name: ModuleName, number: u32) -> Result<ModuleInfo, ModuleError> {
+    pub(crate) async fn activate(
+        self: &Arc<Self>,
+        who: Principal,
+        name: ModuleName,
+        number: u32,
+    ) -> Result<ModuleInfo, ModuleError> {
         let module = ModuleRef { name: name.clone(), version: Some(number) };
         let version = self.context.modules.version(&module).await?;
         self.context.catch_up().await?;
@@ -140,7 +146,7 @@ impl ModuleChanges {
             return self.get(&name).await;
         }
         let (active, version) = (Some(version), self.context.modules.resolve(&module)?.1);
-        let change = Change { name: name.clone(), version, number, active, wasm: None, upload: None };
+        let change = Change { who, name: name.clone(), version, number, active, wasm: None, upload: None };
         let module = self.change(change).await?;
         Ok(self.info(&self.available_votes().await, &name, &module))
     }
@@ -149,14 +155,14 @@ impl ModuleChanges {
     ///
     /// # Errors
     /// See [`ModuleError`].
-    pub(crate) async fn delete(self: &Arc<Self>, name: ModuleName) -> Result<(), ModuleError> {
+    pub(crate) async fn delete(self: &Arc<Self>, who: Principal, name: ModuleName) -> Result<(), ModuleError> {
         let no_joins = self.context.modules.joins.clone().write_owned().await;
         let votes = self.votes().await?;
         if votes.iter().any(|vote| vote.module.name == name) {
             let by = used_by(&self.context.metadata.image(), &votes, &name);
             return Err(ModuleError::InUse { by, name });
         }
-        self.propose(Command::DeleteModule { name }, |_| true).await?;
+        self.propose(&who, Command::DeleteModule { name }, |_| true).await?;
         drop(no_joins);
         let modules = self.context.modules.clone();
         run_blocking(move || modules.remove_unknown()).await;
@@ -221,11 +227,12 @@ impl ModuleChanges {
         let known = existing.and_then(|module| module.number_of(digest));
         let number = known.unwrap_or_else(|| existing.map_or(0, |module| module.versions.len() as u32) + 1);
         let change = Change {
+            who,
             name: name.clone(),
             version: Arc::new(new),
             number,
             active: activate.then_some(version),
-            wasm: Some((who, wasm)),
+            wasm: Some(wasm),
             upload: None,
         };
         let module = self.change(change).await?;
@@ -261,7 +268,7 @@ impl ModuleChanges {
         };
         // First, because the nodes that have the state test the version.
         self.store_bytes(change).await?;
-        let Change { name, version, number, active, wasm, upload } = &*change;
+        let Change { who, name, version, number, active, wasm, upload } = &*change;
         let processors: Vec<_> = checked.iter().filter_map(aggregating).collect();
         for processor in &processors {
             self.service.check_version(processor, version.clone()).await?;
@@ -270,14 +277,17 @@ impl ModuleChanges {
             Some(_) => (Some(self.context.modules.joins.write().await), self.votes().await?),
             None => (None, Vec::new()),
         };
+        let exists = self.context.metadata.image().modules.contains_key(name);
         let command = match wasm {
-            Some((who, _)) => {
+            Some(_) => {
+                // Another principal may have created the module during the upload.
+                self.context.authorize_put(who, Resource::Module(name), exists)?;
                 let (version, activate) = (ModuleVersionImage::clone(version), active.is_some());
-                Command::PutModule { name: name.clone(), owner: who.clone(), version, activate }
+                Command::PutModule { name: name.clone(), owner: who.without_login(), version, activate }
             }
             None => Command::ActivateModule { name: name.clone(), version: *number },
         };
-        let changed = self.propose(command, |image| {
+        let changed = self.propose(who, command, |image| {
             let has_bytes = match upload {
                 Some(upload) => upload.is_valid(image),
                 None => {
@@ -286,7 +296,9 @@ impl ModuleChanges {
                         || stored_version(image, change).is_some_and(|it| it.chunks == version.chunks)
                 }
             };
-            has_bytes && (active.is_none() || followers(image, &votes, name) == checked)
+            has_bytes
+                && image.modules.contains_key(name) == exists
+                && (active.is_none() || followers(image, &votes, name) == checked)
         });
         let Some(image) = changed.await? else { return Ok(None) };
         drop(no_joins);
@@ -298,7 +310,7 @@ impl ModuleChanges {
 
     /// Stores uploaded bytes in this node's file, and in the cluster unless it has an intact copy.
     async fn store_bytes(&self, change: &mut Change) -> Result<(), ModuleError> {
-        let (Some((_, wasm)), digest) = (&change.wasm, change.version.digest) else { return Ok(()) };
+        let (Some(wasm), digest) = (&change.wasm, change.version.digest) else { return Ok(()) };
         self.context.modules.store_file(digest, wasm.clone()).await?;
         let image = self.context.metadata.image();
         let (chunks, upload) = match (stored_version(&image, change), change.upload.take()) {
@@ -365,7 +377,7 @@ impl ModuleChanges {
         });
         ModuleInfo {
             name: name.clone(),
-            owner: module.owner.clone(),
+            owner: self.context.access.owner(&module.owner),
             active_version: module.active,
             versions: versions.collect(),
             used_by: used_by(&self.context.metadata.image(), votes, name),
@@ -375,11 +387,12 @@ impl ModuleChanges {
     /// Changes the metadata if `condition` is true for them; otherwise returns none.
     async fn propose(
         &self,
+        who: &Principal,
         command: Command,
         condition: impl Fn(&Image) -> bool + Send + Sync,
     ) -> Result<Option<Arc<Image>>, ModuleError> {
         let _change = self.topics.begin_change().await?;
-        match self.topics.propose_if(command, condition).await {
+        match self.topics.propose_if(self.context.audited(who, command), condition).await {
             Err(ProposeError::Refused(Refusal::ModuleInUse(name))) => {
                 let by = used_by(&self.context.metadata.image(), &self.groups.known_votes(), &name);
                 Err(ModuleError::InUse { by, name })

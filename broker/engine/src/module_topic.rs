@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_metadata::{Command, Image, ModuleImage, ModuleVersionImage, Refusal};
-use levada_model::{ModuleDigest, ModuleName, Offset, PartitionIndex, Record, limits};
+use levada_model::{ModuleDigest, ModuleName, Offset, PartitionIndex, Principal, Record, limits};
 use levada_partition::{Isolation, NewAppend, PartitionError};
 use levada_threads::{random_id, run_blocking};
 use serde_json::json;
@@ -179,8 +179,8 @@ impl ModuleTopic {
             ("max.compaction.lag.ms".to_owned(), json!(60_000)),
             ("segment.bytes".to_owned(), json!(limits::MODULE_BYTES_MAX)),
         ]);
-        let topic =
-            self.topics.ensure_topic(CreateTopic { name: ModuleImage::topic_name(), partitions: 1, config }).await?;
+        let new = CreateTopic { name: ModuleImage::topic_name(), partitions: 1, config };
+        let topic = self.topics.ensure_topic(&Principal::broker(), new).await?;
         let partition = topic.state().partition(PartitionIndex(0)).expect("every topic has partition 0").clone();
         Ok(ChunkLog { context: &self.context, topic, partition })
     }

@@ -7,11 +7,13 @@ mod extension;
 mod files;
 mod registry;
 mod topic_settings;
+mod user;
 mod verdicts;
 
-pub use extension::{Extension, FromModule, config_error, run_on_host};
+pub use extension::{Extension, FromModule, config_error};
 pub use registry::host_error;
 pub(crate) use registry::{ModuleSource, Modules};
 pub(crate) use topic_settings::CheckedSettings;
+pub use user::{LogTrace, ModuleUser};
 pub(crate) use verdicts::{JudgedFront, judge_front};
 pub use verdicts::{TimeSlice, in_parts, judge};

@@ -1,6 +1,6 @@
-//! Storing records: authorize, check, choose partitions, build batches, and append them.
+//! Storing records: check, choose partitions, build batches, and append them.
 //!
-//! Not here: what a partition checks and how it appends (`levada_partition`, `levada_log`).
+//! Not here: the permission to write (`calls`), and what a partition checks and how it appends (`levada_partition`, `levada_log`).
 
 mod append;
 mod batches;
@@ -14,6 +14,7 @@ mod types;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use levada_access::Quota;
 use levada_model::{Compression, Operation, Principal, Resource, Timestamp, TopicName, limits};
 use levada_threads::{CpuWork, run_cpu_work};
 
@@ -69,27 +70,27 @@ impl RecordWriter {
         topic: &TopicName,
         request: ProduceRequest,
     ) -> Result<Accepted, ProduceError> {
-        if let Idempotence::Transaction { transaction, .. } = &request.once {
-            transaction::authorize(&self.transactions, who, *transaction).await?;
+        if let Idempotence::Producer { id, .. } = request.once {
+            self.context.producer_ids.learn(id).await?;
         }
-        self.begin_authorized(who, topic, request).await
+        let topic = match self.writable_topic(who, topic).await? {
+            Some(topic) => topic,
+            None => {
+                self.check(topic, &TopicState::to_be(self.num_partitions), &request, self.context.directory.now())?;
+                if let Idempotence::Transaction { transaction, .. } = &request.once {
+                    transaction::check_open(&self.transactions, *transaction).await?;
+                }
+                if let Some(error) = offset_mismatch(request.expected_offset) {
+                    return Ok(Accepted::rejected(&request, error));
+                }
+                self.create_topic(who, topic).await?
+            }
+        };
+        self.begin_in(who, &topic, request).await
     }
 
-    /// Stores records of a transaction that belongs to the broker, for `who`, who only needs the permission to write to
-    /// the topic.
-    ///
-    /// # Errors
-    /// See [`ProduceError`]; nothing was stored then.
-    pub(crate) async fn produce_in_own_transaction(
-        &self,
-        who: &Principal,
-        topic: &TopicName,
-        request: ProduceRequest,
-    ) -> Result<Produced, ProduceError> {
-        Ok(self.begin_authorized(who, topic, request).await?.produced().await)
-    }
-
-    /// The same for this topic, and not for a later one of the same name. Does not wait until the records are stored.
+    /// The same for this topic, and not for a later one of the same name. A processor has checked its quota of module time before
+    /// its steps. If that counted again here, the steps could use it up for ever.
     ///
     /// # Errors
     /// See [`ProduceError`]; nothing was stored then.
@@ -99,7 +100,6 @@ impl RecordWriter {
         topic: &Arc<Topic>,
         request: ProduceRequest,
     ) -> Result<Accepted, ProduceError> {
-        self.context.authorize(who, Operation::Write, Resource::Topic(topic.name()))?;
         if topic.is_deleted() {
             return Err(ProduceError::NotFound(topic.name().clone()));
         }
@@ -122,7 +122,7 @@ impl RecordWriter {
         let state = topic.state_full();
         let now = self.context.directory.now();
         let stored = StoredParts::default();
-        let (request, partitions) = modules::place(&self.context, &topic, &state, request, &stored, now).await?;
+        let (request, partitions) = modules::place(&self.context, who, &topic, &state, request, &stored, now).await?;
         let producer = producer_of(who, &topic, &request.once);
         Ok(append(&state, request, &partitions, &stored, producer, now).produced().await)
     }
@@ -137,20 +137,18 @@ impl RecordWriter {
         topic: &TopicName,
         request: BatchesRequest,
     ) -> Result<Produced, ProduceError> {
-        if let Some(transaction) = request.transaction {
-            transaction::authorize(&self.transactions, who, transaction).await?;
-        }
         let topic = match self.writable_topic(who, topic).await? {
             Some(topic) => topic,
             None => {
+                self.context.storage_quotas.check(topic)?;
                 let count = self.check_batches(&Arc::new(TopicState::to_be(self.num_partitions)), &request).await?;
                 if let Some(error) = offset_mismatch(request.expected_offset) {
                     return Ok(Produced { records: vec![Err(error); count], duplicate: false });
                 }
-                self.create_topic(topic).await?
+                self.create_topic(who, topic).await?
             }
         };
-        self.append_batches(&topic, request).await
+        self.append_batches(who, &topic, request).await
     }
 
     /// Checks records without storing them or creating a topic. Returns the number of partitions that they can go to.
@@ -163,39 +161,13 @@ impl RecordWriter {
         topic: &TopicName,
         request: &ProduceRequest,
     ) -> Result<usize, ProduceError> {
-        let topic = self.writable_topic(who, topic).await?;
-        let state = topic.map_or_else(|| Arc::new(TopicState::to_be(self.num_partitions)), |topic| topic.state_full());
-        self.check(&state, request, self.context.directory.now())?;
+        let found = self.writable_topic(who, topic).await?;
+        let state = found.map_or_else(|| Arc::new(TopicState::to_be(self.num_partitions)), |topic| topic.state_full());
+        self.check(topic, &state, request, self.context.directory.now())?;
         Ok(state.active_count as usize)
     }
 
-    /// As [`begin`](Self::begin), after the permission for the transaction was checked.
-    async fn begin_authorized(
-        &self,
-        who: &Principal,
-        topic: &TopicName,
-        request: ProduceRequest,
-    ) -> Result<Accepted, ProduceError> {
-        if let Idempotence::Producer { id, .. } = request.once {
-            self.context.producer_ids.learn(id).await?;
-        }
-        let topic = match self.writable_topic(who, topic).await? {
-            Some(topic) => topic,
-            None => {
-                self.check(&TopicState::to_be(self.num_partitions), &request, self.context.directory.now())?;
-                if let Idempotence::Transaction { transaction, .. } = &request.once {
-                    transaction::check_open(&self.transactions, *transaction).await?;
-                }
-                if let Some(error) = offset_mismatch(request.expected_offset) {
-                    return Ok(Accepted::rejected(&request, error));
-                }
-                self.create_topic(topic).await?
-            }
-        };
-        self.begin_in(who, &topic, request).await
-    }
-
-    /// As [`begin`](Self::begin), after all permissions were checked.
+    /// As [`begin`](Self::begin), in a topic that exists.
     async fn begin_in(
         &self,
         who: &Principal,
@@ -205,7 +177,7 @@ impl RecordWriter {
         let producer = producer_of(who, topic, &request.once);
         let (state, now, stored, partitions) = loop {
             let (state, now) = (topic.state_full(), self.context.directory.now());
-            let refusal = self.check(&state, &request, now).err();
+            let refusal = self.check(topic.name(), &state, &request, now).err();
             if refusal.is_some() && self.has_more_partitions(topic, &state, &request).await? {
                 continue;
             }
@@ -219,13 +191,15 @@ impl RecordWriter {
                 return Err(error);
             }
             request = stored.name_partitions(&state, request).await;
-            let (placed, mut partitions) = modules::place(&self.context, topic, &state, request, &stored, now).await?;
+            let (placed, mut partitions) =
+                modules::place(&self.context, who, topic, &state, request, &stored, now).await?;
             stored.avoid_holders(&placed.records, &mut partitions, state.active_count);
             if is_refused {
                 check_others(&state, &placed, &partitions, &stored, now)?;
             }
             request = placed;
-            let validated = modules::validate(&self.context, topic, &state, &mut request, &partitions, &stored, now);
+            let validated =
+                modules::validate(&self.context, who, topic, &state, &mut request, (&partitions, &stored), now);
             if let Err(error) = validated.await {
                 // The validator may have accepted an earlier attempt that is not committed yet.
                 match StoredParts::find(&state, &request.records, producer, true).await {
@@ -273,13 +247,19 @@ impl RecordWriter {
         Ok(topic.state().active_count > state.active_count)
     }
 
-    /// The topic, if `who` may write to it; none if this node does not know it.
+    /// The topic, unless its modules have no time left for `who`; none if this node does not know it.
     fn known_writable_topic(&self, who: &Principal, name: &TopicName) -> Result<Option<Arc<Topic>>, ProduceError> {
-        self.context.authorize(who, Operation::Write, Resource::Topic(name))?;
-        if name.is_internal() { Err(ProduceError::Internal(name.clone())) } else { Ok(self.context.catalog.get(name)) }
+        if name.is_internal() {
+            return Err(ProduceError::Internal(name.clone()));
+        }
+        let topic = self.context.catalog.get(name);
+        if topic.as_ref().is_some_and(|topic| topic.state().has_modules()) {
+            self.context.access.meter(who).check(Quota::ModuleMs)?;
+        }
+        Ok(topic)
     }
 
-    /// The topic, if `who` may write to it; none if it does not exist and producing creates it.
+    /// The topic; none if it does not exist, producing creates it, and `who` may create it.
     async fn writable_topic(&self, who: &Principal, name: &TopicName) -> Result<Option<Arc<Topic>>, ProduceError> {
         let topic = match self.known_writable_topic(who, name)? {
             None => self.context.find_topic(name).await?,
@@ -297,13 +277,20 @@ impl RecordWriter {
 
     /// Creates the topic for a request that was checked against the topic's future settings, so that a refused request
     /// creates none.
-    async fn create_topic(&self, name: &TopicName) -> Result<Arc<Topic>, ProduceError> {
+    async fn create_topic(&self, who: &Principal, name: &TopicName) -> Result<Arc<Topic>, ProduceError> {
         let new = CreateTopic { name: name.clone(), partitions: self.num_partitions, config: BTreeMap::new() };
-        self.topics.ensure_topic(new).await.map_err(ProduceError::AutoCreate)
+        self.topics.ensure_topic(who, new).await.map_err(ProduceError::AutoCreate)
     }
 
     /// All checks before those of the partitions.
-    fn check(&self, state: &TopicState, request: &ProduceRequest, now: Timestamp) -> Result<(), ProduceError> {
+    fn check(
+        &self,
+        topic: &TopicName,
+        state: &TopicState,
+        request: &ProduceRequest,
+        now: Timestamp,
+    ) -> Result<(), ProduceError> {
+        self.context.storage_quotas.check(topic)?;
         check_replicas(state, request.acks)?;
         if request.records.is_empty() {
             return Err(ProduceError::Empty);

@@ -27,7 +27,7 @@ use levada_coordinator::Now;
 use levada_extension::partition_of_key;
 use levada_membership::{Metadata, MetadataError};
 use levada_metadata::Command;
-use levada_model::{ClusterError, LeaderEpoch, PartitionIndex, Tick, TopicName};
+use levada_model::{ClusterError, LeaderEpoch, PartitionIndex, Principal, Tick, TopicName};
 use levada_partition::Partition;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -179,7 +179,7 @@ impl<K: Kind> ShardSet<K> {
             return Err(ShardError::Closing);
         }
         let new = CreateTopic { name: K::topic(), partitions: K::PARTITIONS, config: topic_config() };
-        Ok(self.topics.ensure_topic(new).await?)
+        Ok(self.topics.ensure_topic(&Principal::broker(), new).await?)
     }
 
     /// The error for changes that cannot be stored now.

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, ModuleSetting, Refusal};
-use levada_model::{ConfigError, ConfigKey, NodeId, TopicConfig, TopicId, TopicName, limits};
+use levada_model::{ConfigError, ConfigKey, NodeId, Principal, TopicConfig, TopicId, TopicName, limits};
 use levada_partition::WriteFailure;
 use levada_threads::{random_id, run_blocking, run_to_completion};
 use serde_json::Value;
@@ -157,7 +157,11 @@ impl TopicChanges {
     }
 
     /// The topic of this name, created if there is none.
-    pub(crate) async fn ensure_topic(self: &Arc<Self>, new: CreateTopic) -> Result<Arc<Topic>, TopicError> {
+    pub(crate) async fn ensure_topic(
+        self: &Arc<Self>,
+        who: &Principal,
+        new: CreateTopic,
+    ) -> Result<Arc<Topic>, TopicError> {
         if let Some(topic) = self.context.catalog.get(&new.name) {
             return Ok(topic);
         }
@@ -171,7 +175,7 @@ impl TopicChanges {
             if let Some(topic) = self.context.catalog.get(&new.name) {
                 return Ok(topic);
             }
-            match self.create_topic(new.clone()).await {
+            match self.create_topic(who, new.clone(), Vec::new()).await {
                 // Another request was first. On a single node it deletes a topic that cannot be opened.
                 Err(TopicError::Exists(name)) => {
                     if !self.follow_topics(vec![name]).await && self.context.directory.fenced().is_none() {
@@ -191,22 +195,20 @@ impl TopicChanges {
         lock
     }
 
-    /// Creates a topic, also one of the broker's own. It is created even if the caller stops waiting.
-    pub(crate) async fn create_topic(self: &Arc<Self>, new: CreateTopic) -> Result<Arc<Topic>, TopicError> {
-        self.create_topic_on(new, Vec::new()).await
-    }
-
-    /// As [`create_topic`](Self::create_topic), with the replicas of each partition.
-    pub(crate) async fn create_topic_on(
+    /// Creates a topic, also one of the broker's own, with the replicas of each partition if they are given. It is created even if
+    /// the caller stops waiting.
+    pub(crate) async fn create_topic(
         self: &Arc<Self>,
+        who: &Principal,
         new: CreateTopic,
         assignments: Vec<Vec<NodeId>>,
     ) -> Result<Arc<Topic>, TopicError> {
-        run_to_completion(self.clone().create(new, assignments)).await
+        run_to_completion(self.clone().create(who.clone(), new, assignments)).await
     }
 
     async fn create(
         self: Arc<Self>,
+        who: Principal,
         new: CreateTopic,
         assignments: Vec<Vec<NodeId>>,
     ) -> Result<Arc<Topic>, TopicError> {
@@ -217,7 +219,7 @@ impl TopicChanges {
         let opened = loop {
             let checked = self.context.modules.check_topic_settings(&config).await?;
             let _change = self.begin_change().await?;
-            if self.propose(create.clone(), |_| self.context.modules.are_active(checked.digests())).await? {
+            if self.propose(&who, create.clone(), |_| self.context.modules.are_active(checked.digests())).await? {
                 break self.reconcile(&name).await;
             }
         };
@@ -236,7 +238,8 @@ impl TopicChanges {
             return Ok(());
         }
         // Other nodes may serve it already. And if the deletion fails too, the next start creates the topic.
-        let delete = self.propose(Command::DeleteTopic { name: name.clone() }, |image| {
+        let broker = Principal::broker();
+        let delete = self.propose(&broker, Command::DeleteTopic { name: name.clone() }, |image| {
             self.context.is_alone() && image.topics.get(name).is_some_and(|topic| topic.id == id)
         });
         let is_taken_back = matches!(delete.await, Ok(true));
@@ -254,20 +257,26 @@ impl TopicChanges {
     /// Changes a topic. The change is made even if the caller stops waiting.
     pub(crate) async fn alter_topic(
         self: &Arc<Self>,
+        who: &Principal,
         name: &TopicName,
         change: AlterTopic,
     ) -> Result<Arc<Topic>, TopicError> {
         self.context.catch_up().await?;
         let turn = self.switch_turn(name, &change).await;
-        let (changes, name) = (self.clone(), name.clone());
+        let (changes, who, name) = (self.clone(), who.clone(), name.clone());
         let altered = run_to_completion(async move {
             let _turn = turn;
-            changes.alter(&name, &change).await
+            changes.alter(&who, &name, &change).await
         });
         altered.await
     }
 
-    async fn alter(self: &Arc<Self>, name: &TopicName, change: &AlterTopic) -> Result<Arc<Topic>, TopicError> {
+    async fn alter(
+        self: &Arc<Self>,
+        who: &Principal,
+        name: &TopicName,
+        change: &AlterTopic,
+    ) -> Result<Arc<Topic>, TopicError> {
         let checked_ends = self.check_keys(name, change).await?;
         loop {
             let checked = self.check_altered_modules(name, change).await?;
@@ -277,7 +286,7 @@ impl TopicChanges {
             let state = topic.state_full();
             let config = changed(&state, change)?;
             let switch = self.require_keys(&topic, &config, &checked_ends).await?;
-            let is_proposed = self.propose(alter_command(name, change), |image| {
+            let is_proposed = self.propose(who, alter_command(name, change), |image| {
                 image.topics.get(name).is_some_and(|it| {
                     (it.id, it.version) == (topic.id(), state.image.version) && switch.holds(it, &state.image)
                 }) && checked
@@ -349,15 +358,17 @@ impl TopicChanges {
     /// Deletes a topic with all its records, even if the caller stops waiting.
     pub(crate) async fn delete_topic(
         self: &Arc<Self>,
+        who: &Principal,
         name: &TopicName,
         if_version: Option<(TopicId, u64)>,
     ) -> Result<(), TopicError> {
-        let (this, name) = (self.clone(), name.clone());
-        run_to_completion(async move { this.remove(|| this.delete_topic_files(&name, if_version)).await }).await
+        let (this, who, name) = (self.clone(), who.clone(), name.clone());
+        run_to_completion(async move { this.remove(|| this.delete_topic_files(&who, &name, if_version)).await }).await
     }
 
     async fn delete_topic_files(
         self: &Arc<Self>,
+        who: &Principal,
         name: &TopicName,
         if_version: Option<(TopicId, u64)>,
     ) -> Result<(), TopicError> {
@@ -366,7 +377,7 @@ impl TopicChanges {
             run_blocking(move || topic.state().replicas().try_for_each(|replica| replica.check_removable(topic.id())))
                 .await?;
         }
-        let deleted = self.propose(Command::DeleteTopic { name: name.clone() }, |image| {
+        let deleted = self.propose(who, Command::DeleteTopic { name: name.clone() }, |image| {
             if_version.zip(image.topics.get(name)).is_none_or(|(wanted, topic)| wanted == (topic.id, topic.version))
         });
         if !deleted.await? {
@@ -398,13 +409,14 @@ impl TopicChanges {
         }
     }
 
-    /// As [`propose_if`](Self::propose_if); returns whether the command was applied.
+    /// As [`propose_if`](Self::propose_if), with the entries for the audit topic. Returns whether the command was applied.
     async fn propose(
         &self,
+        who: &Principal,
         command: Command,
         condition: impl Fn(&Image) -> bool + Send + Sync,
     ) -> Result<bool, TopicError> {
-        match self.propose_if(command, condition).await {
+        match self.propose_if(self.context.audited(who, command), condition).await {
             Ok(change) => Ok(change.is_some()),
             Err(ProposeError::Fenced { reason, possible }) => Err(TopicError::Fenced { reason, possible }),
             Err(ProposeError::Cluster(error)) => Err(error.into()),

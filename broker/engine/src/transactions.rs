@@ -18,7 +18,7 @@ use levada_coordinator::{
     Producer, Progress, TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionView,
 };
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, Operation, PartitionIndex, Principal, ProducerId, Resource, TransactionalId};
+use levada_model::{GroupName, PartitionIndex, ProducerId, TransactionalId};
 use parking_lot::Mutex;
 
 use crate::context::Context;
@@ -185,17 +185,18 @@ impl Transactions {
         }
     }
 
-    /// Checks whether `who` may write in a transaction, or end it as its producer. The transaction of one request
-    /// belongs to that request, even if a client knows its id.
-    ///
-    /// # Errors
-    /// [`TransactionError::Denied`], [`TransactionError::NotFound`], and those of the coordinator.
-    pub(crate) async fn authorize(
-        &self,
-        who: &Principal,
-        transaction: TransactionHandle,
-    ) -> Result<(), TransactionError> {
-        self.context.authorize(who, Operation::Write, Resource::Cluster)?;
+    /// The transactional id of a transaction. Nodes of earlier versions cannot be asked for it.
+    pub(crate) async fn id_of(&self, transaction: TransactionHandle) -> Result<TransactionalId, TransactionError> {
+        self.coordinator_of(transaction).await?.id_of_producer(transaction.producer_id).await
+    }
+
+    /// The same for a producer.
+    pub(crate) async fn id_of_producer(&self, producer: ProducerId) -> Result<TransactionalId, TransactionError> {
+        self.coordinator_of_producer(producer).await?.ok_or(TransactionError::NotFound)?.id_of_producer(producer).await
+    }
+
+    /// The transaction of one request belongs to that request, even if a client knows its handle.
+    pub(crate) async fn refuse_internal(&self, transaction: TransactionHandle) -> Result<(), TransactionError> {
         let is_internal = self.coordinator_of(transaction).await?.is_internal(transaction.producer_id).await?;
         if is_internal { Err(TransactionError::NotFound) } else { Ok(()) }
     }
@@ -209,13 +210,15 @@ impl Transactions {
         &self,
         after: Option<&TransactionalId>,
         limit: usize,
+        is_visible: &(dyn Fn(&TransactionalId) -> bool + Sync),
     ) -> Result<OpenTransactions, TransactionError> {
-        // First only the ids, to find those of the page.
-        let mut gathered = self.shards.open_ids(after.cloned(), limit + 1).await?;
+        // First only the ids, to find those of the page. With grants, any number of them may be hidden.
+        let wanted = if self.context.access.has_principals() { usize::MAX } else { limit + 1 };
+        let mut gathered = self.shards.open_ids(after.cloned(), wanted).await?;
         let (mut all, mut ids, mut unread, mut last_error) = (Vec::new(), BTreeMap::new(), 0, None);
         while let Some((coordinator, open)) = gathered.next().await {
             match open {
-                Ok(open) => ids.extend(open.into_iter().map(|id| (id, all.len()))),
+                Ok(open) => ids.extend(open.into_iter().filter(is_visible).map(|id| (id, all.len()))),
                 Err(error) => (unread, last_error) = (unread + 1, Some(error)),
             }
             all.push(coordinator);

@@ -1,5 +1,6 @@
 //! Why calls on processors are refused.
 
+use levada_access::QuotaExceeded;
 use levada_engine::{GroupError, TransactionError};
 use levada_log::StorageError;
 use levada_model::{ClusterError, Denied, ProcessorName};
@@ -57,6 +58,9 @@ pub enum ProcessorError {
         /// Whether the change may be stored.
         possible: bool,
     },
+    /// Modules have run as long for the principal as its quota allows.
+    #[error(transparent)]
+    Quota(#[from] QuotaExceeded),
     /// The cluster cannot do it now.
     #[error(transparent)]
     Cluster(#[from] ClusterError),

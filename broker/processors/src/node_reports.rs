@@ -9,12 +9,12 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use levada_engine::{ANSWER_WAIT_MAX, EngineHandle};
 use levada_extension::{LogPage, ModuleStats};
-use levada_model::{ClusterError, ModuleDigest, NodeId, ProcessorName, limits};
+use levada_model::{ClusterError, ModuleDigest, NodeId, Operation, Principal, ProcessorName, Resource, limits};
 use levada_peers::PeerCall;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::processors::{LineLog, Processors};
+use crate::processors::{LineLog, Processors, TracedLine, TracedPage};
 
 /// Most merged logs in memory. The one that was not read for the longest time is dropped first.
 const MERGED_LOGS_MAX: usize = 64;
@@ -38,7 +38,7 @@ pub(crate) struct ReadLog {
 
 impl PeerCall for ReadLog {
     const NAME: &'static str = "read-log";
-    type Response = LogPage;
+    type Response = TracedPage;
 }
 
 /// Reads a node's statistics of a version; none if it is not loaded there.
@@ -61,7 +61,7 @@ struct MergedLog {
     name: LogName,
     lines: LineLog,
     /// For each node, its last page without the lines.
-    copied: Mutex<BTreeMap<NodeId, LogPage>>,
+    copied: Mutex<BTreeMap<NodeId, TracedPage>>,
 }
 
 impl NodeReports {
@@ -69,8 +69,36 @@ impl NodeReports {
         Self { engine, processors, merged: Mutex::default() }
     }
 
-    /// Lines starting with number `from`. Those of a node that does not answer come with a later page.
-    pub(crate) async fn log(&self, name: LogName, from: u64, lines_max: usize) -> Result<LogPage, ClusterError> {
+    /// Lines starting with number `from`, without those that may contain records which `who` may not read.
+    pub(crate) async fn log(
+        &self,
+        who: &Principal,
+        name: LogName,
+        from: u64,
+        lines_max: usize,
+    ) -> Result<LogPage, ClusterError> {
+        let mut page = self.all_lines(name.clone(), from, lines_max).await?;
+        if !page.lines.iter().all(|line| self.may_read(who, line)) {
+            // Otherwise a reader would take a short page for the end.
+            page = self.all_lines(name, from, usize::MAX).await?;
+        }
+        let TracedPage { lines, next, dropped } = page;
+        let mut visible = lines.into_iter().filter(|line| self.may_read(who, line)).map(|it| it.line);
+        let lines = visible.by_ref().take(lines_max).collect();
+        Ok(LogPage { lines, next: visible.next().map_or(next, |line| line.number), dropped })
+    }
+
+    fn may_read(&self, who: &Principal, line: &TracedLine) -> bool {
+        match &line.topics {
+            Some(topics) => {
+                topics.iter().all(|it| self.engine.check_access(who, Operation::Read, Resource::Topic(it)).is_ok())
+            }
+            None => self.engine.check_access(who, Operation::Alter, Resource::Cluster).is_ok(),
+        }
+    }
+
+    /// The lines of a node that does not answer come with a later page.
+    async fn all_lines(&self, name: LogName, from: u64, lines_max: usize) -> Result<TracedPage, ClusterError> {
         let call = ReadLog { name, from, lines_max, is_merged: !self.engine.image().was_always_alone() };
         match self.engine.other_nodes().first().filter(|lowest| **lowest < self.engine.node()) {
             Some(lowest) => self.engine.ask(*lowest, &call, 2 * ANSWER_WAIT_MAX).await,
@@ -90,7 +118,7 @@ impl NodeReports {
         self.engine.loaded_version(*digest).map(|version| version.stats())
     }
 
-    pub(crate) async fn serve_log(&self, call: ReadLog) -> LogPage {
+    pub(crate) async fn serve_log(&self, call: ReadLog) -> TracedPage {
         if !call.is_merged {
             return self.own_lines(&call);
         }
@@ -106,16 +134,16 @@ impl NodeReports {
                 *last = page;
             }
         }
-        lines.sort_by_key(|(_, line)| line.time);
-        for (node, line) in lines {
-            log.lines.write(line.time, line.level, &format!("node {node}: {}", line.message));
+        lines.sort_by_key(|(_, it)| it.line.time);
+        for (node, TracedLine { line, topics }) in lines {
+            log.lines.write(line.time, line.level, &format!("node {node}: {}", line.message), topics);
         }
         let page = log.lines.page(call.from, call.lines_max);
-        LogPage { dropped: page.dropped.max(copied.values().map(|page| page.dropped).sum()), ..page }
+        TracedPage { dropped: page.dropped.max(copied.values().map(|page| page.dropped).sum()), ..page }
     }
 
     /// The lines of a node that a merged log does not have, and the number at which they begin.
-    async fn new_lines(&self, log: &MergedLog, node: NodeId) -> Option<(NodeId, u64, LogPage)> {
+    async fn new_lines(&self, log: &MergedLog, node: NodeId) -> Option<(NodeId, u64, TracedPage)> {
         let from = log.copied.lock().get(&node).map_or(0, |page| page.next);
         let call =
             ReadLog { name: log.name.clone(), from, lines_max: limits::PROCESSOR_LOG_LINES_MAX, is_merged: false };
@@ -130,9 +158,12 @@ impl NodeReports {
         Some((node, from, page))
     }
 
-    fn own_lines(&self, &ReadLog { ref name, from, lines_max, .. }: &ReadLog) -> LogPage {
+    fn own_lines(&self, &ReadLog { ref name, from, lines_max, .. }: &ReadLog) -> TracedPage {
         let page = match name {
-            LogName::Module(digest) => self.engine.loaded_version(*digest).map(|version| version.logs(from, lines_max)),
+            LogName::Module(digest) => self
+                .engine
+                .loaded_version(*digest)
+                .map(|version| TracedPage::of_module(&self.engine, &version, from, lines_max)),
             LogName::Processor(name) => self.processors.own_lines(name, from, lines_max),
         };
         page.unwrap_or_default()

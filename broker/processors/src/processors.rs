@@ -17,6 +17,7 @@ mod bisection;
 mod definition;
 mod halt;
 mod log;
+mod permissions;
 mod positions;
 mod progress;
 mod session;
@@ -51,6 +52,7 @@ mod types;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use levada_access::AccessImage;
 use levada_engine::EngineHandle;
 use levada_model::{ProcessorName, limits};
 use parking_lot::Mutex;
@@ -66,11 +68,12 @@ use runner::Runner;
 
 pub(crate) use aggregation::{Aggregation, LoadedAggregator};
 pub(crate) use input::Input;
-pub(crate) use log::LineLog;
+pub(crate) use log::{LineLog, TracedLine, TracedPage};
 pub(crate) use memory::return_free_memory;
 pub(crate) use note::UsedModule;
 pub(crate) use notices::NotifyRunner;
 pub(crate) use outcome::{BatchOutcome, Output, StepError};
+pub(crate) use permissions::{authorize_put, check_inputs, check_sources, why_denied};
 pub(crate) use pipeline::{Pipeline, StepResult, Versions};
 pub(crate) use progress::Counts;
 pub(crate) use queries::ReadWindows;
@@ -100,6 +103,8 @@ pub(crate) struct Processors {
 #[derive(Default)]
 struct Registry {
     closing: bool,
+    /// The permissions of which the runners were last notified.
+    access: Arc<AccessImage>,
     running: BTreeMap<ProcessorName, Running>,
     /// Held during a change of the processor with this name, also before it exists.
     changing: BTreeMap<ProcessorName, Weak<tokio::sync::Mutex<()>>>,
@@ -133,12 +138,14 @@ impl Processors {
     }
 
     /// Makes the runners match the metadata, if there is a runtime: starts the missing ones, and notifies those whose processor
-    /// was changed, moved or deleted. Returns true, since runners retry by themselves.
+    /// was changed, moved or deleted, and all if the permissions have changed. Returns true, since runners retry by themselves.
     pub(crate) fn follow_image(self: &Arc<Self>) -> bool {
         let mut registry = self.registry.lock();
         let Some(runtime) = Handle::try_current().ok().filter(|_| !registry.closing) else { return true };
         // Read while the registry is locked, so that no later image was followed before.
         let image = self.engine.image();
+        let has_same_access =
+            Arc::ptr_eq(&std::mem::replace(&mut registry.access, image.access.clone()), &image.access);
         registry.running.retain(|name, running| {
             let is_deleted = !image.processors.contains_key(name);
             if is_deleted {
@@ -150,7 +157,8 @@ impl Processors {
             let definition = Definition::find(&image, name).expect("the image has it");
             match registry.running.get_mut(name).filter(|running| !running.has_ended()) {
                 Some(running)
-                    if running.definition.is_same(&definition)
+                    if has_same_access
+                        && running.definition.is_same(&definition)
                         && running.definition.locations == definition.locations => {}
                 Some(running) => {
                     running.definition = definition;

@@ -1,5 +1,7 @@
 //! The requests of Kafka clients: members of both protocols, offsets, and descriptions.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, InstanceId, MemberId, TopicName, limits};
@@ -67,6 +69,19 @@ impl Coordinator {
     #[must_use]
     pub fn member_of_instance(&self, group: &GroupName, instance: &InstanceId) -> Option<MemberId> {
         self.groups.get(group)?.member_of_instance(instance).cloned()
+    }
+
+    /// The principals of the member with this id, and of the member with this instance id, as far as they have one.
+    #[must_use]
+    pub fn principals(
+        &self,
+        group: &GroupName,
+        member: Option<&MemberId>,
+        instance: Option<&InstanceId>,
+    ) -> Vec<Arc<str>> {
+        let Some(group) = self.groups.get(group) else { return Vec::new() };
+        let members = member.into_iter().chain(instance.and_then(|instance| group.member_of_instance(instance)));
+        members.filter_map(|member| group.principal_of(member)).cloned().collect()
     }
 
     /// The regular expression whose topics the caller must pass with this heartbeat, if the topics have this version.

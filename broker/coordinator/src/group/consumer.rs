@@ -132,6 +132,7 @@ impl Group {
             member_id: heartbeat.member_id.clone(),
             instance_id: heartbeat.instance_id.clone(),
             client: heartbeat.client.clone(),
+            principal: heartbeat.principal.clone(),
             topics: subscribed,
             assignor: assignor.clone(),
             session_timeout_ms: limits::CONSUMER_SESSION_TIMEOUT_MS,

@@ -1,5 +1,7 @@
 //! What Kafka clients do with a group of any protocol: they commit, read and delete offsets, remove members, and describe it.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use levada_extension::TopicPartition;
 use levada_model::{InstanceId, MemberId, Timestamp, TopicName};
@@ -80,6 +82,14 @@ impl Group {
     /// The member of any protocol with this instance id.
     pub(crate) fn member_of_instance(&self, instance: &InstanceId) -> Option<&MemberId> {
         self.instances.get(instance).or_else(|| self.classic.instances.get(instance))
+    }
+
+    /// The principal of a member of any protocol, if it has one.
+    pub(crate) fn principal_of(&self, member: &MemberId) -> Option<&Arc<str>> {
+        match self.members.get(member) {
+            Some(member) => member.principal.as_ref(),
+            None => self.classic.members.get(member)?.principal.as_ref(),
+        }
     }
 
     /// Removes a member of any protocol.

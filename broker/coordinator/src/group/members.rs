@@ -195,6 +195,7 @@ fn record(
         instance_id: member.instance_id,
         replaced,
         client: cut_client(member.client),
+        principal: member.principal,
         topics: member.topics,
         assignor: member.assignor,
         session_timeout_ms: member.session_timeout_ms,

@@ -1,5 +1,7 @@
 //! A member of Kafka's classic group protocol.
 
+use std::sync::Arc;
+
 use bytes::{BufMut, Bytes};
 use levada_model::{GroupName, InstanceId, MemberId};
 
@@ -7,9 +9,10 @@ use super::wire::{Reader, member_key, put_text, read_member_key};
 use crate::ClassicProtocol;
 
 pub(super) const KEY_VERSION: u8 = 4;
-const VERSION: u8 = 1;
 /// The version with the client's address.
 const WITH_HOST: u8 = 2;
+/// The version with the address and the name of a principal.
+const WITH_PRINCIPAL: u8 = 3;
 
 /// The key of a classic member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +27,8 @@ pub(crate) struct ClassicMemberRecord {
     pub(crate) instance_id: Option<InstanceId>,
     pub(crate) client: String,
     pub(crate) host: String,
+    /// The only principal that may use it, if there is one.
+    pub(crate) principal: Option<Arc<str>>,
     pub(crate) session_timeout_ms: u64,
     pub(crate) rebalance_timeout_ms: u64,
     /// The preferred one first.
@@ -46,7 +51,7 @@ impl ClassicMemberKey {
 impl ClassicMemberRecord {
     /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = vec![WITH_HOST];
+        let mut bytes = vec![if self.principal.is_some() { WITH_PRINCIPAL } else { WITH_HOST }];
         put_text(&mut bytes, self.instance_id.as_ref().map_or("", InstanceId::as_str));
         put_text(&mut bytes, &self.client);
         bytes.put_u64(self.session_timeout_ms);
@@ -58,6 +63,9 @@ impl ClassicMemberRecord {
         }
         put_blob(&mut bytes, &self.assignment);
         put_text(&mut bytes, &self.host);
+        if let Some(principal) = &self.principal {
+            put_text(&mut bytes, principal);
+        }
         bytes.into()
     }
 
@@ -66,7 +74,7 @@ impl ClassicMemberRecord {
     /// # Errors
     /// A description of what is wrong with the record.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let (mut reader, has_host) = Reader::open_either(bytes, VERSION, WITH_HOST)?;
+        let (mut reader, version) = Reader::open_up_to(bytes, WITH_PRINCIPAL)?;
         let instance_id = reader.optional_name(InstanceId::new)?;
         let client = reader.text()?.to_owned();
         let session_timeout_ms = reader.u64()?;
@@ -76,9 +84,19 @@ impl ClassicMemberRecord {
             protocols.push(ClassicProtocol { name: reader.text()?.to_owned(), metadata: blob(&mut reader)? });
         }
         let assignment = blob(&mut reader)?;
-        let host = if has_host { reader.text()?.to_owned() } else { String::new() };
+        let host = if version >= WITH_HOST { reader.text()?.to_owned() } else { String::new() };
+        let principal = (version == WITH_PRINCIPAL).then(|| reader.text()).transpose()?.map(Arc::from);
         reader.end()?;
-        Ok(Self { instance_id, client, host, session_timeout_ms, rebalance_timeout_ms, protocols, assignment })
+        Ok(Self {
+            instance_id,
+            client,
+            host,
+            principal,
+            session_timeout_ms,
+            rebalance_timeout_ms,
+            protocols,
+            assignment,
+        })
     }
 
     /// The metadata for a protocol; none if the member does not support it.
@@ -115,6 +133,7 @@ mod tests {
             let protocols = names.iter().map(|name| ClassicProtocol { name: name.clone(), metadata: blob.clone() });
             let record = ClassicMemberRecord {
                 instance_id: InstanceId::new(&instance).ok(),
+                principal: (!instance.is_empty()).then(|| instance.as_str().into()),
                 host: instance,
                 client,
                 session_timeout_ms: times[0],
@@ -144,6 +163,7 @@ mod tests {
             instance_id: Some(InstanceId::new("i").expect("within the rule")),
             client: "c".to_owned(),
             host: "h".to_owned(),
+            principal: None,
             session_timeout_ms: 1,
             rebalance_timeout_ms: 2,
             protocols: vec![ClassicProtocol { name: "p".to_owned(), metadata: Bytes::from_static(&[7]) }],
@@ -153,6 +173,8 @@ mod tests {
         let times = [0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2];
         let rest = [0, 1, 0, 1, b'p', 0, 0, 0, 1, 7, 0, 0, 0, 2, 8, 9];
         assert_eq!(record.encode(), [&[2], &texts[1..], &times, &rest, &[0, 1, b'h']].concat());
+        let with_principal = ClassicMemberRecord { principal: Some("a".into()), ..record.clone() };
+        assert_eq!(with_principal.encode(), [&[3], &record.encode()[1..], &[0, 1, b'a']].concat());
         let first_version = ClassicMemberRecord::decode(&[&texts[..], &times, &rest].concat());
         assert_eq!(first_version, Ok(ClassicMemberRecord { host: String::new(), ..record }));
     }

@@ -15,6 +15,8 @@ pub(super) const KEY_VERSION: u8 = 3;
 const VERSION: u8 = 1;
 /// The version for members with the protocol of KIP-848.
 const OF_CONSUMER: u8 = 2;
+/// Added to either version if the name of a principal follows.
+const WITH_PRINCIPAL: u8 = 2;
 
 const EARLIEST: u8 = 0;
 const LATEST: u8 = 1;
@@ -38,6 +40,8 @@ pub(crate) struct MemberRecord {
     /// The ids of earlier processes with the same instance id, the oldest first. Their number is limited.
     pub(crate) replaced: Vec<MemberId>,
     pub(crate) client: String,
+    /// The only principal that may use it, if there is one.
+    pub(crate) principal: Option<Arc<str>>,
     pub(crate) topics: Vec<TopicName>,
     pub(crate) assignor: Arc<str>,
     pub(crate) session_timeout_ms: u64,
@@ -114,7 +118,8 @@ impl MemberRecord {
 
     /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = vec![if self.consumer.is_some() { OF_CONSUMER } else { VERSION }];
+        let version = if self.consumer.is_some() { OF_CONSUMER } else { VERSION };
+        let mut bytes = vec![if self.principal.is_some() { version + WITH_PRINCIPAL } else { version }];
         put_text(&mut bytes, self.instance_id.as_ref().map_or("", InstanceId::as_str));
         bytes.put_u8(u8::try_from(self.replaced.len()).expect("their number is limited"));
         self.replaced.iter().for_each(|id| put_text(&mut bytes, id.as_str()));
@@ -135,6 +140,9 @@ impl MemberRecord {
             put_text(&mut bytes, &consumer.pattern);
             bytes.put_u16(consumer.named_topics);
         }
+        if let Some(principal) = &self.principal {
+            put_text(&mut bytes, principal);
+        }
         bytes.into()
     }
 
@@ -143,7 +151,8 @@ impl MemberRecord {
     /// # Errors
     /// A description of what is wrong with the record.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let (mut reader, is_consumer) = Reader::open_either(bytes, VERSION, OF_CONSUMER)?;
+        let (mut reader, version) = Reader::open_up_to(bytes, OF_CONSUMER + WITH_PRINCIPAL)?;
+        let is_consumer = [OF_CONSUMER, OF_CONSUMER + WITH_PRINCIPAL].contains(&version);
         let record = Self {
             instance_id: reader.optional_name(InstanceId::new)?,
             replaced: (0..reader.u8()?).map(|_| reader.name(MemberId::new)).collect::<Result<_, _>>()?,
@@ -156,6 +165,7 @@ impl MemberRecord {
             start: read_start(&mut reader)?,
             partitions: read_partitions(&mut reader)?,
             consumer: is_consumer.then(|| read_consumer(&mut reader)).transpose()?,
+            principal: (version > OF_CONSUMER).then(|| reader.text()).transpose()?.map(Arc::from),
         };
         reader.end()?;
         Ok(record)
@@ -287,6 +297,7 @@ mod tests {
             let record = MemberRecord {
                 instance_id: InstanceId::new(&instance).ok(),
                 replaced: vec![member.clone(); topics.len()],
+                principal: (!instance.is_empty()).then(|| instance.as_str().into()),
                 client,
                 topics: topics.iter().map(|topic| TopicName::new(topic).expect("within the rule")).collect(),
                 assignor: "range".into(),
@@ -303,7 +314,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_read_or_rejected(version in 0u8..4, bytes in proptest::collection::vec(0u8..9, 0..200)) {
+        fn any_bytes_are_read_or_rejected(version in 0u8..6, bytes in proptest::collection::vec(0u8..9, 0..200)) {
             let bytes = [&[version], &bytes[..]].concat();
             drop(MemberKey::decode(&bytes));
             drop(MemberRecord::decode(&bytes));
@@ -327,6 +338,7 @@ mod tests {
             instance_id: Some(InstanceId::new("i").expect("within the rule")),
             replaced: vec![member],
             client: "c".to_owned(),
+            principal: None,
             topics: vec![topic.clone()],
             assignor: "range".into(),
             session_timeout_ms: 1,
@@ -354,6 +366,11 @@ mod tests {
         let added = [0, 0, 0, 5, 0, 0, 0, 4, 1, 0, 1, b'h', 0, 1, b'p', 0, 1];
         let expected = [&[2], &record.encode()[1..], &added].concat();
         let record = MemberRecord { consumer: Some(Box::new(consumer)), ..record };
+        assert_eq!(record.encode(), expected);
+        assert_eq!(MemberRecord::decode(&expected), Ok(record.clone()));
+
+        let expected = [&[4], &expected[1..], &[0, 1, b'a']].concat();
+        let record = MemberRecord { principal: Some("a".into()), ..record };
         assert_eq!(record.encode(), expected);
         assert_eq!(MemberRecord::decode(&expected), Ok(record));
     }

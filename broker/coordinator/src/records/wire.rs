@@ -28,10 +28,10 @@ impl<'a> Reader<'a> {
         if found == version { Ok(reader) } else { Err(format!("unknown version {found}")) }
     }
 
-    /// Opens `bytes`, which begin with `version` or with `extended`. Returns whether they have the second one.
-    pub(crate) fn open_either(bytes: &'a [u8], version: u8, extended: u8) -> Result<(Self, bool), String> {
-        let is_extended = bytes.first() == Some(&extended);
-        Ok((Self::open(bytes, if is_extended { extended } else { version })?, is_extended))
+    /// Opens `bytes`, which begin with a version from 1 to `last`. Returns that version.
+    pub(crate) fn open_up_to(bytes: &'a [u8], last: u8) -> Result<(Self, u8), String> {
+        let version = bytes.first().map_or(last, |version| (*version).clamp(1, last));
+        Ok((Self::open(bytes, version)?, version))
     }
 
     number!(u8, try_get_u8, u8);

@@ -304,10 +304,16 @@ impl TransactionCoordinator {
         self.producers.contains_key(&producer_id)
     }
 
+    /// The transactional id to which this producer id belongs.
+    #[must_use]
+    pub fn id_of_producer(&self, producer_id: ProducerId) -> Option<&TransactionalId> {
+        self.producers.get(&producer_id)
+    }
+
     /// Whether the broker itself uses this producer, for transactions of one request.
     #[must_use]
     pub fn is_internal(&self, producer_id: ProducerId) -> bool {
-        self.producers.get(&producer_id).is_some_and(TransactionalId::is_internal)
+        self.id_of_producer(producer_id).is_some_and(TransactionalId::is_internal)
     }
 
     /// The number of ids with an open or ending transaction.

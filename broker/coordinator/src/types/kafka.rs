@@ -26,6 +26,9 @@ pub struct ClassicJoin {
     pub client: String,
     /// The client's address.
     pub host: String,
+    /// The name of the principal that may use the member. The engine sets it; none: any principal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub principal: Option<Arc<str>>,
     /// Such as `consumer` or `connect`; the same for all members.
     pub protocol_type: String,
     /// The protocols (assignors) that it supports, the preferred one first, each with metadata for the leader.
@@ -131,6 +134,9 @@ pub struct ConsumerHeartbeat {
     pub client: String,
     /// The client's address.
     pub host: String,
+    /// The name of the principal that may use the member. The engine sets it; none: any principal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub principal: Option<Arc<str>>,
     /// How long it may take to release partitions.
     pub rebalance_timeout_ms: Option<u64>,
     /// The topics that it names. They need not exist.

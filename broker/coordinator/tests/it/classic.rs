@@ -18,6 +18,7 @@ fn joining(token: u64, id: &str) -> ClassicJoin {
         new_id: member(id),
         instance_id: None,
         client: "test".to_owned(),
+        principal: None,
         host: "127.0.0.1".to_owned(),
         protocol_type: "consumer".to_owned(),
         protocols: ["range", "sticky"].map(|name| protocol(name, &format!("{name} {id}"))).to_vec(),

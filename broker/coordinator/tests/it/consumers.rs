@@ -29,6 +29,7 @@ impl Client {
             action: ConsumerAction::Join,
             instance_id: None,
             client: "test".to_owned(),
+            principal: None,
             host: "h".to_owned(),
             rebalance_timeout_ms: Some(20_000),
             topics: Some(vec![topic("t")]),

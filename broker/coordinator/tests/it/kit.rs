@@ -435,6 +435,7 @@ pub(crate) fn new_member(id: &str) -> NewMember {
         member_id: member(id),
         instance_id: None,
         client: "test".to_owned(),
+        principal: None,
         topics: vec![topic("t")],
         assignor: Arc::from("cooperative-sticky"),
         session_timeout_ms: 45_000,

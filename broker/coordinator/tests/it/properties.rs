@@ -121,6 +121,7 @@ impl Both {
             member_id: id.clone(),
             instance_id: instance,
             client: "test".to_owned(),
+            principal: None,
             topics,
             assignor: assignor.into(),
             session_timeout_ms: new.session,

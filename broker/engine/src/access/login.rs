@@ -35,19 +35,7 @@ impl Access {
         presented: Presented<'_>,
         source: RequestSource,
     ) -> Result<Principal, LoginError> {
-        let (name, login) = match presented {
-            Presented::Bearer(text) | Presented::Ticket(text) if text.len() > CREDENTIAL_BYTES_MAX => {
-                return Err(LoginError::MalformedToken);
-            }
-            Presented::Bearer(text) if Ticket::looks_like(text) => self.find_ticket(text)?,
-            Presented::Bearer(text) if text.contains('.') && !text.starts_with("lvd_") => self.find_jwt(text)?,
-            Presented::Bearer(text) => self.find_secret(SecretKind::Token, text)?,
-            Presented::Ticket(text) => self.find_ticket(text)?,
-            Presented::Session(text) => self.find_secret(SecretKind::Session, text)?,
-            Presented::LoginCode(text) => self.take_login_code(text)?,
-            Presented::External(identity) => external(identity),
-        };
-        self.checked(Principal::new(&name, login, source))
+        self.log_in(self.find(presented), source)
     }
 
     /// The keys of a user of SCRAM: the id of a token, or the name of a principal that has a password.
@@ -55,17 +43,19 @@ impl Access {
         self.scram_credential(user, mechanism)?.1.scram_keys(mechanism).cloned()
     }
 
-    /// The principal of a user who has proved to know the password of `keys`, if these are still the user's keys.
+    /// The principal of a user who has proved to know the password of `proven`, if these are still the user's keys.
     pub(crate) fn authenticate_scram(
         &self,
         user: &str,
-        keys: &ScramKeys,
+        proven: Option<&ScramKeys>,
         source: RequestSource,
     ) -> Result<Principal, LoginError> {
-        let found = self.scram_credential(user, keys.mechanism);
-        let found = found.filter(|(_, credential)| credential.scram_keys(keys.mechanism) == Some(keys));
-        let (id, credential) = found.ok_or(LoginError::WrongPassword)?;
-        self.checked(Principal::new(&credential.principal, self.login_of(id, &credential), source))
+        let found = proven.and_then(|keys| {
+            let (id, credential) = self.scram_credential(user, keys.mechanism)?;
+            let is_unchanged = credential.scram_keys(keys.mechanism) == Some(keys);
+            is_unchanged.then(|| (credential.principal.clone(), self.login_of(id, &credential)))
+        });
+        self.log_in(found.ok_or(LoginError::WrongPassword), source)
     }
 
     /// Lets the connection of `who` continue with the login of `new`.
@@ -106,9 +96,34 @@ impl Access {
         self.operator.as_ref().map(|(id, _)| *id).filter(|_| is_unstored)
     }
 
-    fn checked(&self, who: Principal) -> Result<Principal, LoginError> {
-        self.metadata.image().access.check_login(&who, self.now())?;
-        Ok(who)
+    fn find(&self, presented: Presented<'_>) -> Result<Found, LoginError> {
+        match presented {
+            Presented::Bearer(text) | Presented::Ticket(text) if text.len() > CREDENTIAL_BYTES_MAX => {
+                Err(LoginError::MalformedToken)
+            }
+            Presented::Bearer(text) if Ticket::looks_like(text) => self.find_ticket(text),
+            Presented::Bearer(text) if text.contains('.') && !text.starts_with("lvd_") => self.find_jwt(text),
+            Presented::Bearer(text) => self.find_secret(SecretKind::Token, text),
+            Presented::Ticket(text) => self.find_ticket(text),
+            Presented::Session(text) => self.find_secret(SecretKind::Session, text),
+            Presented::LoginCode(text) => self.take_login_code(text),
+            Presented::External(identity) => Ok(external(identity)),
+        }
+    }
+
+    /// Checks that the login of a found credential has not ended, and notes the attempt for the audit topic.
+    fn log_in(&self, found: Result<Found, LoginError>, source: RequestSource) -> Result<Principal, LoginError> {
+        let who = match found {
+            Ok((name, login)) => Principal::new(&name, login, source),
+            Err(error) => return Err(self.note_failed_login(source, error)),
+        };
+        let (image, now) = (&self.metadata.image().access, self.now());
+        // Only a ticket is anonymous. A developer can try one on a broker without a login.
+        let is_trial = who.is_anonymous() && !self.needs_login_in(image);
+        match if is_trial { image.check_without_login(&who, now) } else { image.check_login(&who, now) } {
+            Ok(()) => Ok(self.note_login(who)),
+            Err(cause) => Err(self.note_failed_login(who.source().clone(), cause.into())),
+        }
     }
 
     fn credential(&self, id: CredentialId) -> Option<Arc<Credential>> {

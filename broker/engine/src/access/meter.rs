@@ -28,6 +28,12 @@ pub(super) struct Usage {
 }
 
 impl Meter {
+    /// Whether the principal has a quota.
+    #[must_use]
+    pub fn is_counting(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Checks that a request may pass.
     ///
     /// # Errors

@@ -53,7 +53,7 @@ impl Engine {
     /// # Errors
     /// When the principal may not describe the cluster.
     pub fn describe_access(&self, who: &Principal) -> Result<Arc<AccessImage>, Denied> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Cluster)?;
+        self.authorize(who, Operation::Describe, Resource::Cluster)?;
         Ok(self.parts.context.access.image())
     }
 
@@ -98,16 +98,22 @@ impl Engine {
 
     pub(super) fn authorize_management(&self, who: &Principal) -> Result<(), Denied> {
         if who.is_anonymous() {
-            return Err(Denied::new(who, Operation::Alter, Resource::Cluster, DenialCause::NoLogin));
+            let denied = Denied::new(who, Operation::Alter, Resource::Cluster, DenialCause::NoLogin);
+            return Err(self.parts.context.access.reject(denied));
         }
-        self.parts.context.authorize(who, Operation::Alter, Resource::Cluster)
+        self.authorize(who, Operation::Alter, Resource::Cluster)
     }
 
     /// For what a principal may do with itself, and a ticket may not.
     pub(super) fn check_own_login(&self, who: &Principal, operation: Operation) -> Result<(), Denied> {
         self.parts.context.access.check_login(who)?;
         if who.read_login(|login| login.ticket_topics.is_some()) {
-            return Err(Denied::new(who, operation, Resource::Cluster, DenialCause::Ticket));
+            return Err(self.parts.context.access.reject(Denied::new(
+                who,
+                operation,
+                Resource::Cluster,
+                DenialCause::Ticket,
+            )));
         }
         Ok(())
     }

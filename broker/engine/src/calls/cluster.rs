@@ -44,7 +44,7 @@ impl Engine {
     #[boxed]
     pub async fn drain_node(&self, who: &Principal, node: NodeId, draining: bool) -> Result<(), AdminError> {
         self.begin_admin(who).await?;
-        self.propose_admin(Command::DrainNode { node, draining }).await.map(drop)
+        self.propose_admin(who, Command::DrainNode { node, draining }).await.map(drop)
     }
 
     /// Removes a dead or drained node for ever.
@@ -54,7 +54,7 @@ impl Engine {
     #[boxed]
     pub async fn remove_node(&self, who: &Principal, node: NodeId) -> Result<(), AdminError> {
         self.begin_admin(who).await?;
-        self.propose_admin(Command::RemoveNode { node }).await.map(drop)
+        self.propose_admin(who, Command::RemoveNode { node }).await.map(drop)
     }
 
     /// Begins to move a partition to these replicas. Without replicas it cancels the running reassignment.
@@ -74,7 +74,7 @@ impl Engine {
             let image = self.image();
             let old = select(&image, Some((topic, Some(partition))))?.remove(0);
             let change = ReplicaChange::Reassign(target_of(&image, &old, replicas)?);
-            if self.change_replicas(vec![entry(&old, change)]).await? {
+            if self.change_replicas(who, vec![entry(&old, change)]).await? {
                 return Ok(select(&self.image(), Some((topic, Some(partition))))?.remove(0));
             }
         }
@@ -97,7 +97,7 @@ impl Engine {
         for _ in 0..ATTEMPTS {
             let image = self.image();
             let entries = select(&image, only)?.iter().filter_map(|old| election_of(&image, old, election)).collect();
-            if self.change_replicas(entries).await? {
+            if self.change_replicas(who, entries).await? {
                 break;
             }
         }
@@ -113,18 +113,23 @@ impl Engine {
     }
 
     async fn begin_admin(&self, who: &Principal) -> Result<(), AdminError> {
-        self.parts.context.authorize(who, Operation::Alter, Resource::Cluster)?;
+        self.authorize(who, Operation::Alter, Resource::Cluster)?;
         Ok(self.parts.context.metadata.catch_up().await?)
     }
 
     /// Returns whether all entries were applied.
-    async fn change_replicas(&self, entries: Vec<RowChange<ReplicaChange>>) -> Result<bool, AdminError> {
+    async fn change_replicas(
+        &self,
+        who: &Principal,
+        entries: Vec<RowChange<ReplicaChange>>,
+    ) -> Result<bool, AdminError> {
         let all = Applied::Rows { changed: entries.len() };
-        Ok(entries.is_empty() || self.propose_admin(Command::ChangeReplicas(entries)).await? == all)
+        Ok(entries.is_empty() || self.propose_admin(who, Command::ChangeReplicas(entries)).await? == all)
     }
 
-    async fn propose_admin(&self, command: Command) -> Result<Applied, AdminError> {
-        let change = self.parts.context.metadata.propose(command).await.map_err(|error| match error {
+    async fn propose_admin(&self, who: &Principal, command: Command) -> Result<Applied, AdminError> {
+        let context = &self.parts.context;
+        let change = context.metadata.propose(context.audited(who, command)).await.map_err(|error| match error {
             MetadataError::Refused(Refusal::Node(NodeRefusal::Unknown(node) | NodeRefusal::Removed(node))) => {
                 AdminError::NoNode(node)
             }

@@ -205,7 +205,8 @@ impl Engine {
     /// As `check_own_login`, also on a broker that needs no login.
     fn check_logged_in(&self, who: &Principal) -> Result<(), Denied> {
         if who.is_anonymous() {
-            return Err(Denied::new(who, Operation::Create, Resource::Cluster, DenialCause::NoLogin));
+            let denied = Denied::new(who, Operation::Create, Resource::Cluster, DenialCause::NoLogin);
+            return Err(self.parts.context.access.reject(denied));
         }
         self.check_own_login(who, Operation::Create)
     }

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use levada_coordinator::{AssignorFallback, GroupSummary, GroupView, MemberSummary};
 use levada_model::{
     GroupName, MemberId, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName,
+    dead_letter,
 };
 use levada_threads::boxed;
 
+use crate::access::TallyKind;
 use crate::context::Context;
 use crate::engine::Engine;
 use crate::error::{GroupCommitted, GroupError};
@@ -29,12 +31,13 @@ impl Engine {
         group: &GroupName,
         join: JoinGroup,
     ) -> Result<Membership, GroupError> {
-        self.parts.context.authorize(who, Operation::Read, Resource::Group(group))?;
-        refuse_internal(group)?;
-        for topic in &join.topics {
-            self.parts.context.authorize(who, Operation::Read, Resource::Topic(topic))?;
+        self.parts.context.authorize_topics(who, Operation::Read, &join.topics)?;
+        if let AssignorName::Module { module, .. } = &join.assignor {
+            self.authorize(who, Operation::Read, Resource::Module(&module.name))?;
         }
-        self.parts.groups.join(group, join).await
+        self.authorize_member(who, group, None, join.instance_id.as_ref()).await?;
+        refuse_internal(group)?;
+        self.parts.groups.join(who, group, join).await
     }
 
     /// Renews the member's session.
@@ -48,12 +51,13 @@ impl Engine {
         group: &GroupName,
         member: &MemberId,
     ) -> Result<Membership, GroupError> {
-        self.parts.context.authorize(who, Operation::Read, Resource::Group(group))?;
+        self.authorize_member(who, group, Some(member), None).await?;
         self.parts.groups.heartbeat(group, member).await
     }
 
     /// Reads the partitions of a member from its cursor on; waits at most `fetch.wait` for records or another
-    /// assignment. The member releases the partitions that an earlier response listed as revoked.
+    /// assignment. The member releases the partitions that an earlier response listed as revoked. The fetch ends as soon as `who`
+    /// may not read the group or a topic of the member.
     ///
     /// # Errors
     /// See [`GroupError`].
@@ -65,7 +69,7 @@ impl Engine {
         member: &MemberId,
         fetch: GroupFetch,
     ) -> Result<GroupFetched, GroupError> {
-        self.parts.context.authorize(who, Operation::Read, Resource::Group(group))?;
+        self.authorize_member(who, group, Some(member), None).await?;
         self.parts.groups.fetch(who, group, member, fetch).await
     }
 
@@ -82,7 +86,7 @@ impl Engine {
         member: &MemberId,
         cursor: &GroupCursor,
     ) -> Result<bool, GroupError> {
-        self.parts.context.authorize(who, Operation::Read, Resource::Group(group))?;
+        self.authorize_member(who, group, Some(member), None).await?;
         self.parts.groups.resumes(group, member, cursor).await
     }
 
@@ -106,7 +110,15 @@ impl Engine {
         member: &MemberId,
         what: CommitWhat,
     ) -> Result<GroupCommitted, GroupError> {
-        self.parts.context.authorize(who, Operation::Read, Resource::Group(group))?;
+        match &what {
+            CommitWhat::Cursor(cursor) => {
+                self.authorize_topic_ids(who, Operation::Read, &mut cursor.positions.iter().map(|at| at.topic))?;
+            }
+            CommitWhat::Offsets(offsets) => {
+                self.parts.context.authorize_topics(who, Operation::Read, offsets.iter().map(|(topic, ..)| topic))?;
+            }
+        }
+        self.authorize_member(who, group, Some(member), None).await?;
         self.parts.groups.commit(group, member, what).await
     }
 
@@ -124,17 +136,23 @@ impl Engine {
         member: &MemberId,
         reject: RejectRecords,
     ) -> Result<Vec<(TopicName, PartitionIndex, Offset)>, GroupError> {
-        self.parts.context.authorize(who, Operation::Read, Resource::Group(group))?;
+        for topic in reject.records.iter().map(|(topic, ..)| topic).collect::<BTreeSet<_>>() {
+            self.authorize(who, Operation::Read, Resource::Topic(topic))?;
+            // A topic whose name is too long for dead letters is rejected later.
+            self.parts.context.authorize_topics(who, Operation::Write, &dead_letter::topic_of(topic))?;
+        }
+        self.authorize_member(who, group, Some(member), None).await?;
         self.parts.dead_letters.reject(who, group, member, reject).await
     }
 
-    /// Leaves the group. The member's partitions are assigned to others at once.
+    /// Leaves the group. The member's partitions are assigned to others at once. The member of another principal also needs
+    /// the permission to alter the group.
     ///
     /// # Errors
     /// See [`GroupError`].
     #[boxed]
     pub async fn leave_group(&self, who: &Principal, group: &GroupName, member: &MemberId) -> Result<(), GroupError> {
-        self.parts.context.authorize(who, Operation::Read, Resource::Group(group))?;
+        self.authorize_removal(who, group, Some(member), None).await?;
         self.parts.groups.leave(group, member).await
     }
 
@@ -144,23 +162,28 @@ impl Engine {
     /// See [`GroupError`].
     #[boxed]
     pub async fn list_groups(&self, who: &Principal) -> Result<Vec<GroupSummary>, GroupError> {
+        self.check_login(who)?;
         let mut groups = self.parts.groups.list().await?;
-        groups.retain(|summary| {
-            self.parts.context.authorize(who, Operation::Describe, Resource::Group(&summary.group)).is_ok()
-        });
+        groups.retain(|summary| self.allows(who, Operation::Describe, Resource::Group(&summary.group)));
         groups.sort_by(|a, b| a.group.cmp(&b.group));
         Ok(groups)
     }
 
-    /// Describes a group.
+    /// Describes a group, without the topics that `who` may not see.
     ///
     /// # Errors
     /// See [`GroupError`].
     #[boxed]
     pub async fn describe_group(&self, who: &Principal, group: &GroupName) -> Result<GroupDescription, GroupError> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
+        self.authorize(who, Operation::Describe, Resource::Group(group))?;
         let (view, last_fetches) = self.parts.groups.view(group).await?;
-        let GroupView { state, generation, assignor, fallback, members, offsets, .. } = view;
+        let GroupView { state, generation, assignor, fallback, mut members, mut offsets, .. } = view;
+        offsets.retain(|(at, _)| self.sees_topic_id(who, at.topic));
+        for member in &mut members {
+            member.topics.retain(|topic| self.sees_topic(who, topic));
+            member.classic_assignment.retain(|topic, _| self.sees_topic(who, topic));
+            member.view.owned_partitions.retain(|owned| self.sees_topic(who, &owned.topic));
+        }
         let (assignor, assignor_config) = assignor.as_deref().map(AssignorName::of_vote).unzip();
         let fallback = fallback.map(|fallback| AssignorFallback {
             assignor: AssignorName::of_vote(&fallback.assignor).0.into(),
@@ -182,13 +205,13 @@ impl Engine {
     }
 
     /// The topics that a group reads, by name: those of its members or, without members, those of its committed
-    /// offsets.
+    /// offsets. Those that `who` may not see are missing.
     ///
     /// # Errors
     /// See [`GroupError`].
     #[boxed]
     pub async fn group_topics(&self, who: &Principal, group: &GroupName) -> Result<Vec<TopicName>, GroupError> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
+        self.authorize(who, Operation::Describe, Resource::Group(group))?;
         let (view, _) = self.parts.groups.view(group).await?;
         let mut names: BTreeSet<TopicName> = view.members.into_iter().flat_map(|member| member.topics).collect();
         if names.is_empty() {
@@ -196,17 +219,19 @@ impl Engine {
             let topics = self.parts.context.catalog.topics();
             names = ids.into_iter().filter_map(|id| Some(topics.by_id(id)?.name().clone())).collect();
         }
-        Ok(names.into_iter().collect())
+        Ok(names.into_iter().filter(|topic| self.sees_topic(who, topic)).collect())
     }
 
-    /// The committed offsets of a group, by topic and partition, without those of deleted topics.
+    /// The committed offsets of a group, by topic and partition, without those of topics that are deleted or that `who` may not see.
     ///
     /// # Errors
     /// See [`GroupError`].
     #[boxed]
     pub async fn group_offsets(&self, who: &Principal, group: &GroupName) -> Result<Vec<CommittedOffset>, GroupError> {
-        self.parts.context.authorize(who, Operation::Read, Resource::Group(group))?;
-        self.parts.groups.offsets(group).await
+        self.authorize(who, Operation::Describe, Resource::Group(group))?;
+        let mut offsets = self.parts.groups.offsets(group).await?;
+        offsets.retain(|offset| self.sees_topic(who, &offset.topic));
+        Ok(offsets)
     }
 
     /// Commits offsets of a group without members, durably, all in one batch. With `dry_run`, only returns them.
@@ -221,12 +246,14 @@ impl Engine {
         offsets: Vec<OffsetCommit>,
         dry_run: bool,
     ) -> Result<Vec<CommittedOffset>, GroupError> {
-        self.parts.context.authorize(who, Operation::Write, Resource::Group(group))?;
+        self.authorize(who, Operation::Read, Resource::Group(group))?;
+        self.parts.context.authorize_topics(who, Operation::Read, offsets.iter().map(|commit| &commit.topic))?;
         refuse_internal(group)?;
-        for commit in &offsets {
-            self.parts.context.authorize(who, Operation::Read, Resource::Topic(&commit.topic))?;
+        let committed = self.parts.groups.commit_offsets(group, offsets, dry_run).await?;
+        if !dry_run {
+            self.parts.context.access.audit(TallyKind::FrequentChange, who, "set offsets of group", group.as_str());
         }
-        self.parts.groups.commit_offsets(group, offsets, dry_run).await
+        Ok(committed)
     }
 
     /// Deletes a group without members, with its offsets.
@@ -235,9 +262,11 @@ impl Engine {
     /// See [`GroupError`].
     #[boxed]
     pub async fn delete_group(&self, who: &Principal, group: &GroupName) -> Result<(), GroupError> {
-        self.parts.context.authorize(who, Operation::Delete, Resource::Group(group))?;
+        self.authorize(who, Operation::Delete, Resource::Group(group))?;
         refuse_internal(group)?;
-        self.parts.groups.delete(group).await
+        self.parts.groups.delete(group).await?;
+        self.parts.context.access.audit(TallyKind::Change, who, "delete group", group.as_str());
+        Ok(())
     }
 
     /// The node that coordinates the group of this name now. Calls at other nodes take one more step.

@@ -1,10 +1,11 @@
-//! Consumer groups: the calls of Kafka clients. Their partitions come from [`Engine::find_partition`], which checks the
-//! permission for the topic.
+//! Consumer groups: the calls of Kafka clients. Their partitions come from [`Engine::find_partition`].
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use levada_coordinator::{
     ClassicJoin, ClassicJoined, ConsumerAssignment, ConsumerHeartbeat, KafkaCaller, KafkaCommit, KafkaGroup,
-    KafkaMember, KafkaOffsets,
+    KafkaMember, KafkaOffsets, KafkaSubscription,
 };
 use levada_extension::TopicPartition;
 use levada_model::{
@@ -12,6 +13,7 @@ use levada_model::{
 };
 use levada_threads::boxed;
 
+use crate::access::TallyKind;
 use crate::engine::Engine;
 use crate::error::GroupError;
 use crate::groups::{GroupSettingError, KafkaGroupError, refuse_internal};
@@ -28,7 +30,7 @@ impl Engine {
         topic: &TopicName,
         partition: PartitionIndex,
     ) -> Result<Option<TopicPartition>, Denied> {
-        self.parts.context.authorize(who, operation, Resource::Topic(topic))?;
+        self.authorize(who, operation, Resource::Topic(topic))?;
         let topic = self.parts.context.catalog.get(topic).filter(|topic| topic.state().partition(partition).is_some());
         Ok(topic.map(|topic| TopicPartition { topic: topic.id(), partition }))
     }
@@ -44,8 +46,9 @@ impl Engine {
         group: &GroupName,
         join: ClassicJoin,
     ) -> Result<ClassicJoined, KafkaGroupError> {
-        self.authorize_member(who, group)?;
-        self.parts.groups.classic_join(group, join).await
+        self.authorize_member(who, group, join.member_id.as_ref(), join.instance_id.as_ref()).await?;
+        refuse_internal(group)?;
+        self.parts.groups.classic_join(who, group, join).await
     }
 
     /// Returns a classic member's assignment. Waits until the leader has sent all assignments with this call.
@@ -60,7 +63,7 @@ impl Engine {
         caller: &KafkaCaller,
         assignments: Vec<(MemberId, Bytes)>,
     ) -> Result<Bytes, KafkaGroupError> {
-        self.authorize_member(who, group)?;
+        self.authorize_kafka_member(who, group, Some(caller)).await?;
         self.parts.groups.classic_sync(group, caller, assignments).await
     }
 
@@ -75,11 +78,11 @@ impl Engine {
         group: &GroupName,
         caller: &KafkaCaller,
     ) -> Result<(), KafkaGroupError> {
-        self.authorize_member(who, group)?;
+        self.authorize_kafka_member(who, group, Some(caller)).await?;
         self.parts.groups.classic_heartbeat(group, caller).await
     }
 
-    /// Removes a member of any protocol.
+    /// Removes a member of any protocol. The member of another principal also needs the permission to alter the group.
     ///
     /// # Errors
     /// See [`KafkaGroupError`].
@@ -91,7 +94,8 @@ impl Engine {
         member: &MemberId,
         instance: Option<&InstanceId>,
     ) -> Result<(), KafkaGroupError> {
-        self.authorize_member(who, group)?;
+        self.authorize_removal(who, group, Some(member), instance).await?;
+        refuse_internal(group)?;
         self.parts.groups.kafka_leave(group, member, instance).await
     }
 
@@ -106,7 +110,8 @@ impl Engine {
         group: &GroupName,
         instance: &InstanceId,
     ) -> Result<(), KafkaGroupError> {
-        self.authorize_member(who, group)?;
+        self.authorize_removal(who, group, None, Some(instance)).await?;
+        refuse_internal(group)?;
         let member = self.parts.groups.member_of_instance(group, instance).await?;
         self.parts.groups.kafka_leave(group, &member, Some(instance)).await
     }
@@ -122,13 +127,10 @@ impl Engine {
         group: &GroupName,
         heartbeat: ConsumerHeartbeat,
     ) -> Result<Option<ConsumerAssignment>, KafkaGroupError> {
-        self.authorize_member(who, group)?;
-        for topic in heartbeat.topics.iter().flatten() {
-            self.parts
-                .context
-                .authorize(who, Operation::Read, Resource::Topic(topic))
-                .map_err(KafkaGroupError::TopicDenied)?;
-        }
+        self.authorize_member(who, group, Some(&heartbeat.member_id), heartbeat.instance_id.as_ref()).await?;
+        refuse_internal(group)?;
+        let topics = heartbeat.topics.iter().flatten();
+        self.parts.context.authorize_topics(who, Operation::Read, topics).map_err(KafkaGroupError::TopicDenied)?;
         self.parts.groups.consumer_heartbeat(who, group, heartbeat).await
     }
 
@@ -144,18 +146,27 @@ impl Engine {
         caller: Option<&KafkaCaller>,
         commits: Vec<KafkaCommit>,
     ) -> Result<(), KafkaGroupError> {
-        self.authorize_member(who, group)?;
-        self.parts.groups.kafka_commit(group, caller, commits).await
+        self.authorize_kafka_member(who, group, caller).await?;
+        self.authorize_topic_ids(who, Operation::Read, &mut commits.iter().map(|commit| commit.partition.topic))
+            .map_err(KafkaGroupError::TopicDenied)?;
+        self.parts.groups.kafka_commit(group, caller, commits).await?;
+        if caller.is_none() {
+            self.parts.context.access.audit(TallyKind::FrequentChange, who, "set offsets of group", group.as_str());
+        }
+        Ok(())
     }
 
-    /// The committed and the pending offsets of a group; empty if it does not exist.
+    /// The committed and the pending offsets of a group in the topics that `who` may see; empty if it does not exist.
     ///
     /// # Errors
     /// See [`GroupError`].
     #[boxed]
     pub async fn kafka_offsets(&self, who: &Principal, group: &GroupName) -> Result<KafkaOffsets, GroupError> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
-        self.parts.groups.kafka_offsets(group).await
+        self.authorize(who, Operation::Describe, Resource::Group(group))?;
+        let mut offsets = self.parts.groups.kafka_offsets(group).await?;
+        offsets.committed.retain(|at, _| self.sees_topic_id(who, at.topic));
+        offsets.pending.retain(|at| self.sees_topic_id(who, at.topic));
+        Ok(offsets)
     }
 
     /// Deletes offsets, except those of topics that members read. Returns for each one whether it was deleted.
@@ -169,9 +180,13 @@ impl Engine {
         group: &GroupName,
         partitions: &[(TopicName, TopicPartition)],
     ) -> Result<Vec<bool>, KafkaGroupError> {
-        self.parts.context.authorize(who, Operation::Delete, Resource::Group(group)).map_err(GroupError::from)?;
+        self.authorize(who, Operation::Delete, Resource::Group(group)).map_err(GroupError::from)?;
+        self.authorize_topic_ids(who, Operation::Read, &mut partitions.iter().map(|(_, at)| at.topic))
+            .map_err(KafkaGroupError::TopicDenied)?;
         refuse_internal(group)?;
-        self.parts.groups.delete_offsets(group, partitions).await
+        let deleted = self.parts.groups.delete_offsets(group, partitions).await?;
+        self.parts.context.access.audit(TallyKind::Change, who, "delete offsets of group", group.as_str());
+        Ok(deleted)
     }
 
     /// All groups that `who` may see, by name.
@@ -180,14 +195,14 @@ impl Engine {
     /// See [`GroupError`].
     #[boxed]
     pub async fn list_kafka_groups(&self, who: &Principal) -> Result<Vec<(GroupName, KafkaGroup)>, GroupError> {
+        self.check_login(who)?;
         let mut groups = self.parts.groups.shards().kafka_groups().await?.concat().await?;
-        groups
-            .retain(|(name, _)| self.parts.context.authorize(who, Operation::Describe, Resource::Group(name)).is_ok());
+        groups.retain(|(name, _)| self.allows(who, Operation::Describe, Resource::Group(name)));
         groups.sort_by(|a, b| a.0.cmp(&b.0));
         Ok(groups)
     }
 
-    /// A group with its members of any protocol.
+    /// A group with its members of any protocol, without the topics that `who` may not see.
     ///
     /// # Errors
     /// See [`GroupError`].
@@ -197,8 +212,25 @@ impl Engine {
         who: &Principal,
         group: &GroupName,
     ) -> Result<(KafkaGroup, Vec<KafkaMember>), GroupError> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
-        self.parts.groups.kafka_group(group).await
+        self.authorize(who, Operation::Describe, Resource::Group(group))?;
+        let (described, mut members) = self.parts.groups.kafka_group(group).await?;
+        let with_hidden =
+            if described.is_native { BTreeSet::new() } else { self.members_with_hidden_topics(who, group).await? };
+        for member in &mut members {
+            match &mut member.subscription {
+                KafkaSubscription::Native { topics, owned, target, .. } => {
+                    topics.retain(|topic| self.sees_topic(who, topic));
+                    owned.retain(|(topic, _)| self.sees_topic(who, topic));
+                    target.retain(|(topic, _)| self.sees_topic(who, topic));
+                }
+                // Both are the client's own bytes, so they are shown whole or not at all.
+                KafkaSubscription::Classic { metadata, assignment } if with_hidden.contains(&member.member_id) => {
+                    (*metadata, *assignment) = (Bytes::new(), Bytes::new());
+                }
+                KafkaSubscription::Classic { .. } => {}
+            }
+        }
+        Ok((described, members))
     }
 
     /// Sets or (none) resets the session time-out of a group's members with the protocol of KIP-848, durably. The group need
@@ -214,9 +246,13 @@ impl Engine {
         timeout_ms: Option<u64>,
         dry_run: bool,
     ) -> Result<(), GroupSettingError> {
-        self.parts.context.authorize(who, Operation::Alter, Resource::Group(group)).map_err(GroupError::from)?;
+        self.authorize(who, Operation::Alter, Resource::Group(group)).map_err(GroupError::from)?;
         refuse_internal(group)?;
-        self.parts.groups.set_session_timeout(group, timeout_ms, dry_run).await
+        self.parts.groups.set_session_timeout(group, timeout_ms, dry_run).await?;
+        if !dry_run {
+            self.parts.context.access.audit(TallyKind::Change, who, "alter group", group.as_str());
+        }
+        Ok(())
     }
 
     /// What [`set_group_session_timeout`](Self::set_group_session_timeout) has set.
@@ -225,7 +261,7 @@ impl Engine {
     /// See [`GroupError`].
     #[boxed]
     pub async fn group_session_timeout(&self, who: &Principal, group: &GroupName) -> Result<Option<u64>, GroupError> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Group(group))?;
+        self.authorize(who, Operation::Describe, Resource::Group(group))?;
         self.parts.groups.session_timeout(group).await
     }
 
@@ -235,14 +271,26 @@ impl Engine {
     /// See [`GroupError`].
     #[boxed]
     pub async fn list_configured_groups(&self, who: &Principal) -> Result<Vec<GroupName>, GroupError> {
+        self.check_login(who)?;
         let mut groups = self.parts.groups.configured_groups().await?;
-        groups.retain(|name| self.parts.context.authorize(who, Operation::Describe, Resource::Group(name)).is_ok());
+        groups.retain(|name| self.allows(who, Operation::Describe, Resource::Group(name)));
         groups.sort();
         Ok(groups)
     }
 
-    pub(super) fn authorize_member(&self, who: &Principal, group: &GroupName) -> Result<(), GroupError> {
-        self.parts.context.authorize(who, Operation::Read, Resource::Group(group))?;
-        refuse_internal(group)
+    /// The classic members that name a topic which `who` may not see.
+    async fn members_with_hidden_topics(
+        &self,
+        who: &Principal,
+        group: &GroupName,
+    ) -> Result<BTreeSet<MemberId>, GroupError> {
+        if !self.parts.context.access.has_principals() {
+            return Ok(BTreeSet::new());
+        }
+        let members = self.parts.groups.view(group).await?.0.members.into_iter();
+        let hidden = members.filter(|it| {
+            it.topics.iter().chain(it.classic_assignment.keys()).any(|topic| !self.sees_topic(who, topic))
+        });
+        Ok(hidden.map(|member| member.view.member_id).collect())
     }
 }

@@ -1,11 +1,11 @@
 //! Records for Kafka's clients: one batch at a time in, batches of many partitions out, and lookups with leader epochs.
 
-use levada_model::{HeldBytes, LeaderEpoch, Offset, Principal, TopicName};
+use levada_model::{HeldBytes, LeaderEpoch, Offset, Operation, Principal, Resource, TopicName};
 use levada_partition::Isolation;
 use levada_threads::boxed;
 
 use crate::engine::Engine;
-use crate::error::{KafkaProduceError, KafkaReadError};
+use crate::error::{FetchError, KafkaProduceError, KafkaReadError, ProduceError};
 use crate::produce::{AcceptedBatch, KafkaBatch};
 use crate::read::{FoundOffset, KafkaFetch, KafkaFetched, LeaderPartition, OffsetQuery, PartitionAddress, kafka_fetch};
 
@@ -22,11 +22,16 @@ impl Engine {
         topic: &TopicName,
         batch: KafkaBatch<'a>,
     ) -> Result<AcceptedBatch, KafkaProduceError> {
+        if let Some(transaction) = batch.transaction {
+            self.authorize(who, Operation::Write, Resource::TransactionalId(&transaction.id))
+                .map_err(|denied| ProduceError::Transaction(Box::new(denied.into())))?;
+        }
+        self.authorize(who, Operation::Write, Resource::Topic(topic)).map_err(ProduceError::from)?;
         self.parts.writer.begin_kafka_batch(who, topic, batch).await
     }
 
     /// Reads many partitions. Returns a result for each, in the order of the request, and their part of the memory for
-    /// reads: keep it until the batches are sent.
+    /// reads: keep it until the batches are sent. Each partition needs the permission to read its topic, until the response.
     #[boxed]
     pub async fn kafka_fetch(
         &self,
@@ -48,7 +53,8 @@ impl Engine {
         query: OffsetQuery,
         isolation: Isolation,
     ) -> Result<Option<FoundOffset>, KafkaReadError> {
-        Ok(LeaderPartition::find(&self.parts.context, who, address)?.find_offset(query, isolation).await?)
+        self.authorize(who, Operation::Read, Resource::Topic(&address.topic)).map_err(FetchError::from)?;
+        Ok(LeaderPartition::find(&self.parts.context, address)?.find_offset(query, isolation).await?)
     }
 
     /// The newest leader epoch up to `epoch`, and the offset after its records; none if `epoch` has not begun.
@@ -62,6 +68,7 @@ impl Engine {
         address: &PartitionAddress,
         epoch: LeaderEpoch,
     ) -> Result<Option<(LeaderEpoch, Offset)>, KafkaReadError> {
-        Ok(LeaderPartition::find(&self.parts.context, who, address)?.end_of_epoch(epoch).await?)
+        self.authorize(who, Operation::Read, Resource::Topic(&address.topic)).map_err(FetchError::from)?;
+        Ok(LeaderPartition::find(&self.parts.context, address)?.end_of_epoch(epoch).await?)
     }
 }

@@ -26,7 +26,7 @@ impl Engine {
         timeout_ms: u64,
         old: Option<Producer>,
     ) -> Result<Producer, TransactionError> {
-        self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
+        self.authorize(who, Operation::Write, Resource::TransactionalId(id))?;
         self.parts.transactions.check_producer(id, timeout_ms)?;
         self.parts.transactions.start_kafka_producer(id, timeout_ms, old).await
     }
@@ -43,7 +43,8 @@ impl Engine {
         pair: Producer,
         partitions: &[TopicPartition],
     ) -> Result<(), TransactionError> {
-        self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
+        self.authorize(who, Operation::Write, Resource::TransactionalId(&transaction.id))?;
+        self.authorize_topic_ids(who, Operation::Write, &mut partitions.iter().map(|at| at.topic))?;
         let handle = self.parts.transactions.resolve(transaction, pair, TransactionUse::Extend).await?;
         self.parts.transactions.add_partitions(handle, partitions).await
     }
@@ -60,8 +61,8 @@ impl Engine {
         pair: Producer,
         group: &GroupName,
     ) -> Result<(), TransactionError> {
-        self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
-        self.authorize_member(who, group)?;
+        self.authorize(who, Operation::Write, Resource::TransactionalId(&transaction.id))?;
+        self.authorize_kafka_member(who, group, None).await?;
         let handle = self.parts.transactions.resolve(transaction, pair, TransactionUse::Extend).await?;
         self.parts.transactions.add_kafka_group(handle, group).await
     }
@@ -80,8 +81,11 @@ impl Engine {
         caller: Option<&KafkaCaller>,
         commits: Vec<KafkaCommit>,
     ) -> Result<(), KafkaGroupError> {
-        self.parts.context.authorize(who, Operation::Write, Resource::Cluster).map_err(TransactionError::from)?;
-        self.authorize_member(who, group)?;
+        self.authorize(who, Operation::Write, Resource::TransactionalId(&transaction.id))
+            .map_err(TransactionError::from)?;
+        self.authorize_kafka_member(who, group, caller).await?;
+        self.authorize_topic_ids(who, Operation::Read, &mut commits.iter().map(|commit| commit.partition.topic))
+            .map_err(KafkaGroupError::TopicDenied)?;
         let handle =
             self.parts.transactions.resolve(transaction, pair, TransactionUse::CommitOffsets(group.clone())).await?;
         self.parts.transactions.add_kafka_offsets(handle, group, caller, commits).await
@@ -99,7 +103,7 @@ impl Engine {
         pair: Producer,
         outcome: TransactionOutcome,
     ) -> Result<Producer, TransactionError> {
-        self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
+        self.authorize(who, Operation::Write, Resource::TransactionalId(&transaction.id))?;
         self.parts.transactions.end_kafka(transaction, pair, outcome).await
     }
 
@@ -113,12 +117,14 @@ impl Engine {
         who: &Principal,
         id: &TransactionalId,
     ) -> Result<Option<TransactionalIdView>, TransactionError> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Cluster)?;
+        self.authorize(who, Operation::Describe, Resource::TransactionalId(id))?;
         let Some(coordinator) = self.parts.transactions.shards().route(id.as_str()).await? else { return Ok(None) };
-        coordinator.describe_id(id.clone()).await
+        let mut found = coordinator.describe_id(id.clone()).await?;
+        found.iter_mut().flat_map(|id| &mut id.open).for_each(|open| self.hide_participants(who, open));
+        Ok(found)
     }
 
-    /// All transactional ids in order, without their partitions. With `open_ms`, only those whose transaction is older.
+    /// The transactional ids that `who` may see, in order, without their partitions. With `open_ms`, only those whose transaction is older.
     ///
     /// # Errors
     /// See [`TransactionError`].
@@ -128,8 +134,10 @@ impl Engine {
         who: &Principal,
         open_ms: Option<u64>,
     ) -> Result<Vec<TransactionalIdView>, TransactionError> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Cluster)?;
+        self.check_login(who)?;
         let mut ids = self.parts.transactions.shards().list_ids().await?.concat().await?;
+        ids.retain(|found| self.sees_transactional_id(who, &found.id));
+        ids.iter_mut().flat_map(|id| &mut id.open).for_each(|open| self.hide_participants(who, open));
         if let Some(open_ms) = open_ms {
             let before = self.parts.context.directory.now().0.saturating_sub_unsigned(open_ms);
             ids.retain(|id| id.open.as_ref().is_some_and(|open| open.started_at.0 < before));
@@ -149,7 +157,8 @@ impl Engine {
         topic: &TopicName,
         partition: PartitionIndex,
     ) -> Result<Option<Vec<ProducerState>>, FetchError> {
-        let partition = self.parts.context.readable_topic(who, topic).await?.state().partition(partition).cloned();
+        self.authorize(who, Operation::Read, Resource::Topic(topic))?;
+        let partition = self.parts.context.topic_to_read(topic).await?.state().partition(partition).cloned();
         let Some(partition) = partition else { return Ok(None) };
         partition.producer_states().await.map(Some).map_err(|error| error.in_partition(partition.index()))
     }

@@ -46,7 +46,7 @@ impl Engine {
         proven: Option<&ScramKeys>,
         source: RequestSource,
     ) -> Result<Principal, LoginError> {
-        self.parts.context.access.authenticate_scram(user, proven.ok_or(LoginError::WrongPassword)?, source)
+        self.parts.context.access.authenticate_scram(user, proven, source)
     }
 
     /// Lets `who` and all its clones continue with the login of `new`, so that a connection outlives its first credential.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use levada_extension::HostUsage;
+use levada_metadata::ModuleUse;
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, limits};
 use levada_threads::{boxed, run_to_completion};
 
@@ -26,10 +27,9 @@ impl Engine {
         activate: bool,
     ) -> Result<PutModule, ModuleError> {
         let context = &self.parts.context;
+        self.check_login(who)?;
         context.catch_up().await?;
-        let is_new = !context.metadata.image().modules.contains_key(name);
-        let operation = if is_new { Operation::Create } else { Operation::Alter };
-        context.authorize(who, operation, Resource::Module(name))?;
+        context.authorize_put(who, Resource::Module(name), context.metadata.image().modules.contains_key(name))?;
         if wasm.len() > limits::MODULE_BYTES_MAX {
             return Err(ModuleError::TooLarge { limit: limits::MODULE_BYTES_MAX });
         }
@@ -44,12 +44,13 @@ impl Engine {
             let reason = format!("{} uploads are in progress already", limits::MODULE_UPLOADS_MAX);
             return Err(ModuleError::Busy(reason));
         };
-        let (changes, who, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());
-        run_to_completion(async move {
+        let (changes, uploader, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());
+        let put = run_to_completion(async move {
             let _upload = upload;
-            changes.put(who, name, wasm, activate).await
-        })
-        .await
+            changes.put(uploader, name, wasm, activate).await
+        });
+        let put = put.await?;
+        Ok(PutModule { module: self.without_hidden_uses(who, put.module), ..put })
     }
 
     /// All modules by name, without those that `who` may not see.
@@ -58,12 +59,10 @@ impl Engine {
     /// [`ModuleError::Denied`].
     #[boxed]
     pub async fn modules(&self, who: &Principal) -> Result<Vec<ModuleInfo>, ModuleError> {
-        let context = &self.parts.context;
-        Ok(self
-            .parts
-            .module_changes
-            .list(|name| context.authorize(who, Operation::Describe, Resource::Module(name)).is_ok())
-            .await)
+        self.check_login(who)?;
+        let all =
+            self.parts.module_changes.list(|name| self.allows(who, Operation::Describe, Resource::Module(name))).await;
+        Ok(all.into_iter().map(|module| self.without_hidden_uses(who, module)).collect())
     }
 
     /// Describes a module.
@@ -72,8 +71,8 @@ impl Engine {
     /// See [`ModuleError`].
     #[boxed]
     pub async fn module(&self, who: &Principal, name: &ModuleName) -> Result<ModuleInfo, ModuleError> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Module(name))?;
-        self.parts.module_changes.get(name).await
+        self.authorize(who, Operation::Describe, Resource::Module(name))?;
+        Ok(self.without_hidden_uses(who, self.parts.module_changes.get(name).await?))
     }
 
     /// Changes the active version, also to an earlier one.
@@ -88,9 +87,10 @@ impl Engine {
         name: &ModuleName,
         version: u32,
     ) -> Result<ModuleInfo, ModuleError> {
-        self.parts.context.authorize(who, Operation::Alter, Resource::Module(name))?;
-        let (changes, name) = (self.parts.module_changes.clone(), name.clone());
-        run_to_completion(async move { changes.activate(name, version).await }).await
+        self.authorize(who, Operation::Alter, Resource::Module(name))?;
+        let (changes, by, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());
+        let module = run_to_completion(async move { changes.activate(by, name, version).await }).await?;
+        Ok(self.without_hidden_uses(who, module))
     }
 
     /// Deletes a module that is not in use, with all its versions.
@@ -99,9 +99,13 @@ impl Engine {
     /// See [`ModuleError`].
     #[boxed]
     pub async fn delete_module(&self, who: &Principal, name: &ModuleName) -> Result<(), ModuleError> {
-        self.parts.context.authorize(who, Operation::Delete, Resource::Module(name))?;
-        let (changes, name) = (self.parts.module_changes.clone(), name.clone());
-        run_to_completion(async move { changes.delete(name).await }).await
+        self.authorize(who, Operation::Delete, Resource::Module(name))?;
+        let (changes, by, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());
+        let mut deleted = run_to_completion(async move { changes.delete(by, name).await }).await;
+        if let Err(ModuleError::InUse { by, .. }) = &mut deleted {
+            by.retain(|user| self.sees_use(who, user));
+        }
+        deleted
     }
 
     /// The bytes of a version, as they were uploaded.
@@ -110,7 +114,7 @@ impl Engine {
     /// See [`ModuleError`].
     #[boxed]
     pub async fn module_wasm(&self, who: &Principal, name: &ModuleName, version: u32) -> Result<Bytes, ModuleError> {
-        self.parts.context.authorize(who, Operation::Read, Resource::Module(name))?;
+        self.authorize(who, Operation::Read, Resource::Module(name))?;
         let modules = &self.parts.context.modules;
         let (_, version) = modules.find(&ModuleRef { name: name.clone(), version: Some(version) }).await?;
         modules.wasm(&version).await
@@ -122,7 +126,7 @@ impl Engine {
         self.parts.context.modules.usage()
     }
 
-    /// A filter for reads. `config` is JSON text.
+    /// A filter for reads. `config` is JSON text. Its time counts against the quota of `who`.
     ///
     /// # Errors
     /// See [`ModuleError`].
@@ -133,10 +137,24 @@ impl Engine {
         module: &ModuleRef,
         config: &str,
     ) -> Result<RecordFilter, ModuleError> {
-        self.parts.context.authorize(who, Operation::Read, Resource::Module(&module.name))?;
+        self.authorize(who, Operation::Read, Resource::Module(&module.name))?;
         if config.len() > limits::MODULE_CONFIG_BYTES_MAX {
             return Err(ModuleError::ConfigTooLong { limit: limits::MODULE_CONFIG_BYTES_MAX });
         }
-        RecordFilter::new(&self.parts.context.modules, module, config).await
+        RecordFilter::new(&self.parts.context.modules, who, module, config).await
+    }
+
+    fn without_hidden_uses(&self, who: &Principal, mut module: ModuleInfo) -> ModuleInfo {
+        module.used_by.retain(|user| self.sees_use(who, user));
+        module
+    }
+
+    fn sees_use(&self, who: &Principal, user: &ModuleUse) -> bool {
+        let resource = match user {
+            ModuleUse::Partitioner(topic) | ModuleUse::Validator(topic) => Resource::Topic(topic),
+            ModuleUse::Processor(processor) => Resource::Processor(processor),
+            ModuleUse::Assignor(group) => Resource::Group(group),
+        };
+        self.allows(who, Operation::Describe, resource)
     }
 }

@@ -1,13 +1,18 @@
 //! Records: produce, fetch, and readers of whole topics.
 
+use std::pin::pin;
+
+use levada_coordinator::TransactionHandle;
 use levada_membership::MetadataError;
-use levada_model::{Operation, PartitionIndex, Principal, ProducerEpoch, ProducerId, Resource, Timestamp, TopicName};
+use levada_model::{
+    Denied, Operation, PartitionIndex, Principal, ProducerEpoch, ProducerId, Resource, Timestamp, TopicName,
+};
 use levada_partition::Isolation;
 use levada_threads::boxed;
 
 use crate::engine::Engine;
-use crate::error::{ClusterError, FetchError, ProduceError};
-use crate::produce::{Accepted, BatchesRequest, ProduceRequest, Produced};
+use crate::error::{ClusterError, FetchError, ProduceError, TransactionError};
+use crate::produce::{Accepted, BatchesRequest, Idempotence, ProduceRequest, Produced};
 use crate::producer_ids::FIRST_EPOCH;
 use crate::read::{
     FetchRequest, Fetched, TimeOffset, TopicReader, TopicStart, TopicsReader, TopicsStart, Volume, VolumeRequest,
@@ -26,6 +31,7 @@ impl Engine {
         topic: &TopicName,
         request: ProduceRequest,
     ) -> Result<Produced, ProduceError> {
+        self.authorize_produce(who, topic, transaction_of(&request)).await?;
         Ok(self.parts.writer.begin(who, topic, request).await?.produced().await)
     }
 
@@ -41,6 +47,7 @@ impl Engine {
         topic: &TopicName,
         request: ProduceRequest,
     ) -> Result<Accepted, ProduceError> {
+        self.authorize_produce(who, topic, transaction_of(&request)).await?;
         self.parts.writer.begin(who, topic, request).await
     }
 
@@ -73,6 +80,7 @@ impl Engine {
         topic: &TopicName,
         request: BatchesRequest,
     ) -> Result<Produced, ProduceError> {
+        self.authorize_produce(who, topic, request.transaction).await?;
         self.parts.writer.produce_batches(who, topic, request).await
     }
 
@@ -97,12 +105,27 @@ impl Engine {
         self.assign_producer_id(who, self.parts.context.producer_ids.give_with_fixed_epoch()).await
     }
 
+    /// A produce that creates its topic also needs that permission. The topic's own modules need none.
+    async fn authorize_produce(
+        &self,
+        who: &Principal,
+        topic: &TopicName,
+        transaction: Option<TransactionHandle>,
+    ) -> Result<(), ProduceError> {
+        self.authorize(who, Operation::Write, Resource::Topic(topic))?;
+        let Some(transaction) = transaction else { return Ok(()) };
+        self.authorize_transaction(who, transaction).await.map_err(|error| match error {
+            TransactionError::Denied(denied) => denied.into(),
+            error => ProduceError::Transaction(Box::new(error)),
+        })
+    }
+
     async fn assign_producer_id(
         &self,
         who: &Principal,
         give: impl Future<Output = Result<ProducerId, MetadataError>>,
     ) -> Result<(ProducerId, ProducerEpoch), ProduceError> {
-        self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
+        self.check_own_login(who, Operation::Write)?;
         if self.parts.context.is_closing() {
             return Err(ProduceError::Closing);
         }
@@ -114,7 +137,7 @@ impl Engine {
         Ok((id, FIRST_EPOCH))
     }
 
-    /// Reads a partition; waits at most `request.wait` for the first record.
+    /// Reads a partition; waits at most `request.wait` for the first record, and only while `who` may read it.
     ///
     /// # Errors
     /// See [`FetchError`].
@@ -127,9 +150,19 @@ impl Engine {
         request: FetchRequest,
     ) -> Result<Fetched, FetchError> {
         let (context, request) = (&self.parts.context, &request);
-        context
-            .read_topic(who, topic, |topic| async move { fetch(context, &topic, partition, request.clone()).await })
-            .await
+        let check = &|| self.authorize_fetch(who, topic, request);
+        check()?;
+        let read =
+            context.read_topic(topic, |topic| async move { fetch(context, &topic, partition, request.clone()).await });
+        context.access.while_allowed(who, check, pin!(read)).await?
+    }
+
+    fn authorize_fetch(&self, who: &Principal, topic: &TopicName, request: &FetchRequest) -> Result<(), Denied> {
+        self.authorize(who, Operation::Read, Resource::Topic(topic))?;
+        request
+            .filter
+            .iter()
+            .try_for_each(|filter| self.authorize(who, Operation::Read, Resource::Module(&filter.module.name)))
     }
 
     /// The offsets of a time, in every partition.
@@ -143,7 +176,8 @@ impl Engine {
         topic: &TopicName,
         time: Timestamp,
     ) -> Result<Vec<TimeOffset>, FetchError> {
-        self.parts.context.read_topic(who, topic, |topic| async move { offsets_for_time(&topic, time).await }).await
+        self.authorize(who, Operation::Read, Resource::Topic(topic))?;
+        self.parts.context.read_topic(topic, |topic| async move { offsets_for_time(&topic, time).await }).await
     }
 
     /// The number of offsets of a topic in equal periods of time.
@@ -157,8 +191,9 @@ impl Engine {
         topic: &TopicName,
         request: VolumeRequest,
     ) -> Result<Volume, FetchError> {
+        self.authorize(who, Operation::Read, Resource::Topic(topic))?;
         let context = &self.parts.context;
-        context.read_topic(who, topic, |topic| async move { volume(context, &topic, request, self.now()).await }).await
+        context.read_topic(topic, |topic| async move { volume(context, &topic, request, self.now()).await }).await
     }
 
     /// A reader of all partitions.
@@ -174,8 +209,9 @@ impl Engine {
         start: TopicStart,
         isolation: Isolation,
     ) -> Result<TopicReader, FetchError> {
+        self.authorize(who, Operation::Read, Resource::Topic(topic))?;
         let context = &self.parts.context;
-        context.read_topic(who, topic, |topic| TopicReader::new(context, topic, start.clone(), isolation)).await
+        context.read_topic(topic, |topic| TopicReader::new(context, who, topic, start.clone(), isolation)).await
     }
 
     /// A reader of all partitions of several topics, each named once.
@@ -191,8 +227,13 @@ impl Engine {
         isolation: Isolation,
     ) -> Result<TopicsReader, FetchError> {
         let context = &self.parts.context;
+        context.authorize_topics(who, Operation::Read, topics)?;
         context
-            .read_topics(who, topics, |found| TopicsReader::new(context, found.to_vec(), start.clone(), isolation))
+            .read_topics(topics, |found| TopicsReader::new(context, who, found.to_vec(), start.clone(), isolation))
             .await
     }
+}
+
+fn transaction_of(request: &ProduceRequest) -> Option<TransactionHandle> {
+    if let Idempotence::Transaction { transaction, .. } = request.once { Some(transaction) } else { None }
 }

@@ -1,6 +1,8 @@
-//! Redrive: sends dead letters back to the topics that they come from. It reads, produces and commits as the caller, like any
-//! consumer. The committed offsets of a group keep the progress. If they were not committed, idempotency keys prevent that a dead
-//! letter is stored twice.
+//! Redrive: sends dead letters back to the topics that they come from. It reads and produces as the caller.
+//!
+//! The committed offsets of a group keep the progress. If they were not committed, idempotency keys prevent that a dead letter is
+//! stored twice. No grant on the topic's prefix matches that group, so changing the progress needs the permission to write to the
+//! topic of the dead letters.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -9,10 +11,13 @@ use std::time::Duration;
 use levada_log::RecordRef;
 use levada_metadata::StartPosition;
 use levada_model::dead_letter::redrive_group;
-use levada_model::{GroupName, Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
+use levada_model::{
+    Denied, GroupName, Offset, Operation, PartitionIndex, Principal, Resource, Timestamp, TopicName, limits,
+};
 use levada_partition::Isolation;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
+use crate::access::TallyKind;
 use crate::dead_letters::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult, original_record};
 use crate::engine::Engine;
 use crate::error::{FetchError, GroupError, RedriveError, RedriveFailure};
@@ -35,6 +40,10 @@ impl Engine {
         topic: &TopicName,
         request: Redrive,
     ) -> Result<RedriveReport, E> {
+        self.authorize(who, Operation::Read, Resource::Topic(topic)).map_err(denied)?;
+        if !request.dry_run {
+            self.authorize(who, Operation::Write, Resource::Topic(topic)).map_err(denied)?;
+        }
         let run = Run::new(self, who, topic, request).await?;
         let ranges = if run.request.remaining.is_empty() { run.first_ranges().await? } else { run.checked_ranges()? };
         run.send_ranges(ranges).await
@@ -80,7 +89,7 @@ impl<'a> Run<'a> {
 
     /// The offsets of a new run. They end at the present ends, because later dead letters may be records that this run sends back.
     async fn first_ranges(&self) -> Result<Vec<RedriveRange>, RedriveError> {
-        let committed = match self.engine.group_offsets(self.who, &self.group).await {
+        let committed = match self.engine.parts.groups.offsets(&self.group).await {
             Err(GroupError::NotFound(_)) => Vec::new(),
             offsets => offsets?,
         };
@@ -96,7 +105,7 @@ impl<'a> Run<'a> {
             offset: committed.get(&described.partition).copied().map_or(start, StartPosition::Offset),
         });
         // A dry run of a commit finds the offsets, and fails if the progress could not be committed later.
-        let starts = self.engine.commit_group_offsets(self.who, &self.group, starts.collect(), true).await?;
+        let starts = self.engine.parts.groups.commit_offsets(&self.group, starts.collect(), true).await?;
         let ranges = starts.iter().zip(&self.topic.partitions).map(|(start, described)| RedriveRange {
             partition: start.partition,
             from: start.committed,
@@ -137,12 +146,13 @@ impl<'a> Run<'a> {
             }
         }
         if !self.request.dry_run {
+            self.engine.parts.context.access.audit(TallyKind::Change, self.who, "redrive", self.topic.name.as_str());
             let progress = ranges.iter().map(|range| OffsetCommit {
                 topic: self.topic.name.clone(),
                 partition: range.partition,
                 offset: StartPosition::Offset(range.from),
             });
-            let committed = self.engine.commit_group_offsets(self.who, &self.group, progress.collect(), false).await;
+            let committed = self.engine.parts.groups.commit_offsets(&self.group, progress.collect(), false).await;
             let has_sent = self.report.results.iter().any(|result| matches!(result.outcome, RedriveOutcome::Sent(_)));
             committed.map_err(if has_sent { RedriveError::Uncommitted } else { RedriveError::Group })?;
         }
@@ -228,6 +238,8 @@ impl<'a> Run<'a> {
         partition: PartitionIndex,
         offset: Offset,
     ) -> Result<RedriveOutcome, RedriveError> {
+        // With a rate, the dead letter was read long ago.
+        self.engine.authorize(self.who, Operation::Read, Resource::Topic(&self.topic.name)).map_err(denied)?;
         // Producing to a deleted topic would create it again, without its consumers.
         self.engine.describe_topic(self.who, to)?;
         // The key needs no digest, because the record at an offset never changes.
@@ -238,6 +250,10 @@ impl<'a> Run<'a> {
         let placed = produced.records[0].clone()?;
         Ok(if produced.duplicate { RedriveOutcome::SentAlready(placed) } else { RedriveOutcome::Sent(placed) })
     }
+}
+
+fn denied(denied: Denied) -> RedriveError {
+    FetchError::Denied(denied).into()
 }
 
 fn read_from(offset: Offset) -> FetchRequest {

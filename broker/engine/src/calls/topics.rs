@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use levada_model::{NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
+use levada_metadata::topic_modules;
+use levada_model::{Denied, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
 use levada_threads::boxed;
+use serde_json::Value;
 
+use crate::access::TallyKind;
 use crate::broadcast::CatchUp;
 use crate::catalog::Topic;
 use crate::compaction::{CompactedTopic, PartitionCompaction};
@@ -39,8 +42,8 @@ impl Engine {
         new: CreateTopic,
         assignments: Vec<Vec<NodeId>>,
     ) -> Result<TopicDescription, TopicError> {
-        self.authorize_creation(who, &new.name)?;
-        let topic = self.parts.topics.create_topic_on(new, assignments).await?;
+        self.authorize_creation(who, &new)?;
+        let topic = self.parts.topics.create_topic(who, new, assignments).await?;
         self.wait_for_other_nodes().await;
         Ok(describe(&self.parts.context, &topic))
     }
@@ -51,7 +54,7 @@ impl Engine {
     /// See [`TopicError`].
     #[boxed]
     pub async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
-        self.authorize_creation(who, &new.name)?;
+        self.authorize_creation(who, &new)?;
         self.parts.topics.check_new_topic(new).await
     }
 
@@ -67,9 +70,9 @@ impl Engine {
     ) -> Result<TopicDescription, TopicError> {
         match self.describe_topic(who, name) {
             Err(TopicError::NotFound(name)) if self.creates_topics() => {
-                self.authorize_creation(who, &name)?;
                 let new = CreateTopic { name, partitions: self.num_partitions(), config: BTreeMap::new() };
-                Ok(describe(&self.parts.context, &*self.parts.topics.ensure_topic(new).await?))
+                self.authorize_creation(who, &new)?;
+                Ok(describe(&self.parts.context, &*self.parts.topics.ensure_topic(who, new).await?))
             }
             described => described,
         }
@@ -98,6 +101,7 @@ impl Engine {
         after: Option<&TopicName>,
         limit: usize,
     ) -> Result<TopicPage, TopicError> {
+        self.check_login(who)?;
         let (topics, next_after) = self.page_of_topics(who, after, limit);
         Ok(TopicPage { topics: topics.iter().map(|topic| describe(&self.parts.context, topic)).collect(), next_after })
     }
@@ -117,11 +121,8 @@ impl Engine {
         after: Option<&TopicName>,
         limit: usize,
     ) -> (Vec<Arc<Topic>>, Option<TopicName>) {
-        let context = &self.parts.context;
-        let all = context.catalog.topics();
-        let mut visible = all
-            .after(after)
-            .filter(|topic| context.authorize(who, Operation::Describe, Resource::Topic(topic.name())).is_ok());
+        let all = self.parts.context.catalog.topics();
+        let mut visible = all.after(after).filter(|topic| self.sees_topic(who, topic.name()));
         let topics: Vec<_> = visible.by_ref().take(limit).cloned().collect();
         let next_after = visible.next().and(topics.last()).map(|last| last.name().clone());
         (topics, next_after)
@@ -144,7 +145,7 @@ impl Engine {
     /// # Errors
     /// See [`TopicError`].
     pub fn describe_topic(&self, who: &Principal, name: &TopicName) -> Result<TopicDescription, TopicError> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Topic(name))?;
+        self.authorize(who, Operation::Describe, Resource::Topic(name))?;
         let topic = self.parts.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
         Ok(describe(&self.parts.context, &topic))
     }
@@ -153,8 +154,7 @@ impl Engine {
     #[must_use]
     pub fn topic_name(&self, who: &Principal, id: TopicId) -> Option<TopicName> {
         let topic = self.parts.context.catalog.topics().by_id(id).cloned()?;
-        let authorized = self.parts.context.authorize(who, Operation::Describe, Resource::Topic(topic.name()));
-        authorized.is_ok().then(|| topic.name().clone())
+        self.sees_topic(who, topic.name()).then(|| topic.name().clone())
     }
 
     /// Changes a topic, durably.
@@ -168,9 +168,8 @@ impl Engine {
         name: &TopicName,
         change: AlterTopic,
     ) -> Result<TopicDescription, TopicError> {
-        self.parts.context.authorize(who, Operation::Alter, Resource::Topic(name))?;
-        refuse_internal(name)?;
-        let topic = self.parts.topics.alter_topic(name, change).await?;
+        self.authorize_change(who, name, &change)?;
+        let topic = self.parts.topics.alter_topic(who, name, change).await?;
         self.wait_for_other_nodes().await;
         Ok(inspect(&self.parts.context, topic).await)
     }
@@ -186,8 +185,7 @@ impl Engine {
         name: &TopicName,
         change: AlterTopic,
     ) -> Result<(), TopicError> {
-        self.parts.context.authorize(who, Operation::Alter, Resource::Topic(name))?;
-        refuse_internal(name)?;
+        self.authorize_change(who, name, &change)?;
         self.parts.topics.check_change(name, &change).await
     }
 
@@ -211,9 +209,9 @@ impl Engine {
         name: &TopicName,
         if_version: Option<(TopicId, u64)>,
     ) -> Result<(), TopicError> {
-        self.parts.context.authorize(who, Operation::Delete, Resource::Topic(name))?;
+        self.authorize(who, Operation::Delete, Resource::Topic(name))?;
         refuse_internal(name)?;
-        self.parts.topics.delete_topic(name, if_version).await?;
+        self.parts.topics.delete_topic(who, name, if_version).await?;
         self.wait_for_other_nodes().await;
         Ok(())
     }
@@ -229,9 +227,11 @@ impl Engine {
         name: &TopicName,
         offsets: Vec<(PartitionIndex, Offset)>,
     ) -> Result<Vec<Truncated>, TopicError> {
-        self.parts.context.authorize(who, Operation::Alter, Resource::Topic(name))?;
+        self.authorize(who, Operation::Delete, Resource::Topic(name))?;
         refuse_internal(name)?;
-        self.parts.topics.truncate_topic(name, offsets).await
+        let truncated = self.parts.topics.truncate_topic(name, offsets).await?;
+        self.parts.context.access.audit(TallyKind::Change, who, "truncate topic", name.as_str());
+        Ok(truncated)
     }
 
     /// Compacts a topic now: rolls its active segments, and compacts also what is clean. Waits at most `wait` for the
@@ -253,11 +253,14 @@ impl Engine {
         wait: Duration,
         accept_loss: bool,
     ) -> Result<CompactedTopic, TopicError> {
-        self.parts.context.authorize(who, Operation::Alter, Resource::Topic(name))?;
+        self.authorize(who, Operation::Alter, Resource::Topic(name))?;
         if !accept_loss {
             refuse_internal(name)?;
         }
-        self.parts.compaction.compact_everywhere(name, wait, accept_loss).await
+        let compacted = self.parts.compaction.compact_everywhere(name, wait, accept_loss).await?;
+        let action = if accept_loss { "compact topic, accepting loss" } else { "compact topic" };
+        self.parts.context.access.audit(TallyKind::Change, who, action, name.as_str());
+        Ok(compacted)
     }
 
     /// How far the partitions of a topic are compacted, by number; empty if the topic is not compacted.
@@ -270,7 +273,7 @@ impl Engine {
         who: &Principal,
         name: &TopicName,
     ) -> Result<Vec<(PartitionIndex, PartitionCompaction)>, TopicError> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Topic(name))?;
+        self.authorize(who, Operation::Describe, Resource::Topic(name))?;
         self.parts.compaction.states_at_leaders(name).await
     }
 
@@ -280,9 +283,25 @@ impl Engine {
         self.parts.context.ask_others(&CatchUp, OTHER_NODES_WAIT).await;
     }
 
-    fn authorize_creation(&self, who: &Principal, name: &TopicName) -> Result<(), TopicError> {
-        self.parts.context.authorize(who, Operation::Create, Resource::Topic(name))?;
-        if name.is_internal() { Err(TopicError::Reserved(name.clone())) } else { Ok(()) }
+    fn authorize_creation(&self, who: &Principal, new: &CreateTopic) -> Result<(), TopicError> {
+        self.authorize(who, Operation::Create, Resource::Topic(&new.name))?;
+        self.authorize_modules(who, &new.config)?;
+        if new.name.is_internal() { Err(TopicError::Reserved(new.name.clone())) } else { Ok(()) }
+    }
+
+    fn authorize_change(&self, who: &Principal, name: &TopicName, change: &AlterTopic) -> Result<(), TopicError> {
+        self.authorize(who, Operation::Alter, Resource::Topic(name))?;
+        let topic = self.parts.context.metadata.image().topics.get(name).map(|topic| topic.config.clone());
+        let mut config = topic.unwrap_or_default();
+        config
+            .extend(change.config.iter().map(|(setting, value)| (setting.clone(), value.clone().unwrap_or_default())));
+        self.authorize_modules(who, &config)?;
+        refuse_internal(name)
+    }
+
+    fn authorize_modules(&self, who: &Principal, config: &BTreeMap<String, Value>) -> Result<(), Denied> {
+        topic_modules(config)
+            .try_for_each(|(_, module)| self.authorize(who, Operation::Read, Resource::Module(&module.name)))
     }
 }
 

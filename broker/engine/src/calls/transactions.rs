@@ -4,6 +4,7 @@ use levada_coordinator::{Producer, TransactionHandle, TransactionOutcome};
 use levada_model::{NodeId, Operation, Principal, ProducerEpoch, ProducerId, Resource, TransactionalId};
 use levada_threads::boxed;
 
+use crate::access::TallyKind;
 use crate::engine::Engine;
 use crate::error::TransactionError;
 use crate::execute::{ExecuteRequest, Executed};
@@ -23,7 +24,7 @@ impl Engine {
         id: &TransactionalId,
         timeout_ms: u64,
     ) -> Result<Producer, TransactionError> {
-        self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
+        self.authorize(who, Operation::Write, Resource::TransactionalId(id))?;
         self.parts.transactions.check_producer(id, timeout_ms)?;
         self.parts.transactions.start_producer(id, timeout_ms).await
     }
@@ -45,7 +46,13 @@ impl Engine {
         id: ProducerId,
         epoch: ProducerEpoch,
     ) -> Result<TransactionHandle, TransactionError> {
-        self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?;
+        if !self.authorize_without_grants(who)? {
+            let found = self.parts.transactions.id_of_producer(id).await;
+            found.and_then(|found| self.authorize_id_of(who, id, &found)).map_err(|error| match error {
+                TransactionError::NotFound => TransactionError::UnknownProducer(id, epoch),
+                error => error,
+            })?;
+        }
         self.parts.transactions.begin(Producer { id, epoch }).await
     }
 
@@ -60,13 +67,15 @@ impl Engine {
         transaction: TransactionHandle,
         offsets: TransactionOffsets,
     ) -> Result<(), TransactionError> {
-        self.parts.transactions.authorize(who, transaction).await?;
-        let offsets = self.parts.groups.check_pending(who, offsets).await?;
+        self.authorize_transaction(who, transaction).await?;
+        self.authorize_offsets(who, &offsets).await?;
+        let offsets = self.parts.groups.check_pending(offsets).await?;
         self.parts.transactions.add_offsets(transaction, offsets).await
     }
 
     /// Ends a transaction. Returns when the outcome can be read, with the epoch of the producer's next transaction. The
-    /// same end again returns the same. An operator can abort every transaction, including those of one request.
+    /// same end again returns the same. With the permission to alter the cluster, every transaction can be aborted, including the
+    /// broker's own.
     ///
     /// # Errors
     /// See [`TransactionError`].
@@ -77,15 +86,17 @@ impl Engine {
         transaction: TransactionHandle,
         outcome: TransactionOutcome,
     ) -> Result<Producer, TransactionError> {
-        match outcome {
-            TransactionOutcome::Commit => self.parts.transactions.authorize(who, transaction).await?,
-            TransactionOutcome::Abort => self.parts.context.authorize(who, Operation::Write, Resource::Cluster)?,
+        if outcome == TransactionOutcome::Commit || !self.allows(who, Operation::Alter, Resource::Cluster) {
+            self.authorize_transaction(who, transaction).await?;
+            return self.parts.transactions.end(transaction, outcome).await;
         }
-        self.parts.transactions.end(transaction, outcome).await
+        let next = self.parts.transactions.end(transaction, outcome).await?;
+        self.parts.context.access.audit(TallyKind::Change, who, "abort transaction", &transaction.to_string());
+        Ok(next)
     }
 
     /// A page of the transactions that are open or being ended, by transactional id after `after`, at most `limit`. If
-    /// a coordinator cannot be read, the others are returned.
+    /// a coordinator cannot be read, the others are returned. What `who` may not see is missing.
     ///
     /// # Errors
     /// See [`TransactionError`]; those of a coordinator only if none can be read.
@@ -96,12 +107,14 @@ impl Engine {
         after: Option<&TransactionalId>,
         limit: usize,
     ) -> Result<OpenTransactions, TransactionError> {
-        self.parts.context.authorize(who, Operation::Describe, Resource::Cluster)?;
-        self.parts.transactions.list(after, limit).await
+        self.check_login(who)?;
+        let mut page = self.parts.transactions.list(after, limit, &|id| self.sees_transactional_id(who, id)).await?;
+        page.transactions.iter_mut().for_each(|open| self.hide_participants(who, open));
+        Ok(page)
     }
 
     /// Runs a whole transaction: stores records in any topics and commits offsets of a group, all or nothing. It
-    /// continues if the future is dropped.
+    /// continues if the future is dropped. Its transactional id is the broker's own, and needs no permission.
     ///
     /// # Errors
     /// See [`TransactionError`]. Nothing can be read then, unless the error says that it may be committed.
@@ -111,6 +124,15 @@ impl Engine {
         who: &Principal,
         request: ExecuteRequest,
     ) -> Result<Executed, TransactionError> {
+        self.check_login(who)?;
+        self.parts.context.authorize_topics(
+            who,
+            Operation::Write,
+            request.records.iter().map(|record| &record.topic),
+        )?;
+        if let Some(offsets) = &request.group_offsets {
+            self.authorize_offsets(who, offsets).await?;
+        }
         self.parts.executor.execute(who, request).await
     }
 

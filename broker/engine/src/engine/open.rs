@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 
 use super::{Engine, EngineOptions, Parts};
 use crate::access::{Access, LoginMode};
+use crate::audit_topic::AuditTopic;
 use crate::catalog::Catalog;
 use crate::cluster::{Heartbeats, run_controller};
 use crate::compaction::Compaction;
@@ -38,6 +39,7 @@ use crate::producer_ids::ProducerIds;
 use crate::service::{NoService, Service};
 use crate::shards::{start_ticker, update_topic_config};
 use crate::start::{self, Start};
+use crate::storage_quotas::StorageQuotas;
 use crate::topics::{Reconciler, Reserve, TopicChanges};
 use crate::transactions::{TransactionKind, Transactions};
 
@@ -155,15 +157,19 @@ async fn register_and_start(parts: Weak<Parts>, membership: Arc<Membership>, sta
 
 fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc<ReplicatedMetadata>) -> Context {
     let peers = metadata.peers().clone();
-    let modules = Modules::new(options.modules.clone(), directory.clone(), options.data_dir.clone(), metadata.clone());
+    let access = Arc::new(Access::new(&options.access, metadata.clone(), options.clock.clone()));
+    let (host, data_dir) = (options.modules.clone(), options.data_dir.clone());
+    let modules = Modules::new(host, directory.clone(), data_dir, metadata.clone(), access.clone());
+    let catalog = Arc::new(Catalog::new(directory.clone(), metadata.clone(), peers.clone()));
     Context {
         data_dir: options.data_dir.clone(),
-        catalog: Arc::new(Catalog::new(directory.clone(), metadata.clone(), peers.clone())),
+        storage_quotas: StorageQuotas::new(metadata.clone(), catalog.clone()),
+        catalog,
         directory,
         producer_ids: ProducerIds::new(metadata.clone()),
         metadata: metadata.clone(),
         modules: Arc::new(modules),
-        access: Arc::new(Access::new(&options.access, metadata.clone(), options.clock.clone())),
+        access,
         authorizer: options.authorizer.clone(),
         counters: Counters::default(),
         closing: AtomicBool::new(false),
@@ -210,6 +216,7 @@ impl Parts {
             compaction: Compaction::start(&context, options.maintenance_interval),
             executor: Executor::new(groups.clone(), transactions.clone(), writer.clone()),
             module_changes: Arc::new(ModuleChanges::new(topics.clone(), groups.clone(), service.clone())),
+            audit: Arc::new(AuditTopic::new(topics.clone())),
             heartbeats: Arc::new(Heartbeats::new(context.clone())),
             membership: Arc::new(Membership::new(context.clone(), directory.clone(), metadata)),
             service,
@@ -249,12 +256,16 @@ impl Parts {
         context.spawn(update_internal_topics(context.clone()));
         context.spawn(maintenance::run_regularly(self.topics.clone(), maintenance_interval));
         context.spawn(maintenance::follow_hangs(self.topics.clone()));
+        context.spawn(self.audit.clone().run());
+        let shared = context.clone();
+        context.spawn(async move { shared.storage_quotas.follow_sizes().await });
         start_ticker(self.groups.shards());
         start_ticker(self.transactions.shards());
         // Each has its own task: a topic may take long to open, and a module to compile.
         follow_image_async(metadata, &self.topics, |topics| async move { topics.follow_image().await });
         follow_image_async(metadata, &context.modules, Modules::follow_image);
         follow_image_async(metadata, &self.module_changes.topic, ModuleTopic::follow_image);
+        follow_image_async(metadata, &self.audit, AuditTopic::follow_image);
         follow_image_async(metadata, &context.access, |access| async move {
             access.follow_image();
             true

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use levada_access::QuotaExceeded;
 use levada_extension::{ModuleBusy, ModuleCallError};
 use levada_log::{AppendError, BatchError, ReadError, RecordsError, StorageError};
 use levada_model::{
@@ -72,6 +73,9 @@ pub enum FetchError {
     /// The memory for reads is full, and the next batch does not fit.
     #[error("the memory for the reads of all clients is full; try again")]
     Overloaded,
+    /// Modules have run as long for the principal as its quota allows.
+    #[error(transparent)]
+    Quota(#[from] QuotaExceeded),
     /// The file system failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -136,9 +140,12 @@ impl fmt::Display for FilteredAt {
 }
 
 impl FetchError {
-    /// Whether the filter or the memory for reads is full now, or a leader is missing, so that a retry can succeed.
+    /// Whether the filter or the memory for reads is full now, a quota is used up, or a leader is missing, so that a retry can succeed.
     pub(crate) fn is_busy(&self) -> bool {
-        matches!(self, Self::Filter { fault: ModuleCallError::Busy(_), .. } | Self::Overloaded | Self::Cluster(_))
+        matches!(
+            self,
+            Self::Filter { fault: ModuleCallError::Busy(_), .. } | Self::Overloaded | Self::Quota(_) | Self::Cluster(_)
+        )
     }
 }
 
@@ -317,6 +324,20 @@ pub enum ProduceError {
         record: Option<usize>,
         /// What happened; [`ModuleCallError::Busy`] if the host has no room now.
         fault: ModuleCallError,
+    },
+    /// The topic has modules, and modules have run as long for the principal as its quota allows.
+    #[error(transparent)]
+    Quota(#[from] QuotaExceeded),
+    /// The topics with a prefix have as many bytes as their quota allows.
+    #[error(
+        "the topics whose names begin with {prefix:?} have reached their storage quota of {max_bytes} bytes; \
+        delete records, shorten their retention, or let an operator raise the quota"
+    )]
+    StorageQuota {
+        /// The prefix.
+        prefix: String,
+        /// The quota.
+        max_bytes: u64,
     },
     /// The topic could not be created for the records.
     #[error("the topic could not be created: {0}")]

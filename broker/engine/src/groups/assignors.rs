@@ -8,7 +8,7 @@ use levada_extension::{
     Assignment, Assignor, AssignorError, AssignorInput, AssignorPartition, AssignorTopic, ModuleConfigError,
     ModuleDigest, ModuleWork, TopicPartition, native_assignor,
 };
-use levada_model::{GroupName, ModuleRef};
+use levada_model::{GroupName, ModuleRef, Principal};
 use levada_partition::Isolation;
 use levada_threads::{CpuWork, run_cpu_work};
 use serde::{Deserialize, Serialize};
@@ -111,8 +111,8 @@ pub(super) async fn assign(
     let (name, config) = AssignorName::of_vote(vote);
     if let Some(module) = ModuleRef::in_setting(name) {
         let extension = Arc::new(Extension::<dyn Assignor>::new(module, config.unwrap_or(NO_CONFIG)));
-        let assigned =
-            extension.call(modules, ModuleWork::Process, move |assignor, _| Ok(assignor.assign(&input))).await;
+        let user = modules.user(&Principal::broker(), input.topics.iter().map(|topic| topic.name.clone()).collect());
+        let assigned = extension.call(&user, ModuleWork::Process, move |assignor, _| Ok(assignor.assign(&input))).await;
         return assigned.unwrap_or_else(|fault| Err(AssignorError { reason: fault.to_string() }));
     }
     let Some(assignor) = native_assignor(name) else {

@@ -48,6 +48,8 @@ coordinator_calls! {
     Repeatable OwnedPartitions = owned_partitions(group: GroupName, member: MemberId) -> Vec<OwnedPartition>;
     OncePerEpoch Commit = commit(group: GroupName, member: MemberId, commits: Vec<MemberCommit>) -> CommitResults;
     Idempotent Leave = leave(group: GroupName, member: MemberId) -> ();
+    Unconfirmed Principals = principals(group: GroupName, member: Option<MemberId>, instance: Option<InstanceId>)
+        -> Vec<Arc<str>>;
 
     Gathered Summaries = summaries() -> Vec<GroupSummary>;
     Gathered Votes = votes() -> Vec<AssignorVote>;
@@ -155,6 +157,17 @@ impl GroupCoordinator {
 
     async fn leave(&self, group: GroupName, member: MemberId) -> Result<(), GroupError> {
         self.step(|machine, now, _| machine.leave(now, &group, &member)).await?.map_err(member_error)
+    }
+
+    /// Finding none is an error, so that it is confirmed: a deposed coordinator does not know the members that joined since.
+    async fn principals(
+        &self,
+        group: GroupName,
+        member: Option<MemberId>,
+        instance: Option<InstanceId>,
+    ) -> Result<Vec<Arc<str>>, GroupError> {
+        let found = self.read_latest(|machine| machine.principals(&group, member.as_ref(), instance.as_ref())).await?;
+        if found.is_empty() { Err(GroupError::NotFound(group)) } else { Ok(found) }
     }
 
     async fn summaries(&self) -> Result<Vec<GroupSummary>, GroupError> {

@@ -3,13 +3,14 @@
 //! It runs at the node of the client, so records do not pass through the coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_coordinator::{AssignmentEpoch, MemberCommit, MemberState, MemberView, Now, OwnedPartition};
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, MemberId, Operation, Principal, Resource};
+use levada_model::{Denied, GroupName, MemberId, Operation, Principal, Resource};
 use levada_partition::Isolation;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -113,7 +114,10 @@ impl MemberFetch<'_> {
         let mut unclean_count = self.follow(&mut reader, &mut view).await?;
         let (mut rounds_left, mut is_refreshed) = (IDLE_READS_MIN, false);
         loop {
-            let parts = reader.read(max_records.max(1), max_bytes.max(1)).await?;
+            let (access, check) = (&self.context.access, &|| self.check_access(&view));
+            let parts = access
+                .while_allowed(self.who, check, pin!(reader.read(max_records.max(1), max_bytes.max(1))))
+                .await??;
             rounds_left = rounds_left.saturating_sub(1);
             // The fetch also ends if there is always news, but never a record that counts.
             let is_late =
@@ -127,6 +131,7 @@ impl MemberFetch<'_> {
                         biased;
                         is_in_time = wait_until(&woken, deadline, renew_at) => is_over = !is_in_time,
                         () = self.remote_news(&view), if watch.is_none() => has_news = true,
+                        denied = access.until_denied(self.who, check) => return Err(denied.into()),
                     }
                 }
             }
@@ -216,13 +221,18 @@ impl MemberFetch<'_> {
     /// Reads the member's assignment, and renews its session.
     async fn poll(&self, again: bool) -> Result<(MemberView, Now), GroupError> {
         let (now, view) = self.coordinator.poll(self.group.clone(), self.member.clone(), again).await?;
-        let mut topic = None;
-        for holding in &view.owned_partitions {
-            if topic.replace(&holding.topic) != Some(&holding.topic) {
-                self.context.authorize(self.who, Operation::Read, Resource::Topic(&holding.topic))?;
-            }
-        }
+        self.check_access(&view)?;
         Ok((view, now))
+    }
+
+    /// Only the coordinator knows the member's topics, and they change during the fetch.
+    fn check_access(&self, view: &MemberView) -> Result<(), Denied> {
+        self.context.authorize(self.who, Operation::Read, Resource::Group(self.group))?;
+        self.context.authorize_topics(
+            self.who,
+            Operation::Read,
+            view.owned_partitions.iter().map(|holding| &holding.topic),
+        )
     }
 }
 

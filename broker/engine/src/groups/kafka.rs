@@ -66,11 +66,13 @@ impl From<ShardError> for KafkaGroupError {
 impl Groups {
     pub(crate) async fn classic_join(
         &self,
+        who: &Principal,
         group: &GroupName,
         join: ClassicJoin,
     ) -> Result<ClassicJoined, KafkaGroupError> {
         check_join(&join)?;
-        let join = ClassicJoin { rebalance_timeout_ms: rebalance_timeout(join.rebalance_timeout_ms), ..join };
+        let rebalance_timeout_ms = rebalance_timeout(join.rebalance_timeout_ms);
+        let join = ClassicJoin { rebalance_timeout_ms, principal: self.principal_of_member(who), ..join };
         Ok(self.shards.ensure_route(group.as_str()).await?.classic_join(group.clone(), join).await??)
     }
 
@@ -137,8 +139,11 @@ impl Groups {
             limits::CONSUMER_PARTITIONS_MAX,
         )?;
         heartbeat.rebalance_timeout_ms = heartbeat.rebalance_timeout_ms.map(rebalance_timeout);
+        heartbeat.principal = self.principal_of_member(who);
+        // Without grants this client may read all topics, and the coordinator may be too old for a login.
+        let who = if heartbeat.principal.is_some() { who.clone() } else { Principal::anonymous() };
         let coordinator = self.shards.ensure_route(group.as_str()).await?;
-        Ok(coordinator.consumer_heartbeat(who.clone(), group.clone(), heartbeat).await???)
+        Ok(coordinator.consumer_heartbeat(who, group.clone(), heartbeat).await???)
     }
 
     pub(crate) async fn kafka_commit(

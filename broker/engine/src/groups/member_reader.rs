@@ -99,8 +99,8 @@ impl MemberReader {
             self.note_removed_records();
             self.set.set_last(last_partition(&self.set));
             match self.set.read_round(max_records, max_bytes).await {
-                Ok(parts) => {
-                    let parts = parts.into_iter().map(|(key, fetched)| {
+                Ok(round) => {
+                    let parts = self.set.finish_round(round).into_iter().map(|(key, fetched)| {
                         let topic = self.held[&key].topic.clone();
                         GroupPart { topic, topic_id: key.0, fetched }
                     });
@@ -258,6 +258,7 @@ fn read_error(error: FetchError) -> GroupError {
         | FetchError::BeyondEnd { .. }
         | FetchError::OtherTopic { .. }
         | FetchError::Unavailable(_)
+        | FetchError::Quota(_)
         | FetchError::Filter { .. }) => GroupError::Storage(StorageError {
             operation: "read",
             path: Default::default(),

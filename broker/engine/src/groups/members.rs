@@ -1,12 +1,13 @@
 //! What members do besides reading: join, heartbeat, commit, leave.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use levada_coordinator::{
     AssignmentEpoch, MemberCommit, MemberError, MemberView, NewMember, Now, OwnedPartition, Step,
 };
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, MemberId, Offset, PartitionIndex, Tick, Timestamp, TopicName};
+use levada_model::{GroupName, InstanceId, MemberId, Offset, PartitionIndex, Principal, Tick, Timestamp, TopicName};
 use levada_threads::random_id;
 
 use super::types::{CommitWhat, GroupCursor, GroupPosition, JoinGroup, Membership};
@@ -19,7 +20,12 @@ impl Groups {
     ///
     /// # Errors
     /// See [`GroupError`].
-    pub(crate) async fn join(&self, group: &GroupName, join: JoinGroup) -> Result<Membership, GroupError> {
+    pub(crate) async fn join(
+        &self,
+        who: &Principal,
+        group: &GroupName,
+        join: JoinGroup,
+    ) -> Result<Membership, GroupError> {
         // Before anything is stored for the group.
         self.context.learn_topics(&join.topics).await?;
         self.refuse_unknown(&join.topics)?;
@@ -38,6 +44,7 @@ impl Groups {
             member_id: new_member_id(),
             instance_id: join.instance_id,
             client: join.client,
+            principal: self.principal_of_member(who),
             topics: join.topics,
             assignor: join.assignor.vote().into_owned().into(),
             session_timeout_ms: join.session_timeout_ms,
@@ -129,6 +136,28 @@ impl Groups {
         let owned = coordinator.owned_partitions(group.clone(), member.clone()).await?;
         self.context.learn_partitions(&owned, |owned| owned.partition).await?;
         Ok(owned)
+    }
+
+    /// The principals of the member with this id, and of the member with this instance id, as far as they have one.
+    pub(crate) async fn principals(
+        &self,
+        group: &GroupName,
+        member: Option<&MemberId>,
+        instance: Option<&InstanceId>,
+    ) -> Result<Vec<Arc<str>>, GroupError> {
+        if !self.context.access.has_principals() || (member.is_none() && instance.is_none()) {
+            return Ok(Vec::new());
+        }
+        let Some(coordinator) = self.coordinator(group).await? else { return Ok(Vec::new()) };
+        match coordinator.principals(group.clone(), member.cloned(), instance.cloned()).await {
+            Err(GroupError::NotFound(_)) => Ok(Vec::new()),
+            found => found,
+        }
+    }
+
+    /// What a member that joins now stores about its principal. Nodes of earlier versions cannot read it.
+    pub(super) fn principal_of_member(&self, who: &Principal) -> Option<Arc<str>> {
+        self.context.access.has_principals().then(|| who.as_str().into())
     }
 
     fn refuse_unknown(&self, topics: &[TopicName]) -> Result<(), GroupError> {

@@ -9,7 +9,7 @@ use levada_coordinator::{
     AddOffsetsError, Committed, MarkerError, OffsetsMarker, Producer, Refusal, StandaloneError, TransactionOutcome,
 };
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, Operation, Principal, ProducerEpoch, ProducerId, Resource};
+use levada_model::{GroupName, ProducerEpoch, ProducerId};
 use thiserror::Error;
 
 use super::members::member_error;
@@ -77,23 +77,14 @@ impl Groups {
         Ok(coordinator.end_transaction(marker).await??)
     }
 
-    /// Checks offsets that will be committed with a transaction, and the permissions for them. Changes nothing. The
+    /// Checks offsets that will be committed with a transaction. Changes nothing. The
     /// caller adds the group to the transaction next, and then the [offsets](Self::add_pending).
     ///
     /// # Errors
     /// See [`GroupError`].
-    pub(crate) async fn check_pending(
-        &self,
-        who: &Principal,
-        offsets: TransactionOffsets,
-    ) -> Result<PendingOffsets, GroupError> {
+    pub(crate) async fn check_pending(&self, offsets: TransactionOffsets) -> Result<PendingOffsets, GroupError> {
         let TransactionOffsets { group, member_id, offsets: list } = &offsets;
-        let operation = if member_id.is_some() { Operation::Read } else { Operation::Write };
-        self.context.authorize(who, operation, Resource::Group(group))?;
         refuse_internal(group)?;
-        for offset in list {
-            self.context.authorize(who, Operation::Read, Resource::Topic(&offset.topic))?;
-        }
         let learned = self
             .context
             .learn_offsets(list, |context, it| Some((context.partition_named(&it.topic, it.partition)?, it.offset)));

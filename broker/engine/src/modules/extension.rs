@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::registry::Modules;
+use super::user::ModuleUser;
 use super::verdicts::{JudgedFront, judge_front};
 use crate::error::ModuleError;
 
@@ -88,27 +89,27 @@ impl<E: FromModule + ?Sized> Extension<E> {
     /// own deadlines count its CPU time, not how long it waits for others.
     pub(crate) async fn call<R: Send + 'static>(
         self: &Arc<Self>,
-        modules: &Arc<Modules>,
+        user: &ModuleUser,
         work: ModuleWork,
         call: impl FnOnce(&E, &dyn ModuleVersion) -> Result<R, ModuleCallError> + Send + 'static,
     ) -> Result<R, ModuleCallError> {
-        within_wait(self.call_once(modules, work, call)).await
+        within_wait(self.call_once(user, work, call)).await
     }
 
     async fn call_once<R: Send + 'static>(
         self: &Arc<Self>,
-        modules: &Arc<Modules>,
+        user: &ModuleUser,
         work: ModuleWork,
         call: impl FnOnce(&E, &dyn ModuleVersion) -> Result<R, ModuleCallError> + Send + 'static,
     ) -> Result<R, ModuleCallError> {
         let this = self.clone();
-        let version = modules.version(&this.module).await.map_err(|error| match error {
+        let version = user.modules.version(&this.module).await.map_err(|error| match error {
             ModuleError::NoHost => ModuleCallError::Off,
             ModuleError::Cluster(error) => ModuleBusy { reason: error.to_string() }.into(),
             // Not `Busy`, even if it is the host that cannot load it: a retry would not help.
             error => ModuleCallError::NotLoaded { reason: error.to_string() },
         })?;
-        run_on_host(&version.clone(), work, move || call(&*this.create(&*version)?, &*version)).await?
+        user.run(&[Arc::clone(&version)], work, move || call(&*this.create(&*version)?, &*version)).await?
     }
 
     /// Creates the extension from a version. Blocks, so it runs on a thread of the host.
@@ -134,18 +135,18 @@ impl Extension<dyn Transform> {
     /// As [`call`](Self::call).
     pub(crate) async fn validate(
         self: &Arc<Self>,
-        modules: &Arc<Modules>,
+        user: &ModuleUser,
         batch: impl FnOnce() -> CallBatch + Send + 'static,
     ) -> Result<JudgedFront, ModuleCallError> {
         let work = ModuleWork::Produce;
         within_wait(async move {
-            let first = self.call_once(modules, work, move |transform, version| {
+            let first = self.call_once(user, work, move |transform, version| {
                 Ok(judge_front(transform, &|| version.thread_cpu(), batch()))
             });
             let mut front = first.await?;
             let mut emits = emits_records(&front.verdicts);
             while let Some(batch) = front.rest.take().filter(|_| !emits) {
-                let next = self.call_once(modules, work, move |transform, version| {
+                let next = self.call_once(user, work, move |transform, version| {
                     Ok(judge_front(transform, &|| version.thread_cpu(), batch))
                 });
                 let JudgedFront { verdicts, fault, rest } = next.await?;
@@ -173,7 +174,7 @@ async fn within_wait<R>(result: impl Future<Output = Result<R, ModuleCallError>>
 }
 
 /// Runs a job on a thread of the host, and waits for its result. If the future is dropped before the job begins, it does not run.
-pub async fn run_on_host<R: Send + 'static>(
+pub(super) async fn run_on_host<R: Send + 'static>(
     version: &Arc<dyn ModuleVersion>,
     work: ModuleWork,
     job: impl FnOnce() -> R + Send + 'static,

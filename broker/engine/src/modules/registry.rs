@@ -24,6 +24,8 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 
 use super::files::ModuleFiles;
+use super::user::LogTraces;
+use crate::access::Access;
 use crate::error::ModuleError;
 
 /// Where a node of a cluster gets the modules that its files do not have.
@@ -38,6 +40,8 @@ pub(crate) struct Modules {
     directory: Arc<LogDirectory>,
     data_dir: PathBuf,
     metadata: Arc<dyn Metadata>,
+    pub(super) access: Arc<Access>,
+    pub(super) traces: LogTraces,
     source: OnceLock<Weak<dyn ModuleSource>>,
     versions: Mutex<HashMap<ModuleDigest, Arc<VersionSlot>>>,
     /// Counts uses, to find the version that was not used for the longest time.
@@ -73,6 +77,7 @@ impl Modules {
         directory: Arc<LogDirectory>,
         data_dir: PathBuf,
         metadata: Arc<dyn Metadata>,
+        access: Arc<Access>,
     ) -> Self {
         let (first, second) = random_id().as_u64_pair();
         Self {
@@ -80,6 +85,8 @@ impl Modules {
             directory,
             data_dir,
             metadata,
+            access,
+            traces: LogTraces::default(),
             source: OnceLock::new(),
             versions: Mutex::default(),
             uses: AtomicU64::new(0),

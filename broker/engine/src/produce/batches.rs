@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use levada_coordinator::TransactionHandle;
 use levada_log::{AppendNumbers, BatchBuf, BatchHeader, CompressionError, RecordsError, SequenceCheck};
-use levada_model::{Compression, PartitionIndex, Timestamp, TimestampType, TopicConfig, limits};
+use levada_model::{Compression, PartitionIndex, Principal, Timestamp, TimestampType, TopicConfig, limits};
 use levada_partition::{AppendResult, NewAppend};
 use levada_threads::{CpuWork, run_cpu_work};
 
@@ -42,12 +42,14 @@ impl RecordWriter {
     /// result.
     pub(super) async fn append_batches(
         &self,
+        who: &Principal,
         topic: &Topic,
         request: BatchesRequest,
     ) -> Result<Produced, ProduceError> {
         self.context.learn_partition(topic, request.partition).await?;
         let state = &topic.state_full();
-        let wrong_target = check_target(state, &request).err();
+        let wrong_target =
+            check_target(state, &request).and_then(|()| self.context.storage_quotas.check(topic.name())).err();
         let Some(partition) = state.partition(request.partition).cloned() else {
             return Err(wrong_target.expect("an active partition exists"));
         };
@@ -63,7 +65,7 @@ impl RecordWriter {
         let mut valid = match refusal {
             Some(error) => Err(error),
             None if stored.len() == headers.len() => Ok(batches),
-            None => self.validate_batches(topic, state, partition.index(), batches).await,
+            None => self.validate_batches(who, topic, state, partition.index(), batches).await,
         };
         if valid.is_err() {
             match repeats::first_results(&partition, headers.iter().filter_map(numbers).collect(), true).await {
@@ -137,6 +139,7 @@ impl RecordWriter {
     /// Returns the batches if the topic's validator accepts all records.
     pub(super) async fn validate_batches(
         &self,
+        who: &Principal,
         topic: &Topic,
         state: &TopicState,
         partition: PartitionIndex,
@@ -155,7 +158,7 @@ impl RecordWriter {
         })
         .await;
         let sections = sections.map_err(|error| ProduceError::Batch { index: 0, detail: error.to_string() })?;
-        modules::validate_batches(&self.context, topic, state, partition, sections).await?;
+        modules::validate_batches(&self.context, who, topic, state, partition, sections).await?;
         Ok(batches)
     }
 

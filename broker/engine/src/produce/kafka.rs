@@ -98,7 +98,7 @@ impl RecordWriter {
             self.context.producer_ids.learn(id).await.map_err(ProduceError::from)?;
         }
         self.check_kafka_producer(&header, transaction.is_some(), acks)?;
-        let mut append = match self.checked_append(&topic, &state, index, bytes, acks).await {
+        let mut append = match self.checked_append(who, &topic, &state, index, bytes, acks).await {
             Ok(append) => append,
             Err(error @ KafkaProduceError::Format(_)) => return Err(error),
             // The topic may have changed since it stored the first attempt.
@@ -116,7 +116,7 @@ impl RecordWriter {
         }
         if let Some(transaction) = transaction {
             let target = TopicPartition { topic: topic.id(), partition: index };
-            let admitted = self.transactions.admit_batch(who, transaction, target, &mut append.batches[0]).await;
+            let admitted = self.transactions.admit_batch(transaction, target, &mut append.batches[0]).await;
             append.check = admitted.map_err(|error| ProduceError::Transaction(Box::new(error)))?;
         }
         Ok(AcceptedBatch { append: partition.push_also_if_retiring(append)?, partition })
@@ -154,6 +154,7 @@ impl RecordWriter {
     /// The append of a batch that the topic accepts.
     async fn checked_append(
         &self,
+        who: &Principal,
         topic: &Topic,
         state: &Arc<TopicState>,
         partition: PartitionIndex,
@@ -161,6 +162,7 @@ impl RecordWriter {
         acks: Acks,
     ) -> Result<NewAppend, KafkaProduceError> {
         check_replicas(state, acks)?;
+        self.context.storage_quotas.check(topic.name())?;
         let header = BatchHeader::parse(&bytes)?;
         // A validator returns a verdict for each record.
         if state.validator.is_some() && header.record_count as usize > limits::REQUEST_RECORDS_MAX {
@@ -173,7 +175,7 @@ impl RecordWriter {
         }
         let (shared, now) = (state.clone(), self.context.directory.now());
         let append = run_cpu_work(work, bytes.len(), move || parse(&shared.config, bytes, now)).await?;
-        Ok(NewAppend { batches: self.validate_batches(topic, state, partition, append.batches).await?, ..append })
+        Ok(NewAppend { batches: self.validate_batches(who, topic, state, partition, append.batches).await?, ..append })
     }
 }
 

@@ -10,7 +10,7 @@ use levada_extension::{
     check_partitions,
 };
 use levada_log::{BatchBuf, RecordsError};
-use levada_model::{Offset, PartitionIndex, Timestamp, TopicName, limits};
+use levada_model::{Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
 
 use super::append::by_partition;
 use super::repeats::StoredParts;
@@ -18,13 +18,14 @@ use super::types::{Idempotence, ProduceRecord, ProduceRequest};
 use crate::catalog::{Topic, TopicState};
 use crate::context::Context;
 use crate::error::{ProduceError, RecordFault};
-use crate::modules::JudgedFront;
+use crate::modules::{JudgedFront, ModuleUser};
 use crate::read::call_section;
 
 /// The partition of each record: the one that it names, or the partitioner's choice. With an `Idempotency-Key`, that
 /// key replaces the key of records without one, so that a retry goes to the same partition.
 pub(super) async fn place(
     context: &Context,
+    who: &Principal,
     topic: &Topic,
     state: &TopicState,
     request: ProduceRequest,
@@ -33,7 +34,7 @@ pub(super) async fn place(
 ) -> Result<(ProduceRequest, Vec<PartitionIndex>), ProduceError> {
     let (request, chosen) = match &state.partitioner {
         Some(_) if request.records.iter().any(|record| record.partition.is_none()) => {
-            choose_by_module(context, topic, state, request, stored, now).await?
+            choose_by_module(context, who, topic, state, request, stored, now).await?
         }
         _ => (request, None),
     };
@@ -51,11 +52,11 @@ pub(super) async fn place(
 /// checked, since the validator may have changed.
 pub(super) async fn validate(
     context: &Context,
+    who: &Principal,
     topic: &Topic,
     state: &TopicState,
     request: &mut ProduceRequest,
-    partitions: &[PartitionIndex],
-    stored: &StoredParts,
+    (partitions, stored): (&[PartitionIndex], &StoredParts),
     now: Timestamp,
 ) -> Result<(), ProduceError> {
     let Some(validator) = &state.validator else { return Ok(()) };
@@ -68,7 +69,8 @@ pub(super) async fn validate(
     let order: Vec<_> = parts.iter().flat_map(|(_, indexes)| indexes).copied().collect();
     let records = Arc::new(std::mem::take(&mut request.records));
     let (shared, name) = (records.clone(), topic.name().clone());
-    let judged = validator.validate(&context.modules, move || {
+    let user = user(context, who, topic);
+    let judged = validator.validate(&user, move || {
         let sections = parts.into_iter().map(|(partition, indexes)| {
             let records = indexes.into_iter().map(|index| {
                 let ProduceRecord { record, timestamp, .. } = &shared[index];
@@ -109,6 +111,7 @@ pub(super) async fn validate(
 /// The same for batches that clients build.
 pub(super) async fn validate_batches(
     context: &Context,
+    who: &Principal,
     topic: &Topic,
     state: &TopicState,
     partition: PartitionIndex,
@@ -118,7 +121,7 @@ pub(super) async fn validate_batches(
     let module = validator.module();
     let counts: Vec<_> = sections.iter().map(|section| section.record_count).collect();
     let batch = CallBatch { moment: context.modules.moment(None), sections };
-    let judged = validator.validate(&context.modules, move || batch).await;
+    let judged = validator.validate(&user(context, who, topic), move || batch).await;
     let judged = judged.and_then(|JudgedFront { verdicts, fault, .. }| fault.map_or(Ok(verdicts), Err));
     let verdicts = judged.map_err(|fault| ProduceError::Validator { module: module.clone(), record: None, fault })?;
     let mut verdicts = verdicts.into_iter();
@@ -152,6 +155,10 @@ pub(super) fn section(
     Ok(CallSection { base_offset: Offset(0), is_stored: false, ..section })
 }
 
+fn user(context: &Context, who: &Principal, topic: &Topic) -> ModuleUser {
+    context.modules.user(who, Arc::from([topic.name().clone()]))
+}
+
 /// The key that replaces the key of records without one.
 fn replacement_key(once: &Idempotence) -> Option<&[u8]> {
     match once {
@@ -176,6 +183,7 @@ fn choose_built_in(partitioner: &Murmur2, state: &TopicState, request: &ProduceR
 /// The module's choices; none if it fails, which is counted.
 async fn choose_by_module(
     context: &Context,
+    who: &Principal,
     topic: &Topic,
     state: &TopicState,
     request: ProduceRequest,
@@ -188,7 +196,8 @@ async fn choose_by_module(
     let (name, replacement) = (topic.name().clone(), replacement.map(<[u8]>::to_vec));
     let records = Arc::new(request.records);
     let shared = records.clone();
-    let chosen = partitioner.call(&context.modules, ModuleWork::Produce, move |module, _| {
+    let user = user(context, who, topic);
+    let chosen = partitioner.call(&user, ModuleWork::Produce, move |module, _| {
         let unplaced = shared.iter().filter(|record| record.partition.is_none());
         let unplaced = unplaced.map(|ProduceRecord { record, timestamp, .. }| KeyRecord {
             timestamp: timestamp.unwrap_or(now),

@@ -1,7 +1,7 @@
 //! Records of a transaction: its coordinator learns of each partition before the first record is stored there, and
 //! explains why a partition rejected one.
 //!
-//! Not here: whether the transaction belongs to the client and is open (the coordinator), and sequences (the log).
+//! Not here: whether the transaction belongs to the client (`calls`) and is open (the coordinator), and sequences (the log).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use levada_coordinator::TransactionHandle;
 use levada_extension::TopicPartition;
 use levada_log::AppendError;
-use levada_model::{PartitionIndex, Principal};
+use levada_model::PartitionIndex;
 use levada_partition::PartitionError;
 
 use super::types::Acks;
@@ -42,18 +42,6 @@ pub(crate) async fn add_partitions(
     let parts = TransactionParts { transactions: transactions.clone(), transaction, partitions };
     parts.add().await.map_err(|error| ProduceError::Transaction(Box::new(error)))?;
     Ok(parts)
-}
-
-/// Checks whether `who` may write in the transaction.
-pub(super) async fn authorize(
-    transactions: &Transactions,
-    who: &Principal,
-    transaction: TransactionHandle,
-) -> Result<(), ProduceError> {
-    transactions.authorize(who, transaction).await.map_err(|error| match error {
-        TransactionError::Denied(error) => ProduceError::Denied(error),
-        error => ProduceError::Transaction(Box::new(error)),
-    })
 }
 
 /// Checks whether the transaction is open. It may end before the records are stored.

@@ -1,6 +1,7 @@
 //! Filters of reads. A module judges the records of one or many partitions in few calls, whatever the size of the
 //! stored batches. Each record that passes, or replaces another one, stays where it was read.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use levada_extension::{
     Transform, Verdict,
 };
 use levada_log::{Batch, RecordRef};
-use levada_model::{HeldBytes, ModuleRef, Offset, Record, TimestampType, TopicName, limits};
+use levada_model::{HeldBytes, ModuleRef, Offset, Principal, Record, TimestampType, TopicName, limits};
 use levada_threads::{CpuWork, run_cpu_work};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
@@ -34,6 +35,8 @@ pub struct RecordFilter {
     pub module: ModuleRef,
     extension: Arc<Extension<dyn Transform>>,
     modules: Arc<Modules>,
+    /// The principal whose quota pays for it.
+    who: Principal,
     /// For the reads through the module that run at the same time: their records wait in memory.
     permits: Arc<Semaphore>,
 }
@@ -49,18 +52,24 @@ impl RecordFilter {
     ///
     /// # Errors
     /// See [`ModuleError`].
-    pub(crate) async fn new(modules: &Arc<Modules>, module: &ModuleRef, config: &str) -> Result<Self, ModuleError> {
+    pub(crate) async fn new(
+        modules: &Arc<Modules>,
+        who: &Principal,
+        module: &ModuleRef,
+        config: &str,
+    ) -> Result<Self, ModuleError> {
         let extension = Arc::new(Extension::new(module.clone(), config));
         extension.check(modules, ModuleWork::Read).await?;
         let permits = modules.read_permits(&module.name);
-        Ok(Self { module: module.clone(), extension, modules: modules.clone(), permits })
+        Ok(Self { module: module.clone(), extension, modules: modules.clone(), who: who.clone(), permits })
     }
 
     /// Waits for the permission to read.
     ///
     /// # Errors
-    /// [`FetchError::Filter`] with [`ModuleCallError::Busy`] after `MODULE_WAIT_MS_MAX`.
+    /// [`FetchError::Filter`] with [`ModuleCallError::Busy`] after `MODULE_WAIT_MS_MAX`, and [`FetchError::Quota`].
     pub(super) async fn permit(&self) -> Result<OwnedSemaphorePermit, FetchError> {
+        self.modules.user(&self.who, Arc::default()).check_quota()?;
         let wait = Duration::from_millis(limits::MODULE_WAIT_MS_MAX);
         match timeout(wait, self.permits.clone().acquire_owned()).await {
             Ok(permit) => Ok(permit.expect("it is never closed")),
@@ -206,8 +215,10 @@ async fn call(
     if sections.is_empty() {
         return Ok(Judged { outputs: Vec::new(), stop: None });
     }
+    let topics: BTreeSet<_> = sections.iter().map(|section| &section.topic).collect();
+    let user = filter.modules.user(&filter.who, topics.into_iter().cloned().collect());
     let batch = CallBatch { moment: filter.modules.moment(None), sections };
-    let judged = filter.extension.call(&filter.modules, ModuleWork::Read, move |transform, version| {
+    let judged = filter.extension.call(&user, ModuleWork::Read, move |transform, version| {
         let judged = judge(transform, &|| version.thread_cpu(), &batch, room);
         // Only now, even if the client has disconnected.
         drop(reserved);

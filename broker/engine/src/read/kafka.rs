@@ -3,12 +3,15 @@
 //! Such a consumer advances only past the batches that it receives. So a gap batch covers the offsets at the end of a read
 //! that have no batch to return: they were compacted, aborted or lost.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_log::Batch;
-use levada_model::{Backoff, ByteBudget, HeldBytes, LeaderEpoch, Offset, Principal, limits};
+use levada_model::{
+    Backoff, ByteBudget, Denied, HeldBytes, LeaderEpoch, Offset, Operation, Principal, Resource, limits,
+};
 use levada_partition::{Isolation, WaitingReader};
 use tokio::sync::Notify;
 
@@ -92,6 +95,7 @@ pub(crate) async fn kafka_fetch(
     let mut progress = Progress { context, isolation, held, bytes_left, is_complete: false, is_overloaded: false };
     let (deadline, woken, mut backoff) = (Deadline::new(wait, false), Arc::new(Notify::new()), BUSY_BACKOFF);
     let mut is_confirmed = false;
+    let check = &|| check_all(context, who, &partitions);
     loop {
         context.catalog.passes.wait_for_turn(reads.len()).await;
         for result in &mut reads {
@@ -105,10 +109,12 @@ pub(crate) async fn kafka_fetch(
         let continues = if progress.has_enough(min_bytes) || deadline.is_over() {
             false
         } else if std::mem::take(&mut progress.is_overloaded) {
-            progress.held.bytes() == 0 && wait_for_memory(progress.held.budget(), &deadline, &mut backoff).await
+            let memory = pin!(wait_for_memory(progress.held.budget(), &deadline, &mut backoff));
+            progress.held.bytes() == 0 && context.access.while_allowed(who, check, memory).await.unwrap_or(false)
         } else {
             let _waiters: Vec<_> = reads.iter().flatten().map(|read| read.register(isolation, &woken)).collect();
-            reads.iter().flatten().any(|read| read.has_changed(&progress)) || deadline.wait(&woken).await
+            reads.iter().flatten().any(|read| read.has_changed(&progress))
+                || context.access.while_allowed(who, check, pin!(deadline.wait(&woken))).await.unwrap_or(false)
         };
         if !continues && (std::mem::replace(&mut is_confirmed, true) || !confirm(&mut reads, &progress).await) {
             break;
@@ -116,13 +122,23 @@ pub(crate) async fn kafka_fetch(
     }
     context.catalog.passes.wait_for_turn(reads.len()).await;
     let mut results = Vec::with_capacity(reads.len());
-    for read in reads {
-        results.push(match read {
+    for (read, wanted) in reads.into_iter().zip(&partitions) {
+        // The permission may have ended since.
+        results.push(match read.and_then(|read| authorize(context, who, wanted).map(|()| read)) {
             Ok(read) => Ok(read.finish(context).await),
             Err(error) => Err(error),
         });
     }
     (results, progress.held)
+}
+
+fn authorize(context: &Context, who: &Principal, wanted: &KafkaFetchPartition) -> Result<(), KafkaReadError> {
+    Ok(context.authorize(who, Operation::Read, Resource::Topic(&wanted.address.topic)).map_err(FetchError::from)?)
+}
+
+/// Whether the fetch may wait. If not, the response has the error of each partition.
+fn check_all(context: &Context, who: &Principal, partitions: &[KafkaFetchPartition]) -> Result<(), Denied> {
+    context.authorize_topics(who, Operation::Read, partitions.iter().map(|wanted| &wanted.address.topic))
 }
 
 /// Waits until the memory for reads has room for a usual read. Returns false at the deadline. A read learns only from the file
@@ -175,8 +191,9 @@ impl Progress<'_> {
 
 impl PartitionRead {
     fn new(context: &Context, who: &Principal, wanted: &KafkaFetchPartition) -> Result<Self, KafkaReadError> {
+        authorize(context, who, wanted)?;
         Ok(Self {
-            source: LeaderPartition::find(context, who, &wanted.address)?,
+            source: LeaderPartition::find(context, &wanted.address)?,
             batches_end: wanted.from,
             next_offset: wanted.from,
             bytes_left: wanted.max_bytes,

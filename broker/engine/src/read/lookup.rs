@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, Timestamp, TopicName};
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName};
 use levada_partition::Isolation;
 
 use super::partition_reader::{PartitionReader, offset_for_time};
@@ -45,16 +45,16 @@ pub struct FoundOffset {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-/// A partition that the client may read, and whose leader has the epoch that the client knows.
+/// A partition whose leader has the epoch that the client knows.
 pub(crate) struct LeaderPartition {
     topic: Arc<Topic>,
     pub(super) partition: Arc<PartitionHandle>,
 }
 
 impl LeaderPartition {
-    pub(crate) fn find(context: &Context, who: &Principal, address: &PartitionAddress) -> Result<Self, KafkaReadError> {
+    pub(crate) fn find(context: &Context, address: &PartitionAddress) -> Result<Self, KafkaReadError> {
         // These clients retry if a node does not know a topic yet.
-        let topic = context.known_readable_topic(who, &address.topic)?;
+        let topic = context.known_topic_to_read(&address.topic)?;
         let Some(partition) = topic.state().partition(address.partition).cloned() else {
             return Err(FetchError::NoPartition { topic: address.topic.clone(), partition: address.partition }.into());
         };

@@ -22,6 +22,12 @@ use crate::error::{ClusterError, FetchError};
 /// Why a round failed, and in which partition.
 pub(crate) type RoundError = (PartitionKey, FetchError);
 
+/// The reads of all partitions, before the positions have moved.
+pub(crate) struct Round {
+    reads: Vec<(PartitionKey, Fetched)>,
+    wanted: Room,
+}
+
 /// Partitions of any topics, with a position in each.
 pub(crate) struct PartitionSet {
     context: Arc<Context>,
@@ -72,6 +78,10 @@ impl PartitionSet {
     /// Reads only records that pass a filter.
     pub(crate) fn set_filter(&mut self, filter: RecordFilter) {
         self.filter = Some(filter);
+    }
+
+    pub(super) fn filter(&self) -> Option<&RecordFilter> {
+        self.filter.as_ref()
     }
 
     pub(crate) fn has_filter(&self) -> bool {
@@ -158,16 +168,12 @@ impl PartitionSet {
             .retain(|(topic, index), _| topics.get(topic).is_some_and(|seen| seen.state.partition(*index).is_some()));
     }
 
-    /// Reads all partitions once, in turn, until there is enough. Returns only reads with records or gaps. Positions
-    /// also move over records that do not count.
+    /// Reads all partitions once, in turn, until there is enough. No position moves before [`finish_round`](Self::finish_round), so
+    /// a round that fails or is withheld skips nothing.
     ///
     /// # Errors
-    /// See [`FetchError`]; then no position has moved.
-    pub(crate) async fn read_round(
-        &mut self,
-        max_records: usize,
-        max_bytes: usize,
-    ) -> Result<Vec<(PartitionKey, Fetched)>, RoundError> {
+    /// See [`FetchError`].
+    pub(crate) async fn read_round(&self, max_records: usize, max_bytes: usize) -> Result<Round, RoundError> {
         self.wait_for_turn().await;
         // Also while other partitions always have records, so that the reader never waits.
         self.watch();
@@ -177,6 +183,11 @@ impl PartitionSet {
             Some(filter) => self.read_filtered(filter, wanted, room).await?,
             None => self.read_in_turn(wanted).await?,
         };
+        Ok(Round { reads, wanted })
+    }
+
+    /// Returns the reads with records or gaps. Positions also move over records that do not count.
+    pub(crate) fn finish_round(&mut self, Round { reads, wanted }: Round) -> Vec<(PartitionKey, Fetched)> {
         self.count_dropped(&reads);
         let moved: Vec<_> = reads.iter().map(|(partition, fetched)| (*partition, fetched.next_offset)).collect();
         let parts: Vec<_> = reads.into_iter().filter(|(_, fetched)| !fetched.is_empty()).collect();
@@ -186,9 +197,8 @@ impl PartitionSet {
         let first = parts.first().map(|(partition, _)| *partition);
         let last = if self.has_filter() { moved.last().map(|(partition, _)| *partition) } else { first };
         self.last = last.or(self.last);
-        // Only now, so that a round that fails skips nothing.
         self.positions.extend(moved);
-        Ok(parts)
+        parts
     }
 
     /// Lets other requests go first, before a pass over very many partitions.

@@ -1,12 +1,13 @@
 //! Readers of whole topics, with a position in every partition. Cursors, event streams and subscriptions use them.
 
 use std::collections::BTreeMap;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_metadata::StartPosition;
-use levada_model::{Offset, PartitionIndex, TopicId, TopicName};
+use levada_model::{Denied, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
 use levada_partition::Isolation;
 use levada_threads::boxed;
 use tokio::sync::Notify;
@@ -67,6 +68,8 @@ pub struct TopicReader(TopicsReader);
 
 /// Reads several whole topics, as [`TopicReader`] reads one.
 pub struct TopicsReader {
+    context: Arc<Context>,
+    who: Principal,
     /// In the order of the request.
     topics: Vec<Arc<Topic>>,
     set: PartitionSet,
@@ -103,11 +106,12 @@ impl TopicReader {
     /// See [`FetchError`].
     pub(crate) async fn new(
         context: &Arc<Context>,
+        who: &Principal,
         topic: Arc<Topic>,
         start: TopicStart,
         isolation: Isolation,
     ) -> Result<Self, FetchError> {
-        let mut reader = TopicsReader::empty(context, isolation);
+        let mut reader = TopicsReader::empty(context, who, isolation);
         reader.add(context, topic, start).await?;
         Ok(Self(reader))
     }
@@ -129,7 +133,7 @@ impl TopicReader {
     /// or gaps, and moves the positions after them. Offsets between a position and a higher log start are a gap.
     ///
     /// # Errors
-    /// See [`FetchError`].
+    /// See [`FetchError`]. As soon as the principal may not read a topic or use the filter, it is [`FetchError::Denied`].
     #[boxed]
     pub async fn next(
         &mut self,
@@ -160,11 +164,12 @@ impl TopicsReader {
     /// See [`FetchError`].
     pub(crate) async fn new(
         context: &Arc<Context>,
+        who: &Principal,
         topics: Vec<Arc<Topic>>,
         mut start: TopicsStart,
         isolation: Isolation,
     ) -> Result<Self, FetchError> {
-        let mut reader = Self::empty(context, isolation);
+        let mut reader = Self::empty(context, who, isolation);
         for topic in topics {
             let partition_count = topic.state().partitions.len();
             context.catalog.passes.wait_for_turn(partition_count).await;
@@ -190,9 +195,16 @@ impl TopicsReader {
         }
     }
 
-    fn empty(context: &Arc<Context>, isolation: Isolation) -> Self {
+    fn empty(context: &Arc<Context>, who: &Principal, isolation: Isolation) -> Self {
         let set = PartitionSet::new(context.clone(), isolation);
-        Self { topics: Vec::new(), set, woken: Arc::default(), is_patient: false }
+        Self {
+            context: context.clone(),
+            who: who.clone(),
+            topics: Vec::new(),
+            set,
+            woken: Arc::default(),
+            is_patient: false,
+        }
     }
 
     /// As [`TopicReader::filtered`].
@@ -263,8 +275,13 @@ impl TopicsReader {
             if self.set.has_changed() {
                 self.follow_partitions();
             }
-            let parts = match self.set.read_round(max_records.max(1), max_bytes.max(1)).await {
-                Ok(parts) => parts,
+            if self.set.has_filter() {
+                // Before the module sees a record.
+                self.check_access()?;
+            }
+            let round = self.while_allowed(pin!(self.set.read_round(max_records.max(1), max_bytes.max(1)))).await?;
+            let parts = match round {
+                Ok(round) => self.set.finish_round(round),
                 Err((_, error)) if error.is_busy() && deadline.wait_for_room(&mut backoff).await => continue,
                 Err((_, error)) if error.is_busy() && self.is_patient => {
                     #[expect(
@@ -287,7 +304,7 @@ impl TopicsReader {
             let more = if self.set.has_news() {
                 Ok(deadline.allows_another())
             } else {
-                self.set.wait(&mut deadline, &self.woken).await
+                self.while_allowed(pin!(self.set.wait(&mut deadline, &self.woken))).await?
             };
             match more {
                 Ok(true) => (),
@@ -351,6 +368,19 @@ impl TopicsReader {
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.set.is_whole()
+    }
+
+    fn check_access(&self) -> Result<(), Denied> {
+        self.context.authorize_topics(&self.who, Operation::Read, self.topics.iter().map(|topic| topic.name()))?;
+        match self.set.filter() {
+            Some(filter) => self.context.authorize(&self.who, Operation::Read, Resource::Module(&filter.module.name)),
+            None if self.topics.is_empty() => self.context.access.check_login(&self.who),
+            None => Ok(()),
+        }
+    }
+
+    async fn while_allowed<T>(&self, work: Pin<&mut (dyn Future<Output = T> + Send + '_)>) -> Result<T, Denied> {
+        self.context.access.while_allowed(&self.who, &|| self.check_access(), work).await
     }
 
     /// Adds new partitions at their start, and removes those that were dropped.

@@ -33,6 +33,8 @@ coordinator_calls! {
 
     OncePerEpoch StartProducer = start_producer(id: TransactionalId, timeout_ms: u64, last: LastChange<Producer>) -> StartReply;
     Gathered KnowsProducer = knows_producer(id: ProducerId) -> bool;
+    // A producer id never gets another transactional id.
+    Unconfirmed IdOfProducer = id_of_producer(id: ProducerId) -> TransactionalId;
     Repeatable Begin = begin(producer: Producer) -> TransactionHandle;
     // Partitions and groups reject what arrives after the marker of its transaction.
     Unconfirmed IsInternal = is_internal(id: ProducerId) -> bool;
@@ -70,6 +72,10 @@ impl TransactionsCoordinator {
 
     async fn knows_producer(&self, id: ProducerId) -> Result<bool, TransactionError> {
         Ok(self.read_latest(|machine| machine.knows_producer(id)).await?)
+    }
+
+    async fn id_of_producer(&self, id: ProducerId) -> Result<TransactionalId, TransactionError> {
+        self.read_latest(|machine| machine.id_of_producer(id).cloned()).await?.ok_or(TransactionError::NotFound)
     }
 
     async fn begin(&self, producer: Producer) -> Result<TransactionHandle, TransactionError> {

@@ -7,7 +7,7 @@ use levada_coordinator::{
 };
 use levada_extension::TopicPartition;
 use levada_log::{BatchBuf, SequenceCheck};
-use levada_model::{GroupName, Operation, Principal, ProducerEpoch, Resource, TransactionalId};
+use levada_model::{GroupName, ProducerEpoch, TransactionalId};
 
 use super::{TransactionRoute, Transactions, producer_of};
 use crate::error::TransactionError;
@@ -29,12 +29,10 @@ impl Transactions {
     /// transaction's producer id and epoch. Returns how the log checks its sequence.
     pub(crate) async fn admit_batch(
         &self,
-        who: &Principal,
         transaction: &KafkaTransaction,
         partition: TopicPartition,
         batch: &mut BatchBuf,
     ) -> Result<SequenceCheck, TransactionError> {
-        self.context.authorize(who, Operation::Write, Resource::Cluster)?;
         let id = batch.header().producer_id.ok_or(TransactionError::NotFound)?;
         let pair = Producer { id, epoch: batch.header().producer_epoch };
         let handle = self.resolve(transaction, pair, TransactionUse::Produce(partition)).await?;

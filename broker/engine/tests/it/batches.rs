@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::support::{Bench, START, all, create, fetch, me, name, offsets, p};
 
-fn batch(new: NewBatch, values: &[&str]) -> BytesMut {
+pub(crate) fn batch(new: NewBatch, values: &[&str]) -> BytesMut {
     let mut builder = BatchBuilder::new(new, 0);
     for value in values {
         let value = Some(bytes::Bytes::copy_from_slice(value.as_bytes()));

@@ -7,7 +7,7 @@ mod any_node;
 mod availability;
 mod deposed;
 mod full_disks;
-mod groups;
+pub(crate) mod groups;
 mod harness;
 mod hung_disks;
 mod membership;

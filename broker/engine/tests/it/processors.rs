@@ -26,7 +26,7 @@ use crate::support::{Node, all, me, name, until};
 /// The name of the processor of most tests.
 const P: &str = "p";
 
-fn called(text: &str) -> ProcessorName {
+pub(crate) fn called(text: &str) -> ProcessorName {
     ProcessorName::new(text).expect("a processor's name")
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn spec(steps: Vec<ProcessorStep>) -> ProcessorSpec {
     }
 }
 
-fn failing(then: Then, spec: ProcessorSpec) -> ProcessorSpec {
+pub(crate) fn failing(then: Then, spec: ProcessorSpec) -> ProcessorSpec {
     ProcessorSpec { on_error: OnError { then, ..spec.on_error.clone() }, ..spec }
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn from(topic: &str, start: StartPosition) -> SourceSpec {
     SourceSpec { topic: name(topic), start }
 }
 
-fn transform(module: &str) -> ProcessorStep {
+pub(crate) fn transform(module: &str) -> ProcessorStep {
     ProcessorStep::Transform { module: of(module), config: "{}".to_owned() }
 }
 

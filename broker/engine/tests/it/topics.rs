@@ -1,14 +1,13 @@
 //! Topics: created, listed, altered, truncated, deleted; partitions that retire and come back.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use levada_engine::{
     AlterTopic, CreateTopic, Engine, EngineOptions, FetchError, PartitionError, PartitionState, ProduceError,
     RecordFault, StartPosition, StoreError, TopicError,
 };
 use levada_log::{SimStorage, Storage};
-use levada_model::{Authorizer, ConfigError, Denied, LeaderEpoch, Offset, Operation, Principal, Resource};
+use levada_model::{ConfigError, LeaderEpoch, Offset};
 use serde_json::json;
 
 use crate::cluster::simulate;
@@ -287,39 +286,6 @@ async fn internal_topics_cannot_be_changed() {
     assert!(matches!(engine.delete_topic(&me(), &own).await, Err(TopicError::Internal(_))));
     assert!(matches!(engine.alter_topic(&me(), &own, AlterTopic::default()).await, Err(TopicError::Internal(_))));
     assert!(matches!(engine.truncate_topic(&me(), &own, Vec::new()).await, Err(TopicError::Internal(_))));
-}
-
-/// Allows nothing but one kind of operation.
-struct AllowOnly(Operation);
-
-impl Authorizer for AllowOnly {
-    fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
-        if operation == self.0 {
-            return Ok(());
-        }
-        Err(Denied::new(who, operation, resource, levada_model::DenialCause::NoGrant))
-    }
-}
-
-#[tokio::test]
-async fn every_call_asks_the_authorizer() {
-    let (bench, _) = Bench::sim();
-    let engine = bench.open();
-    create(&engine, "t", 1, &[]).await;
-    engine.close().await.expect("closed");
-    let only = Engine::open(EngineOptions { authorizer: Arc::new(AllowOnly(Operation::Create)), ..bench.options() });
-    let engine = only.expect("the engine opens");
-    create(&engine, "u", 1, &[]).await;
-    let t = name("t");
-    assert!(engine.list_topics(&me(), None, 10).expect("a page").topics.is_empty(), "what may not be seen is left out");
-    assert!(matches!(engine.describe_topic(&me(), &t), Err(TopicError::Denied(_))));
-    assert!(matches!(engine.alter_topic(&me(), &t, AlterTopic::default()).await, Err(TopicError::Denied(_))));
-    assert!(matches!(engine.delete_topic(&me(), &t).await, Err(TopicError::Denied(_))));
-    assert!(matches!(engine.truncate_topic(&me(), &t, Vec::new()).await, Err(TopicError::Denied(_))));
-    assert!(matches!(fetch(&engine, "t", 0, StartPosition::Earliest).await, Err(FetchError::Denied(_))));
-    let produced = engine.produce(&me(), &t, request(vec![record("", "1")])).await;
-    assert!(matches!(produced, Err(ProduceError::Denied(_))));
-    assert!(matches!(engine.init_producer(&me()).await, Err(ProduceError::Denied(_))));
 }
 
 /// Checks a change of topics with a disk failure and a power cut at each of its steps.

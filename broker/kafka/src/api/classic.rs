@@ -75,6 +75,7 @@ async fn join(call: &Call<'_>, request: &join_group::Request) -> Result<join_gro
         new_id,
         instance_id,
         client: call.client_id.clone(),
+        principal: None,
         host: host(call),
         protocol_type: request.protocol_type.clone(),
         protocols,

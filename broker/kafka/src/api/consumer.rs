@@ -64,6 +64,7 @@ fn heartbeat(call: &Call<'_>, request: &Request) -> Result<ConsumerHeartbeat, Fa
         action,
         instance_id: instance_id(request.instance_id.as_deref())?,
         client: call.client_id.clone(),
+        principal: None,
         host: host(call),
         rebalance_timeout_ms: request.rebalance_timeout_ms.try_into().ok(),
         // A join has the whole subscription.

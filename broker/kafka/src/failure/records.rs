@@ -46,9 +46,11 @@ pub(crate) fn read_code(error: &KafkaReadError) -> ErrorCode {
                 tracing::warn!(%error, "a partition could not be read for a Kafka client");
                 ErrorCode::KAFKA_STORAGE_ERROR
             }
-            FetchError::Closing | FetchError::Cluster(_) | FetchError::Overloaded | FetchError::Filter { .. } => {
-                ErrorCode::NOT_LEADER_OR_FOLLOWER
-            }
+            FetchError::Closing
+            | FetchError::Cluster(_)
+            | FetchError::Overloaded
+            | FetchError::Quota(_)
+            | FetchError::Filter { .. } => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         },
     }
 }
@@ -72,7 +74,10 @@ fn refusal_code(error: &ProduceError, version: i16) -> ErrorCode {
         ProduceError::TooManyRecords => ErrorCode::MESSAGE_TOO_LARGE,
         ProduceError::NotEnoughReplicas { .. } => ErrorCode::NOT_ENOUGH_REPLICAS,
         ProduceError::Cluster(error) => append_code(error),
-        ProduceError::Validator { fault: ModuleCallError::Busy(_), .. } => ErrorCode::REQUEST_TIMED_OUT,
+        ProduceError::Validator { fault: ModuleCallError::Busy(_), .. } | ProduceError::Quota(_) => {
+            ErrorCode::REQUEST_TIMED_OUT
+        }
+        ProduceError::StorageQuota { .. } => ErrorCode::POLICY_VIOLATION,
         ProduceError::Closing | ProduceError::Fenced(_) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         ProduceError::Transaction(error) => produce_code(error, version),
         ProduceError::TransactionAcks => ErrorCode::INVALID_REQUIRED_ACKS,

@@ -5,12 +5,13 @@ use levada_extension::{LogPage, ModuleDigest, ModuleStats};
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource};
 use levada_threads::boxed;
 
-use crate::dry_runs::{DryRun, DryRunReport, dry_run_module};
+use crate::dry_runs::{DryRun, DryRunInput, DryRunReport, dry_run_module};
 use crate::node_reports::LogName;
 use crate::service::ProcessorService;
 
 impl ProcessorService {
-    /// Lines of the log of a version (none: of the active one) from number `from` on.
+    /// Lines of the log of a version (none: of the active one) from number `from` on. A line is missing if `who` may not read the
+    /// topics whose records the module had when it wrote the line.
     ///
     /// # Errors
     /// See [`ModuleError`].
@@ -22,8 +23,9 @@ impl ProcessorService {
         from: u64,
         lines_max: usize,
     ) -> Result<LogPage, ModuleError> {
-        let name = LogName::Module(self.visible_version(who, module).await?);
-        Ok(self.reports.log(name, from, lines_max).await?)
+        self.engine.authorize(who, Operation::Read, Resource::Module(&module.name))?;
+        let name = LogName::Module(self.load_version(module).await?);
+        Ok(self.reports.log(who, name, from, lines_max).await?)
     }
 
     /// The statistics of a version (none: the active one) since it was loaded, on all nodes that answer.
@@ -32,7 +34,8 @@ impl ProcessorService {
     /// See [`ModuleError`].
     #[boxed]
     pub async fn module_stats(&self, who: &Principal, module: &ModuleRef) -> Result<ModuleStats, ModuleError> {
-        Ok(self.reports.module_stats(self.visible_version(who, module).await?).await)
+        self.engine.authorize(who, Operation::Describe, Resource::Module(&module.name))?;
+        Ok(self.reports.module_stats(self.load_version(module).await?).await)
     }
 
     /// Runs a version on records without any effect. The same dry run returns the same outputs, logs and instructions.
@@ -47,12 +50,13 @@ impl ProcessorService {
         request: DryRun,
     ) -> Result<DryRunReport, ModuleError> {
         self.engine.authorize(who, Operation::Read, Resource::Module(name))?;
+        if let DryRunInput::Topic { topic, .. } = &request.input {
+            self.engine.authorize(who, Operation::Read, Resource::Topic(topic))?;
+        }
         dry_run_module(&self.engine, &self.dry_runs, who, name, request).await
     }
 
-    /// Loads a version that `who` may see.
-    async fn visible_version(&self, who: &Principal, module: &ModuleRef) -> Result<ModuleDigest, ModuleError> {
-        self.engine.authorize(who, Operation::Describe, Resource::Module(&module.name))?;
+    async fn load_version(&self, module: &ModuleRef) -> Result<ModuleDigest, ModuleError> {
         Ok(self.engine.load_module(module).await?.describe().digest)
     }
 }

@@ -1,23 +1,31 @@
 //! Processors: the calls of operators.
 
+use levada_access::{Subject, SubjectKind};
+use levada_cluster::ACCESS_LEVEL;
 use levada_extension::LogPage;
-use levada_metadata::{ProcessorSpec, StartPosition};
-use levada_model::{Operation, Principal, ProcessorName, Resource, Timestamp};
+use levada_metadata::{Image, ProcessorSpec, StartPosition};
+use levada_model::{Denied, Operation, Principal, ProcessorName, Resource, Timestamp};
 use levada_streams::{StateEntry, StateQuery};
 use levada_threads::boxed;
 
 use crate::dry_runs::{CompareWith, Explanation, ProcessorDryRun, dry_run_processor, explain_window};
 use crate::error::ProcessorError;
 use crate::node_reports::LogName;
-use crate::processors::{ProcessorInfo, ProcessorReset, ResetOutcome};
+use crate::processors::{
+    ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome, authorize_put, check_inputs, check_sources, why_denied,
+};
 use crate::service::ProcessorService;
+
+/// Replaces a text that may quote records.
+const HIDDEN: &str = "the details need the permission to read the sources of the processor";
 
 impl ProcessorService {
     /// Creates a processor, or changes its document at the next batch boundary. Returns when the tasks run with the new
     /// document, and whether the processor is new. The same document again restarts a processor that stopped because of
     /// a record.
     ///
-    /// All changes of processors continue if the future is dropped.
+    /// The caller and the owner both need to read the sources and modules, and to write to the sink, the topic for late records and
+    /// that for dead letters. All changes of processors continue if the future is dropped.
     ///
     /// # Errors
     /// See [`ProcessorError`].
@@ -28,10 +36,12 @@ impl ProcessorService {
         name: &ProcessorName,
         spec: ProcessorSpec,
     ) -> Result<(ProcessorInfo, bool), ProcessorError> {
+        self.engine.check_login(who)?;
         self.engine.catch_up().await?;
-        let is_new = !self.engine.image().processors.contains_key(name);
-        let operation = if is_new { Operation::Create } else { Operation::Alter };
-        self.authorize_processor(who, operation, name).await?;
+        authorize_put(&self.engine, who, (name, self.processors.image(name).ok().as_deref()), &spec)?;
+        if self.engine.is_closing() {
+            return Err(ProcessorError::Closing);
+        }
         self.processors.put(who, name, spec).await
     }
 
@@ -47,23 +57,25 @@ impl ProcessorService {
         limit: usize,
     ) -> Result<(Vec<ProcessorInfo>, bool), ProcessorError> {
         let engine = &self.engine;
+        engine.check_login(who)?;
         if engine.is_closing() {
             return Err(ProcessorError::Closing);
         }
-        let page = self
-            .processors
-            .list(after, limit, |name| engine.authorize(who, Operation::Describe, Resource::Processor(name)).is_ok());
-        page.await
+        let page = self.processors.list(after, limit, |name| {
+            engine.check_access(who, Operation::Describe, Resource::Processor(name)).is_ok()
+        });
+        let (page, has_more) = page.await?;
+        Ok((page.into_iter().map(|info| self.without_hidden_records(who, info)).collect(), has_more))
     }
 
-    /// Describes a processor.
+    /// Describes a processor. What may contain records needs the permission to read its sources.
     ///
     /// # Errors
     /// See [`ProcessorError`].
     #[boxed]
     pub async fn processor(&self, who: &Principal, name: &ProcessorName) -> Result<ProcessorInfo, ProcessorError> {
         self.authorize_processor(who, Operation::Describe, name).await?;
-        self.processors.get(name).await
+        Ok(self.without_hidden_records(who, self.processors.get(name).await?))
     }
 
     /// Pauses a processor at the next batch boundary, or resumes it, also after an error. Returns when the tasks have
@@ -79,7 +91,27 @@ impl ProcessorService {
         paused: bool,
     ) -> Result<ProcessorInfo, ProcessorError> {
         self.authorize_processor(who, Operation::Alter, name).await?;
-        self.processors.pause(name, paused).await
+        Ok(self.without_hidden_records(who, self.processors.pause(who, name, paused).await?))
+    }
+
+    /// Lets a processor run with the permissions of another principal, or of `operator`. Returns when the tasks have followed. If
+    /// the new owner lacks a permission, the processor stops and reports that.
+    ///
+    /// # Errors
+    /// See [`ProcessorError`]; [`ProcessorError::Document`] at `/owner` if there is no such principal.
+    #[boxed]
+    pub async fn set_owner(
+        &self,
+        who: &Principal,
+        name: &ProcessorName,
+        owner: &str,
+    ) -> Result<ProcessorInfo, ProcessorError> {
+        self.engine.authorize(who, Operation::Alter, Resource::Cluster)?;
+        self.engine.catch_up().await?;
+        self.processors.image(name)?;
+        let owner = find_owner(&self.engine.image(), owner);
+        let owner = owner.map_err(|detail| ProcessorError::Document(vec![("/owner".to_owned(), detail)]))?;
+        Ok(self.without_hidden_records(who, self.processors.set_owner(who, name, owner).await?))
     }
 
     /// Sets the positions of a processor that does not run. One with state loses it, and is paused afterwards.
@@ -94,7 +126,7 @@ impl ProcessorService {
         reset: ProcessorReset,
     ) -> Result<ResetOutcome, ProcessorError> {
         self.authorize_processor(who, Operation::Alter, name).await?;
-        self.processors.reset(name, reset).await
+        self.processors.reset(who, name, reset).await
     }
 
     /// Deletes a processor, and its positions and state unless `keep_state` is set.
@@ -109,10 +141,10 @@ impl ProcessorService {
         keep_state: bool,
     ) -> Result<(), ProcessorError> {
         self.authorize_processor(who, Operation::Delete, name).await?;
-        self.processors.delete(name, keep_state).await
+        self.processors.delete(who, name, keep_state).await
     }
 
-    /// Committed values of a processor's windows, and whether more follow. `who` must be allowed to read the sink.
+    /// Committed values of a processor's windows, and whether more follow. `who` must be allowed to read the sources.
     ///
     /// # Errors
     /// See [`ProcessorError`]; [`ProcessorError::Busy`] while the state is being restored.
@@ -123,11 +155,12 @@ impl ProcessorService {
         name: &ProcessorName,
         query: StateQuery,
     ) -> Result<(Vec<StateEntry>, bool), ProcessorError> {
-        self.authorize_processor(who, Operation::Read, name).await?;
-        self.processors.query(who, name, query).await
+        self.authorize_state(who, name).await?;
+        self.processors.query(name, query).await
     }
 
-    /// Lines of a processor's log, starting with number `from`: errors, rejected and late records, and what its modules log.
+    /// Lines of a processor's log, starting with number `from`: errors, rejected and late records, and what its modules log. A
+    /// line is missing if `who` may not read the topics whose records it may contain.
     ///
     /// # Errors
     /// See [`ProcessorError`].
@@ -143,10 +176,10 @@ impl ProcessorService {
         for module in self.processors.image(name)?.spec.modules() {
             self.engine.authorize(who, Operation::Read, Resource::Module(&module.name))?;
         }
-        Ok(self.reports.log(LogName::Processor(name.clone()), from, lines_max).await?)
+        Ok(self.reports.log(who, LogName::Processor(name.clone()), from, lines_max).await?)
     }
 
-    /// Runs a document on stored records, and stores nothing.
+    /// Runs a document on stored records, and stores nothing. So `who` needs only to read its sources and modules.
     ///
     /// # Errors
     /// See [`ProcessorError`].
@@ -159,6 +192,8 @@ impl ProcessorService {
         max_records: usize,
         compare_with: Option<CompareWith>,
     ) -> Result<ProcessorDryRun, ProcessorError> {
+        self.engine.check_login(who)?;
+        self.authorize_inputs(who, &spec)?;
         if self.engine.is_closing() {
             return Err(ProcessorError::Closing);
         }
@@ -172,6 +207,7 @@ impl ProcessorService {
             }
         };
         if let Some(other) = &compared {
+            self.authorize_inputs(who, other)?;
             self.processors.check(who, other).await.map_err(|mut error| {
                 if let ProcessorError::Document(fields) = &mut error {
                     fields.iter_mut().for_each(|(pointer, _)| pointer.insert_str(0, "/compare_with"));
@@ -195,8 +231,40 @@ impl ProcessorService {
         key: String,
         window_start: Option<Timestamp>,
     ) -> Result<Explanation, ProcessorError> {
-        self.authorize_processor(who, Operation::Read, name).await?;
+        self.authorize_state(who, name).await?;
         explain_window(&self.engine, &self.processors, &self.dry_runs, who, name, key, window_start).await
+    }
+
+    fn authorize_inputs(&self, who: &Principal, spec: &ProcessorSpec) -> Result<(), Denied> {
+        check_inputs(spec, &|operation, resource| self.engine.authorize(who, operation, resource))
+    }
+
+    /// The state is made of the records of the sources.
+    async fn authorize_state(&self, who: &Principal, name: &ProcessorName) -> Result<(), ProcessorError> {
+        self.authorize_processor(who, Operation::Read, name).await?;
+        let image = self.processors.image(name)?;
+        Ok(check_sources(&image.spec, &|operation, resource| self.engine.authorize(who, operation, resource))?)
+    }
+
+    /// Reasons and warnings may quote records.
+    fn without_hidden_records(&self, who: &Principal, mut info: ProcessorInfo) -> ProcessorInfo {
+        let image = self.processors.image(&info.name).ok();
+        let reads_sources = match image.as_ref().filter(|image| image.version == info.version) {
+            Some(image) => check_sources(&image.spec, &|operation, it| self.engine.check_access(who, operation, it)),
+            // The sources of this description are not known any more.
+            None => self.engine.check_access(who, Operation::Alter, Resource::Cluster),
+        };
+        if reads_sources.is_ok() {
+            return info;
+        }
+        if let ProcessorState::Failed { reason, at } = &mut info.state {
+            *reason = image.and_then(|image| why_denied(&self.engine, &image)).unwrap_or_else(|| HIDDEN.to_owned());
+            at.iter_mut().for_each(|at| at.record = None);
+        }
+        let retries =
+            info.tasks.iter_mut().flat_map(|task| &mut task.waiting).filter(|waiting| waiting.attempts.is_some());
+        retries.map(|waiting| &mut waiting.reason).chain(&mut info.warning).for_each(|text| HIDDEN.clone_into(text));
+        info
     }
 
     /// Also gets the newest metadata for a change, and for a name that this node does not know.
@@ -214,5 +282,20 @@ impl ProcessorService {
             self.engine.catch_up().await?;
         }
         Ok(())
+    }
+}
+
+/// The principal of this name, or why it cannot own a processor.
+fn find_owner(image: &Image, name: &str) -> Result<Principal, String> {
+    if image.nodes.feature_level() < ACCESS_LEVEL {
+        return Err("a node of the cluster does not know this yet: upgrade all nodes first".to_owned());
+    }
+    if name == Principal::operator().as_str() {
+        return Ok(Principal::operator());
+    }
+    match Subject::new(name).map_err(|error| error.to_string())?.kind() {
+        SubjectKind::Local if image.access.subject(name).is_none() => Err(format!("there is no principal {name}")),
+        SubjectKind::Local | SubjectKind::External => Ok(Principal::named(name)),
+        SubjectKind::Group | SubjectKind::Everyone => Err("expected one principal, not a group".to_owned()),
     }
 }

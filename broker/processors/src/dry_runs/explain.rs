@@ -5,9 +5,7 @@ use std::ops::RangeInclusive;
 
 use levada_engine::EngineHandle;
 use levada_extension::{ModuleCallError, ModuleWork};
-use levada_model::{
-    ModuleDigest, ModuleName, Offset, Operation, Principal, ProcessorName, Resource, Timestamp, limits,
-};
+use levada_model::{ModuleDigest, ModuleName, Offset, Principal, ProcessorName, Timestamp, limits};
 use levada_streams::{Calls, ProcessError, Recomputation, StateQuery};
 
 use super::history::{History, MOMENT, Steps, load_aggregator};
@@ -37,8 +35,9 @@ pub(crate) async fn explain_window(
     window_start: Option<Timestamp>,
 ) -> Result<Explanation, ProcessorError> {
     let image = processors.image(name)?;
-    for topic in image.spec.sources.iter().map(|source| &source.topic).chain([&image.spec.sink]) {
-        engine.authorize(who, Operation::Read, Resource::Topic(topic))?;
+    let user = engine.dry_run_user(who);
+    if image.spec.modules().next().is_some() {
+        user.check_quota()?;
     }
     let (from, to, limit) = (window_start, window_start, limits::EXPLAINED_RECORDS_MAX);
     let query = StateQuery { key: Some(key.clone()), from, to, limit, ..StateQuery::default() };
@@ -46,7 +45,7 @@ pub(crate) async fn explain_window(
     let (Some((note, needs_merge)), Some(spec)) = (found.commit, &image.spec.aggregation) else {
         return Err(ProcessorError::Stateless(name.clone()));
     };
-    let (entry, aggregation) = (found.entries.pop(), Aggregation::new(spec));
+    let (entry, aggregation) = (found.entries.pop(), Aggregation::new(spec, user.clone()));
     let entry = entry.filter(|entry| entry.window.map(|window| window.start) == window_start);
     let entry = entry.ok_or(ProcessorError::NoWindow { key })?;
 
@@ -80,8 +79,8 @@ pub(crate) async fn explain_window(
         true => Pipeline::regrouped(&aggregation.spec),
         false => Pipeline::new(&image.spec),
     };
-    let steps = Steps::new(engine, pipeline).await?;
-    let aggregator = load_aggregator(engine, &aggregation.spec, note.aggregator()).await?;
+    let steps = Steps::new(engine, &user, pipeline).await?;
+    let aggregator = load_aggregator(engine, &aggregation, note.aggregator()).await?;
     let recomputation = Recomputation::new(aggregation.options, needs_merge, &explanation.entry);
     Replay { aggregation, recomputation, explanation }.run(history, &steps, &aggregator).await
 }

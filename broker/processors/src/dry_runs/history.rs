@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{EngineHandle, FetchError, FetchRequest, Topic};
+use levada_engine::{EngineHandle, FetchError, FetchRequest, ModuleUser, Topic};
 use levada_extension::{CallBatch, Moment};
-use levada_metadata::{AggregationSpec, StartPosition};
+use levada_metadata::StartPosition;
 use levada_model::{ModuleDigest, Offset, PartitionIndex, Timestamp};
 use levada_partition::Isolation;
 use levada_threads::run_blocking;
@@ -78,10 +78,11 @@ impl History {
 impl Steps {
     pub(super) async fn new(
         engine: &EngineHandle,
+        user: &ModuleUser,
         pipeline: Result<Pipeline, impl ToString>,
     ) -> Result<Self, ProcessorError> {
         let pipeline = pipeline.map_err(|error| ProcessorError::Document(vec![(String::new(), error.to_string())]))?;
-        let versions = pipeline.versions(engine).await.map_err(ProcessorError::busy)?;
+        let versions = pipeline.versions(engine, user).await.map_err(ProcessorError::busy)?;
         let engine = engine.clone();
         let versions = run_blocking(move || versions.for_dry_run(&engine)).await.map_err(ProcessorError::busy)?;
         Ok(Self { pipeline: Arc::new(pipeline), versions })
@@ -125,12 +126,12 @@ impl Steps {
 /// An aggregator with its own instances, so that its calls are not in the log and the statistics of its module.
 pub(super) async fn load_aggregator(
     engine: &EngineHandle,
-    spec: &AggregationSpec,
+    aggregation: &Aggregation,
     digest: Option<ModuleDigest>,
 ) -> Result<LoadedAggregator, ProcessorError> {
-    let loaded = Aggregation::new(spec).load(engine, digest).await.map_err(ProcessorError::busy)?;
-    let LoadedAggregator::Module(extension, version) = loaded else { return Ok(loaded) };
+    let loaded = aggregation.load(engine, digest).await.map_err(ProcessorError::busy)?;
+    let LoadedAggregator::Module(extension, version, user) = loaded else { return Ok(loaded) };
     let engine = engine.clone();
     let version = run_blocking(move || engine.dry_run_version(&*version)).await.map_err(ProcessorError::busy)?;
-    Ok(LoadedAggregator::Module(extension, version))
+    Ok(LoadedAggregator::Module(extension, version, user))
 }

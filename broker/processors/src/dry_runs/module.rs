@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{
-    EngineHandle, FetchRequest, ModuleError, choose_partitions, config_error, host_error, in_parts, judge, run_on_host,
+    EngineHandle, FetchError, FetchRequest, ModuleError, ModuleUser, choose_partitions, config_error, host_error,
+    in_parts, judge,
 };
 use levada_extension::{
     Aggregator, CallBatch, CallSection, Group, Groups, KeyRecord, Keys, ModuleCallError, ModuleConfigError,
@@ -75,6 +76,8 @@ pub(crate) async fn dry_run_module(
         _ => None,
     };
     let members = if let DryRunInput::Group { members, .. } = &request.input { members.len() } else { 0 };
+    let user = &engine.dry_run_user(who);
+    user.check_quota().map_err(FetchError::from)?;
     let slot = slots.acquire().await.map_err(|busy| ModuleError::Busy(busy.to_string()))?;
     let (topic, records, partitions) = read_input(engine, who, request.input).await?;
     let inputs = members + records.len();
@@ -86,9 +89,9 @@ pub(crate) async fn dry_run_module(
     }
     let (world, config, moment) = (request.world, request.config, Moment { time, seed: 0 });
     let run = Arc::new(ModuleRun { world, config, group, topic, records, partition_count, moment, _slot: slot });
-    let tried = run_version(engine, name, request.version, &run).await?;
+    let tried = run_version(engine, user, name, request.version, &run).await?;
     let compared = match request.compare_with {
-        Some(version) => Some(run_version(engine, name, Some(version), &run).await?),
+        Some(version) => Some(run_version(engine, user, name, Some(version), &run).await?),
         None => None,
     };
     let differences = compared.as_ref().map(|compared| differences(&run.records, inputs, &tried, compared));
@@ -166,6 +169,7 @@ async fn read_stored(
 
 async fn run_version(
     engine: &EngineHandle,
+    user: &ModuleUser,
     name: &ModuleName,
     version: Option<u32>,
     run: &Arc<ModuleRun>,
@@ -178,7 +182,7 @@ async fn run_version(
     let version = run_blocking(move || engine.dry_run_version(&*version)).await.map_err(host_error)?;
     let started = Instant::now();
     let (run, called) = (run.clone(), version.clone());
-    let output = run_on_host(&version, ModuleWork::Read, move || run.call(&*called)).await;
+    let output = user.run(std::slice::from_ref(&version), ModuleWork::Read, move || run.call(&*called)).await;
     let elapsed = started.elapsed();
     let output = output.map_err(|busy| ModuleError::Busy(busy.reason))?;
     let (output, faults) = output.map_err(|error| config_error(module, error))?;

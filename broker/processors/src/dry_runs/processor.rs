@@ -1,6 +1,6 @@
 //! Dry runs of processors' documents on stored records. Not here: their windows (`windows`).
 
-use levada_engine::{EngineHandle, FetchError};
+use levada_engine::{EngineHandle, FetchError, ModuleUser};
 use levada_metadata::{ProcessorSpec, StartPosition};
 use levada_model::{Offset, Principal, limits};
 use levada_threads::run_blocking;
@@ -10,7 +10,7 @@ use super::report::{Report, RowId};
 use super::types::ProcessorDryRun;
 use super::windows::{SourceOutputs, run_windows};
 use crate::error::ProcessorError;
-use crate::processors::Pipeline;
+use crate::processors::{Aggregation, Pipeline};
 
 /// Runs a document that was checked, on the same number of records from each partition of its sources. A document to compare
 /// with gets the same records.
@@ -26,12 +26,16 @@ pub(crate) async fn dry_run_processor(
     compared: Option<&ProcessorSpec>,
 ) -> Result<ProcessorDryRun, ProcessorError> {
     let specs: Vec<_> = [spec].into_iter().chain(compared).collect();
+    let user = &engine.dry_run_user(who);
+    if specs.iter().any(|spec| spec.modules().next().is_some()) {
+        user.check_quota()?;
+    }
     let (mut max_records, mut truncated) = (max_records.min(limits::DRY_RUN_RECORDS_MAX), false);
     loop {
         let histories = read_sources(engine, who, &specs, from, max_records).await.map_err(fetch_error)?;
-        let report = run_document(engine, spec, &histories).await?;
+        let report = run_document(engine, user, spec, &histories).await?;
         let Some(compared) = compared else { return Ok(report.result) };
-        let other = run_document(engine, compared, &histories).await?;
+        let other = run_document(engine, user, compared, &histories).await?;
         if !report.result.truncated && !other.result.truncated {
             return Ok(ProcessorDryRun { truncated, ..run_blocking(move || report.compare(other)).await });
         }
@@ -69,10 +73,11 @@ async fn read_sources(
 
 async fn run_document(
     engine: &EngineHandle,
+    user: &ModuleUser,
     spec: &ProcessorSpec,
     histories: &[History],
 ) -> Result<Report, ProcessorError> {
-    let steps = Steps::new(engine, Pipeline::new(spec)).await?;
+    let steps = Steps::new(engine, user, Pipeline::new(spec)).await?;
     let (mut report, mut sources, mut output_bytes) = (Report::default(), Vec::new(), 0);
     let mut own = Vec::new();
     for source in &spec.sources {
@@ -109,7 +114,7 @@ async fn run_document(
         }
     }
     if let Some(aggregation) = &spec.aggregation {
-        report = run_windows(engine, aggregation, sources, report).await?;
+        report = run_windows(engine, Aggregation::new(aggregation, user.clone()), sources, report).await?;
     }
     report.result.truncated |= output_bytes > limits::DRY_RUN_OUTPUT_BYTES_MAX;
     (report.result.skipped, report.result.dropped_late) = (report.counts.skipped, report.counts.dropped_late);

@@ -41,12 +41,11 @@ struct WindowRun {
 /// Adds the rows for the outputs to a report. It ends early at the limits for rows, state and instructions.
 pub(super) async fn run_windows(
     engine: &EngineHandle,
-    spec: &AggregationSpec,
+    aggregation: Aggregation,
     sources: Vec<SourceOutputs>,
     report: Report,
 ) -> Result<Report, ProcessorError> {
-    let aggregation = Aggregation::new(spec);
-    let aggregator = load_aggregator(engine, &aggregation.spec, None).await?;
+    let aggregator = load_aggregator(engine, &aggregation, None).await?;
     let merges = aggregator.run(ModuleWork::Read, |aggregator| supports_merge(aggregator, MOMENT) == Ok(true));
     let mut run = WindowRun {
         merges: merges.await.map_err(ProcessorError::busy)?,
@@ -60,7 +59,7 @@ pub(super) async fn run_windows(
     while !run.heads.is_empty() && !run.report.result.truncated {
         let slice = aggregator.run(ModuleWork::Read, move |aggregator| run.run_slice(aggregator).map(|()| run));
         run = slice.await.map_err(ProcessorError::busy)?.map_err(ProcessorError::busy)?;
-        if let LoadedAggregator::Module(_, version) = &aggregator {
+        if let LoadedAggregator::Module(_, version, _) = &aggregator {
             run.report.result.truncated |= version.stats().instructions > Some(limits::DRY_RUN_INSTRUCTIONS_MAX);
         }
         let state_bytes: usize = run.operators.values().map(WindowOperator::memory_bytes).sum();

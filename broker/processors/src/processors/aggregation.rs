@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use levada_engine::{EngineHandle, Extension, run_on_host};
+use levada_engine::{EngineHandle, Extension, ModuleUser};
 use levada_extension::{Aggregator, ModuleDigest, ModuleVersion, ModuleWork, NativeAggregator, is_json_number};
 use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, WindowShape};
 use levada_model::ModuleRef;
@@ -19,6 +19,8 @@ use super::window_output::source_location;
 pub(crate) struct Aggregation {
     pub(crate) spec: AggregationSpec,
     pub(crate) options: WindowOptions,
+    /// For whom its module runs.
+    pub(super) user: ModuleUser,
     kind: Kind,
 }
 
@@ -31,12 +33,12 @@ enum Kind {
 #[derive(Clone)]
 pub(crate) enum LoadedAggregator {
     Native(Arc<dyn Aggregator>),
-    Module(Arc<Extension<dyn Aggregator>>, Arc<dyn ModuleVersion>),
+    Module(Arc<Extension<dyn Aggregator>>, Arc<dyn ModuleVersion>, ModuleUser),
 }
 
 impl Aggregation {
     /// For a document that was checked.
-    pub(crate) fn new(spec: &AggregationSpec) -> Self {
+    pub(crate) fn new(spec: &AggregationSpec, user: ModuleUser) -> Self {
         // The scan of the steps finds the number, and a built-in aggregator gets only that.
         let number = "".parse().expect("the empty pointer is valid");
         let kind = match &spec.aggregate {
@@ -53,7 +55,7 @@ impl Aggregation {
             offset_ms: spec.window.map_or(0, |window| window.offset_ms.cast_signed()),
             emit: if spec.emit == EmitSpec::Final { Emit::Final } else { Emit::Changes },
         };
-        Self { spec: spec.clone(), options, kind }
+        Self { spec: spec.clone(), options, user, kind }
     }
 
     /// Its module, unless it is built in.
@@ -81,7 +83,7 @@ impl Aggregation {
         let number = digest.and_then(|digest| engine.image().modules.get(&module.name)?.number_of(digest));
         module.version = number.or(module.version);
         let version = engine.load_module(&module).await.map_err(|error| format!("module {module}: {error}"))?;
-        Ok(LoadedAggregator::Module(extension.clone(), version))
+        Ok(LoadedAggregator::Module(extension.clone(), version, self.user.clone()))
     }
 
     /// The records for the operator. For `ahead_ms`, see [`Output::advances_to`].
@@ -146,7 +148,7 @@ impl LoadedAggregator {
     pub(crate) fn create(&self) -> Result<Arc<dyn Aggregator>, String> {
         match self {
             Self::Native(aggregator) => Ok(aggregator.clone()),
-            Self::Module(extension, version) => {
+            Self::Module(extension, version, _) => {
                 extension.create(&**version).map_err(|error| format!("module {}: {error}", extension.module()))
             }
         }
@@ -164,9 +166,10 @@ impl LoadedAggregator {
         let this = self.clone();
         match self {
             Self::Native(_) => run_blocking(move || Ok(job(&*this.create()?))).await,
-            Self::Module(_, version) => {
-                run_on_host(version, work, move || Ok(job(&*this.create()?))).await.map_err(|busy| busy.reason)?
-            }
+            Self::Module(_, version, user) => user
+                .run(std::slice::from_ref(version), work, move || Ok(job(&*this.create()?)))
+                .await
+                .map_err(|busy| busy.reason)?,
         }
     }
 }

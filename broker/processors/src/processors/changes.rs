@@ -19,6 +19,7 @@ use super::check::check;
 use super::definition::Definition;
 use super::generations::state_conflict;
 use super::notices::followed;
+use super::permissions::authorize_put;
 use super::types::{ProcessorInfo, ProcessorReset, ResetOutcome};
 use crate::error::ProcessorError;
 
@@ -58,8 +59,10 @@ impl Processors {
             this.follow_image();
             let (before, Change { applied, image }) = loop {
                 let known = this.engine.image();
-                let command = this.put_command(&known, &who, &name, &spec).await?;
-                let proposed = this.propose_if(command, Some(&spec), |image| {
+                // Again, because the processor may have been created or got another owner since.
+                authorize_put(&this.engine, &who, (&name, known.processors.get(&name).map(|old| &**old)), &spec)?;
+                let command = this.put_command(&known, &who.without_login(), &name, &spec).await?;
+                let proposed = this.propose_if(&who, command, Some(&spec), |image| {
                     is_unchanged(&known, image, &name) && this.engine.are_modules_active(&checked)
                 });
                 if let Some(change) = proposed.await? {
@@ -86,21 +89,43 @@ impl Processors {
     /// See [`ProcessorError`].
     pub(crate) async fn pause(
         self: &Arc<Self>,
+        who: &Principal,
         name: &ProcessorName,
         paused: bool,
     ) -> Result<ProcessorInfo, ProcessorError> {
         self.image(name)?;
-        let (this, name) = (self.clone(), name.clone());
+        let (this, who, name) = (self.clone(), who.clone(), name.clone());
         complete(async move {
             let changes = this.lock_changes(&name).await;
             let before = this.image(&name)?;
             let command = Command::PauseProcessor { name: name.clone(), paused };
-            this.propose(command).await?;
+            this.propose_if(&who, command, None, |_| true).await?;
             let definition = this.definition(&name)?;
             let retries = !paused && Arc::ptr_eq(&before, &definition.image);
             this.notify(&name, retries);
             drop(changes);
             followed(this, name, retries).await?.info(&definition).await
+        })
+        .await
+    }
+
+    /// Gives a processor another owner. Returns when the tasks have followed.
+    ///
+    /// # Errors
+    /// See [`ProcessorError`].
+    pub(crate) async fn set_owner(
+        self: &Arc<Self>,
+        who: &Principal,
+        name: &ProcessorName,
+        owner: Principal,
+    ) -> Result<ProcessorInfo, ProcessorError> {
+        let (this, who, name) = (self.clone(), who.clone(), name.clone());
+        complete(async move {
+            let changes = this.lock_changes(&name).await;
+            this.propose_if(&who, Command::SetProcessorOwner { name: name.clone(), owner }, None, |_| true).await?;
+            let definition = this.definition(&name)?;
+            drop(changes);
+            followed(this, name, false).await?.info(&definition).await
         })
         .await
     }
@@ -111,11 +136,12 @@ impl Processors {
     /// See [`ProcessorError`].
     pub(crate) async fn reset(
         self: &Arc<Self>,
+        who: &Principal,
         name: &ProcessorName,
         reset: ProcessorReset,
     ) -> Result<ResetOutcome, ProcessorError> {
         self.image(name)?;
-        let (this, name) = (self.clone(), name.clone());
+        let (this, who, name) = (self.clone(), who.clone(), name.clone());
         complete(async move {
             let _changes = this.lock_changes(&name).await;
             this.follow_image();
@@ -123,7 +149,8 @@ impl Processors {
                 let known = this.engine.image();
                 let (outcome, command) = this.reset_command(&known, &name, reset).await?;
                 let Some(command) = command else { return Ok(outcome) };
-                if let Some(change) = this.propose_if(command, None, |image| is_unchanged(&known, image, &name)).await?
+                if let Some(change) =
+                    this.propose_if(&who, command, None, |image| is_unchanged(&known, image, &name)).await?
                 {
                     break (outcome, Definition::get(&change.image, &name)?);
                 }
@@ -138,11 +165,16 @@ impl Processors {
     ///
     /// # Errors
     /// See [`ProcessorError`].
-    pub(crate) async fn delete(self: &Arc<Self>, name: &ProcessorName, keep_state: bool) -> Result<(), ProcessorError> {
+    pub(crate) async fn delete(
+        self: &Arc<Self>,
+        who: &Principal,
+        name: &ProcessorName,
+        keep_state: bool,
+    ) -> Result<(), ProcessorError> {
         if !self.engine.image().states.contains_key(name) {
             self.image(name)?;
         }
-        let (this, name) = (self.clone(), name.clone());
+        let (this, who, name) = (self.clone(), who.clone(), name.clone());
         complete(async move {
             let _changes = this.lock_changes(&name).await;
             let (before, epoch) = loop {
@@ -153,7 +185,7 @@ impl Processors {
                     let reset = Arc::new(ResetImage { epoch, positions: Vec::new() });
                     command = Command::ResetPositions { name: name.clone(), reset, with: Some(Box::new(command)) };
                 }
-                if this.propose_if(command, None, |image| is_unchanged(&known, image, &name)).await?.is_some() {
+                if this.propose_if(&who, command, None, |image| is_unchanged(&known, image, &name)).await?.is_some() {
                     break (Definition::find(&known, &name), epoch);
                 }
             };
@@ -177,19 +209,20 @@ impl Processors {
         Definition::get(&self.engine.image(), name)
     }
 
-    /// Changes the metadata. Returns when the internal topics match them.
+    /// Changes the metadata for no client. Returns when the internal topics match them.
     pub(super) async fn propose(self: &Arc<Self>, command: Command) -> Result<(), ProcessorError> {
-        self.propose_if(command, None, |_| true).await.map(drop)
+        self.propose_if(&Principal::broker(), command, None, |_| true).await.map(drop)
     }
 
-    /// The same if the newest image meets a condition. `spec` is the document in the command.
+    /// The same for `who`, if the newest image meets a condition. `spec` is the document in the command.
     async fn propose_if(
         self: &Arc<Self>,
+        who: &Principal,
         command: Command,
         spec: Option<&ProcessorSpec>,
         condition: impl Fn(&Image) -> bool + Send + Sync,
     ) -> Result<Option<Change>, ProcessorError> {
-        self.engine.propose_if(command, &condition).await.map_err(|error| match error {
+        self.engine.propose_if(who, command, &condition).await.map_err(|error| match error {
             CommandError::Refused(refusal) => refusal_error(refusal, spec),
             CommandError::Cluster(error) => ProcessorError::Cluster(error),
             CommandError::Fenced { reason, possible } => ProcessorError::Fenced { reason, possible },

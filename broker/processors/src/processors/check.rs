@@ -1,4 +1,4 @@
-//! Checks of a processor's document.
+//! Checks of a processor's document. Not here: its permissions (`permissions`).
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -23,8 +23,8 @@ const CYCLE: &str = "it is also a source, so the processor would read its own re
 /// JSON pointers into the document, each with what is wrong there.
 type WrongFields = Vec<(String, String)>;
 
-/// Checks that a document is valid, that everything in it exists, and that `who` may use it. Returns the active
-/// versions of its modules.
+/// Checks that a document is valid, and that everything in it exists. Returns the active versions of its modules. A dry run needs
+/// no permission for the outputs, so they count as existing if `who` may not see them.
 ///
 /// # Errors
 /// See [`ProcessorError`].
@@ -33,16 +33,6 @@ pub(crate) async fn check(
     who: &Principal,
     spec: &ProcessorSpec,
 ) -> Result<Vec<(ModuleRef, ModuleDigest)>, ProcessorError> {
-    for source in &spec.sources {
-        engine.authorize(who, Operation::Read, Resource::Topic(&source.topic))?;
-    }
-    engine.authorize(who, Operation::Write, Resource::Topic(&spec.sink))?;
-    if let Some(topic) = spec.late_topic() {
-        engine.authorize(who, Operation::Write, Resource::Topic(topic))?;
-    }
-    if let Then::DeadLetter(Some(topic)) = &spec.on_error.then {
-        engine.authorize(who, Operation::Write, Resource::Topic(topic))?;
-    }
     if names_unknown_topic(engine, spec) {
         engine.catch_up().await?;
     }
@@ -52,8 +42,8 @@ pub(crate) async fn check(
     {
         wrong.push((field, "a node of the cluster does not know this yet: upgrade all nodes first".to_owned()));
     }
-    check_topics(engine, spec, &mut wrong);
-    let checked = check_modules(engine, who, spec, &mut wrong).await?;
+    check_topics(engine, who, spec, &mut wrong);
+    let checked = check_modules(engine, spec, &mut wrong).await?;
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
 }
 
@@ -62,7 +52,7 @@ fn names_unknown_topic(engine: &EngineHandle, spec: &ProcessorSpec) -> bool {
     topics.any(|topic| engine.topic(topic).is_none())
 }
 
-fn check_topics(engine: &EngineHandle, spec: &ProcessorSpec, wrong: &mut WrongFields) {
+fn check_topics(engine: &EngineHandle, who: &Principal, spec: &ProcessorSpec, wrong: &mut WrongFields) {
     let mut named = BTreeSet::new();
     for (index, source) in spec.sources.iter().enumerate() {
         let at = format!("/sources/{index}/topic");
@@ -74,10 +64,10 @@ fn check_topics(engine: &EngineHandle, spec: &ProcessorSpec, wrong: &mut WrongFi
             wrong.push((at, "the topic is named twice".to_owned()));
         }
     }
-    wrong.extend(unusable_output(engine, &spec.sink, &named).map(|detail| ("/sink/topic".to_owned(), detail)));
+    wrong.extend(unusable_output(engine, who, &spec.sink, &named).map(|detail| ("/sink/topic".to_owned(), detail)));
     let late = spec.late_topic().and_then(|late| match *late == spec.sink {
         true => Some("it is also the sink, so late records would be mixed with the rows".to_owned()),
-        false => unusable_output(engine, late, &named),
+        false => unusable_output(engine, who, late, &named),
     });
     wrong.extend(late.map(|detail| ("/late/topic".to_owned(), detail)));
     let letters = match &spec.on_error.then {
@@ -93,10 +83,17 @@ fn check_topics(engine: &EngineHandle, spec: &ProcessorSpec, wrong: &mut WrongFi
 }
 
 /// Why a processor that reads `sources` cannot write to this topic.
-fn unusable_output(engine: &EngineHandle, topic: &TopicName, sources: &BTreeSet<&TopicName>) -> Option<String> {
+fn unusable_output(
+    engine: &EngineHandle,
+    who: &Principal,
+    topic: &TopicName,
+    sources: &BTreeSet<&TopicName>,
+) -> Option<String> {
     if topic.is_internal() {
         Some(INTERNAL.to_owned())
-    } else if engine.topic(topic).is_none() {
+    } else if engine.topic(topic).is_none()
+        && engine.check_access(who, Operation::Describe, Resource::Topic(topic)).is_ok()
+    {
         Some(format!("there is no topic {topic}"))
     } else {
         sources.contains(topic).then(|| CYCLE.to_owned())
@@ -105,13 +102,9 @@ fn unusable_output(engine: &EngineHandle, topic: &TopicName, sources: &BTreeSet<
 
 async fn check_modules(
     engine: &EngineHandle,
-    who: &Principal,
     spec: &ProcessorSpec,
     wrong: &mut WrongFields,
 ) -> Result<Vec<(ModuleRef, ModuleDigest)>, ProcessorError> {
-    for module in spec.modules() {
-        engine.authorize(who, Operation::Read, Resource::Module(&module.name))?;
-    }
     let mut checked = Vec::new();
     for (index, step) in spec.steps.iter().enumerate() {
         let ProcessorStep::Transform { module, config } = step else { continue };

@@ -81,11 +81,13 @@ impl From<ProduceError> for Halt {
     fn from(error: ProduceError) -> Self {
         match error {
             ProduceError::Closing => Self::Shutdown,
-            ProduceError::Denied(_) | ProduceError::NotFound(_) | ProduceError::Internal(_) => Self::failed(error),
+            ProduceError::NotFound(_) | ProduceError::Internal(_) => Self::failed(error),
             ProduceError::Transaction(error) => (*error).into(),
-            error @ (ProduceError::PartitionerBusy { .. } | ProduceError::Validator { .. }) => {
-                Self::Backoff(error.to_string())
-            }
+            // If a permission is missing, the runner stops the tasks until it is granted again.
+            error @ (ProduceError::Denied(_)
+            | ProduceError::StorageQuota { .. }
+            | ProduceError::PartitionerBusy { .. }
+            | ProduceError::Validator { .. }) => Self::Backoff(error.to_string()),
             error => Self::Restart(error.to_string()),
         }
     }

@@ -8,7 +8,7 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{EngineHandle, Extension, TimeSlice, judge, run_on_host};
+use levada_engine::{EngineHandle, Extension, ModuleUser, TimeSlice, judge};
 use levada_extension::{
     CallBatch, CallRecord, CallSection, JsonMap, JsonPointerError, MalformedRecord, MappedValue, ModuleCallError,
     ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, OutputRoom, Transform, Verdict,
@@ -39,8 +39,11 @@ struct ModuleStep {
     extension: Extension<dyn Transform>,
 }
 
-/// The versions of a pipeline's modules that were active at the same moment, by step.
-pub(crate) struct Versions(Vec<Arc<dyn ModuleVersion>>);
+/// The versions of a pipeline's modules that were active at the same moment, by step, and for whom they run.
+pub(crate) struct Versions {
+    steps: Vec<Arc<dyn ModuleVersion>>,
+    user: ModuleUser,
+}
 
 /// The result of the steps for the first records of a batch.
 pub(crate) struct StepResult {
@@ -89,7 +92,7 @@ impl Pipeline {
         &'a self,
         versions: &'a Versions,
     ) -> impl Iterator<Item = (usize, &'a ModuleRef, ModuleDigest)> {
-        let steps = self.modules().zip(&versions.0);
+        let steps = self.modules().zip(&versions.steps);
         steps.map(|(step, version)| (step.index, step.extension.module(), version.describe().digest))
     }
 
@@ -97,31 +100,32 @@ impl Pipeline {
     ///
     /// # Errors
     /// Why one cannot be used now.
-    pub(crate) async fn versions(&self, engine: &EngineHandle) -> Result<Arc<Versions>, String> {
+    pub(crate) async fn versions(&self, engine: &EngineHandle, user: &ModuleUser) -> Result<Arc<Versions>, String> {
         let mut versions = Vec::new();
         for step in self.modules() {
             let module = step.extension.module();
             let version = engine.load_module(module).await.map_err(|error| format!("module {module}: {error}"))?;
             versions.push(version);
         }
-        Ok(Arc::new(Versions(versions)))
+        Ok(Arc::new(Versions { steps: versions, user: user.clone() }))
     }
 
     /// Runs the steps on the first records of a batch: on all if no step is a module, else on as many as fit a time
     /// slice.
     pub(crate) async fn run(self: &Arc<Self>, versions: &Arc<Versions>, batch: CallBatch) -> StepResult {
         let (this, all, records) = (self.clone(), versions.clone(), batch.record_count());
-        let Some(version) = versions.0.first() else {
+        if versions.steps.is_empty() {
             let bytes = batch.sections.iter().map(|section| section.records.len()).sum();
             let judged = run_cpu_work(CpuWork::Parse, bytes, move || this.judge(&all, batch)).await;
             return StepResult { records, judged };
-        };
-        let result = run_on_host(version, ModuleWork::Process, move || this.judge_slice(&all, batch)).await;
+        }
+        let result =
+            versions.user.run(&versions.steps, ModuleWork::Process, move || this.judge_slice(&all, batch)).await;
         result.unwrap_or_else(|busy| StepResult { records, judged: Err(StepError::Busy(busy.reason)) })
     }
 
     fn judge_slice(&self, versions: &Versions, batch: CallBatch) -> StepResult {
-        let cpu = || versions.0.first().map_or(Duration::ZERO, |version| version.thread_cpu());
+        let cpu = || versions.steps.first().map_or(Duration::ZERO, |version| version.thread_cpu());
         let (all, mut slice) = (batch.record_count(), TimeSlice::new(&cpu, batch));
         let (mut done, mut records) = (BatchOutcome::new(self.step_count), 0);
         loop {
@@ -143,7 +147,7 @@ impl Pipeline {
     }
 
     fn judge(&self, versions: &Versions, mut batch: CallBatch) -> Result<BatchOutcome, StepError> {
-        let (mut versions, mut judged) = (versions.0.iter(), BatchOutcome::new(self.step_count));
+        let (mut versions, mut judged) = (versions.steps.iter(), BatchOutcome::new(self.step_count));
         // None: the batch is unchanged.
         let mut outputs: Option<Vec<Output>> = None;
         for stage in &self.stages {
@@ -229,8 +233,8 @@ impl Versions {
     /// # Errors
     /// When one cannot be created.
     pub(crate) fn for_dry_run(&self, engine: &EngineHandle) -> Result<Arc<Self>, ModuleLoadError> {
-        let versions = self.0.iter().map(|version| engine.dry_run_version(&**version));
-        Ok(Arc::new(Self(versions.collect::<Result<_, _>>()?)))
+        let versions = self.steps.iter().map(|version| engine.dry_run_version(&**version));
+        Ok(Arc::new(Self { steps: versions.collect::<Result<_, _>>()?, user: self.user.clone() }))
     }
 }
 

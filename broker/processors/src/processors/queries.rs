@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use levada_engine::leader_deadline;
-use levada_extension::LogPage;
 use levada_metadata::ModuleVersionImage;
-use levada_model::{ClusterError, NodeId, Operation, PartitionIndex, Principal, ProcessorName, Resource, TopicId};
+use levada_model::{ClusterError, NodeId, PartitionIndex, ProcessorName, TopicId};
 use levada_peers::PeerCall;
 use levada_streams::{Search, StateEntry, StateQuery};
 use serde::{Deserialize, Serialize};
@@ -18,7 +17,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::Processors;
 use super::aggregation::Aggregation;
 use super::definition::{Definition, TaskId};
+use super::log::TracedPage;
 use super::note::Note;
+use super::permissions::module_user;
 use super::regrouped::partition_of;
 use super::stores::{RESTORING, Store, Stores};
 use crate::error::ProcessorError;
@@ -68,11 +69,9 @@ impl Processors {
     /// See [`ProcessorError`].
     pub(crate) async fn query(
         &self,
-        who: &Principal,
         name: &ProcessorName,
         query: StateQuery,
     ) -> Result<(Vec<StateEntry>, bool), ProcessorError> {
-        self.engine.authorize(who, Operation::Read, Resource::Topic(&self.image(name)?.spec.sink))?;
         let limit = query.limit;
         let mut entries =
             self.find_windows(name, StateQuery { limit: limit.saturating_add(1), ..query }).await?.entries;
@@ -122,7 +121,10 @@ impl Processors {
         let is_here = definition.change_log() == call.change_log
             && call.tasks.iter().all(|task| definition.node_of(TaskId::Window(*task)) == node);
         let spec = definition.image.spec.aggregation.as_ref().filter(|_| is_here);
-        let aggregation = Aggregation::new(spec.ok_or_else(|| ProcessorError::busy(RESTORING))?);
+        let aggregation = Aggregation::new(
+            spec.ok_or_else(|| ProcessorError::busy(RESTORING))?,
+            module_user(&self.engine, &definition.image),
+        );
         let stores = self.stores(&definition).await?;
         let stores: Vec<_> = call.tasks.iter().map(|task| &*stores.all[task.0 as usize]).collect();
         match &call.purpose {
@@ -134,14 +136,14 @@ impl Processors {
     }
 
     /// This node's lines of the log, with those of the processor's modules.
-    pub(crate) fn own_lines(&self, name: &ProcessorName, from: u64, lines_max: usize) -> Option<LogPage> {
+    pub(crate) fn own_lines(&self, name: &ProcessorName, from: u64, lines_max: usize) -> Option<TracedPage> {
         let (control, engine) = (self.control(name)?, &self.engine);
         for module in self.image(name).ok()?.spec.modules() {
             // A module that is not loaded has no lines.
             if let Some(version) =
                 engine.resolve_module(module).ok().and_then(|(_, version)| engine.loaded_version(version.digest))
             {
-                control.log.copy_from(&module.name, &*version);
+                control.log.copy_from(engine, &module.name, &version);
             }
         }
         Some(control.log.page(from, lines_max))

@@ -1,5 +1,6 @@
 //! Runs this node's tasks of a processor. They are started again when the document or the version of its aggregator changes or a
-//! task leaves, and stopped when the processor is paused or one of them fails. Not here: how they start (`start`).
+//! task leaves, and stopped when the processor is paused, its owner lacks a permission, or one of them fails.
+//! Not here: how they start (`start`).
 //!
 //! A runner keeps no engine alive while it waits.
 
@@ -24,6 +25,7 @@ use super::control::Control;
 use super::definition::{Definition, TaskId};
 use super::halt::{Failure, Halt, TaskEnd};
 use super::notices::{Notice, NotifyRunner};
+use super::permissions::{source_topics, why_denied};
 use super::progress::Report;
 use super::stores::Stores;
 use super::task::reached;
@@ -45,6 +47,8 @@ pub(super) struct Runner {
     running: BTreeSet<PartitionKey>,
     stop: Arc<WatchedValue<bool>>,
     failure: Option<Failure>,
+    /// Why its owner may not run it. Unlike a failure this ends by itself, and each node finds it in the metadata.
+    denial: Option<String>,
     /// Whether the other nodes must be notified of the failure.
     is_failure_new: bool,
     /// The tasks that came to this node, and may have an open transaction from before.
@@ -67,6 +71,7 @@ impl Runner {
             running: BTreeSet::new(),
             stop: Arc::default(),
             failure: None,
+            denial: None,
             is_failure_new: false,
             unfenced: BTreeSet::new(),
             stores: None,
@@ -102,6 +107,7 @@ impl Runner {
             };
             self.release_moved(&processors.engine, &definition).await;
             self.follow(&processors, &definition).await;
+            self.follow_permissions(&processors.engine, &definition.image).await;
             self.take_failure(&definition);
             let mut waiting = None;
             match self.start(&processors, &definition).await {
@@ -192,6 +198,23 @@ impl Runner {
         }
     }
 
+    /// Stops the tasks while the owner lacks a permission.
+    async fn follow_permissions(&mut self, engine: &EngineHandle, image: &ProcessorImage) {
+        let denial = why_denied(engine, image);
+        if let Some(reason) = denial.as_ref().filter(|_| denial != self.denial) {
+            tracing::warn!(processor = %self.name, %reason, "a processor stopped");
+            // The line contains no record.
+            self.control.log.write(
+                engine.now(),
+                LogLevel::Error,
+                &format!("the processor stopped: {reason}"),
+                Some(Arc::default()),
+            );
+            self.stop_tasks().await;
+        }
+        self.denial = denial;
+    }
+
     /// A cycle of running processors. New processors cannot form one, but earlier versions of the broker accepted them.
     fn find_running_cycle(&self, processors: &Processors, image: &ProcessorImage) -> Option<Failure> {
         let metadata = processors.engine.image();
@@ -243,15 +266,17 @@ impl Runner {
 
     fn log(&self, level: LogLevel, message: &str) {
         if let Some(processors) = self.processors.upgrade() {
-            self.control.log.write(processors.engine.now(), level, message);
+            let topics = self.current.as_ref().map(|current| source_topics(&current.image.spec));
+            self.control.log.write(processors.engine.now(), level, message, topics);
         }
     }
 
     fn state(&self, paused: bool) -> ProcessorState {
-        match &self.failure {
+        match (&self.denial, &self.failure) {
             _ if paused => ProcessorState::Paused,
-            Some(Failure { reason, at }) => ProcessorState::Failed { reason: reason.clone(), at: at.clone() },
-            None => ProcessorState::Running,
+            (Some(reason), _) => ProcessorState::Failed { reason: reason.clone(), at: None },
+            (None, Some(Failure { reason, at })) => ProcessorState::Failed { reason: reason.clone(), at: at.clone() },
+            (None, None) => ProcessorState::Running,
         }
     }
 

@@ -112,7 +112,7 @@ impl Processors {
         let warning = waiting.or(warning).or_else(|| self.unclean_warning(&definition.name));
         Ok(ProcessorInfo {
             name: definition.name.clone(),
-            owner: definition.image.owner.clone(),
+            owner: self.engine.owner(&definition.image.owner),
             version: definition.image.version,
             document: definition.image.spec.document.clone(),
             state,

@@ -51,7 +51,9 @@ impl Processors {
         let version = self.engine.load_version(version).await.map_err(ProcessorError::busy)?;
         for store in stores {
             let (version, config) = (version.clone(), config.to_owned());
+            let user = aggregation.user.clone();
             let tested = store.read(&self.engine, aggregation, move |state, old| {
+                let _trace = user.trace(&version);
                 let new = version.aggregator(&config)?;
                 find_obstacle(&state.operator, old, Calls { aggregator: &*new, ..old })
             });

@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use levada_access::QuotaExceeded;
 use levada_cluster::STREAM_TIME_LEVEL;
-use levada_engine::{Topic, refresh_marks};
+use levada_engine::{ModuleUser, Topic, refresh_marks};
 use levada_extension::LogLevel;
 use levada_metadata::ProcessorSpec;
 use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
@@ -24,6 +25,7 @@ use super::control::Control;
 use super::definition::Definition;
 use super::findings::{Findings, Warning, WarningRule};
 use super::halt::{Halt, TaskEnd};
+use super::permissions::source_topics;
 use super::pipeline::Pipeline;
 use super::positions::Position;
 use super::session::CommitSession;
@@ -47,8 +49,8 @@ pub(super) struct Plan {
     pub(super) definition: Definition,
     /// The group with the positions.
     pub(super) group: GroupName,
-    /// The principal for which records are read and written.
-    pub(super) owner: Principal,
+    /// Its owner, as the user of its modules.
+    pub(super) user: ModuleUser,
     pub(super) spec: Arc<ProcessorSpec>,
     pub(super) sink: Arc<Topic>,
     /// The topic for late records.
@@ -266,7 +268,7 @@ impl Task {
 
     /// Takes a turn, and commits if it is time for that.
     async fn take_turn(&mut self, work: &mut impl Work, processors: &Processors) -> Result<Turn, Halt> {
-        let turn = match self.check_topics() {
+        let turn = match self.check_topics().and_then(|()| self.check_quota()) {
             Ok(()) => work.take_turn(self, processors).await,
             Err(halt) => Err(halt),
         };
@@ -371,6 +373,17 @@ impl Task {
         self.sources.iter().try_for_each(Source::check)
     }
 
+    /// Checks that the owner has module time left, if a turn may need some.
+    fn check_quota(&self) -> Result<(), Halt> {
+        if self.plan.spec.modules().next().is_none() && !self.plan.sink.state().has_modules() {
+            return Ok(());
+        }
+        // Without the wait, which differs each time: each new reason is a line of the log.
+        self.plan.user.check_quota().map_err(|QuotaExceeded { quota, limit, .. }| {
+            Halt::Backoff(format!("its owner has reached the quota of {limit} {}", quota.as_str()))
+        })
+    }
+
     /// Waits for records, for the next commit, or until it is stopped.
     async fn wait(&self, wait_max: Option<Duration>) {
         let woken = Arc::new(Notify::new());
@@ -403,10 +416,15 @@ impl Plan {
         self.stop.wait_for(|stops| stops.then_some(())).await;
     }
 
+    /// The principal for which records are written.
+    pub(super) fn owner(&self, processors: &Processors) -> Principal {
+        processors.engine.owner(&self.definition.image.owner)
+    }
+
     /// Writes a line to the processor's log.
     pub(super) fn log(&self, level: LogLevel, message: &str) {
         if let Some(processors) = self.processors.upgrade() {
-            self.control.log.write(processors.engine.now(), level, message);
+            self.control.log.write(processors.engine.now(), level, message, Some(source_topics(&self.spec)));
         }
     }
 

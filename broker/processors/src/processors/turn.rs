@@ -49,7 +49,7 @@ impl Task {
     ) -> Result<ControlFlow<Turn, Batch>, Halt> {
         let engine = &processors.engine;
         let Some(mut input) = self.read(engine, source).await? else { return Ok(Break(Turn::Done)) };
-        let versions = self.pipeline.versions(engine).await.map_err(Halt::Backoff)?;
+        let versions = self.pipeline.versions(engine, &self.plan.user).await.map_err(Halt::Backoff)?;
         let judged = if input.batch.sections.is_empty() {
             Ok(BatchOutcome::default())
         } else {
@@ -173,7 +173,8 @@ impl Task {
         self.sources[source].is_whole = false;
         let transaction = self.session.output_transaction(processors).await?;
         let location = format!("{topic} {partition} {offset}");
-        processors.engine.store_dead_letter(&to, &origin.add_to(record), &location, transaction).await?;
+        let owner = self.plan.owner(processors);
+        processors.engine.store_dead_letter(&owner, &to, &origin.add_to(record), &location, transaction).await?;
         self.sources[source].counts.dead_letters += 1;
         Ok(())
     }
@@ -185,14 +186,14 @@ impl Task {
         topic: &Arc<Topic>,
         records: Vec<ProduceRecord>,
     ) -> Result<Stored, Halt> {
-        let state = topic.state_full();
+        let (state, owner) = (topic.state_full(), self.plan.owner(processors));
         let too_slow = async {
             self.plan.stopped().await;
             sleep_until(Instant::now() + STORE_WAIT_MAX).await;
         };
         tokio::select! {
             biased;
-            stored = self.session.produce(processors, &self.plan.owner, topic, records) => stored,
+            stored = self.session.produce(processors, &owner, topic, records) => stored,
             // Stored records are aborted, or stored again with `at-least-once`.
             () = too_slow, if state.has_modules() => {
                 Err(Halt::Restart("the sink was too slow for the stop".to_owned()))

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct ProcessorInfo {
     /// Its name.
     pub name: ProcessorName,
-    /// The principal that created it.
+    /// The principal whose permissions it has: the one that created it, unless an operator has named another.
     pub owner: Principal,
     /// Counts its documents from 1.
     pub version: u64,
@@ -31,7 +31,7 @@ pub enum ProcessorState {
     Running,
     /// An operator paused it.
     Paused,
-    /// It stopped because of an error.
+    /// It stopped because of an error, or for as long as its owner lacks a permission.
     Failed {
         /// Why.
         reason: String,

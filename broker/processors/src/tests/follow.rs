@@ -17,7 +17,7 @@ use crate::service::ProcessorService;
 
 /// No runner is notified of it.
 async fn propose(service: &ProcessorService, command: Command) {
-    service.engine.propose_if(command, &|_| true).await.expect("the command is applied");
+    service.engine.propose_if(&Principal::broker(), command, &|_| true).await.expect("the command is applied");
 }
 
 async fn until(what: &str, is_true: impl Fn() -> bool) {

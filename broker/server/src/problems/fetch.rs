@@ -11,6 +11,7 @@ pub(crate) fn problem(error: &FetchError) -> Problem {
     let code = match error {
         FetchError::Denied(error) => return denied(error),
         FetchError::Cluster(error) => return cluster::problem(error),
+        FetchError::Quota(error) => return super::access::quota_exceeded(error),
         FetchError::Filter { fault, at, .. } => {
             let problem = module_fault(fault, error.to_string());
             return match at {

@@ -11,6 +11,7 @@ pub(crate) fn problem(error: ProcessorError) -> Problem {
     match error {
         ProcessorError::Denied(error) => denied(&error),
         ProcessorError::Cluster(error) => cluster::problem(&error),
+        ProcessorError::Quota(error) => super::access::quota_exceeded(&error),
         ProcessorError::NotFound(_) => Problem::new(ErrorCode::ProcessorNotFound, detail),
         ProcessorError::Document(errors) => document(errors),
         ProcessorError::Running => Problem::new(ErrorCode::ProcessorRunning, detail),

@@ -50,6 +50,10 @@ pub(crate) fn problem(error: ProduceError, pointer: RecordPointer) -> Problem {
         ProduceError::TransactionAcks => Problem::new(ErrorCode::InvalidParameter, detail),
         ProduceError::Denied(error) => denied(&error),
         ProduceError::Cluster(error) => cluster::problem(&error),
+        ProduceError::Quota(error) => super::access::quota_exceeded(&error),
+        ProduceError::StorageQuota { max_bytes, .. } => {
+            Problem::new(ErrorCode::StorageQuota, detail).limited("max_bytes", max_bytes)
+        }
         ProduceError::NotFound(_) => Problem::new(ErrorCode::TopicNotFound, detail),
         ProduceError::Internal(_) => Problem::new(ErrorCode::InternalTopic, detail),
         ProduceError::Records(faults) => records(&faults, pointer),

@@ -145,6 +145,7 @@ impl Group {
             instance_id: join.instance_id.clone(),
             client: cut_client(join.client.clone()),
             host: cut_client(join.host.clone()),
+            principal: join.principal.clone(),
             session_timeout_ms: join.session_timeout_ms,
             rebalance_timeout_ms: join.rebalance_timeout_ms,
             protocols: join.protocols.clone(),

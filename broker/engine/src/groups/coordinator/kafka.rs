@@ -68,7 +68,8 @@ impl GroupCoordinator {
         group: GroupName,
         heartbeat: ConsumerHeartbeat,
     ) -> Result<Result<KafkaResult<Option<ConsumerAssignment>>, PatternError>, GroupError> {
-        let version = self.context().catalog.version();
+        // A pattern is matched again when the topics or the permissions have changed.
+        let version = self.context().catalog.version() + self.context().access.version();
         let pattern = self.read_latest(|machine| machine.unmatched_pattern(&group, &heartbeat, version)).await?;
         let matched = match (pattern, heartbeat.action) {
             (Some(pattern), ConsumerAction::Join | ConsumerAction::Stay(_)) => {
@@ -182,16 +183,16 @@ impl GroupCoordinator {
         self.context().metadata.image().nodes.feature_level() >= SKIP_ASSIGNMENT_LEVEL
     }
 
-    /// The topics that match and that `who` may read, without the broker's own.
+    /// The topics that match and that `who` may read, without the broker's own. Only a node that has allowed everything to the
+    /// client sends `anonymous`.
     async fn match_topics(&self, who: &Principal, pattern: String) -> Result<Vec<TopicName>, PatternError> {
         if pattern.is_empty() {
             return Ok(Vec::new());
         }
         let names = self.context().catalog.topics().iter().map(|topic| topic.name().clone()).collect();
         let mut names = select_by_pattern(pattern, names, TopicName::as_str).await?;
-        names.retain(|name| {
-            !name.is_internal() && self.context().authorize(who, Operation::Read, Resource::Topic(name)).is_ok()
-        });
+        let who = &self.context().access.owner(who);
+        names.retain(|name| !name.is_internal() && self.context().allows(who, Operation::Read, Resource::Topic(name)));
         Ok(names)
     }
 }

@@ -306,13 +306,14 @@ fn members_of_both_kafka_protocols_work_at_other_nodes_and_after_a_failover() {
     });
 }
 
-fn classic_join(metadata: &Bytes) -> ClassicJoin {
+pub(crate) fn classic_join(metadata: &Bytes) -> ClassicJoin {
     ClassicJoin {
         token: 0,
         member_id: None,
         new_id: new_member_id(),
         instance_id: None,
         client: String::new(),
+        principal: None,
         host: String::new(),
         protocol_type: "consumer".to_owned(),
         protocols: vec![ClassicProtocol { name: "range".to_owned(), metadata: metadata.clone() }],
@@ -321,12 +322,13 @@ fn classic_join(metadata: &Bytes) -> ClassicJoin {
     }
 }
 
-fn consumer_join() -> ConsumerHeartbeat {
+pub(crate) fn consumer_join() -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         member_id: new_member_id(),
         action: ConsumerAction::Join,
         instance_id: None,
         client: String::new(),
+        principal: None,
         host: String::new(),
         rebalance_timeout_ms: Some(60_000),
         topics: Some(vec![name("t")]),

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use levada_engine::{AlterTopic, CreateTopic, EngineOptions, ModuleError, ModuleUse, TopicError};
+use levada_engine::{AlterTopic, CreateTopic, ModuleError, ModuleUse, TopicError};
 use levada_extension::{ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleWorld};
-use levada_model::{Authorizer, Denied, Operation, Principal, Resource, limits};
+use levada_model::limits;
 use serde_json::{Value, json};
 
 use super::{HostHandle, engine, module, named, of, open, put};
@@ -272,41 +272,6 @@ async fn versions_beyond_the_cap_and_a_closed_engine_are_rejected() {
     engine.close().await.expect("closed");
     let closed = engine.put_module(&me(), &named("n"), module(&TRANSFORM, json!({})), true).await;
     assert!(matches!(closed, Err(ModuleError::Closing)), "{closed:?}");
-}
-
-struct DenyAll;
-
-impl Authorizer for DenyAll {
-    fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
-        match resource {
-            Resource::Module(_) => Err(Denied::new(who, operation, resource, levada_model::DenialCause::NoGrant)),
-            _ => Ok(()),
-        }
-    }
-}
-
-#[tokio::test]
-async fn every_call_asks_the_authorizer() {
-    let (bench, _) = Bench::sim();
-    let options = EngineOptions {
-        modules: Some(Arc::new(HostHandle::default())),
-        authorizer: Arc::new(DenyAll),
-        ..bench.options()
-    };
-    let engine = Node::open(options).expect("the engine opens");
-    let (who, m) = (me(), named("m"));
-    assert_denied(engine.put_module(&who, &m, module(&TRANSFORM, json!({})), true).await.expect_err("denied"));
-    assert_denied(engine.module(&who, &m).await.expect_err("denied"));
-    assert_denied(engine.activate_module(&who, &m, 1).await.expect_err("denied"));
-    assert_denied(engine.delete_module(&who, &m).await.expect_err("denied"));
-    assert_denied(engine.module_wasm(&who, &m, 1).await.expect_err("denied"));
-    assert_denied(engine.processors.module_logs(&who, &of("m"), 0, 1).await.expect_err("denied"));
-    assert_denied(engine.processors.module_stats(&who, &of("m")).await.expect_err("denied"));
-    assert_eq!(engine.modules(&who).await.expect("those that it may see"), []);
-}
-
-fn assert_denied(error: ModuleError) {
-    assert!(matches!(error, ModuleError::Denied(_)), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,17 +1,11 @@
-//! Isolation of transactions: authorization, their producer ids, and the effects of rejected requests.
-
-use std::sync::Arc;
+//! Isolation of transactions: their producer ids, and the effects of rejected requests.
 
 use bytes::{Bytes, BytesMut};
 use levada_coordinator::TransactionHandle;
-use levada_engine::{
-    Acks, BatchesRequest, EngineOptions, GroupError, ProduceError, TransactionError, TransactionOffset,
-    TransactionOffsets,
-};
+use levada_engine::{Acks, BatchesRequest, EngineOptions, ProduceError, TransactionError};
 use levada_log::{BatchBuilder, NewBatch};
-use levada_model::{GroupName, LeaderEpoch, Offset, Operation, ProducerEpoch, ProducerId, Record};
+use levada_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Record};
 
-use super::coordinator::operators::AllowOnly;
 use super::*;
 use crate::support::{Bench, START, create, record, to};
 
@@ -36,39 +30,6 @@ fn of(transaction: TransactionHandle) -> (ProducerId, ProducerEpoch, i32) {
 /// A request with one record of the transaction.
 fn of_transaction(transaction: TransactionHandle) -> ProduceRequest {
     ProduceRequest { once: Idempotence::Transaction { transaction, sequence: None }, ..request(vec![record("", "v")]) }
-}
-
-#[tokio::test]
-async fn writing_in_a_transaction_needs_permission_for_it_and_for_the_topic_or_group() {
-    let (bench, _) = Bench::sim();
-    let engine = bench.open();
-    create(&engine, "t", 1, &[]).await;
-    let transaction = Transactor::start(&engine, "one").await.begin().await;
-    engine.close().await.expect("closed");
-    let offset = TransactionOffset { topic: name("t"), partition: p(0), offset: Offset(0) };
-    let group = GroupName::new("g").expect("a name");
-    let offsets = TransactionOffsets { group, member_id: None, offsets: vec![offset] };
-    for (operation, resource, allowed) in [
-        (Operation::Write, "Cluster", [false; 3]),
-        (Operation::Write, "Topic", [false; 3]),
-        (Operation::Read, "", [false; 3]),
-        (Operation::Write, "", [true, true, false]),
-    ] {
-        let authorizer = Arc::new(AllowOnly(operation, resource));
-        let engine = Engine::open(EngineOptions { authorizer, ..bench.options() }).expect("it opens");
-        let added = engine.add_transaction_offsets(&me(), transaction, offsets.clone()).await;
-        let denied = [
-            is_denied(engine.produce(&me(), &name("t"), of_transaction(transaction)).await),
-            is_denied(engine.produce_batches(&me(), &name("t"), built(Some(transaction), of(transaction))).await),
-            matches!(added, Err(TransactionError::Denied(_) | TransactionError::Group(GroupError::Denied(_)))),
-        ];
-        assert_eq!(denied.map(|denied| !denied), allowed, "{operation:?} {resource}");
-        engine.close().await.expect("closed");
-    }
-}
-
-fn is_denied(result: Result<Produced, ProduceError>) -> bool {
-    matches!(result, Err(ProduceError::Denied(_)))
 }
 
 #[tokio::test]

@@ -19,6 +19,7 @@ use crate::processors::aggregation::Aggregation;
 use crate::processors::definition::{Definition, TaskId};
 use crate::processors::forward_task::ForwardTask;
 use crate::processors::halt::{Halt, TaskEnd};
+use crate::processors::permissions::module_user;
 use crate::processors::pipeline::Pipeline;
 use crate::processors::regroup_task::RegroupTask;
 use crate::processors::session::CommitSession;
@@ -32,13 +33,15 @@ impl Runner {
     pub(super) async fn start(&mut self, processors: &Arc<Processors>, definition: &Definition) -> Result<(), Halt> {
         self.waiters.clear();
         let (image, spec) = (&definition.image, &definition.image.spec);
-        let stateful = definition.state.as_ref().zip(spec.aggregation.as_ref().map(Aggregation::new).map(Arc::new));
+        let aggregation =
+            spec.aggregation.as_ref().map(|it| Aggregation::new(it, module_user(&processors.engine, image)));
+        let stateful = definition.state.as_ref().zip(aggregation.map(Arc::new));
         if let Some((state, aggregation)) = &stateful
             && self.tasks.is_empty()
         {
             self.restore(processors, definition, state, aggregation).await?;
         }
-        if image.paused || self.failure.is_some() {
+        if image.paused || self.failure.is_some() || self.denial.is_some() {
             return self.fence_stopped(processors, definition).await;
         }
         let sources = spec.sources.iter().map(|source| self.watch_topic(processors, "source", &source.topic));
@@ -225,7 +228,7 @@ impl Runner {
         Ok(Arc::new(Plan {
             definition: definition.clone(),
             group: GroupName::of_processor(&self.name),
-            owner: image.owner.clone(),
+            user: module_user(&processors.engine, image),
             spec: image.spec.clone(),
             sink: self.watch_topic(processors, "sink", &image.spec.sink)?,
             late: image.spec.late_topic().map(|late| self.watch_topic(processors, "late", late)).transpose()?,

@@ -1,10 +1,9 @@
-//! How operators list and abort transactions, and authorization.
+//! How operators list and abort transactions.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use levada_engine::{EngineOptions, ExecuteRecord, ExecuteRequest, GroupError, TransactionState};
-use levada_model::{Authorizer, Denied, Operation, Principal, Resource, Timestamp, limits};
+use levada_engine::TransactionState;
+use levada_model::{Timestamp, limits};
 
 use super::*;
 use crate::support::{START, create, produce, until};
@@ -79,57 +78,6 @@ async fn a_transaction_with_many_partitions_lists_the_first_ones_and_their_count
     assert!(reported.eq(0..u32::try_from(limits::TRANSACTION_PARTITIONS_LISTED_MAX).expect("a few")));
     assert_eq!(view.partition_count, MANY as usize);
     commit(&engine, transaction).await;
-}
-
-/// Allows one kind of operation on one kind of resource.
-pub(crate) struct AllowOnly(pub(crate) Operation, pub(crate) &'static str);
-
-impl Authorizer for AllowOnly {
-    fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
-        if operation == self.0 && format!("{resource:?}").starts_with(self.1) {
-            return Ok(());
-        }
-        Err(Denied::new(who, operation, resource, levada_model::DenialCause::NoGrant))
-    }
-}
-
-#[tokio::test]
-async fn every_call_asks_the_authorizer() {
-    let (bench, _) = Bench::sim();
-    let engine = bench.open();
-    create(&engine, "t", 1, &[]).await;
-    let producer = start(&engine, "a").await;
-    let transaction = begin(&engine, producer).await;
-    engine.close().await.expect("closed");
-    for (operation, resource, allowed) in [
-        (Operation::Delete, "", [false; 6]),
-        (Operation::Write, "Cluster", [true, true, true, false, false, false]),
-        (Operation::Describe, "Cluster", [false, false, false, true, false, false]),
-        (Operation::Write, "Topic", [false, false, false, false, true, false]),
-        (Operation::Write, "", [true, true, true, false, true, false]),
-    ] {
-        let authorizer = Arc::new(AllowOnly(operation, resource));
-        let engine = Engine::open(EngineOptions { authorizer, ..bench.options() }).expect("it opens");
-        let records = vec![ExecuteRecord { topic: name("t"), record: to(0, "x") }];
-        let both = ExecuteRequest { records, group_offsets: Some(offsets_of("g", "t", 0)), key: None };
-        let alone = ExecuteRequest { group_offsets: None, ..both.clone() };
-        let results = [
-            try_start(&engine, "a").await.map(drop),
-            try_begin(&engine, producer).await.map(drop),
-            end(&engine, transaction, ABORT).await.map(drop),
-            engine.transactions(&me(), None, 10).await.map(drop),
-            engine.execute_transaction(&me(), alone).await.map(drop),
-            engine.execute_transaction(&me(), both).await.map(drop),
-        ];
-        assert_eq!(results.map(is_allowed), allowed, "{operation:?} {resource}");
-        engine.close().await.expect("closed");
-    }
-}
-
-fn is_allowed(result: Result<(), TransactionError>) -> bool {
-    !matches!(result, Err(TransactionError::Denied(_) | TransactionError::Group(GroupError::Denied(_))))
-        && !matches!(&result, Err(TransactionError::Produce { error, .. })
-                    if matches!(**error, ProduceError::Denied(_)))
 }
 
 /// A producer adds offsets of a group to its transaction and dies. A new producer with another transactional id does not abort

@@ -1,0 +1,164 @@
+//! For whom a module runs: whose quota pays for its time, and whose records it sees.
+//!
+//! A module may write records to its log, which all its users share. So each line belongs to the topics of the jobs that ran when
+//! it was written. The host knows no topics, so this compares the end of the log before and after each job.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::ops::Range;
+use std::sync::{Arc, Weak};
+
+use levada_access::{Quota, QuotaExceeded};
+use levada_extension::{ModuleBusy, ModuleVersion, ModuleWork};
+use levada_model::{Principal, TopicName, limits};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::extension::run_on_host;
+use super::registry::Modules;
+
+/// A principal that runs modules on the records of some topics.
+#[derive(Clone)]
+pub struct ModuleUser {
+    pub(super) modules: Arc<Modules>,
+    who: Principal,
+    /// None for a dry run, which has its own log.
+    topics: Option<Arc<[TopicName]>>,
+}
+
+/// Until this is dropped, the new lines in the log of a version belong to the topics of a [`ModuleUser`].
+pub struct LogTrace {
+    log: Arc<Mutex<LogTopics>>,
+    topics: Arc<[TopicName]>,
+}
+
+/// The topics of the lines of all loaded versions, by the address of the version: one that is loaded again has a new log.
+#[derive(Default)]
+pub(super) struct LogTraces(Mutex<HashMap<usize, Arc<Mutex<LogTopics>>>>);
+
+/// The topics of the lines of one log.
+struct LogTopics {
+    /// Also keeps the address of the version from being used again.
+    version: Weak<dyn ModuleVersion>,
+    /// The topics of each running job.
+    running: Vec<Arc<[TopicName]>>,
+    /// Consecutive numbers of lines, in order.
+    spans: VecDeque<(Range<u64>, Arc<[TopicName]>)>,
+}
+
+impl Modules {
+    /// A principal that runs modules on the records of these topics.
+    pub(crate) fn user(self: &Arc<Self>, who: &Principal, topics: Arc<[TopicName]>) -> ModuleUser {
+        ModuleUser { modules: self.clone(), who: who.clone(), topics: Some(topics) }
+    }
+
+    /// A principal that runs the versions from [`dry_run_version`](Self::dry_run_version).
+    pub(crate) fn dry_run_user(self: &Arc<Self>, who: &Principal) -> ModuleUser {
+        ModuleUser { modules: self.clone(), who: who.clone(), topics: None }
+    }
+
+    /// The topics whose records a line of a version's log may contain; none if they are not known any more.
+    pub(crate) fn topics_of_line(&self, version: &Arc<dyn ModuleVersion>, number: u64) -> Option<Arc<[TopicName]>> {
+        let log = self.traces.find(version);
+        let mut log = log.lock();
+        if number >= log.end() {
+            log.add_new_lines();
+        }
+        let (lines, topics) = log.spans.get(log.spans.partition_point(|(lines, _)| lines.end <= number))?;
+        lines.contains(&number).then(|| topics.clone())
+    }
+}
+
+impl ModuleUser {
+    /// Checks that the principal has module time left.
+    ///
+    /// # Errors
+    /// When its quota is used up.
+    pub fn check_quota(&self) -> Result<(), QuotaExceeded> {
+        self.modules.access.meter(&self.who).check(Quota::ModuleMs)
+    }
+
+    /// Runs a job that calls these versions, on a thread of the host for the first one, and waits for its result. Its time counts
+    /// against the principal's quota. If the future is dropped before the job begins, it does not run.
+    ///
+    /// # Errors
+    /// When the host has no room for the job.
+    pub async fn run<R: Send + 'static>(
+        &self,
+        versions: &[Arc<dyn ModuleVersion>],
+        work: ModuleWork,
+        job: impl FnOnce() -> R + Send + 'static,
+    ) -> Result<R, ModuleBusy> {
+        let (user, all) = (self.clone(), versions.to_vec());
+        run_on_host(&versions[0], work, move || {
+            let _traces: Vec<_> = all.iter().filter_map(|version| user.trace(version)).collect();
+            let meter = user.modules.access.meter(&user.who);
+            let began = meter.is_counting().then(|| (all[0].thread_cpu(), Instant::now()));
+            let result = job();
+            if let Some((cpu, time)) = began {
+                // The version of a dry run reports no CPU time.
+                let is_dry_run = user.topics.is_none();
+                meter.charge_module_time(if is_dry_run {
+                    time.elapsed()
+                } else {
+                    all[0].thread_cpu().saturating_sub(cpu)
+                });
+            }
+            result
+        })
+        .await
+    }
+
+    /// For a job that also calls a version that [`run`](Self::run) does not know.
+    #[must_use]
+    pub fn trace(&self, version: &Arc<dyn ModuleVersion>) -> Option<LogTrace> {
+        let trace = LogTrace { topics: self.topics.clone()?, log: self.modules.traces.find(version) };
+        let mut log = trace.log.lock();
+        log.add_new_lines();
+        log.running.push(trace.topics.clone());
+        drop(log);
+        Some(trace)
+    }
+}
+
+impl Drop for LogTrace {
+    fn drop(&mut self) {
+        let mut log = self.log.lock();
+        log.add_new_lines();
+        if let Some(index) = log.running.iter().position(|topics| Arc::ptr_eq(topics, &self.topics)) {
+            log.running.swap_remove(index);
+        }
+    }
+}
+
+impl LogTraces {
+    fn find(&self, version: &Arc<dyn ModuleVersion>) -> Arc<Mutex<LogTopics>> {
+        let (mut all, address) = (self.0.lock(), Arc::as_ptr(version).addr());
+        if !all.contains_key(&address) {
+            all.retain(|_, log| log.lock().version.strong_count() > 0);
+            let log = LogTopics { version: Arc::downgrade(version), running: Vec::new(), spans: VecDeque::new() };
+            all.insert(address, Arc::new(Mutex::new(log)));
+        }
+        all[&address].clone()
+    }
+}
+
+impl LogTopics {
+    /// The number of the first line without topics.
+    fn end(&self) -> u64 {
+        self.spans.back().map_or(0, |(lines, _)| lines.end)
+    }
+
+    /// Gives the new lines the topics of all running jobs. It is called before a job begins or ends.
+    fn add_new_lines(&mut self) {
+        let start = self.end();
+        let Some(last) = self.version.upgrade().and_then(|version| version.logs(start, usize::MAX).lines.pop()) else {
+            return;
+        };
+        let topics: BTreeSet<_> = self.running.iter().flat_map(|topics| topics.iter()).cloned().collect();
+        // The log has no more lines than this.
+        if self.spans.len() > limits::MODULE_LOG_LINES_MAX {
+            self.spans.pop_front();
+        }
+        self.spans.push_back((start..last.number + 1, topics.into_iter().collect()));
+    }
+}

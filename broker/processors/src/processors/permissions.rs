@@ -1,0 +1,90 @@
+//! The permissions that a processor's document needs. A processor has those that its owner has now, found by the owner's name.
+
+use std::sync::Arc;
+
+use levada_access::{Subject, SubjectKind};
+use levada_engine::{EngineHandle, ModuleUser};
+use levada_metadata::{ProcessorImage, ProcessorSpec, Then};
+use levada_model::{DenialCause, Denied, Operation, Principal, ProcessorName, Resource, TopicName, dead_letter};
+
+use crate::error::ProcessorError;
+
+/// Checks one operation of a principal.
+type Check<'a> = &'a dyn Fn(Operation, Resource<'_>) -> Result<(), Denied>;
+
+/// Checks the permission to read the sources.
+pub(crate) fn check_sources(spec: &ProcessorSpec, check: Check<'_>) -> Result<(), Denied> {
+    spec.sources.iter().try_for_each(|source| check(Operation::Read, Resource::Topic(&source.topic)))
+}
+
+/// Checks the permissions to run a document without storing anything.
+pub(crate) fn check_inputs(spec: &ProcessorSpec, check: Check<'_>) -> Result<(), Denied> {
+    check_sources(spec, check)?;
+    spec.modules().try_for_each(|module| check(Operation::Read, Resource::Module(&module.name)))
+}
+
+/// Checks an attempt to store a document in place of the processor `old`. The caller and the owner both need all its permissions.
+pub(crate) fn authorize_put(
+    engine: &EngineHandle,
+    who: &Principal,
+    (name, old): (&ProcessorName, Option<&ProcessorImage>),
+    spec: &ProcessorSpec,
+) -> Result<(), ProcessorError> {
+    engine.authorize_put(who, Resource::Processor(name), old.is_some())?;
+    check_all(spec, &|operation, resource| engine.authorize(who, operation, resource))?;
+    let owner = old.map_or_else(|| who.without_login(), |old| engine.owner(&old.owner));
+    if let Some(reason) = why_gone(engine, &owner) {
+        return Err(ProcessorError::Document(vec![(String::new(), reason)]));
+    }
+    let Err(denied) = check_all(spec, &|operation, resource| engine.check_access(&owner, operation, resource)) else {
+        return Ok(());
+    };
+    // The caller has the permission, and its name alone has not.
+    let cause = if owner == *who { DenialCause::GroupOfJwt } else { denied.cause };
+    Err(engine.reject(Denied { cause, ..denied }).into())
+}
+
+/// Why a processor may not run now, if it may not.
+pub(crate) fn why_denied(engine: &EngineHandle, processor: &ProcessorImage) -> Option<String> {
+    let owner = engine.owner(&processor.owner);
+    why_gone(engine, &owner).or_else(|| {
+        let denied =
+            check_all(&processor.spec, &|operation, resource| engine.check_access(&owner, operation, resource))
+                .err()?;
+        Some(format!("its owner {denied}"))
+    })
+}
+
+/// The owner of a processor, as the user of its modules.
+pub(super) fn module_user(engine: &EngineHandle, processor: &ProcessorImage) -> ModuleUser {
+    engine.module_user(&engine.owner(&processor.owner), source_topics(&processor.spec))
+}
+
+/// The topics whose records a processor sees.
+pub(super) fn source_topics(spec: &ProcessorSpec) -> Arc<[TopicName]> {
+    spec.sources.iter().map(|source| source.topic.clone()).collect()
+}
+
+fn check_all(spec: &ProcessorSpec, check: Check<'_>) -> Result<(), Denied> {
+    check_inputs(spec, check)?;
+    let letters = match &spec.on_error.then {
+        Then::DeadLetter(Some(topic)) => vec![topic.clone()],
+        // A document with a source whose name is too long for that is invalid.
+        Then::DeadLetter(None) => spec.sources.iter().flat_map(|source| dead_letter::topic_of(&source.topic)).collect(),
+        Then::Skip | Then::Pause => Vec::new(),
+    };
+    let mut outputs = [&spec.sink].into_iter().chain(spec.late_topic()).chain(&letters);
+    outputs.try_for_each(|topic| check(Operation::Write, Resource::Topic(topic)))
+}
+
+/// The grants of `everyone` do not keep the processors of a deleted principal running.
+fn why_gone(engine: &EngineHandle, owner: &Principal) -> Option<String> {
+    let access = engine.image().access.clone();
+    let is_local = Subject::new(owner.as_str()).is_ok_and(|name| name.kind() == SubjectKind::Local);
+    let state = match access.subject(owner.as_str()) {
+        Some(row) if row.disabled => "is disabled",
+        None if is_local && access.has_principals() => "was deleted",
+        _ => return None,
+    };
+    Some(format!("its owner {owner} {state}; an operator can name another owner"))
+}
