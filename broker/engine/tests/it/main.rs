@@ -1,5 +1,6 @@
 //! Tests of the engine's public interface, on simulated and real disks.
 
+mod access;
 mod batches;
 mod budgets;
 mod clock;

@@ -1,0 +1,166 @@
+//! Tokens, sessions, login codes and tickets on one node.
+
+use levada_engine::{AccessOptions, LoginMode, OpenError, new_operator_token};
+use levada_model::limits::{LOGIN_CODE_LIFETIME_MS, SESSION_LIFETIME_MS};
+
+use super::*;
+use crate::cluster::simulate;
+
+fn present(engine: &Engine, presented: Presented<'_>) -> Result<Principal, LoginError> {
+    engine.authenticate(presented, RequestSource::default())
+}
+
+#[test]
+fn the_first_token_turns_the_login_on_and_works_until_it_expires() {
+    simulate(1, async {
+        let (node, bench) = open(&["t"]).await;
+        assert_denied(node.create_token(&Principal::anonymous(), new_token("a", None)).await, "needs a login");
+        assert!(!node.needs_login());
+        let (_, secret) = token(&node, "a", Some(1_000)).await;
+        assert_denied(send(&node, &Principal::anonymous(), "t", "v").await, "needs a login");
+        let who = log_in(&node, &secret).expect("a login");
+        assert_denied(send(&node, &who, "t", "v").await, "a may not write topic t");
+        grant(&node, "a", "write topic t").await;
+        bench.clock.advance(999);
+        send(&node, &who, "t", "v").await.expect("it is stored");
+        assert_eq!(present(&node, Presented::Bearer(&secret.expose()[..92])), Err(LoginError::MalformedToken));
+        assert_eq!(present(&node, Presented::Ticket(secret.expose())), Err(LoginError::InvalidTicket));
+        bench.clock.advance(1);
+        assert_denied(send(&node, &who, "t", "v").await, "has expired");
+        assert_eq!(log_in(&node, &secret), Err(LoginError::Expired));
+    });
+}
+
+#[test]
+fn a_rotated_token_works_for_its_grace_and_a_connection_continues_with_the_new_one() {
+    simulate(1, async {
+        let (node, bench) = open(&[]).await;
+        let ((old, secret), (_, other)) = (token(&node, "a", Some(10_000)).await, token(&node, "b", None).await);
+        let (who, other) = (log_in(&node, &secret).expect("a login"), log_in(&node, &other).expect("a login"));
+        assert_denied(node.rotate_token(&other, old.id, 0).await, "b may not alter the cluster");
+        bench.clock.advance(5_000);
+        let (new, new_secret) = node.rotate_token(&who, old.id, 1_000).await.expect("a token");
+        assert_eq!(new.expires.map(|end| end.0 - new.created_at.0), Some(10_000));
+        assert_eq!(node.login_time_left(&who), Some(Duration::from_secs(1)));
+        assert_eq!(node.renew_login(&who, &other), Err(LoginError::OtherPrincipal));
+        node.renew_login(&who, &log_in(&node, &new_secret).expect("a login")).expect("the same principal");
+        bench.clock.advance(1_000);
+        assert_eq!(log_in(&node, &secret), Err(LoginError::Expired));
+        node.check_login(&who).expect("it has the new token");
+    });
+}
+
+#[test]
+fn a_session_ends_with_its_logout_its_token_or_its_time() {
+    simulate(1, async {
+        let (node, bench) = open(&[]).await;
+        for end in ["logout", "token", "time"] {
+            let (info, secret) = token(&node, "a", None).await;
+            let cookie =
+                node.create_session(&log_in(&node, &secret).expect("a login")).await.expect("a session").secret;
+            assert!(log_in(&node, &cookie).is_err(), "a cookie is no token");
+            let who = present(&node, Presented::Session(cookie.expose())).expect("a login");
+            match end {
+                "logout" => node.end_session(&who).await.expect("it ends"),
+                "token" => node.revoke_token(&who, info.id).await.expect("it is revoked"),
+                _ => bench.clock.advance(SESSION_LIFETIME_MS.cast_signed()),
+            }
+            assert!(
+                node.check_login(&who).is_err() && present(&node, Presented::Session(cookie.expose())).is_err(),
+                "{end}"
+            );
+            assert_eq!(log_in(&node, &secret).is_ok(), end != "token");
+        }
+    });
+}
+
+#[test]
+fn a_login_code_works_once_within_its_time_and_only_as_long_as_its_token() {
+    simulate(1, async {
+        let (node, bench) = open(&[]).await;
+        let (info, secret) = token(&node, "a", None).await;
+        let who = log_in(&node, &secret).expect("a login");
+        let [used, old] = [(); 2].map(|()| node.create_login_code(&who).expect("a code").secret);
+        assert_eq!(present(&node, Presented::LoginCode(used.expose())), Ok(who.clone()));
+        assert_eq!(present(&node, Presented::LoginCode(used.expose())), Err(LoginError::UnknownCode));
+        bench.clock.advance(LOGIN_CODE_LIFETIME_MS.cast_signed());
+        assert_eq!(present(&node, Presented::LoginCode(old.expose())), Err(LoginError::UnknownCode));
+        let last = node.create_login_code(&who).expect("a code").secret;
+        node.revoke_token(&who, info.id).await.expect("it is revoked");
+        assert_eq!(present(&node, Presented::LoginCode(last.expose())), Err(LoginError::Revoked));
+    });
+}
+
+#[test]
+fn a_ticket_reads_only_its_topics_and_only_while_its_maker_may() {
+    simulate(1, async {
+        let (node, bench) = open(&["t", "u"]).await;
+        grant(&node, "a", "read topic *, write topic *").await;
+        let (info, secret) = token(&node, "a", None).await;
+        let maker = log_in(&node, &secret).expect("a login");
+        let short = node.create_ticket(&maker, vec![name("t")], 1).await.expect("a ticket").secret;
+        let ticket = node.create_ticket(&maker, vec![name("t")], 60_000).await.expect("a ticket").secret;
+        bench.clock.advance(1);
+        assert_eq!(log_in(&node, &short), Err(LoginError::Expired));
+        let who = present(&node, Presented::Ticket(ticket.expose())).expect("a login");
+        node.fetch(&who, &name("t"), p(0), from_start()).await.expect("a read");
+
+        let only = "a ticket only reads its own topics";
+        assert_denied(node.fetch(&who, &name("u"), p(0), from_start()).await, only);
+        assert_denied(send(&node, &who, "t", "v").await, only);
+        assert_denied(node.create_ticket(&who, vec![name("t")], 1).await, only);
+        assert_denied(node.create_token(&who, new_token("a", None)).await, only);
+        assert_denied(node.create_session(&who).await, only);
+        assert_denied(node.init_producer(&who).await, only);
+        revoke(&node, "a", "read topic *").await;
+        assert_denied(node.fetch(&who, &name("t"), p(0), from_start()).await, "a may not read topic t");
+        node.revoke_token(&maker, info.id).await.expect("it is revoked");
+        assert_eq!(log_in(&node, &ticket), Err(LoginError::Revoked));
+    });
+}
+
+#[test]
+fn without_a_login_a_ticket_is_still_only_a_ticket() {
+    simulate(1, async {
+        let (node, bench) = open(&["t", "u"]).await;
+        let ticket = node.create_ticket(&Principal::anonymous(), vec![name("t")], 1).await.expect("a ticket").secret;
+        let who = log_in(&node, &ticket).expect("a login");
+        node.fetch(&who, &name("t"), p(0), from_start()).await.expect("a read");
+        assert_denied(node.fetch(&who, &name("u"), p(0), from_start()).await, "a ticket only reads");
+        bench.clock.advance(1);
+        assert_denied(node.fetch(&who, &name("t"), p(0), from_start()).await, "has expired");
+    });
+}
+
+#[test]
+fn a_restart_keeps_all_that_is_stored_and_ends_the_operator_token_with_its_tickets() {
+    simulate(1, async {
+        let ((bench, disk), first) = (Bench::sim(), new_operator_token());
+        let start = |bench: &Bench, mode, token| {
+            Node::open(EngineOptions {
+                access: AccessOptions { mode, operator_token: Some(token), jwt: None },
+                ..options(bench)
+            })
+        };
+        let node = start(&bench, LoginMode::On, first.clone()).expect("the engine opens");
+        let by_operator = log_in(&node, &first.secret).expect("a login");
+        grant(&node, "a", "read topic t").await;
+        let ((_, secret), (revoked, revoked_secret)) = (token(&node, "a", None).await, token(&node, "a", None).await);
+        let who = log_in(&node, &secret).expect("a login");
+        let cookie = node.create_session(&who).await.expect("a session").secret;
+        let ticket = node.create_ticket(&who, vec![name("t")], 60_000).await.expect("a ticket").secret;
+        let of_operator = node.create_ticket(&by_operator, vec![name("t")], 60_000).await.expect("a ticket").secret;
+        node.revoke_token(&who, revoked.id).await.expect("it is revoked");
+        let before = node.describe_access(&by_operator);
+
+        let bench = bench.with(disk.crash(&levada_log::CrashPlan::all_lost()));
+        assert!(matches!(start(&bench, LoginMode::Off, new_operator_token()), Err(OpenError::LoginOff)));
+        let node = start(&bench, LoginMode::WithPrincipals, new_operator_token()).expect("the engine opens");
+        assert!(node.needs_login() && node.describe_access(&operator()) == before);
+        assert!(log_in(&node, &secret).is_ok() && log_in(&node, &ticket).is_ok());
+        assert!(present(&node, Presented::Session(cookie.expose())).is_ok());
+        assert_eq!(log_in(&node, &revoked_secret), Err(LoginError::UnknownToken));
+        assert_eq!(log_in(&node, &first.secret), Err(LoginError::UnknownToken));
+        assert_eq!(log_in(&node, &of_operator), Err(LoginError::Revoked));
+    });
+}

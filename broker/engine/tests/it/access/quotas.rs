@@ -1,0 +1,120 @@
+//! The quotas that the engine counts: module time, and storage.
+
+use std::num::NonZeroU64;
+
+use levada_access::Quota;
+use levada_engine::{ExecuteRecord, ExecuteRequest, FetchError, Isolation, ModuleError, TopicStart, TransactionError};
+use levada_extension::ModuleWorld;
+use levada_model::Offset;
+use levada_processors::{DryRun, DryRunInput, ProcessorError, ProcessorState};
+
+use super::processors::{NEEDS, info, put};
+use super::*;
+use crate::cluster::simulate;
+use crate::modules::of;
+use crate::processors::{spec, transform};
+
+/// The module `m` may take two records a second for `a`.
+async fn limit_module_time(engine: &Engine) {
+    change(engine, vec![AccessChange::SetQuota(subject("a"), Quota::ModuleMs, NonZeroU64::new(2))]).await;
+}
+
+pub(super) async fn limit_storage(engine: &Engine, prefix: &str, bytes: Option<u64>) {
+    change(engine, vec![AccessChange::SetStorageQuota(prefix.to_owned(), bytes)]).await;
+}
+
+/// Checks that the processor waits for this reason, after so many records.
+async fn assert_waits(node: &Node, text: &str, records: usize) {
+    send(node, &operator(), "in", "v").await.expect("it is stored");
+    pass(MOMENT).await;
+    let info = info(node, &operator()).await;
+    assert!(info.tasks[0].waiting.as_ref().is_some_and(|waiting| waiting.reason.contains(text)), "{info:?}");
+    assert_eq!((info.state, stored(node, "out").await.len()), (ProcessorState::Running, records));
+}
+
+#[test]
+fn validators_filters_and_dry_runs_share_the_module_time_of_their_caller() {
+    simulate(1, async {
+        let (node, bench) = open(&["in", "out"]).await;
+        create(&node, "t", &[("validator", json!("module:m"))]).await;
+        let who = grant(&node, "a", "read topic *, write topic *, read module m").await;
+        limit_module_time(&node).await;
+        for _ in 0..2 {
+            send(&node, &who, "t", "v").await.expect("it is stored");
+        }
+        assert!(matches!(send(&node, &who, "t", "v").await, Err(ProduceError::Quota(_))));
+        send(&node, &who, "in", "v").await.expect("this topic has no module");
+        send(&node, &operator(), "t", "v").await.expect("the operator has no quota");
+
+        bench.clock.advance(1_000);
+        let filter = node.record_filter(&who, &of("m"), "{}").await.expect("a filter");
+        let filtered = FetchRequest { filter: Some(filter.clone()), ..from_start() };
+        node.fetch(&who, &name("t"), p(0), filtered.clone()).await.expect("a read may exceed the balance");
+        let Err(FetchError::Quota(exceeded)) = node.fetch(&who, &name("t"), p(0), filtered).await else {
+            panic!("it passed")
+        };
+        assert_eq!(exceeded.wait, Duration::from_millis(501));
+        let (world, input) = (ModuleWorld::Transform, DryRunInput::Records(Vec::new()));
+        let dry =
+            DryRun { world, version: None, config: "{}".to_owned(), input, compare_with: None, partition_count: None };
+        let run = node.processors.dry_run_module(&who, &named("m"), dry).await;
+        assert!(matches!(run, Err(ModuleError::Fetch(FetchError::Quota(_)))));
+        let run =
+            node.processors.dry_run_processor(&who, spec(vec![transform("m")]), StartPosition::Earliest, 1, None).await;
+        assert!(matches!(run, Err(ProcessorError::Quota(_))));
+
+        let start = TopicStart::From(StartPosition::Earliest);
+        let reader = node.topic_reader(&who, &name("t"), start, Isolation::ReadCommitted).await;
+        let mut stream = reader.expect("a reader").filtered(filter).patient();
+        assert!(stream.next(10, 1 << 20, MOMENT).await.expect("a stream pauses").is_empty());
+        bench.clock.advance(501);
+        assert_eq!(values(&stream.next(10, 1 << 20, MOMENT).await.expect("a read")[0]).len(), 3);
+    });
+}
+
+#[test]
+fn a_processor_waits_for_the_module_time_of_its_owner_and_for_the_storage_of_its_sink() {
+    simulate(1, async {
+        let (node, bench) = open(&["in", "out"]).await;
+        let who = grant(&node, "a", &format!("{NEEDS}, create processor p")).await;
+        limit_module_time(&node).await;
+        for _ in 0..2 {
+            send(&node, &operator(), "in", "v").await.expect("it is stored");
+        }
+        put(&node, &who).await.expect("the processor is taken");
+        pass(MOMENT).await;
+        assert_waits(&node, "its owner has reached the quota of 2 module_ms_per_second", 2).await;
+        bench.clock.advance(1_000);
+        pass(2 * MOMENT).await;
+        assert_eq!(stored(&node, "out").await.len(), 3);
+
+        change(&node, vec![AccessChange::SetQuota(subject("a"), Quota::ModuleMs, None)]).await;
+        limit_storage(&node, "out", Some(1)).await;
+        assert_waits(&node, "storage quota of 1 bytes", 3).await;
+        limit_storage(&node, "out", None).await;
+        pass(2 * MOMENT).await;
+        assert_eq!(stored(&node, "out").await.len(), 4);
+    });
+}
+
+#[test]
+fn the_topics_with_a_prefix_share_their_storage_until_some_is_free_again() {
+    simulate(1, async {
+        let (node, _) = open(&["a", "team", "team.b", "tean"]).await;
+        let (who, large) = (&Principal::anonymous(), &"x".repeat(600));
+        limit_storage(&node, "team", Some(1_000)).await;
+        for topic in ["a", "tean", "team", "team.b", "a", "tean"] {
+            send(&node, who, topic, large).await.expect("it is stored");
+        }
+        let Err(ProduceError::StorageQuota { prefix, max_bytes }) = send(&node, who, "team", "v").await else {
+            panic!("it passed")
+        };
+        assert_eq!((&*prefix, max_bytes), ("team", 1_000));
+        let records = ["a", "team.b"].map(|topic| ExecuteRecord { topic: name(topic), record: record("", "v") }).into();
+        let executed = node.execute_transaction(who, ExecuteRequest { records, ..ExecuteRequest::default() }).await;
+        assert!(matches!(executed, Err(TransactionError::Produce { .. })), "{executed:?}");
+        assert_eq!(node.describe_topic(who, &name("a")).expect("it exists").partitions[0].high_watermark, Offset(2));
+        node.delete_topic(who, &name("team.b")).await.expect("it is deleted");
+        send(&node, who, "team", "v").await.expect("it is stored");
+    });
+}
