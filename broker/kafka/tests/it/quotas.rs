@@ -4,15 +4,15 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use levada_access::{AccessChange, Quota};
-use levada_kafka::TestClient;
 use levada_kafka::messages::{metadata, sasl_authenticate, sasl_handshake};
+use levada_kafka::{ErrorCode, TestClient};
 use levada_model::Operation::{Read, Write};
 use levada_model::ResourceKind::Topic;
 use tokio::time::timeout;
 
 use crate::harness::Broker;
 use crate::principals::{bearer_message, subject};
-use crate::records::{BY_NAME, batch, fetch_request, produce_request, store};
+use crate::records::{BY_NAME, batch, fetch_request, produce, produce_request, store};
 
 /// The clock of the broker stands still, so a request that is held back gets no response however long the test waits.
 const A_WHILE: Duration = Duration::from_millis(100);
@@ -80,4 +80,13 @@ async fn a_connection_over_the_quota_is_closed_without_an_error() {
     drop((first, second));
     broker.wait_for_metric("connections 0").await;
     broker.client_with(&token).await;
+}
+
+#[tokio::test]
+async fn a_topic_over_its_storage_quota_rejects_batches_with_a_policy_violation() {
+    let (broker, mut client, _) = start(Quota::Connections, 1).await;
+    store(&mut client, 0, batch(&[&"a".repeat(2_000)])).await;
+    broker.change_access(vec![AccessChange::SetStorageQuota("t".into(), Some(1_000))]).await;
+    let result = produce(&mut client, &produce_request(0, batch(&["a"]))).await;
+    assert_eq!(result.error_code, ErrorCode::POLICY_VIOLATION, "{result:?}");
 }
