@@ -165,11 +165,7 @@ impl Metrics {
         registry.register("websocket_subscriptions", "Subscriptions through WebSockets", subscriptions.clone());
         let (failed_logins, exceeded_quotas) = (Counter::default(), Family::<QuotaLabels, Counter>::default());
         registry.register("http_failed_logins", "Credentials that were rejected", failed_logins.clone());
-        registry.register(
-            "http_exceeded_quotas",
-            "Requests that a quota has rejected or slowed",
-            exceeded_quotas.clone(),
-        );
+        registry.register("http_exceeded_quotas", "Requests that a quota has rejected", exceeded_quotas.clone());
         for quota in Quota::ALL {
             // An alert sees the first increase only of a series that exists.
             exceeded_quotas.get_or_create(&QuotaLabels { quota: quota.as_str() }).inc_by(0);
@@ -206,7 +202,7 @@ impl Metrics {
         self.failed_logins.inc();
     }
 
-    /// Counts a request that a quota rejects or slows. The service does this for responses with status 429.
+    /// Counts a request that a quota rejects. The service does this for responses with status 429.
     pub(crate) fn quota_exceeded(&self, quota: Quota) {
         self.exceeded_quotas.get_or_create(&QuotaLabels { quota: quota.as_str() }).inc();
     }

@@ -22,7 +22,7 @@ pub struct ProcessorList {
 pub struct Processor {
     /// Its name.
     pub name: String,
-    /// The user who created it.
+    /// The principal with whose permissions it runs: at first the one who created it.
     pub owner: String,
     /// The version of its document, from 1.
     pub version: u64,

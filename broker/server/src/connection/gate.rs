@@ -61,6 +61,10 @@ impl Client {
     /// Counts the connection once, and each request.
     fn count(&self, who: &Principal, meter: &Meter) -> Result<(), QuotaExceeded> {
         let mut counted = self.counted.lock();
+        if !meter.is_counting() {
+            *counted = None;
+            return Ok(());
+        }
         if counted.as_ref().is_none_or(|(last, _)| last != who) {
             *counted = Some((who.clone(), meter.connect()?));
         }

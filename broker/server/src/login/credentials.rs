@@ -76,3 +76,38 @@ fn in_protocol(headers: &HeaderMap) -> Option<Sent<'_>> {
     let mut protocols = lists.flat_map(|list| list.split(','));
     protocols.find_map(|protocol| protocol.trim_ascii().strip_prefix(PROTOCOL_PREFIX)).map(|it| Sent::Bearer(it.into()))
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::{prop_assert, prop_assert_eq, proptest};
+    use proptest::test_runner::{Config, RngSeed};
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(Config { cases: 1_000, rng_seed: RngSeed::Fixed(26), failure_persistence: None, ..Config::default() })]
+
+        #[test]
+        fn any_authorization_counts_as_sent_and_a_query_gives_nothing_but_a_ticket(
+            authorization in "(Bearer|basic|Basic)? {0,2}[ -~é]{0,12}={0,2}",
+            protocols in "(levada\\.v1|levada\\.token\\.|lvt_|[ ,é]){0,5}",
+            query in "(ticket=|token=|lvt_|lvd_|[&=%a]){0,6}",
+        ) {
+            let uri: Uri = format!("/?{query}").parse().expect("a URI");
+            match Sent::find(&HeaderMap::new(), &uri) {
+                Some(Sent::Ticket(text)) => prop_assert!(text.is_empty() || Ticket::looks_like(text)),
+                other => prop_assert!(other.is_none()),
+            }
+            let [authorization, protocols] = [authorization, protocols].map(|text| HeaderValue::try_from(text).expect("a value"));
+            let mut headers = HeaderMap::from_iter([(header::SEC_WEBSOCKET_PROTOCOL, protocols)]);
+            prop_assert!(!matches!(Sent::find(&headers, &uri), Some(Sent::Malformed(_))));
+            headers.insert(header::AUTHORIZATION, authorization);
+            prop_assert!(Sent::find(&headers, &uri).is_some());
+        }
+
+        #[test]
+        fn the_password_of_basic_is_all_after_the_first_colon(user in "[^:]{0,8}", sent in ".{1,20}") {
+            prop_assert_eq!(password(&BASE64_STANDARD.encode(format!("{user}:{sent}"))), Some(sent));
+        }
+    }
+}

@@ -23,6 +23,7 @@ pub(super) fn routes() -> ApiRouter {
         .route(operation!(handlers::pause))
         .route(operation!(handlers::resume))
         .route(operation!(handlers::reset))
+        .route(operation!(handlers::set_owner))
         .route(operation!(dry_run::dry_run))
         .route(operation!(queries::state))
         .route(operation!(queries::explain))

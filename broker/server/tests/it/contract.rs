@@ -111,7 +111,7 @@ impl Contract {
     }
 
     /// The operation for `path`, with its template. Literal segments have priority over parameters.
-    fn operation(&self, path: &str, method: &str) -> Option<(String, &Value)> {
+    pub(crate) fn operation(&self, path: &str, method: &str) -> Option<(String, &Value)> {
         let paths = self.document["paths"].as_object().expect("paths");
         let fits = |template: &str| {
             let (wanted, given) = (template.split('/'), path.split('/'));

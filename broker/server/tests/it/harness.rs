@@ -143,9 +143,9 @@ impl Harness {
         Arc::clone(&self.dir)
     }
 
-    /// The address as `127.0.0.1:port`.
+    /// The address as `127.0.0.1:port`, also if the node listens on all addresses.
     pub(crate) fn authority(&self) -> String {
-        self.node.address().to_string()
+        format!("127.0.0.1:{}", self.node.address().port())
     }
 
     /// A whole URL.

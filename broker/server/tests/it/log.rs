@@ -29,6 +29,11 @@ impl Log {
         Self { events, _recording: set_default(Recorder(sender)), _second: second }
     }
 
+    /// Takes the events that were recorded until now, one in each line.
+    pub(crate) fn text_so_far(&mut self) -> String {
+        std::iter::from_fn(|| self.events.try_recv().ok()).collect::<Vec<_>>().join("\n")
+    }
+
     /// Waits for the next event that contains all these texts. Events before it are skipped.
     pub(crate) async fn wait_for(&mut self, texts: &[&str]) {
         let found = async {

@@ -19,6 +19,7 @@ mod log;
 mod login;
 mod modules;
 mod pages;
+mod permissions;
 mod processors;
 mod produce;
 mod raw;

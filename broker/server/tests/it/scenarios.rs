@@ -1,7 +1,8 @@
 //! Requests for each part of the interface. The contract test runs all of them and then checks that each response of
 //! the document has occurred.
 
-mod all_operations;
+mod access;
+pub(crate) mod all_operations;
 mod cluster;
 mod compaction;
 mod dashboard;
@@ -19,6 +20,7 @@ use crate::harness::Harness;
 /// Runs all scenarios.
 pub(crate) async fn run_all(harness: &Harness) {
     all_operations::run(harness).await;
+    access::run(harness).await;
     cluster::run(harness).await;
     topics::run(harness).await;
     compaction::run(harness).await;

@@ -80,10 +80,7 @@ async fn grants_groups_quotas_and_owners_are_changed_and_shown() {
         ("grant b describe --cluster", "b may now\n  describe the cluster"),
         ("revoke b describe --cluster", "revoked from b:\n  describe the cluster"),
         ("grant list b", "TO  OPERATIONS  ON\nb   read        consumer groups that begin with b-"),
-        (
-            "principal set b --groups x,y --disable",
-            "PRINCIPAL  STATE     GROUPS\nb          disabled  x, y",
-        ),
+        ("principal set b --groups x,y --disable", "PRINCIPAL  STATE     GROUPS\nb          disabled  x, y"),
         ("principal set b --groups= --enable", "PRINCIPAL  STATE    GROUPS\nb          enabled"),
         ("principal delete b", "deleted b with its tokens, grants and quotas"),
         ("principal list", "PRINCIPAL  STATE    GROUPS\na          enabled  staff"),

@@ -1,8 +1,8 @@
-//! Create, replace, list, describe, pause, resume, reset and delete processors.
+//! Create, replace, list, describe, pause, resume, reset and delete processors, and change their owners.
 
 use axum::extract::{FromRequest, Request, State};
 use http::StatusCode;
-use levada_api::{Processor, ProcessorDocument, ProcessorList, ProcessorReset, ResetProcessor};
+use levada_api::{Processor, ProcessorDocument, ProcessorList, ProcessorReset, ResetProcessor, SetProcessorOwner};
 use levada_engine::StartPosition;
 use levada_model::{Offset, ProcessorName};
 use levada_processors::ResetOutcome;
@@ -76,6 +76,27 @@ pub(super) async fn describe(
     _: NoParams,
 ) -> Result<Json<Processor>, ProblemResponse> {
     Ok(Json(processor(processors.processor(&who, &name).await.map_err(problem)?)))
+}
+
+/// Give a processor another owner
+///
+/// A processor runs with the current permissions of its owner. This needs the permission to alter the cluster.
+#[utoipa::path(put, path = "/v1/processors/{processor}/owner", operation_id = "set_processor_owner", tag = "Processors",
+    params(("processor" = String, Path, description = "The processor's name")),
+    request_body = SetProcessorOwner,
+    responses(
+        (status = 200, description = "The processor", body = Processor),
+        (status = 404, description = "`processor-not-found`"),
+        (status = 422, description = "`invalid-field`: the owner is no principal"),
+    ))]
+pub(super) async fn set_owner(
+    OpenProcessors(processors): OpenProcessors,
+    Caller(who): Caller,
+    ProcessorPath(name): ProcessorPath,
+    _: NoParams,
+    JsonBody(request): JsonBody<SetProcessorOwner>,
+) -> Result<Json<Processor>, ProblemResponse> {
+    Ok(Json(processor(processors.set_owner(&who, &name, &request.owner).await.map_err(problem)?)))
 }
 
 /// Delete a processor with its positions and its state

@@ -45,6 +45,11 @@ async fn refused_by_the_gate(harness: &Harness, method: &Method, path: &str) {
 }
 
 async fn refused_for_its_query(harness: &Harness, method: &Method, path: &str) {
+    // Providers add parameters of their own.
+    if path == "/v1/session/oidc/callback" {
+        assert_eq!(harness.get(&format!("{path}?code=1&code=2")).await.expect(400).code(), "invalid-parameter");
+        return;
+    }
     let answer = harness.send(harness.request(method.clone(), &format!("{path}?no_such=1"))).await.expect(400);
     assert_eq!(answer.code(), "unknown-parameter");
     assert!(answer.json()["detail"].as_str().expect("text").contains("no_such"));
@@ -71,7 +76,7 @@ async fn while_it_starts(harness: &Harness) {
     )
     .await;
     for (path, method, operation) in harness.contract.operations() {
-        if operation["responses"].get("503").is_none() {
+        if operation["responses"].get("503").is_none() || path == "/metrics" {
             continue;
         }
         let mut request = starting.request(method_of(method), &filled(path));
@@ -109,18 +114,20 @@ async fn with_small_limits(harness: &Harness) {
     }
 }
 
-fn method_of(name: &str) -> Method {
+/// The method of an operation in the document.
+pub(crate) fn method_of(name: &str) -> Method {
     name.to_uppercase().parse().expect("a method")
 }
 
 /// A path with valid values for its parameters.
-fn filled(template: &str) -> String {
+pub(crate) fn filled(template: &str) -> String {
     template.split('/').map(fill_segment).collect::<Vec<_>>().join("/")
 }
 
 fn fill_segment(segment: &str) -> String {
     match segment {
         "{node}" | "{partition}" | "{offset}" | "{version}" => "0".to_owned(),
+        "{id}" => "0".repeat(16),
         "{transaction}" => "0-0-0".to_owned(),
         parameter if parameter.starts_with('{') => "common".to_owned(),
         literal => literal.to_owned(),

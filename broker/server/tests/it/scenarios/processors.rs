@@ -27,6 +27,11 @@ pub(crate) async fn run(harness: &Harness) {
     harness.json(Method::POST, "/v1/processors/copy/reset", &reset).await.expect(200);
     harness.json(Method::POST, "/v1/processors/copy/reset", &json!({ "start": "now" })).await.expect(422);
     post(harness, "copy/resume").await.expect(200);
+    for (name, owner, status) in [("copy", "operator", 200), ("copy", "nobody", 422), ("none", "operator", 404)] {
+        let request =
+            harness.request(Method::PUT, &format!("/v1/processors/{name}/owner")).json(&json!({ "owner": owner }));
+        harness.send(request).await.expect(status);
+    }
     harness.json(Method::POST, "/v1/processors/copy/dry-run", &plain).await.expect(200);
     harness.json(Method::POST, "/v1/processors/copy/dry-run", &json!({})).await.expect(422);
 

@@ -1,0 +1,153 @@
+//! For each operation of the OpenAPI document: at least one request, and the permissions that it needs.
+
+/// What a request gets with all its permissions.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Outcome {
+    /// This status. Without a permission it gets 403.
+    Status(u16),
+    /// A list with this text. Without a permission the list does not have it.
+    Lists(&'static str),
+}
+
+use Outcome::{Lists, Status};
+
+/// The method, the path and an optional body; the permissions; the outcome.
+///
+/// A permission is `OPERATION KIND NAME`. Operations after a `|` would allow the request too. The rows run in this order on what
+/// `prepare` has created, which also has the values for `$NAME`.
+pub(super) type Row = (&'static str, &'static [&'static str], Outcome);
+
+const SEES_CLUSTER: &[&str] = &["describe cluster"];
+const MANAGES: &[&str] = &["alter cluster"];
+const READS_IN: &[&str] = &["read topic in"];
+const MEMBER: &[&str] = &["read group g", "read topic in"];
+
+#[rustfmt::skip]
+pub(super) const ROWS: &[Row] = &[
+    // Any principal may ask for these.
+    ("GET /v1/whoami", &[], Status(200)),
+    ("POST /v1/login-codes", &[], Status(200)),
+    ("DELETE /v1/session", &[], Status(204)),
+    (r#"POST /v1/tokens {"principal": "tester"}"#, &[], Status(201)),
+    ("POST /v1/producers {}", &[], Status(200)),
+    ("GET /v1/topic-settings", &[], Status(200)),
+    ("GET /v1/module-templates", &[], Status(200)),
+    ("GET /v1/wit", &[], Status(200)),
+    ("GET /v1/wit/types.wit", &[], Status(200)),
+    // Each frame is checked, and not the handshake.
+    ("GET /v1/ws", &[], Status(426)),
+
+    ("GET /metrics", SEES_CLUSTER, Status(200)),
+    ("GET /v1/cluster", SEES_CLUSTER, Status(200)),
+    ("GET /v1/samples", SEES_CLUSTER, Status(200)),
+    ("GET /v1/readers", SEES_CLUSTER, Status(200)),
+    ("POST /v1/cluster/elect {}", MANAGES, Status(200)),
+    (r#"POST /v1/cluster/reassign {"topic": "in", "partition": 0, "replicas": [1]}"#, MANAGES, Status(200)),
+    ("POST /v1/cluster/nodes/1/drain", MANAGES, Status(409)),
+    ("POST /v1/cluster/nodes/1/resume", MANAGES, Status(204)),
+    ("DELETE /v1/cluster/nodes/1", MANAGES, Status(409)),
+
+    ("GET /v1/topics", &["describe topic in"], Lists(r#""name":"in""#)),
+    ("GET /v1/topics", MANAGES, Lists("__consumer_offsets")),
+    ("GET /v1/topics/in", &["describe topic in"], Status(200)),
+    (r#"POST /v1/topics {"name": "new", "config": {"validator": "module:m"}}"#, &["create topic new", "read module m"], Status(201)),
+    (r#"PATCH /v1/topics/out {"config": {"validator": "module:m"}}"#, &["alter topic out", "read module m"], Status(200)),
+    (r#"POST /v1/topics/new/records {"records": [{"value": 1}]}"#, &["write topic new"], Status(200)),
+    (r#"POST /v1/topics/auto/records {"records": [{"value": 1}]}"#, &["write topic auto", "create topic auto"], Status(200)),
+    ("POST /v1/topics/new/raw 1", &["write topic new"], Status(200)),
+    ("POST /v1/topics/new/values [1]", &["write topic new"], Status(200)),
+    (r#"POST /v1/topics/new/truncate {"offsets": [{"partition": 0, "before": 1}]}"#, &["delete topic new"], Status(200)),
+    ("POST /v1/topics/new/compact", &["alter topic new"], Status(409)),
+    ("DELETE /v1/topics/new", &["delete topic new"], Status(204)),
+
+    ("GET /v1/topics/in/records", READS_IN, Status(200)),
+    ("GET /v1/topics/in/records?filter=m", &["read topic in", "read module m"], Status(200)),
+    ("GET /v1/topics/in/partitions/0/records?offset=0", READS_IN, Status(200)),
+    ("GET /v1/topics/in/partitions/0/records?offset=0&filter=m", &["read topic in", "read module m"], Status(200)),
+    ("GET /v1/topics/in/partitions/0/records/0", READS_IN, Status(200)),
+    ("GET /v1/topics/in/offsets?time=0", READS_IN, Status(200)),
+    ("GET /v1/topics/in/volume", READS_IN, Status(200)),
+    ("GET /v1/topics/__consumer_offsets/records", MANAGES, Status(200)),
+    ("GET /v1/topics/__audit/records", MANAGES, Status(200)),
+
+    (r#"POST /v1/groups/joined/members {"topics": ["in"]}"#, &["read group joined", "read topic in"], Status(201)),
+    ("GET /v1/groups", &["describe group g"], Lists(r#""group":"g""#)),
+    ("GET /v1/groups/g", &["describe group g"], Status(200)),
+    ("GET /v1/groups/g/members/$member/records?wait_ms=0", MEMBER, Status(200)),
+    (r#"POST /v1/groups/g/members/$member/records?wait_ms=0 {"cursor": "$cursor"}"#, MEMBER, Status(200)),
+    ("POST /v1/groups/g/members/$member/heartbeat", &["read group g"], Status(200)),
+    (r#"POST /v1/groups/g/members/$member/commit {"cursor": "$cursor"}"#, MEMBER, Status(200)),
+    (
+        r#"POST /v1/groups/g/members/$member/reject {"records": [{"topic": "in", "partition": 0, "offset": 0}], "reason": "r"}"#,
+        &["read group g", "read topic in", "write topic in.dead-letter"],
+        Status(200),
+    ),
+    ("POST /v1/topics/in.dead-letter/redrive {}", &["read topic in.dead-letter", "write topic in.dead-letter"], Status(200)),
+    ("DELETE /v1/groups/g/members/$member", &["read|alter group g"], Status(204)),
+    ("GET /v1/groups/g/offsets", &["describe group g"], Status(200)),
+    (r#"PUT /v1/groups/g/offsets {"offsets": [{"topic": "in", "partition": 0, "offset": 0}]}"#, MEMBER, Status(200)),
+
+    (r#"POST /v1/producers {"transactional_id": "fresh"}"#, &["write transactional_id fresh"], Status(200)),
+    ("POST /v1/transactions $idle", &["write transactional_id idle"], Status(201)),
+    ("GET /v1/transactions", &["describe transactional_id kept"], Lists(r#""kept""#)),
+    (
+        r#"POST /v1/transactions/$kept/offsets {"group": "g", "offsets": [{"topic": "in", "partition": 0, "offset": 1}]}"#,
+        &["write transactional_id kept", "read group g", "read topic in"],
+        Status(200),
+    ),
+    ("POST /v1/transactions/$kept/commit", &["write transactional_id kept"], Status(200)),
+    ("POST /v1/transactions/$dropped/abort", &["write transactional_id dropped"], Status(200)),
+    (
+        r#"POST /v1/transactions/execute {"records": [{"topic": "auto", "value": 1}],
+            "group_offsets": {"group": "g", "offsets": [{"topic": "in", "partition": 0, "offset": 0}]}}"#,
+        &["write topic auto", "read group g", "read topic in"],
+        Status(200),
+    ),
+    ("DELETE /v1/groups/g", &["delete group g"], Status(204)),
+
+    (r#"PUT /v1/modules/new {"worlds": ["transform"]}"#, &["create module new"], Status(201)),
+    (r#"PUT /v1/modules/new {"worlds": ["transform"], "upper": true}"#, &["alter module new"], Status(201)),
+    ("POST /v1/modules/new/versions/1/activate", &["alter module new"], Status(200)),
+    ("GET /v1/modules", &["describe module m"], Lists(r#""name":"m""#)),
+    ("GET /v1/modules/m", &["describe module m"], Status(200)),
+    ("GET /v1/modules/m/stats", &["describe module m"], Status(200)),
+    ("GET /v1/modules/m/logs", &["read module m"], Status(200)),
+    ("GET /v1/modules/m/versions/1/wasm", &["read module m"], Status(200)),
+    (r#"POST /v1/modules/m/dry-run {"world": "transform", "topic": "in"}"#, &["read module m", "read topic in"], Status(200)),
+    ("DELETE /v1/modules/new", &["delete module new"], Status(204)),
+
+    (
+        r#"PUT /v1/processors/new {"sources": [{"topic": "quiet"}], "steps": [{"transform": {"module": "m"}}],
+            "sink": {"topic": "out"}, "on_error": {"then": "dead_letter"}}"#,
+        &["create processor new", "read topic quiet", "read module m", "write topic out", "write topic quiet.dead-letter"],
+        Status(201),
+    ),
+    ("DELETE /v1/processors/new", &["delete processor new"], Status(204)),
+    ("GET /v1/processors", &["describe processor p"], Lists(r#""name":"p""#)),
+    ("GET /v1/processors/p", &["describe processor p"], Status(200)),
+    ("GET /v1/processors/p/logs", &["read processor p"], Status(200)),
+    ("GET /v1/processors/p/state", &["read processor p", "read topic quiet"], Status(409)),
+    ("GET /v1/processors/p/explain?key=k", &["read processor p", "read topic quiet"], Status(409)),
+    (r#"POST /v1/processors/p/dry-run {"sources": [{"topic": "in"}], "sink": {"topic": "out"}}"#, READS_IN, Status(200)),
+    ("POST /v1/processors/p/pause", &["alter processor p"], Status(200)),
+    (r#"POST /v1/processors/p/reset {"start": "earliest"}"#, &["alter processor p"], Status(200)),
+    ("POST /v1/processors/p/resume", &["alter processor p"], Status(200)),
+    (r#"PUT /v1/processors/p/owner {"owner": "other"}"#, MANAGES, Status(200)),
+
+    (r#"POST /v1/tickets {"topics": ["in", "out"]}"#, &["read topic in", "read topic out"], Status(201)),
+    (r#"POST /v1/tokens {"principal": "other"}"#, MANAGES, Status(201)),
+    ("GET /v1/tokens", MANAGES, Lists(r#""principal":"other""#)),
+    ("POST /v1/tokens/$token/rotate {}", MANAGES, Status(201)),
+    ("DELETE /v1/tokens/$token", MANAGES, Status(204)),
+    ("GET /v1/principals", SEES_CLUSTER, Status(200)),
+    ("GET /v1/principals/other", SEES_CLUSTER, Status(200)),
+    (r#"PATCH /v1/principals/tester {"groups": ["g"]}"#, MANAGES, Status(200)),
+    ("GET /v1/grants", SEES_CLUSTER, Status(200)),
+    (r#"POST /v1/grants {"presets": [{"to": "other", "preset": "admin", "prefix": ""}]}"#, MANAGES, Status(200)),
+    (r#"POST /v1/grants/revoke {"presets": [{"to": "other", "preset": "admin", "prefix": ""}]}"#, MANAGES, Status(200)),
+    ("GET /v1/quotas", SEES_CLUSTER, Status(200)),
+    (r#"PATCH /v1/quotas/other {"connections": 1}"#, MANAGES, Status(200)),
+    ("GET /v1/storage-quotas", SEES_CLUSTER, Status(200)),
+    (r#"PATCH /v1/storage-quotas {"quotas": [{"prefix": "none", "max_bytes": 1}]}"#, MANAGES, Status(200)),
+    ("DELETE /v1/principals/other", MANAGES, Status(204)),
+];
