@@ -87,6 +87,6 @@ pub use transactions::{
     PendingOffsets, TransactionList, TransactionOffsets, TransactionState,
 };
 pub use ws::{
-    BadFrame, ClientFrame, Credit, FrameId, Produce, ServerFrame, SkipCause, StreamFilter, StreamForm, StreamGap,
-    StreamMember, StreamOf, StreamStart, Subscribe, WsLimits, read_frame,
+    Authenticate, BadFrame, ClientFrame, Credit, FrameId, Produce, ServerFrame, SkipCause, StreamFilter, StreamForm,
+    StreamGap, StreamMember, StreamOf, StreamStart, Subscribe, WsLimits, read_frame,
 };

@@ -14,6 +14,7 @@ mod pages;
 mod processors;
 mod produce;
 mod read;
+mod throttle;
 mod topics;
 mod transactions;
 mod ws;

@@ -11,7 +11,9 @@ use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, Unexpected, Visit
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-pub use frame::{BadFrame, ClientFrame, Credit, Produce, StreamFilter, StreamForm, StreamOf, StreamStart, Subscribe};
+pub use frame::{
+    Authenticate, BadFrame, ClientFrame, Credit, Produce, StreamFilter, StreamForm, StreamOf, StreamStart, Subscribe,
+};
 
 use super::FrameId;
 use crate::error::echo;
@@ -37,7 +39,7 @@ pub fn read_frame(frame: &Bytes) -> Result<ClientFrame, BadFrame> {
 }
 
 /// The names of all members of all frames.
-const NAMES: [&str; 22] = [
+const NAMES: [&str; 23] = [
     "assignor",
     "assignor_config",
     "session_timeout_ms",
@@ -60,8 +62,9 @@ const NAMES: [&str; 22] = [
     "bytes",
     "topic",
     "acks",
+    "token",
 ];
-const TYPES: &str = "subscribe, credit, commit, unsubscribe, produce, ping";
+const TYPES: &str = "subscribe, credit, commit, unsubscribe, produce, ping, authenticate";
 
 /// The names of the members that configure a group's member, except its topics.
 const JOIN_NAMES: [&str; 7] = [
@@ -117,6 +120,10 @@ impl<'f> Members<'f> {
             "ping" => {
                 self.kind = "ping";
                 ClientFrame::Ping { id: self.take("id")? }
+            }
+            "authenticate" => {
+                self.kind = "authenticate";
+                ClientFrame::Authenticate(Authenticate { id: self.take("id")?, token: self.need("token")? })
             }
             other => return Err(invalid_member("type", format!("unknown type {:?}; allowed: {TYPES}", echo(other)))),
         })

@@ -86,9 +86,9 @@ pub enum ServerFrame {
         /// The subscription.
         id: FrameId,
     },
-    /// A request was rejected, or a subscription has ended.
+    /// A request was rejected, or a subscription or the login has ended.
     Error {
-        /// The subscription or request; null if it is unknown.
+        /// The subscription or request; null if it is unknown, and for the login.
         id: Option<FrameId>,
         /// The error.
         problem: Box<Problem>,
@@ -97,6 +97,19 @@ pub enum ServerFrame {
     Goaway {
         /// The reason.
         reason: &'static str,
+    },
+    /// The login ends soon. The client can continue with `authenticate`.
+    Expiring {
+        /// The time until it ends. It is no time of day, since the clock of a client may be wrong.
+        expires_in_ms: u64,
+    },
+    /// The socket continues with the credential of an `authenticate`.
+    Authenticated {
+        /// The id of the `authenticate`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        id: Option<FrameId>,
+        /// The time until the new login ends; null if it does not expire.
+        expires_in_ms: Option<u64>,
     },
     /// The response to a `ping`.
     Pong {

@@ -8,6 +8,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::HeaderMap;
+use levada_access::Quota;
 use levada_api::media::EVENT_STREAM;
 use levada_api::{ErrorCode, ModuleLogLevel, Problem, echo};
 use levada_extension::LogLevel;
@@ -16,6 +17,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::request::{Params, last_event_id};
 use crate::response::streamed;
+use crate::routes::throttle::Throttle;
 use crate::state::AppState;
 
 /// How often an event stream reads new lines.
@@ -26,17 +28,26 @@ pub(super) trait LogReader: Send + 'static {
     /// A comment that sends the head of the response at once, also if nothing was logged.
     const GREETING: &'static str;
 
-    /// Writes the events for new lines.
+    /// Checks that the log exists, and that the client may read it.
+    fn check(&self) -> impl Future<Output = Result<(), Problem>> + Send;
+
+    /// Checks the same, and writes the events for new lines.
     fn read(&mut self, out: &mut String) -> impl Future<Output = Result<(), Problem>> + Send;
 }
 
-/// The response. It ends after an error, and when the server shuts down.
-pub(super) fn respond<R: LogReader>(state: AppState, reader: R) -> Response {
-    let events = stream::unfold(Some((state, reader)), |running| async move {
-        let (state, mut reader) = running?;
+/// The response. It ends after an error, and when the server shuts down. While the quota is used up, it has only heartbeats.
+///
+/// # Errors
+/// If the log cannot be read now.
+pub(super) async fn respond<R: LogReader>(state: AppState, throttle: Throttle, reader: R) -> Result<Response, Problem> {
+    reader.check().await?;
+    let events = stream::unfold(Some((state, throttle.clone(), reader)), |running| async move {
+        let (state, throttle, mut reader) = running?;
         let (mut out, begun) = (String::new(), Instant::now());
         loop {
-            if let Err(problem) = reader.read(&mut out).await {
+            let is_paused = throttle.check(Quota::BytesOut).is_err();
+            let read = if is_paused { reader.check().await } else { reader.read(&mut out).await };
+            if let Err(problem) = read {
                 write_event(&mut out, Some("problem"), None, &problem);
                 return Some((Bytes::from(out), None));
             }
@@ -44,7 +55,7 @@ pub(super) fn respond<R: LogReader>(state: AppState, reader: R) -> Response {
                 out.push_str("event: heartbeat\ndata: {}\n\n");
             }
             if !out.is_empty() {
-                return Some((Bytes::from(out), Some((state, reader))));
+                return Some((Bytes::from(out), Some((state, throttle, reader))));
             }
             // The engine sends no notification of new lines, so that logging costs a module's callers no more.
             if timeout(READ_INTERVAL.min(state.heartbeat()), state.closing()).await.is_ok() {
@@ -53,7 +64,7 @@ pub(super) fn respond<R: LogReader>(state: AppState, reader: R) -> Response {
         }
     });
     let events = stream::iter([Bytes::from(R::GREETING)]).chain(events);
-    streamed(Body::from_stream(events.map(Ok::<_, Infallible>)), EVENT_STREAM)
+    Ok(throttle.count_response(streamed(Body::from_stream(events.map(Ok::<_, Infallible>)), EVENT_STREAM)))
 }
 
 /// Reads `from=` and `limit=` of a request for one page.

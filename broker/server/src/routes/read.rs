@@ -6,6 +6,7 @@ mod event_stream;
 pub(crate) mod params;
 mod partition;
 mod partition_read;
+mod permissions;
 mod record;
 mod response;
 mod topic;
@@ -13,6 +14,7 @@ mod volume;
 
 pub(crate) use event_stream::set_position;
 pub(crate) use partition_read::{NextItem, PartitionRead};
+pub(crate) use permissions::ReadPermissions;
 pub(crate) use response::{PIECE_BYTES, gaps, group_json, new_piece, write_record};
 
 use crate::openapi::{ApiRouter, operation};

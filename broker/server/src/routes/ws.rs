@@ -9,6 +9,7 @@ mod channels;
 mod credit;
 mod frame_queue;
 mod handshake;
+mod login;
 mod member;
 mod produce;
 mod session;
@@ -38,16 +39,16 @@ pub(super) fn routes() -> ApiRouter {
 
 /// Open a WebSocket
 ///
-/// Frames are JSON objects with a `type`: `subscribe`, `credit`, `commit`, `unsubscribe`, `produce` and `ping` from the client;
-/// `welcome`, `subscribed`, `records`, `committed`, `produced`, `caught_up`, `gap`, `rebalance`, `unsubscribed`, `error`, `goaway`
-/// and `pong` from the server. `broker/docs/formats/websocket.md` describes all of them.
+/// Frames are JSON objects with a `type`: `subscribe`, `credit`, `commit`, `unsubscribe`, `produce`, `authenticate` and `ping` from
+/// the client; `welcome`, `subscribed`, `records`, `committed`, `produced`, `caught_up`, `gap`, `rebalance`, `unsubscribed`,
+/// `expiring`, `authenticated`, `error`, `goaway` and `pong` from the server. `broker/docs/formats/websocket.md` describes all of them.
 #[utoipa::path(get, path = "/v1/ws", operation_id = "open_socket", tag = "WebSocket",
     params(
         ("Upgrade" = Option<String>, Header, description = "`websocket`"),
         ("Connection" = Option<String>, Header, description = "`Upgrade`"),
         ("Sec-WebSocket-Version" = Option<String>, Header, description = "`13`"),
         ("Sec-WebSocket-Key" = Option<String>, Header, description = "16 random bytes as base64"),
-        ("Sec-WebSocket-Protocol" = Option<String>, Header, description = "If this header is present, it must contain `levada.v1`"),
+        ("Sec-WebSocket-Protocol" = Option<String>, Header, description = "If this header is present, it must contain `levada.v1`. A second protocol `levada.token.TOKEN` logs in"),
     ),
     responses(
         (status = 101, description = "The connection is a WebSocket from now on"),
@@ -76,7 +77,7 @@ async fn open_socket(
         headers.insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(handshake::PROTOCOL));
     }
     tokio::spawn(async move {
-        let _permit = offer.connection.permit;
+        let _counted = (offer.connection.permit, offer.connection.client);
         match offer.upgrade.await {
             Ok(upgraded) => {
                 let open = state.metrics().open_websocket();

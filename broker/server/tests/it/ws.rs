@@ -4,6 +4,8 @@ pub(crate) mod client;
 mod frames;
 mod groups;
 mod life;
+mod logins;
 mod opening;
 mod produce;
+mod quotas;
 mod stream;

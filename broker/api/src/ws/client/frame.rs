@@ -1,5 +1,7 @@
 //! The frames of a client. Not here: how they are read.
 
+use std::fmt;
+
 use bytes::Bytes;
 use serde::Deserialize;
 
@@ -33,6 +35,23 @@ pub enum ClientFrame {
         /// Returned with the `pong`.
         id: Option<FrameId>,
     },
+    /// Continues the socket with another credential of its principal.
+    Authenticate(Authenticate),
+}
+
+/// A new credential for a socket.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Authenticate {
+    /// Returned with the response.
+    pub id: Option<FrameId>,
+    /// A token, a JWT or a ticket. The output of `Debug` omits it.
+    pub token: String,
+}
+
+impl fmt::Debug for Authenticate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Authenticate").field("id", &self.id).finish_non_exhaustive()
+    }
 }
 
 /// The description of a subscription.

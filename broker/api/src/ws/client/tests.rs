@@ -173,6 +173,14 @@ fn an_invalid_frame_is_reported_with_its_id_and_a_pointer() {
 }
 
 #[test]
+fn the_credential_of_authenticate_is_read_and_never_printed() {
+    let frame = read(r#"{"type":"authenticate","token":"lvd_secret"}"#).expect("valid");
+    assert!(!format!("{frame:?}").contains("secret"), "{frame:?}");
+    assert_eq!(frame, ClientFrame::Authenticate(Authenticate { id: None, token: "lvd_secret".into() }));
+    assert_eq!(read(r#"{"type":"authenticate"}"#).expect_err("no token").problem.detail, "the field token is missing");
+}
+
+#[test]
 fn depth_costs_nothing() {
     let deep = format!(r#"{{"type":"ping","id":{}1{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
     assert_eq!(read(&deep).expect_err("no id").problem.errors[0].pointer, "/id");

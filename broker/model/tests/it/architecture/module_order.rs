@@ -126,6 +126,7 @@ const ORDERS: &[Order] = &[
         folder: "broker/server/src/routes",
         parent: &["routes"],
         modules: &[
+            "throttle",
             "read",
             "produce",
             "groups",

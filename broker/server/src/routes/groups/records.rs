@@ -2,6 +2,7 @@
 
 use axum::extract::{FromRequest, Request, State};
 use axum::response::Response;
+use levada_access::Quota;
 use levada_api::{
     ErrorCode, GroupHeartbeat, GroupRecords, OffsetReset, Problem, ReadGroup, ResetCause, ValueForm, echo,
 };
@@ -17,6 +18,7 @@ use crate::request::{JsonBody, MemberPath, Params};
 use crate::response::ProblemResponse;
 use crate::routes::read::group_json;
 use crate::routes::read::params::{SizeParams, Sizes, sizes, value_form};
+use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenEngine};
 
 /// The path of a member.
@@ -110,6 +112,7 @@ async fn fetch(
     ReadParams { sizes: Sizes { max_records, max_bytes, wait }, form }: ReadParams,
     cursor: Option<GroupCursor>,
 ) -> Result<Response, ProblemResponse> {
+    let throttle = Throttle::admit(&engine, &who, Quota::BytesOut)?;
     let fetch = GroupFetch { cursor, max_records, max_bytes, wait };
     let fetched = engine.fetch_group(&who, &group, &member, fetch).await;
     let fetched = fetched.map_err(|error| member_problem(&group, error, |_| String::new()))?;
@@ -120,7 +123,7 @@ async fn fetch(
     };
     let rest = serde_json::to_string(&rest).expect("it is plain data");
     let members = rest.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).expect("it is an object");
-    Ok(group_json(fetched.parts, form, members)?)
+    Ok(throttle.count_response(group_json(fetched.parts, form, members)?))
 }
 
 /// Reads a member's cursor; none if it is empty.

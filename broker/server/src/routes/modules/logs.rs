@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::HeaderMap;
+use levada_access::Quota;
 use levada_api::media::{EVENT_STREAM, JSON};
 use levada_api::{ModuleLog, ModuleStats, Problem};
 use levada_engine::ModuleError;
@@ -17,6 +18,7 @@ use crate::problems::modules::problem;
 use crate::request::{ModulePath, Params, accepts, digits};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::log_stream::{LogReader, last_event, page_params, respond, write_dropped, write_event};
+use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenBackend};
 
 /// Read a module's log
@@ -55,13 +57,14 @@ pub(super) async fn logs(
     if is_stream {
         params.finish()?;
         let position = last_event(&headers, position_after)?;
-        // An error is returned before the stream begins, if there is one now.
-        page(&backend, &who, &name, version, 0, 0).await.map_err(problem)?;
-        return Ok(respond(state, Reader { backend, who, name, version, position, dropped: 0 }));
+        let throttle = Throttle::new(&backend.engine, &who);
+        return Ok(respond(state, throttle, Reader { backend, who, name, version, position, dropped: 0 }).await?);
     }
     let (from, limit) = page_params(&mut params)?;
     params.finish()?;
-    Ok(Json(page(&backend, &who, &name, version, from, limit).await.map_err(problem)?).into_response())
+    let throttle = Throttle::admit(&backend.engine, &who, Quota::BytesOut)?;
+    let page = page(&backend, &who, &name, version, from, limit).await.map_err(problem)?;
+    Ok(throttle.count_response(Json(page).into_response()))
 }
 
 /// Read a module's statistics
@@ -161,6 +164,10 @@ struct Reader {
 
 impl LogReader for Reader {
     const GREETING: &'static str = ": the log of a module\n\n";
+
+    async fn check(&self) -> Result<(), Problem> {
+        page(&self.backend, &self.who, &self.name, self.version, 0, 0).await.map(drop).map_err(problem)
+    }
 
     async fn read(&mut self, out: &mut String) -> Result<(), Problem> {
         self.read_new(out).await.map_err(problem)

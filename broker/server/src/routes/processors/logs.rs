@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::HeaderMap;
+use levada_access::Quota;
 use levada_api::media::{EVENT_STREAM, JSON};
 use levada_api::{Problem, ProcessorLog, ProcessorLogLine};
 use levada_model::limits::MODULE_LOG_LINES_MAX;
@@ -15,7 +16,8 @@ use crate::problems::processors::problem;
 use crate::request::{Params, ProcessorPath, accepts, json_integer};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::log_stream::{LogReader, last_event, log_level, page_params, respond, write_dropped, write_event};
-use crate::state::{AppState, Caller, OpenProcessors};
+use crate::routes::throttle::Throttle;
+use crate::state::{AppState, Caller, OpenEngine, OpenProcessors};
 
 /// Read a processor's log
 ///
@@ -38,6 +40,7 @@ use crate::state::{AppState, Caller, OpenProcessors};
     ))]
 pub(super) async fn logs(
     State(state): State<AppState>,
+    OpenEngine(engine): OpenEngine,
     OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
@@ -48,13 +51,12 @@ pub(super) async fn logs(
     if accepts(&headers, &[JSON, EVENT_STREAM])? == EVENT_STREAM {
         params.finish()?;
         reader.next = last_event(&headers, json_integer)?.map_or(0, |last| last + 1);
-        // An error is returned before the stream begins, if there is one now.
-        reader.page(0, 0).await?;
-        return Ok(respond(state, reader));
+        return Ok(respond(state, Throttle::new(&engine, &reader.who), reader).await?);
     }
     let (from, limit) = page_params(&mut params)?;
     params.finish()?;
-    Ok(Json(reader.page(from, limit).await?).into_response())
+    let throttle = Throttle::admit(&engine, &reader.who, Quota::BytesOut)?;
+    Ok(throttle.count_response(Json(reader.page(from, limit).await?).into_response()))
 }
 
 struct Reader {
@@ -81,6 +83,10 @@ impl Reader {
 
 impl LogReader for Reader {
     const GREETING: &'static str = ": the log of a processor\n\n";
+
+    async fn check(&self) -> Result<(), Problem> {
+        self.page(0, 0).await.map(drop)
+    }
 
     async fn read(&mut self, out: &mut String) -> Result<(), Problem> {
         let mut log = self.page(self.next, MODULE_LOG_LINES_MAX).await?;

@@ -5,6 +5,8 @@
 //! batch and its results, however long it is. If the client disconnects, the lines that the engine has accepted are stored.
 //!
 //! The response to a body of a known length begins only when a line is stored, so that its status can say that none was.
+//!
+//! A quota slows the loop down, and rejects no line. When the login ends, the upload ends too.
 
 use std::time::Duration;
 
@@ -14,6 +16,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 use http::header;
+use levada_access::Quota;
 use levada_api::media::NDJSON;
 use levada_api::{ErrorCode, LineAnswer, Problem, RecordIn, ResultsWord, parse_record};
 use levada_engine::{Acks, Idempotence, Placed, ProduceError, ProduceRecord, ProduceRequest, Produced};
@@ -24,9 +27,11 @@ use super::Target;
 use super::lines::{Line, LineSplitter};
 use super::options::{self, Query, Trace};
 use super::refusal::Refusal;
+use crate::problems::denied;
 use crate::problems::produce::{append, line, line_record, no_pointer, problem};
 use crate::request::{BodyStream, memory_full, with_cause};
 use crate::response::{ProblemResponse, streamed};
+use crate::routes::throttle::{Throttle, pause};
 use crate::state::AppState;
 
 /// Most lines of one batch.
@@ -54,8 +59,11 @@ pub(super) async fn produce(
     let line_bytes_max = state.limits().bytes_max;
     let expects_continue = headers.contains_key(header::EXPECT);
     let has_length = headers.contains_key(header::CONTENT_LENGTH);
+    let throttle = Throttle::new(&target.engine, &target.who);
+    let request = throttle.clone().count_request(request);
     let mut upload = Upload {
         target,
+        throttle,
         acks: query.acks,
         results: query.results.unwrap_or_default(),
         once: transaction
@@ -71,6 +79,8 @@ pub(super) async fn produce(
         refusal: has_length.then(Refusal::default),
         state: State::Reading,
     };
+    // Before the response begins, since `100 Continue` cannot follow it.
+    upload.wait_for_quota().await?;
     let first = if has_length { Some(Ok(upload.until_stored().await?)) } else { None };
     if expects_continue && !has_length {
         upload.send_continue().await;
@@ -111,6 +121,7 @@ struct Sent {
 
 struct Upload {
     target: Target,
+    throttle: Throttle,
     acks: Acks,
     results: ResultsWord,
     once: Idempotence,
@@ -202,22 +213,45 @@ impl Upload {
                 if std::mem::replace(&mut is_long, true) {
                     tokio::task::yield_now().await;
                 }
-                tokio::select! {
-                    biased;
-                    piece = self.body.next() => piece,
-                    // Later lines would not be stored.
-                    () = self.app.closing() => {
-                        Err(Problem::new(ErrorCode::ShuttingDown, "the broker is shutting down"))
-                    }
-                }
+                self.next_piece().await
             } else {
-                match self.body.next().now_or_never() {
+                match self.arrived_piece() {
                     Some(piece) => piece,
                     None => return sent,
                 }
             };
             self.handle(piece);
         }
+    }
+
+    /// Waits for the next piece of the body; none at its end.
+    async fn next_piece(&mut self) -> Result<Option<Bytes>, Problem> {
+        self.wait_for_quota().await?;
+        tokio::select! {
+            biased;
+            piece = self.body.next() => piece,
+            problem = until_interrupted(&self.target, &self.app) => Err(problem),
+        }
+    }
+
+    /// Waits until the quota allows more of the body to be read.
+    async fn wait_for_quota(&mut self) -> Result<(), Problem> {
+        while let Err(exceeded) = self.throttle.check(Quota::BytesIn) {
+            tokio::select! {
+                () = pause(exceeded) => {}
+                problem = until_interrupted(&self.target, &self.app) => return Err(problem),
+            }
+            // Restarts the time of the unfinished line: the client is not the reason for this delay.
+            self.body.keep_line(0)?;
+            self.body.keep_line(self.splitter.unfinished_bytes())?;
+        }
+        Ok(())
+    }
+
+    /// The next piece, if it has arrived and the quota allows it.
+    fn arrived_piece(&mut self) -> Option<Result<Option<Bytes>, Problem>> {
+        self.throttle.check(Quota::BytesIn).ok()?;
+        self.body.next().now_or_never()
     }
 
     /// Handles the next piece of the body, its end, or an error.
@@ -290,6 +324,8 @@ impl Upload {
                     }
                     waiting.retain(|at| outcomes[*at].is_none());
                 }
+                // The modules of the topic have used up their time. The next try also sees a shutdown and the end of the login.
+                Err(ProduceError::Quota(exceeded)) => pause(exceeded).await,
                 Err(error) => {
                     let problem = problem(error, no_pointer);
                     waiting.drain(..).for_each(|at| outcomes[at] = Some(Err(problem.clone())));
@@ -330,7 +366,8 @@ impl Upload {
                         refusal.add(line, &problem);
                     }
                     // Later lines will not be stored either, and the shutdown does not wait for the end of the body.
-                    if problem.code == ErrorCode::ShuttingDown && matches!(self.state, State::Reading) {
+                    let is_last = matches!(problem.code, ErrorCode::ShuttingDown | ErrorCode::Unauthenticated);
+                    if is_last && matches!(self.state, State::Reading) {
                         self.state = State::Ended(Some(Box::new(problem.clone())));
                     }
                     LineAnswer::Refused { line, problem: Box::new(problem) }
@@ -354,6 +391,15 @@ impl Upload {
         let mut out = Vec::new();
         write_line(&mut out, &LineAnswer::Done { done: problem.is_none(), accepted, refused, problem });
         Some(out.into())
+    }
+}
+
+/// Returns when later lines would not be stored: the login has ended, or the broker shuts down.
+async fn until_interrupted(Target { engine, who, .. }: &Target, app: &AppState) -> Problem {
+    let check = || engine.check_login(who);
+    tokio::select! {
+        ended = engine.until_denied(who, &check) => denied(&ended),
+        () = app.closing() => Problem::new(ErrorCode::ShuttingDown, "the broker is shutting down"),
     }
 }
 

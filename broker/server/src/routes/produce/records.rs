@@ -4,6 +4,7 @@ use axum::extract::{FromRequest, Request, State};
 use axum::response::{IntoResponse, Response};
 use bytes::BytesMut;
 use http::{HeaderName, HeaderValue};
+use levada_access::Quota;
 use levada_api::media::{JSON, NDJSON, RECORD_BATCH};
 use levada_api::{
     AcksWord, ErrorCode, LineAnswer, Problem, ProduceAnswer, ProduceBody, ProduceRecord, ResultsWord, parse_records,
@@ -18,6 +19,7 @@ use crate::openapi::Binary;
 use crate::problems::produce;
 use crate::request::{BodyBytes, Params, TopicPath, accepts, content_type, read_json, unsupported_media_type};
 use crate::response::ProblemResponse;
+use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenEngine};
 
 /// The media types that a POST accepts (W3C LDP §7.1).
@@ -116,6 +118,7 @@ async fn produce_json(
     let expected_offset = options::expected_offset(headers)?;
     let trace = Trace::of(headers);
 
+    let request = Throttle::admit(&target.engine, &target.who, Quota::BytesIn)?.count_request(request);
     let parsed = read_json(request, state, move |body| {
         let parsed = parse_records(body).map_err(produce::body)?;
         Ok((parsed, once.of_body(|| Sha256::digest(body).into())))
@@ -160,6 +163,7 @@ async fn produce_batches(
     let transaction = options::transaction(headers, query.acks)?;
     let expected_offset = options::expected_offset(headers)?;
 
+    let request = Throttle::admit(&target.engine, &target.who, Quota::BytesIn)?.count_request(request);
     let BodyBytes(bytes, _held) = BodyBytes::from_request(request, state).await?;
     if bytes.is_empty() {
         return Err(Problem::new(ErrorCode::InvalidBatch, "the body is empty; it needs at least one batch").into());

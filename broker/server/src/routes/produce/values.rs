@@ -9,6 +9,7 @@ use axum::extract::{FromRequest, Request, State};
 use axum::response::Response;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
+use levada_access::Quota;
 use levada_api::media::JSON;
 use levada_api::{AcksWord, ErrorCode, Problem, ProduceAnswer};
 use levada_engine::{Idempotence, ProduceError, ProduceRecord, ProduceRequest};
@@ -24,6 +25,7 @@ use super::response::{self, RequestInfo};
 use crate::problems::produce;
 use crate::request::{BodyBytes, Params, TopicPath, accepts, compression_of, memory_full};
 use crate::response::ProblemResponse;
+use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenEngine};
 use reading::{Reading, ReadingParams};
 
@@ -94,6 +96,7 @@ pub(super) async fn produce_values(
     let expected_offset = options::expected_offset(headers)?;
     let trace = Trace::of(headers);
 
+    let request = Throttle::admit(&engine, &who, Quota::BytesIn)?.count_request(request);
     let BodyBytes(body, held) = BodyBytes::from_request(request, &state).await?;
     let work_bytes = if compression_of(&body).is_some() { bytes_max } else { body.len() };
     let read = run_cpu_work(CpuWork::Unpack, work_bytes, move || {

@@ -1,26 +1,29 @@
 //! A topic as an event stream without an end (`text/event-stream`, WHATWG HTML §9.2), which a client can resume.
 //!
 //! The next chunk is read when the connection has accepted the last one. So a reader that stalls costs the buffers of its
-//! connection and one chunk, and is never closed for being slow. The stream ends when the client disconnects, or reads nothing
-//! for `--write-timeout-ms`.
+//! connection and one chunk, and is never closed for being slow. The stream ends when the client disconnects, reads nothing
+//! for `--write-timeout-ms`, or may not read any more. While a quota is used up, it sends only heartbeats.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use super::ReadPermissions;
 use super::partition_read::{NextItem, PartitionRead};
 use super::response::{PIECE_BYTES, finished, new_piece, write_record};
 use crate::cursor::encode_topic;
 use crate::problems::fetch;
 use crate::readers::Registration;
 use crate::response::{RETRY_MS, streamed};
+use crate::routes::throttle::{Throttle, pause};
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::stream;
+use levada_access::Quota;
 use levada_api::media::EVENT_STREAM;
 use levada_api::{Problem, Rendering};
-use levada_engine::{FetchError, Positions, TopicReader};
+use levada_engine::{FetchError, Fetched, Positions, TopicReader};
 use levada_model::{Offset, PartitionIndex};
 use tokio::time::Instant;
 
@@ -32,6 +35,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// The stream as a response.
 pub(super) fn response(
     reader: TopicReader,
+    permissions: ReadPermissions,
+    throttle: Throttle,
     registration: Registration,
     rendering: Rendering,
     heartbeat: Duration,
@@ -39,6 +44,8 @@ pub(super) fn response(
     let stream = EventStream {
         cursor: reader.positions(),
         reader: reader.patient(),
+        permissions,
+        throttle: throttle.clone(),
         rendering,
         heartbeat,
         next_heartbeat: Instant::now() + heartbeat,
@@ -50,7 +57,7 @@ pub(super) fn response(
         let events = stream.step().await?;
         Some((Ok::<_, Infallible>(events), stream))
     });
-    streamed(Body::from_stream(events), EVENT_STREAM)
+    throttle.count_response(streamed(Body::from_stream(events), EVENT_STREAM))
 }
 
 enum State {
@@ -64,6 +71,8 @@ enum State {
 
 struct EventStream {
     reader: TopicReader,
+    permissions: ReadPermissions,
+    throttle: Throttle,
     /// The position after everything that was written.
     cursor: Positions,
     rendering: Rendering,
@@ -91,9 +100,7 @@ impl EventStream {
             }
             State::Running => {}
         }
-        if self.parts.is_empty()
-            && let Err(error) = self.read_chunk().await
-        {
+        if let Err(error) = self.fill().await {
             let problem = fetch::problem(&error);
             if self.reader.pass_failed(&error) {
                 self.cursor = self.reader.positions();
@@ -115,16 +122,28 @@ impl EventStream {
         Some(finished(out))
     }
 
-    /// Reads the next chunk. Returns without records only when a heartbeat is due.
-    async fn read_chunk(&mut self) -> Result<(), FetchError> {
+    /// Reads the next chunk, unless a part of the last one is left. Returns without records only when a heartbeat is due.
+    async fn fill(&mut self) -> Result<(), FetchError> {
         loop {
-            let wait = self.next_heartbeat.saturating_duration_since(Instant::now());
-            let parts = self.reader.next(CHUNK_RECORDS_MAX, CHUNK_BYTES, wait).await?;
-            self.parts = parts.into_iter().map(PartitionRead::new).collect();
+            self.permissions.check()?;
+            if !self.parts.is_empty() {
+                return Ok(());
+            }
+            match self.read_chunk().await {
+                Ok(parts) => self.parts = parts.into_iter().map(PartitionRead::new).collect(),
+                Err(FetchError::Quota(exceeded)) => pause(exceeded).await,
+                Err(error) => return Err(error),
+            }
             if !self.parts.is_empty() || Instant::now() >= self.next_heartbeat {
                 return Ok(());
             }
         }
+    }
+
+    async fn read_chunk(&mut self) -> Result<Vec<Fetched>, FetchError> {
+        self.throttle.check(Quota::BytesOut).map_err(FetchError::Quota)?;
+        let wait = self.next_heartbeat.saturating_duration_since(Instant::now());
+        self.reader.next(CHUNK_RECORDS_MAX, CHUNK_BYTES, wait).await
     }
 
     /// Writes what was read until the piece is full.

@@ -2,6 +2,7 @@
 
 use axum::response::Response;
 use http::HeaderMap;
+use levada_access::Quota;
 use levada_api::media::{JSON, NDJSON, RECORD_BATCH};
 use levada_api::{ErrorCode, PartitionRecords, Problem, ReadRecord};
 use levada_engine::{FetchRequest, Fetched};
@@ -13,6 +14,7 @@ use crate::openapi::Binary;
 use crate::problems::fetch;
 use crate::request::{Params, PartitionPath, accepts};
 use crate::response::ProblemResponse;
+use crate::routes::throttle::Throttle;
 use crate::state::{Caller, OpenEngine};
 
 /// Read a partition
@@ -71,6 +73,7 @@ pub(super) async fn read_partition(
     let form = value_form(&mut params)?;
     let filter = FilterRequest::read(&mut params)?;
     params.finish()?;
+    let throttle = Throttle::admit(&engine, &who, Quota::BytesOut)?;
     let filter = match filter {
         Some(_) if media == RECORD_BATCH => {
             let detail = "a filter does not work with record batches, which are returned as they are stored";
@@ -82,14 +85,14 @@ pub(super) async fn read_partition(
     let request =
         FetchRequest { from, max_records, max_bytes, wait, isolation, filter, as_stored: media == RECORD_BATCH };
     let fetched = engine.fetch(&who, &topic, partition, request).await.map_err(|error| fetch::problem(&error))?;
-    Ok(match media {
+    Ok(throttle.count_response(match media {
         RECORD_BATCH => response::batches(fetched),
         NDJSON => response::ndjson(fetched, form)?,
         _ => {
             let rest = offsets_as_members(&fetched);
             response::json(vec![fetched], form, &rest)?
         }
-    })
+    }))
 }
 
 fn offsets_as_members(fetched: &Fetched) -> String {

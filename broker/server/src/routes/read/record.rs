@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
+use levada_access::Quota;
 use levada_api::media::{JSON, OCTET_STREAM};
 use levada_api::{ErrorCode, FormatWord, IsolationWord, Problem, ReadRecord, Rendering};
 use levada_engine::{FetchError, FetchRequest, Isolation, StartPosition};
@@ -16,6 +17,7 @@ use crate::openapi::Binary;
 use crate::problems::fetch;
 use crate::request::{OffsetPath, Params, PartitionPath, accepts};
 use crate::response::ProblemResponse;
+use crate::routes::throttle::Throttle;
 use crate::state::{Caller, OpenEngine};
 
 /// Types that a browser shows without running anything. Browsers download all other types, so that a record can never be a page
@@ -64,6 +66,7 @@ pub(super) async fn read_record(
     if !is_raw {
         accepts(&headers, &[JSON])?;
     }
+    let throttle = Throttle::admit(&engine, &who, Quota::BytesOut)?;
     let request = FetchRequest {
         from: StartPosition::Offset(offset),
         max_records: 1,
@@ -84,11 +87,11 @@ pub(super) async fn read_record(
     let Some(found) = first.filter(|record| record.offset == offset) else {
         return Err(no_record(offset).into());
     };
-    let Some(form) = form else { return Ok(raw(found)) };
+    let Some(form) = form else { return Ok(throttle.count_response(raw(found))) };
     let mut out = Vec::new();
     write_record(&mut out, None, partition, &found, Rendering { form, one_line: false });
     out.push(b'\n');
-    Ok(([(header::CONTENT_TYPE, JSON)], out).into_response())
+    Ok(throttle.count_response(([(header::CONTENT_TYPE, JSON)], out).into_response()))
 }
 
 fn no_record(offset: Offset) -> Problem {

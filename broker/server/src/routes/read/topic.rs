@@ -4,18 +4,20 @@
 use axum::extract::State;
 use axum::response::Response;
 use http::HeaderMap;
+use levada_access::Quota;
 use levada_api::media::{EVENT_STREAM, JSON};
 use levada_api::{ErrorCode, Offsets, PartitionOffset, Problem, ReaderKind, Rendering, TopicRecords};
 use levada_engine::{StartPosition, TopicStart};
 use levada_model::limits::READ_RECORDS_DEFAULT;
 
 use super::params::{FilterParams, FilterRequest, SizeParams, Sizes, isolation, sizes, topic_start, value_form};
-use super::{event_stream, response};
+use super::{ReadPermissions, event_stream, response};
 use crate::cursor::encode_topic;
 use crate::problems::fetch;
 use crate::readers::LiveReader;
 use crate::request::{Params, TopicPath, accepts, invalid_value, last_event_id, user_agent};
 use crate::response::{Json, ProblemResponse};
+use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenEngine};
 
 /// Read a topic
@@ -65,6 +67,9 @@ pub(super) async fn read_topic(
     let sizes = if is_stream { None } else { Some(sizes(&mut params, READ_RECORDS_DEFAULT)?) };
     let filter = FilterRequest::read(&mut params)?;
     params.finish()?;
+    // A stream pauses instead, since a browser would not connect again after a 429.
+    let throttle =
+        if is_stream { Throttle::new(&engine, &who) } else { Throttle::admit(&engine, &who, Quota::BytesOut)? };
     let filter = match filter {
         Some(filter) => Some(filter.open(&engine, &who).await?),
         None => None,
@@ -81,13 +86,15 @@ pub(super) async fn read_topic(
     };
     let Some(Sizes { max_records, max_bytes, wait }) = sizes else {
         let registration = state.readers().register(LiveReader {
-            topics: vec![topic],
+            topics: vec![topic.clone()],
             kind: ReaderKind::EventStream,
             client: user_agent(&headers),
             since: engine.now(),
-            filter: module,
+            filter: module.clone(),
         });
-        return Ok(event_stream::response(reader, registration, Rendering { form, one_line: true }, state.heartbeat()));
+        let permissions = ReadPermissions { engine, who, topics: vec![topic], filter: module };
+        let rendering = Rendering { form, one_line: true };
+        return Ok(event_stream::response(reader, permissions, throttle, registration, rendering, state.heartbeat()));
     };
     let parts = match reader.next(max_records, max_bytes, wait).await {
         Ok(parts) => parts,
@@ -99,7 +106,7 @@ pub(super) async fn read_topic(
         }
     };
     let rest = format!("\"cursor\":\"{}\"", encode_topic(&reader.positions()));
-    Ok(response::json(parts, form, &rest)?)
+    Ok(throttle.count_response(response::json(parts, form, &rest)?))
 }
 
 fn last_event(headers: &HeaderMap) -> Result<Option<TopicStart>, Problem> {

@@ -3,6 +3,7 @@
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::HeaderValue;
+use levada_access::Quota;
 use levada_api::media::JSON;
 use levada_api::{ExecuteBody, ExecuteIn, ExecutedRecord, ExecutedTransaction, Problem, RecordIn, parse_execute};
 use levada_engine::{ExecuteRecord, ExecuteRequest, Executed, ProduceRecord};
@@ -16,6 +17,7 @@ use crate::request::{NoParams, content_type, read_json, unsupported_media_type};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::produce::IDEMPOTENT_REPLAYED;
 use crate::routes::produce::options::{self, Trace};
+use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenEngine};
 
 /// JSON pointer to the offsets in the request.
@@ -57,6 +59,7 @@ pub(super) async fn execute(
     let key = options::key(headers)?.map(str::to_owned);
     let trace = Trace::of(headers);
 
+    let request = Throttle::admit(&engine, &who, Quota::BytesIn)?.count_request(request);
     let parsed = read_json(request, &state, move |body| {
         let parsed = parse_execute(body).map_err(produce::body)?;
         Ok((parsed, key.map(|key| (key, Sha256::digest(body).into()))))

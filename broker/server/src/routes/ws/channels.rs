@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use levada_access::Quota;
 use levada_api::{Credit, FrameId, IsolationWord, StreamFilter, StreamForm, StreamOf, Subscribe};
 use levada_engine::Engine;
 use levada_model::Principal;
@@ -13,6 +14,7 @@ use super::socket::Outgoing;
 use super::subscription::Subscription;
 use crate::metrics::GaugeGuard;
 use crate::readers::LiveReaders;
+use crate::routes::throttle::Throttle;
 
 /// Commands that may wait for one subscription.
 pub(super) const COMMANDS_MAX: usize = 16;
@@ -42,12 +44,15 @@ pub(super) struct Channels {
     pub(super) id: FrameId,
     pub(super) commands: mpsc::Receiver<Command>,
     pub(super) outbox: mpsc::Sender<Delivery>,
+    pub(super) throttle: Throttle,
     /// Counts the subscription in the metrics.
     pub(super) _running: GaugeGuard,
 }
 
 impl Channels {
+    /// Counts the frames against the quota at once, so that the subscription's next read sees them.
     pub(super) fn delivery(&self, messages: Vec<Outgoing>) -> Delivery {
+        self.throttle.charge(Quota::BytesOut, messages.iter().map(Outgoing::len).sum());
         Delivery { id: self.id.clone(), messages, is_last: false }
     }
 }
@@ -56,7 +61,7 @@ impl Channels {
 pub(super) struct SubscriptionContext {
     pub(super) engine: Engine,
     pub(super) readers: LiveReaders,
-    pub(super) who: Arc<Principal>,
+    pub(super) who: Principal,
     /// The client's `User-Agent`.
     pub(super) client: Arc<str>,
     pub(super) id: FrameId,
@@ -71,7 +76,7 @@ pub(super) struct SubscriptionContext {
 pub(super) async fn serve(
     engine: Engine,
     readers: LiveReaders,
-    who: Arc<Principal>,
+    who: Principal,
     client: Arc<str>,
     subscribe: Subscribe,
     mut channels: Channels,

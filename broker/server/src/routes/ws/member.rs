@@ -7,10 +7,10 @@
 mod positions;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use levada_access::Quota;
 use levada_api::{JoinGroup, Problem, ServerFrame, SkipCause, StreamGap, StreamMember};
 use levada_engine::{
     CommitWhat, Engine, GroupCursor, GroupError, GroupFetch, GroupFetched, MemberState, Membership, OffsetReset,
@@ -18,7 +18,7 @@ use levada_engine::{
 };
 use levada_log::RecordsError;
 use levada_model::limits::{READ_BYTES_DEFAULT, READ_RECORDS_MAX, READ_WAIT_MS_MAX, WS_SUBSCRIPTION_TOPICS_MAX};
-use levada_model::{GroupName, MemberId, Offset, PartitionIndex, Principal, TopicName};
+use levada_model::{Denied, GroupName, MemberId, Offset, PartitionIndex, Principal, TopicName};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
 use super::backlog::{ClientPositions, Read};
@@ -28,6 +28,7 @@ use super::socket::Outgoing;
 use crate::problems::groups::member_problem;
 use crate::problems::{fetch, group_name, invalid_field};
 use crate::routes::groups::{committed, heartbeat, join_request, read_cursor};
+use crate::routes::read::ReadPermissions;
 use positions::MemberPositions;
 
 /// Heartbeats within a session time-out, while nothing is fetched.
@@ -51,6 +52,8 @@ type Partition = (TopicName, PartitionIndex);
 /// A member that reads for a client.
 pub(super) struct Member {
     calls: MemberCalls,
+    /// Returns when the client may not read a topic any more. Heartbeats check only the group.
+    denial: BoxFuture<'static, Denied>,
     out: FrameQueue,
     positions: MemberPositions,
     /// The last membership that the group has returned.
@@ -60,7 +63,8 @@ pub(super) struct Member {
     fetching: Option<Fetching>,
     /// Whether the last fetch returned no records, so that the next one waits for them.
     was_empty: bool,
-    /// Whether to fetch again only after the next heartbeat: a waiting fetch returned at once without news, or a fetch failed.
+    /// Whether to fetch again only after the next heartbeat: a waiting fetch returned at once without news, a fetch failed, or the
+    /// quota is used up.
     waits_for_heartbeat: bool,
     /// How many fetches in a row have failed.
     failed_fetches: u32,
@@ -70,7 +74,7 @@ pub(super) struct Member {
 /// The calls of one member to the engine.
 struct MemberCalls {
     engine: Engine,
-    who: Arc<Principal>,
+    who: Principal,
     group: GroupName,
     member: MemberId,
     /// Whether it has an instance id: then it stays in the group until its session time-out.
@@ -98,6 +102,7 @@ impl Member {
         }
         let (session_ms, is_static) = (join.session_timeout_ms, join.instance_id.is_some());
         let join = join_request(join, &context.client)?;
+        let topics = join.topics.clone();
         let joined = context.engine.join_group(&context.who, &group, join).await;
         let membership = joined.map_err(|error| problem(&group, error))?;
         let member = membership.member_id.clone();
@@ -119,8 +124,10 @@ impl Member {
         let heartbeat_ms = (session_ms / HEARTBEATS_A_SESSION).clamp(1, HEARTBEAT_MS_MAX);
         let mut heartbeats = interval(Duration::from_millis(heartbeat_ms));
         heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (engine, who) = (context.engine.clone(), Arc::clone(&context.who));
+        let (engine, who) = (context.engine.clone(), context.who.clone());
+        let permissions = ReadPermissions { engine: engine.clone(), who: who.clone(), topics, filter: None };
         Ok(Self {
+            denial: Box::pin(permissions.lost()),
             calls: MemberCalls { engine, who, group, member, is_static },
             out: FrameQueue::new(context.id.clone(), context.form, &subscribed),
             positions,
@@ -159,11 +166,17 @@ impl Member {
                 && self.may_fetch()
                 && (self.out.needs_records() || self.has_revoked())
             {
-                self.fetching = Some(self.fetch());
+                // A quota does not keep revoked partitions from the other members.
+                if self.has_revoked() || channels.throttle.check(Quota::BytesOut).is_ok() {
+                    self.fetching = Some(self.fetch());
+                } else {
+                    self.waits_for_heartbeat = true;
+                }
             }
             let fetching = self.fetching.is_some();
             tokio::select! {
                 biased;
+                denial = &mut self.denial => return self.failed(denial.into()),
                 command = channels.commands.recv() => match command {
                     Some(Command::Credit(credit)) => self.out.grant(credit),
                     Some(Command::Commit(cursor)) => {
@@ -396,8 +409,10 @@ impl MemberCalls {
     }
 
     /// Leaves the group. An error means that the group has removed the member before.
+    ///
+    /// The broker does this itself: the client may have lost its login or its permission, and the other members wait for its partitions.
     async fn leave(&self) {
-        if let Err(error) = self.engine.leave_group(&self.who, &self.group, &self.member).await {
+        if let Err(error) = self.engine.leave_group(&Principal::broker(), &self.group, &self.member).await {
             tracing::debug!(%error, group = %self.group, member = %self.member, "a member did not leave");
         }
     }

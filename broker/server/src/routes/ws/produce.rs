@@ -2,11 +2,14 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use levada_access::{Quota, QuotaExceeded};
 use levada_api::{AcksWord, FrameId, Problem, Produce, ServerFrame, parse_record_list};
 use levada_engine::{Engine, Idempotence, ProduceRecord, ProduceRequest};
 use levada_model::{Principal, TopicName};
 use levada_threads::{CpuWork, run_cpu_work};
 
+use crate::metrics::Metrics;
+use crate::problems::access::quota_exceeded;
 use crate::problems::{produce, topic_name};
 use crate::routes::produce::options::engine_acks;
 use crate::routes::produce::placements;
@@ -27,12 +30,20 @@ const PLACEMENT_BYTES: usize = 64;
 /// response, which is the larger of the two if the records are tiny.
 pub(super) async fn begin(
     engine: &Engine,
+    metrics: &Metrics,
     who: &Principal,
     produce: Produce,
     frame_bytes: usize,
 ) -> (PendingProduce, usize) {
     let Produce { id, topic, acks, records } = produce;
-    let (accepted, count) = match begin_records(engine, who, &topic, acks, records).await {
+    let begun = match admit(engine, who, frame_bytes) {
+        Ok(()) => begin_records(engine, who, &topic, acks, records).await,
+        Err(exceeded) => {
+            metrics.quota_exceeded(exceeded.quota);
+            Err(quota_exceeded(&exceeded))
+        }
+    };
+    let (accepted, count) = match begun {
         Ok(accepted) => accepted,
         Err(problem) => {
             let finished = FinishedProduce { response: error_frame(id, problem), bytes: frame_bytes };
@@ -71,6 +82,16 @@ async fn begin_records(
     let request = ProduceRequest { records, acks, once: Idempotence::No, ..ProduceRequest::default() };
     let accepted = engine.begin_produce(who, &topic, request).await;
     accepted.map(|it| (it, count)).map_err(|error| produce::problem(error, produce::in_records))
+}
+
+/// Counts a frame as a request with its bytes. A rejected one does not count, so that its retry passes after the wait.
+fn admit(engine: &Engine, who: &Principal, frame_bytes: usize) -> Result<(), QuotaExceeded> {
+    let meter = engine.meter(who);
+    meter.check(Quota::Requests)?;
+    meter.check(Quota::BytesIn)?;
+    meter.charge(Quota::Requests, 1);
+    meter.charge(Quota::BytesIn, frame_bytes);
+    Ok(())
 }
 
 fn error_frame(id: FrameId, problem: Problem) -> ServerFrame {

@@ -10,23 +10,30 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
-use levada_api::{BadFrame, ClientFrame, ErrorCode, FrameId, Problem, ServerFrame, Subscribe, WsLimits, read_frame};
+use levada_api::{
+    Authenticate, BadFrame, ClientFrame, ErrorCode, FrameId, Problem, ServerFrame, Subscribe, WsLimits, read_frame,
+};
 use levada_engine::Engine;
 use levada_model::limits::{
     WS_ANSWER_BYTES_MAX, WS_ERRORS_IN_A_ROW_MAX, WS_INFLIGHT_BYTES_MAX, WS_INFLIGHT_PRODUCES_MAX,
     WS_MESSAGE_TIMEOUT_MS, WS_SUBSCRIPTIONS_MAX,
 };
-use levada_model::{NodeId, Principal};
+use levada_model::{Denied, NodeId, Principal};
 use levada_threads::{CpuWork, run_cpu_work};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::channels::{self, COMMANDS_MAX, Channels, Command, Delivery};
+use super::login::{LoginEvent, LoginWatch};
 use super::produce::{self, PendingProduce};
 use super::socket::{Close, Event, Outgoing, Socket};
+use super::whole_ms;
 use crate::connection::Phase;
+use crate::problems;
+use crate::problems::access::login_failed;
 use crate::request::running_now;
+use crate::routes::throttle::Throttle;
 use crate::state::{AppState, WsTimes};
 
 const SERVER: &str = concat!("levada/", env!("CARGO_PKG_VERSION"));
@@ -38,10 +45,13 @@ const PINGS_MISSED_MAX: u32 = 2;
 const CHECKS: u32 = 4;
 /// How long the peer may take to read the reason of a close, unless it is a slow reader.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
+/// After the end of its login, a socket waits so long for its last frames, and as long for its close.
+const LOGIN_END_PATIENCE: Duration = Duration::from_millis(400);
 
 const SLOW: Close = Close { code: 4008, reason: "the client read nothing for --ws-slow-reader-timeout-ms" };
 const TOO_MANY_ERRORS: Close = Close { code: 1008, reason: "100 frames in a row were invalid" };
 const ENDLESS: Close = Close { code: 1008, reason: "a message did not end within message_timeout_ms" };
+const LOGIN_ENDED: Close = Close { code: 1008, reason: "the socket has no valid login; connect with a new credential" };
 const GOING_AWAY: Close = Close { code: 1001, reason: "the server is shutting down" };
 
 const MESSAGE_TIMEOUT: Duration = Duration::from_millis(WS_MESSAGE_TIMEOUT_MS);
@@ -52,6 +62,8 @@ enum End {
     Gone,
     /// The server closes the socket.
     Close(Close),
+    /// The client has to log in again.
+    Login(Denied),
 }
 
 /// A socket with its subscriptions and produces.
@@ -59,7 +71,8 @@ pub(super) struct Session {
     socket: Socket,
     state: AppState,
     engine: Engine,
-    who: Arc<Principal>,
+    who: Principal,
+    login: LoginWatch,
     /// The client's `User-Agent`.
     client: Arc<str>,
     limits: WsLimits,
@@ -86,8 +99,9 @@ impl Session {
         Self {
             socket,
             state: state.clone(),
+            login: LoginWatch::new(&engine, &who),
             engine,
-            who: Arc::new(who),
+            who,
             client: client.into(),
             limits: super::limits(state),
             times: state.ws(),
@@ -115,11 +129,20 @@ impl Session {
             () = until(&mut aborting, |phase| phase == Phase::Aborting) => return self.tasks.detach_all(),
         };
         self.subscriptions.clear();
-        // No further frames are sent.
-        drop(self.deliveries);
-        if let End::Close(close) = end {
+        // No further frames of subscriptions are sent.
+        self.deliveries.close();
+        let close = match end {
+            End::Gone => None,
+            End::Close(SLOW) => Some((SLOW, self.times.slow_reader_timeout)),
+            End::Close(close) => Some((close, CLOSE_PATIENCE)),
+            End::Login(denied) => {
+                // The close follows also if the peer reads nothing.
+                let _ = timeout(LOGIN_END_PATIENCE, self.send_last_frames(&denied)).await;
+                Some((LOGIN_ENDED, LOGIN_END_PATIENCE))
+            }
+        };
+        if let Some((close, patience)) = close {
             tracing::debug!(close.code, close.reason, "a WebSocket is closed");
-            let patience = if close == SLOW { self.times.slow_reader_timeout } else { CLOSE_PATIENCE };
             tokio::select! {
                 () = self.socket.close(close, patience) => {}
                 () = until(&mut aborting, |phase| phase == Phase::Aborting) => {}
@@ -154,7 +177,13 @@ impl Session {
                     self.respond(&finished.response);
                 }
                 Some(_) = self.tasks.join_next() => {}
-                Some(delivery) = self.deliveries.recv(), if accepts_deliveries => self.on_delivery(delivery),
+                Some(delivery) = self.deliveries.recv(), if accepts_deliveries => if let Some(end) = self.on_delivery(delivery) {
+                    return end;
+                },
+                event = self.login.event() => match event {
+                    LoginEvent::Expiring(left) => self.respond(&ServerFrame::Expiring { expires_in_ms: whole_ms(left) }),
+                    LoginEvent::Ended(denied) => return End::Login(denied),
+                },
                 () = send_waiting(&mut self.waiting_command), if self.waiting_command.is_some() => {}
                 _ = check.tick() => if let Some(end) = self.check_times(reads) {
                     return end;
@@ -163,6 +192,25 @@ impl Session {
                     is_draining = true;
                     self.subscriptions.clear();
                     self.respond(&ServerFrame::Goaway { reason: GOING_AWAY.reason });
+                }
+            }
+        }
+    }
+
+    /// Sends why the login has ended, and the responses to the produces that the engine has accepted before.
+    async fn send_last_frames(&mut self, denied: &Denied) {
+        self.respond(&ServerFrame::Error { id: None, problem: Box::new(problems::denied(denied)) });
+        loop {
+            self.send_responses();
+            if self.has_sent_all() {
+                return;
+            }
+            tokio::select! {
+                event = self.socket.event(false) => if matches!(event, Event::Gone) {
+                    return;
+                },
+                Some(finished) = self.produces.next(), if self.response_bytes < WS_ANSWER_BYTES_MAX => {
+                    self.respond(&finished.response);
                 }
             }
         }
@@ -178,7 +226,11 @@ impl Session {
 
     /// Whether every subscription has ended (and every member has left that has to), and the peer has read all responses.
     fn is_done(&self) -> bool {
-        self.tasks.is_empty() && self.produces.is_empty() && self.responses.is_empty() && self.socket.is_empty()
+        self.tasks.is_empty() && self.has_sent_all()
+    }
+
+    fn has_sent_all(&self) -> bool {
+        self.produces.is_empty() && self.responses.is_empty() && self.socket.is_empty()
     }
 
     fn send_responses(&mut self) {
@@ -215,11 +267,16 @@ impl Session {
         }
     }
 
-    fn on_delivery(&mut self, delivery: Delivery) {
+    fn on_delivery(&mut self, delivery: Delivery) -> Option<End> {
         if delivery.is_last {
+            // A subscription may see the end of the login first. The client gets one error for all of them.
+            if let Err(denied) = self.engine.check_login(&self.who) {
+                return Some(End::Login(denied));
+            }
             self.subscriptions.remove(&delivery.id);
         }
         delivery.messages.into_iter().for_each(|message| self.queue(message));
+        None
     }
 
     /// Checks whether the peer is too slow or does not respond, and sends pings.
@@ -276,14 +333,27 @@ impl Session {
         match frame {
             ClientFrame::Ping { id } => self.respond(&ServerFrame::Pong { id }),
             ClientFrame::Produce(produce) => {
-                let (pending, bytes) = produce::begin(&self.engine, &self.who, produce, size_bytes).await;
+                let (pending, bytes) =
+                    produce::begin(&self.engine, self.state.metrics(), &self.who, produce, size_bytes).await;
                 self.produce_bytes += bytes;
                 self.produces.push_back(pending);
             }
+            ClientFrame::Authenticate(authenticate) => return self.authenticate(authenticate),
             ClientFrame::Subscribe(subscribe) => return self.subscribe(*subscribe),
             ClientFrame::Credit(id, credit) => return self.command(id, Command::Credit(credit)),
             ClientFrame::Commit { id, cursor } => return self.command(id, Command::Commit(cursor)),
             ClientFrame::Unsubscribe { id } => return self.command(id, Command::End),
+        }
+        Ok(())
+    }
+
+    fn authenticate(&mut self, Authenticate { id, token }: Authenticate) -> Result<(), Box<BadFrame>> {
+        match self.login.renew(&token) {
+            Ok(left) => self.respond(&ServerFrame::Authenticated { id, expires_in_ms: left.map(whole_ms) }),
+            Err(error) => {
+                self.state.metrics().login_failed();
+                return Err(Box::new(BadFrame { id, problem: login_failed(&error) }));
+            }
         }
         Ok(())
     }
@@ -303,9 +373,10 @@ impl Session {
             id: id.clone(),
             commands: receiver,
             outbox: self.outbox.clone(),
+            throttle: Throttle::new(&self.engine, &self.who),
             _running: self.state.metrics().subscription(),
         };
-        let (who, client) = (Arc::clone(&self.who), Arc::clone(&self.client));
+        let (who, client) = (self.who.clone(), Arc::clone(&self.client));
         let readers = self.state.readers().clone();
         self.tasks.spawn(channels::serve(self.engine.clone(), readers, who, client, subscribe, channels));
         self.subscriptions.insert(id, commands);

@@ -4,13 +4,14 @@ use std::future::pending;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use levada_access::Quota;
 use levada_api::{
     ErrorCode, GroupPlace, IsolationWord, Problem, ReaderKind, ServerFrame, StreamFilter, StreamForm, StreamStart,
 };
 use levada_engine::{FetchError, Isolation, Positions, RecordFilter, TopicPart, TopicsReader};
 use levada_log::RecordsError;
 use levada_model::limits::{READ_BYTES_DEFAULT, READ_RECORDS_MAX};
-use levada_model::{ModuleRef, Offset, PartitionIndex, TopicName};
+use levada_model::{Denied, ModuleRef, Offset, PartitionIndex, TopicName};
 use tokio::time::{Instant, sleep_until};
 
 use super::backlog::{ClientPositions, Read};
@@ -19,10 +20,11 @@ use super::frame_queue::FrameQueue;
 use super::socket::Outgoing;
 use super::start;
 use crate::cursor::encode_topics;
-use crate::problems::{fetch, invalid_field};
+use crate::problems::{denied, fetch, invalid_field};
 use crate::readers::{LiveReader, Registration};
 use crate::routes::read::params::{FILTER_RULE, open_filter};
-use crate::routes::read::set_position;
+use crate::routes::read::{ReadPermissions, set_position};
+use crate::routes::throttle::{Throttle, pause};
 
 /// Stored bytes of one read of records; the first record is read whatever its size. Reads of older records run on another thread,
 /// and the switch costs more than reading 64 KiB. Batches larger than this are read once for each piece of them.
@@ -48,6 +50,8 @@ type Reading = BoxFuture<'static, (TopicsReader, Result<Vec<TopicPart>, FetchErr
 /// A subscription of topics.
 pub(super) struct Subscription {
     reader: Reader,
+    /// Returns when the client may not read any more.
+    denial: BoxFuture<'static, Denied>,
     /// The client's positions.
     positions: Vec<Positions>,
     /// The positions after everything that was read, and how many offsets follow them.
@@ -108,17 +112,20 @@ impl Subscription {
             waiting_for: "credit",
             member: None,
         };
+        let filter = context.filter.as_ref().and_then(|filter| ModuleRef::in_setting(&filter.module));
         let registration = context.readers.register(LiveReader {
             topics: topics.clone(),
             kind: ReaderKind::Websocket,
             client: context.client.to_string(),
             since: context.engine.now(),
-            filter: context.filter.as_ref().and_then(|filter| ModuleRef::in_setting(&filter.module)),
+            filter: filter.clone(),
         });
         let mut out = FrameQueue::new(context.id.clone(), context.form, &subscribed);
-        topics.into_iter().for_each(|topic| out.backlog().add_topic(topic));
+        topics.iter().for_each(|topic| out.backlog().add_topic(topic.clone()));
+        let permissions = ReadPermissions { engine: context.engine.clone(), who: context.who.clone(), topics, filter };
         let mut this = Self {
             reader: Reader::Idle(Some(Box::new(reader))),
+            denial: Box::pin(permissions.lost()),
             read_positions: positions.clone(),
             positions,
             lag,
@@ -142,10 +149,11 @@ impl Subscription {
             if let Some(problem) = self.failed.take_if(|_| self.out.is_empty()) {
                 return Some(self.out.fail(problem));
             }
-            self.read_more();
+            self.read_more(&channels.throttle);
             let has_frame = self.out.has_frame() || (self.unreported.is_some() && self.out.is_empty());
             tokio::select! {
                 biased;
+                denial = &mut self.denial => return Some(self.out.fail(denied(&denial))),
                 command = channels.commands.recv() => match command? {
                     Command::Credit(credit) => self.out.grant(credit),
                     Command::Commit(_) => {
@@ -179,8 +187,8 @@ impl Subscription {
         }
     }
 
-    /// Begins a read if more records are needed and none is running.
-    fn read_more(&mut self) {
+    /// Begins a read if more records are needed and none is running. While a quota is used up, a read pauses and finds nothing.
+    fn read_more(&mut self, throttle: &Throttle) {
         // Before all is sent, only if more records are there.
         let is_ahead = self.lag > 0 && self.out.backlog().left() <= self.refill_at;
         let is_needed = self.failed.is_none()
@@ -194,8 +202,16 @@ impl Subscription {
             let longest = if self.reports_progress { PROGRESS_INTERVAL } else { Duration::MAX };
             let wait = if self.out.is_caught_up() { longest } else { Duration::ZERO };
             let bytes = chunk_bytes(self.form);
+            let allowed = throttle.check(Quota::BytesOut);
             self.reader = Reader::Reading(Box::pin(async move {
-                let read = reader.next(READ_RECORDS_MAX, bytes, wait).await;
+                let read = match allowed {
+                    Ok(()) => reader.next(READ_RECORDS_MAX, bytes, wait).await,
+                    Err(exceeded) => Err(FetchError::Quota(exceeded)),
+                };
+                if let Err(FetchError::Quota(exceeded)) = read {
+                    pause(exceeded).await;
+                    return (*reader, Ok(Vec::new()));
+                }
                 (*reader, read)
             }));
         }

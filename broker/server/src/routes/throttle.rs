@@ -1,0 +1,107 @@
+//! The quotas of bytes for records and logs, and how a stream waits for a quota.
+//!
+//! Work begins only while its balance is positive, and its bytes are subtracted as they pass. A request that finds no balance gets
+//! 429. A stream calls [`pause`] and tries again, with all its checks. Not here: the quotas of requests and connections, which count
+//! before a route runs, and that of module time, which the engine counts.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use bytes::Bytes;
+use http_body::{Body as HttpBody, Frame, SizeHint};
+use levada_access::{Quota, QuotaExceeded};
+use levada_engine::Engine;
+use levada_model::Principal;
+use tokio::time::sleep;
+
+use crate::problems::access::quota_exceeded;
+use crate::response::ProblemResponse;
+
+/// Longest pause of a stream. After it, the stream sees a changed quota or a lost permission.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// The quotas of one client. Each call uses the current ones, so a change also reaches open streams.
+#[derive(Clone)]
+pub(super) struct Throttle {
+    engine: Engine,
+    who: Principal,
+}
+
+/// A body whose bytes count against a quota.
+struct CountedBody {
+    body: Body,
+    throttle: Throttle,
+    quota: Quota,
+}
+
+impl Throttle {
+    pub(super) fn new(engine: &Engine, who: &Principal) -> Self {
+        Self { engine: engine.clone(), who: who.clone() }
+    }
+
+    /// The quotas for a request that may begin.
+    ///
+    /// # Errors
+    /// 429 if the balance of this quota is used up.
+    pub(super) fn admit(engine: &Engine, who: &Principal, quota: Quota) -> Result<Self, ProblemResponse> {
+        let throttle = Self::new(engine, who);
+        throttle.check(quota).map_err(|exceeded| quota_exceeded(&exceeded))?;
+        Ok(throttle)
+    }
+
+    /// Checks that the next step of a stream may begin.
+    ///
+    /// # Errors
+    /// When the balance of this quota is used up.
+    pub(super) fn check(&self, quota: Quota) -> Result<(), QuotaExceeded> {
+        self.engine.meter(&self.who).check(quota)
+    }
+
+    /// Counts bytes that pass in no body.
+    pub(super) fn charge(&self, quota: Quota, bytes: usize) {
+        self.engine.meter(&self.who).charge(quota, bytes);
+    }
+
+    /// Counts the body as it is read, before its decompression.
+    pub(super) fn count_request(self, request: Request) -> Request {
+        request.map(|body| Body::new(CountedBody { body, throttle: self, quota: Quota::BytesIn }))
+    }
+
+    /// Counts the body as it is sent.
+    pub(super) fn count_response(self, response: Response) -> Response {
+        response.map(|body| Body::new(CountedBody { body, throttle: self, quota: Quota::BytesOut }))
+    }
+}
+
+/// Waits before a stream tries again.
+#[expect(clippy::disallowed_methods, reason = "a balance grows with the time, without a notification")]
+pub(super) async fn pause(exceeded: QuotaExceeded) {
+    sleep(exceeded.wait.min(PAUSE_MAX)).await;
+}
+
+impl HttpBody for CountedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if let Some(Ok(frame)) = &frame
+            && let Some(data) = frame.data_ref()
+        {
+            self.throttle.charge(self.quota, data.len());
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,76 @@
+//! The login of a socket: the notification before it expires, its renewal, and its end.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use levada_access::LoginError;
+use levada_engine::{Engine, Presented};
+use levada_model::{Denied, Principal};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+/// How long before the end of its login the client is notified. For a login of less than twice this time it is half of that
+/// login, so that a client with short credentials does not renew them without a pause.
+const NOTICE: Duration = Duration::from_secs(30);
+
+/// What happens to a login.
+pub(super) enum LoginEvent {
+    /// It ends after this time.
+    Expiring(Duration),
+    /// It has expired or was revoked, or the broker needs a login and the socket has none.
+    Ended(Denied),
+}
+
+/// Watches the login of a socket.
+pub(super) struct LoginWatch {
+    engine: Engine,
+    who: Principal,
+    next: BoxFuture<'static, LoginEvent>,
+}
+
+impl LoginWatch {
+    pub(super) fn new(engine: &Engine, who: &Principal) -> Self {
+        let notice = engine.login_time_left(who).map_or(NOTICE, |left| NOTICE.min(left / 2));
+        let (engine, who) = (engine.clone(), who.clone());
+        Self { next: Box::pin(next_event(engine.clone(), who.clone(), Some(notice))), engine, who }
+    }
+
+    /// Waits for the next event. The future may be dropped, and the function called again, at any time.
+    pub(super) async fn event(&mut self) -> LoginEvent {
+        let event = self.next.as_mut().await;
+        self.next = Box::pin(next_event(self.engine.clone(), self.who.clone(), None));
+        event
+    }
+
+    /// Lets the socket and all its subscriptions continue with another credential. Returns the time until that ends.
+    ///
+    /// # Errors
+    /// When the credential is not valid, or belongs to another principal. The login stays as it is.
+    pub(super) fn renew(&mut self, credential: &str) -> Result<Option<Duration>, LoginError> {
+        let new = self.engine.authenticate(Presented::Bearer(credential), self.who.source().clone())?;
+        self.engine.renew_login(&self.who, &new)?;
+        *self = Self::new(&self.engine, &self.who);
+        Ok(self.engine.login_time_left(&self.who))
+    }
+}
+
+/// Without `notice`, the client was already notified.
+async fn next_event(engine: Engine, who: Principal, notice: Option<Duration>) -> LoginEvent {
+    let changed = Notify::new();
+    // The check runs after each change. A change can also move the end of the login: the rotation of a token does.
+    let check = || {
+        changed.notify_one();
+        engine.check_login(&who)
+    };
+    let mut ended = engine.until_denied(&who, &check);
+    let Some(notice) = notice else { return LoginEvent::Ended(ended.await) };
+    loop {
+        let left = engine.login_time_left(&who).unwrap_or(Duration::MAX);
+        tokio::select! {
+            biased;
+            denied = &mut ended => return LoginEvent::Ended(denied),
+            () = std::future::ready(()), if left <= notice => return LoginEvent::Expiring(left),
+            _ = timeout(left.saturating_sub(notice), changed.notified()) => {}
+        }
+    }
+}
