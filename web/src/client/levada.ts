@@ -22,6 +22,11 @@ export interface Options {
   /** The broker. Default: the origin of the page. */
   url?: string;
   topics: string[];
+  /**
+   * Gets a new ticket for the topics from the page's own server, if the broker needs a login. It is called for each
+   * connection, and before a ticket expires. If it fails, it is called again.
+   */
+  ticket?: () => string | Promise<string>;
   /** `latest` (default), `earliest`, `tail:N`, `time:MS`, `time:DATE` or a cursor. */
   from?: string;
   /** `json` (default) parses values, which rounds large numbers. `text` keeps them as `value_text`. */
@@ -38,7 +43,10 @@ export interface Options {
   /** Retention or damage has removed records before they were delivered. */
   onGap?: (gap: Gap) => void;
   onConnection?: (connected: boolean) => void;
-  /** The subscription has ended, because a retry cannot help. Default: an uncaught error. */
+  /**
+   * The subscription has ended, because a retry cannot help. The status is 401 if the broker rejects the login, and
+   * 403 if a permission is missing. Default: an uncaught error.
+   */
   onError?: (problem: Problem) => void;
 }
 
@@ -47,11 +55,12 @@ type Frame =
   | { type: 'records'; cursor: string; lag: number; dropped?: number; records: TopicRecord[] }
   | ({ type: 'gap' } & Gap)
   | { type: 'error'; problem: Problem }
-  | { type: 'welcome' | 'goaway' | 'pong' };
+  | { type: 'welcome' | 'goaway' | 'pong' | 'expiring' | 'authenticated' };
 
 const RETRY_MS_MIN = 250;
 const RETRY_MS_MAX = 5000;
 const PING_MS = 20_000;
+const TICKET = /^lvt_[\w.-]+$/;
 
 /** Delivers each record once, also across lost connections, until `close` is called. */
 export function subscribe(options: Options): Subscription {
@@ -62,6 +71,8 @@ export class Subscription {
   readonly #options: Options;
   #socket?: WebSocket;
   #timer?: ReturnType<typeof setTimeout>;
+  /** Counts the calls of `close`, so that a response is ignored if its connection was closed meanwhile. */
+  #closes = 0;
   #cursor?: string;
   #subscribed = false;
   #unhandled = 0;
@@ -75,6 +86,7 @@ export class Subscription {
   }
 
   close(): void {
+    this.#closes++;
     clearTimeout(this.#timer);
     this.#subscribed = false;
     if (!this.#socket) return;
@@ -83,6 +95,25 @@ export class Subscription {
   }
 
   #connect() {
+    if (this.#options.ticket) void this.#withNewTicket((ticket) => this.#open(ticket));
+    else this.#open();
+  }
+
+  async #withNewTicket(use: (ticket: string) => void) {
+    const closes = this.#closes;
+    try {
+      const ticket = await this.#options.ticket?.();
+      if (typeof ticket !== 'string' || !TICKET.test(ticket))
+        throw new Error('expected the field `ticket` of a response of POST /v1/tickets');
+      if (closes === this.#closes) use(ticket);
+    } catch (error) {
+      console.warn('levada.js: the function `ticket` failed, and is called again:', error);
+      // A socket that is open continues until its ticket expires.
+      if (closes === this.#closes && !this.#subscribed) this.#reconnect();
+    }
+  }
+
+  #open(ticket?: string) {
     const { url = location.origin, topics, from, format, filter, filterConfig } = this.#options;
     const start = this.#cursor ? { cursor: this.#cursor } : { from };
     const frame = JSON.stringify({
@@ -94,13 +125,30 @@ export class Subscription {
       progress: true,
       ...start,
     });
-    const socket = new WebSocket(new URL('/v1/ws', url).href.replace(/^http/, 'ws'), 'levada.v1');
-    socket.onopen = () =>
+    const address = new URL('/v1/ws', url).href;
+    // Unlike a query, a protocol does not appear in the logs of proxies.
+    const protocols = ticket ? ['levada.v1', `levada.token.${ticket}`] : ['levada.v1'];
+    const socket = new WebSocket(address.replace(/^http/, 'ws'), protocols);
+    socket.onopen = () => {
+      socket.onclose = () => this.#reconnect();
       socket.send(filterConfig ? `${frame.slice(0, -1)},"filter_config":${filterConfig}}` : frame);
+    };
     socket.onmessage = ({ data }: MessageEvent<string>) => this.#receive(JSON.parse(data) as Frame);
-    socket.onclose = () => this.#reconnect();
+    socket.onclose = () => void this.#explainRejection(address, ticket);
     this.#socket = socket;
     this.#droppedEarlier = this.#dropped;
+  }
+
+  /** A browser hides why a socket did not open. The same request without the upgrade gets the same problem. */
+  async #explainRejection(address: string, ticket?: string) {
+    const closes = this.#closes;
+    const headers: HeadersInit = ticket ? { authorization: `Bearer ${ticket}` } : {};
+    const problem = await fetch(address, { headers, signal: AbortSignal.timeout(RETRY_MS_MAX) })
+      .then((response) => response.json() as Promise<Problem>)
+      .catch(() => undefined);
+    if (closes !== this.#closes) return;
+    if (problem?.status === 401 || problem?.status === 403) this.#end(problem);
+    else this.#reconnect();
   }
 
   #reconnect() {
@@ -114,6 +162,10 @@ export class Subscription {
   #receive(frame: Frame) {
     this.#watchSilence();
     if (frame.type === 'error') this.#fail(frame.problem);
+    if (frame.type === 'expiring' && this.#options.ticket)
+      void this.#withNewTicket((token) =>
+        this.#socket?.send(JSON.stringify({ type: 'authenticate', token })),
+      );
     if (frame.type === 'gap') this.#options.onGap?.(frame);
     if (!('cursor' in frame)) return;
     this.#cursor = frame.cursor;
@@ -155,9 +207,13 @@ export class Subscription {
   }
 
   #fail(problem: Problem) {
-    if (problem.retryable) return this.#reconnect();
+    if (problem.retryable || (problem.status === 401 && this.#options.ticket)) this.#reconnect();
+    else this.#end(problem);
+  }
+
+  #end(problem: Problem) {
     this.close();
-    if (!this.#options.onError) throw new Error(problem.detail);
+    if (!this.#options.onError) throw new Error(`${problem.status} ${problem.code}: ${problem.detail}`);
     this.#options.onError(problem);
   }
 }

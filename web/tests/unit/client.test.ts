@@ -8,7 +8,10 @@ class FakeSocket {
   onclose?: () => void;
   onmessage?: (event: { data: string }) => void;
 
-  constructor() {
+  constructor(
+    readonly url: string,
+    readonly protocols: string[],
+  ) {
     FakeSocket.last = this;
   }
 
@@ -86,4 +89,83 @@ test('nothing is retried after a permanent error or after close', () => {
   accept().close();
   subscription.close();
   expect(vi.getTimerCount()).toBe(0);
+});
+
+/** A function that returns lvt_1, lvt_2 and so on. */
+function tickets() {
+  let count = 0;
+  return vi.fn(() => Promise.resolve(`lvt_${++count}`));
+}
+
+/** As `accept`, after the promises of a ticket. */
+async function acceptWithTicket(): Promise<FakeSocket> {
+  await vi.advanceTimersByTimeAsync(5000);
+  return accept();
+}
+
+test('a ticket is sent outside the URL, and renewed on the same socket before it expires', async () => {
+  subscribe({ ...OPTIONS, ticket: tickets() });
+  const socket = await acceptWithTicket();
+  expect(socket).toMatchObject({
+    url: 'ws://127.0.0.1/v1/ws',
+    protocols: ['levada.v1', 'levada.token.lvt_1'],
+  });
+  socket.receive({ type: 'expiring', expires_in_ms: 30_000 });
+  await vi.advanceTimersByTimeAsync(5000);
+  expect(socket.sent.at(-1)).toEqual({ type: 'authenticate', token: 'lvt_2' });
+  expect(FakeSocket.last).toBe(socket);
+});
+
+test('after a failed renewal it reads until the end of the login, and resumes with a new ticket', async () => {
+  const warn = vi.spyOn(console, 'warn').mockReturnValue();
+  const ticket = tickets();
+  subscribe({ ...OPTIONS, ticket });
+  const first = await acceptWithTicket();
+  ticket.mockRejectedValueOnce(new Error('the server is down')).mockResolvedValueOnce('<html>');
+  first.receive({ type: 'expiring', expires_in_ms: 30_000 });
+  await vi.advanceTimersByTimeAsync(5000);
+  first.receive({ type: 'records', records: [{}], cursor: 'one', lag: 0 });
+  first.receive({ type: 'error', id: null, problem: { status: 401, retryable: false } });
+  const second = await acceptWithTicket();
+  expect(second.protocols[1]).toBe('levada.token.lvt_2');
+  expect(second.sent[0]).toMatchObject({ cursor: 'one' });
+  expect(warn).toHaveBeenCalledTimes(2);
+});
+
+test('a lost permission ends it, and so does an ended login without tickets', async () => {
+  for (const [status, ticket] of [
+    [403, tickets()],
+    [401, undefined],
+  ] as const) {
+    const onError = vi.fn();
+    subscribe({ ...OPTIONS, ticket, onError });
+    (await acceptWithTicket()).receive({ type: 'error', problem: { status, retryable: false } });
+    expect(onError).toHaveBeenCalledExactlyOnceWith({ status, retryable: false });
+    expect(vi.getTimerCount()).toBe(0);
+  }
+});
+
+test('a socket that does not open is retried, unless the broker rejects the login', async () => {
+  const fetch = vi.fn().mockRejectedValueOnce(new TypeError('the broker is down'));
+  for (const status of [426, 401]) fetch.mockResolvedValueOnce({ json: () => Promise.resolve({ status }) });
+  vi.stubGlobal('fetch', fetch);
+  const [ticket, onError] = [tickets(), vi.fn()];
+  subscribe({ ...OPTIONS, ticket, onError });
+  for (let attempt = 0; attempt < 4; attempt++) {
+    await vi.advanceTimersByTimeAsync(5000);
+    FakeSocket.last.close();
+  }
+  expect(fetch.mock.lastCall).toMatchObject([
+    'http://127.0.0.1/v1/ws',
+    { headers: { authorization: 'Bearer lvt_3' } },
+  ]);
+  expect(onError).toHaveBeenCalledExactlyOnceWith({ status: 401 });
+  expect(ticket).toHaveBeenCalledTimes(3);
+});
+
+test('no socket is opened with a ticket that arrives after close', async () => {
+  const before = FakeSocket.last;
+  subscribe({ ...OPTIONS, ticket: tickets() }).close();
+  await vi.advanceTimersByTimeAsync(5000);
+  expect(FakeSocket.last).toBe(before);
 });
