@@ -40,7 +40,7 @@
     border: 0;
     border-radius: 8px;
     background: var(--sheet);
-    color: inherit;
+    color: var(--ink);
     box-shadow: var(--shadow);
   }
   dialog::backdrop {

@@ -35,13 +35,14 @@ test('a page reads with tickets, renews one without a gap, and stops with the gr
   site,
 }) => {
   await broker.produce('orders', numbered(2));
-  const { token } = await createToken(broker, 'website', 'consume', 'orders');
-  const lifetimes = [600_000, 3000];
+  const forStream = await createToken(broker, 'website', 'consume', 'orders');
+  let forSocket = await createToken(broker, 'website');
   let tickets = 0;
   site.server.on('request', (request, response) => {
     if (request.url !== '/ticket')
       return response.setHeader('Content-Type', 'text/html').end(pageFor(broker.url));
-    const body = { topics: ['orders'], lifetime_ms: lifetimes[tickets++] };
+    const { token } = tickets++ === 0 ? forStream : forSocket;
+    const body = { topics: ['orders'] };
     void broker.request<{ ticket: string }>('POST', '/v1/tickets', body, bearer(token)).then(
       ({ ticket }) => response.end(ticket),
       () => response.writeHead(403).end(),
@@ -50,7 +51,12 @@ test('a page reads with tickets, renews one without a gap, and stops with the gr
 
   await page.goto(site.url);
   await expect(page.locator('p')).toHaveText(['k0 k1', 'k0 k1', '']);
+  // A ticket ends with its token. So this lets the socket's ticket expire soon, without a wait in the test.
+  const old = forSocket.id;
+  forSocket = await createToken(broker, 'website');
+  await broker.request('POST', `/v1/tokens/${old}/rotate`, { grace_ms: 25_000 });
   await expect.poll(() => tickets).toBeGreaterThan(2);
+  await broker.request('DELETE', `/v1/tokens/${old}`);
   await broker.produce('orders', numbered(1, 2));
   await expect(page.locator('p')).toHaveText(['k0 k1 k2', 'k0 k1 k2', '']);
   await broker.request('POST', '/v1/grants/revoke', {
