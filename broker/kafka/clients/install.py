@@ -19,6 +19,7 @@ QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 # The classes that Kafka's shell scripts start.
 TOOLS = {
     "connect-mirror-maker": "org.apache.kafka.connect.mirror.MirrorMaker",
+    "kafka-acls": "org.apache.kafka.tools.AclCommand",
     "kafka-configs": "org.apache.kafka.tools.ConfigCommand",
     "kafka-console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
     "kafka-consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
@@ -104,3 +105,4 @@ def install_releases(install):
 if __name__ == "__main__":
     with ThreadPoolExecutor() as pool:
         list(pool.map(install_releases, [install_java, install_go, install_python, install_node]))
+    install_go("newest", "login")
