@@ -20,6 +20,13 @@ TOOL_JVM = ["-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupa
 BROKER_JVM = [*TOOL_JVM, "-Xms1G", "-Xmx1G"]
 # Deleted topics free the disk at once. The system sizes the socket buffers, as it does for the other servers.
 KAFKA_SETTINGS = ["log.segment.delete.delay.ms=100", "log.initial.task.delay.ms=0", "socket.send.buffer.bytes=-1", "socket.receive.buffer.bytes=-1"]
+# Kafka's listener keeps its name. It gets the cipher that Levada and the client agree on.
+KAFKA_TLS = [
+    "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
+    "inter.broker.listener.name=PLAINTEXT",
+    "ssl.cipher.suites=TLS_AES_128_GCM_SHA256",
+    *(f"ssl.{store}.{setting}" for store in ("keystore", "truststore") for setting in ("type=PEM", "location=server.pem")),
+]
 KAFKA_NAME, BARE_NAME = f"Kafka {KAFKA['broker']}", "bare server"
 
 Server = namedtuple("Server", "name address pid durability")
@@ -33,22 +40,36 @@ def main():
     parser.add_argument("--records", type=int, default=500_000, help="most records of 1 KiB in one load; the disk needs three times this")
     parser.add_argument("--seconds", type=float, default=1, help="longest time of one load")
     parser.add_argument("--turns", type=int, default=3, help="turns of each server after its warm-up")
+    parser.add_argument("--tls", action="store_true", help="both brokers use TLS; omits the bare server and Kafka's perf tools")
     options = parser.parse_args()
     install_jars("broker")
     install_go("newest", "load")
     with tempfile.TemporaryDirectory(dir=TARGET) as folder, Sandbox(Path(folder)) as sandbox:
-        kafka, levada = Kafka(sandbox, BROKER_JVM, KAFKA_SETTINGS), Levada(sandbox, options.levada.resolve())
-        bare = sandbox.start(LOAD, "bare")
+        kafka_tls, levada_tls = prepare_tls(sandbox) if options.tls else ([], [])
+        kafka, levada = Kafka(sandbox, BROKER_JVM, KAFKA_SETTINGS + kafka_tls), Levada(sandbox, options.levada.resolve(), *levada_tls)
         servers = [
             Server(KAFKA_NAME, kafka.address, kafka.process.child.pid, []),
             *(Server(f"Levada, {mode}", levada.address, levada.process.child.pid, [mode]) for mode in ("page-cache", "fsync")),
-            Server(BARE_NAME, bare.read(), bare.child.pid, []),
         ]
+        if options.tls:
+            servers = [server._replace(address=f"tls://{server.address}") for server in servers]
+        else:
+            bare = sandbox.start(LOAD, "bare")
+            servers.append(Server(BARE_NAME, bare.read(), bare.child.pid, []))
         results = defaultdict(lambda: defaultdict(list))
         for server, (load, figures) in measure(sandbox, servers, options):
             print(server.name, load, figures, file=sys.stderr)
             results[load][server.name].append(figures)
     print_table(results)
+
+
+def prepare_tls(sandbox: Sandbox) -> tuple[list[str], list[str]]:
+    """Writes one certificate for both brokers, which the client trusts. Returns the settings of Kafka and the flags of Levada."""
+    options = "-x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=bench -addext subjectAltName=IP:127.0.0.1 -keyout -"
+    path = sandbox.folder / "server.pem"
+    path.write_text("\n".join(sandbox.run("openssl", "req", *options.split())) + "\n")
+    os.environ["SSL_CERT_FILE"] = str(path)
+    return KAFKA_TLS, ["--tls-cert", str(path), "--tls-key", str(path)]
 
 
 def measure(sandbox, servers, options):
@@ -57,7 +78,7 @@ def measure(sandbox, servers, options):
         run_loads(sandbox, server, options.records, options.seconds * (10 if server.name == KAFKA_NAME else 0.5))
     for server in servers * options.turns:
         yield from ((server, result) for result in run_loads(sandbox, server, options.records, options.seconds))
-    for server in servers[:2]:
+    for server in [] if options.tls else servers[:2]:
         yield from ((server, result) for result in run_perf_tests(sandbox, server, options.records))
 
 

@@ -4,6 +4,7 @@ package main
 
 import (
 	"crypto/rand"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
@@ -39,7 +40,7 @@ type clocks struct {
 
 func (t *turn) run(address string, durability []string) {
 	for partition := range t.connections {
-		t.connections[partition] = newConnection(must(net.Dial("tcp", address)))
+		t.connections[partition] = newConnection(must(dial(address)))
 	}
 	t.createTopic(durability)
 	large, small := newBatch(1000), newBatch(1)
@@ -58,6 +59,14 @@ func (t *turn) run(address string, durability []string) {
 
 	deleted := t.call(0, &kmsg.DeleteTopicsRequest{Version: 3, TopicNames: []string{t.topic}, TimeoutMillis: timeoutMs})
 	check(kerr.ErrorForCode(deleted.(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode))
+}
+
+// An address that begins with tls:// has TLS. The variable SSL_CERT_FILE names the certificate to trust.
+func dial(address string) (net.Conn, error) {
+	if rest, isTLS := strings.CutPrefix(address, "tls://"); isTLS {
+		return tls.Dial("tcp", rest, nil)
+	}
+	return net.Dial("tcp", address)
 }
 
 func (t *turn) createTopic(durability []string) {
