@@ -61,9 +61,9 @@ pub(super) const ROWS: &[Row] = &[
     ("DELETE /v1/topics/new", &["delete topic new"], Status(204)),
 
     ("GET /v1/topics/in/records", READS_IN, Status(200)),
-    ("GET /v1/topics/in/records?filter=m", &["read topic in", "read module m"], Status(200)),
+    ("GET /v1/topics/in/records?filter=module:m", &["read topic in", "read module m"], Status(200)),
     ("GET /v1/topics/in/partitions/0/records?offset=0", READS_IN, Status(200)),
-    ("GET /v1/topics/in/partitions/0/records?offset=0&filter=m", &["read topic in", "read module m"], Status(200)),
+    ("GET /v1/topics/in/partitions/0/records?offset=0&filter=module:m", &["read topic in", "read module m"], Status(200)),
     ("GET /v1/topics/in/partitions/0/records/0", READS_IN, Status(200)),
     ("GET /v1/topics/in/offsets?time=0", READS_IN, Status(200)),
     ("GET /v1/topics/in/volume", READS_IN, Status(200)),
