@@ -1595,9 +1595,9 @@ export interface paths {
         };
         /**
          * Open a WebSocket
-         * @description Frames are JSON objects with a `type`: `subscribe`, `credit`, `commit`, `unsubscribe`, `produce` and `ping` from the client;
-         *     `welcome`, `subscribed`, `records`, `committed`, `produced`, `caught_up`, `gap`, `rebalance`, `unsubscribed`, `error`, `goaway`
-         *     and `pong` from the server. `broker/docs/formats/websocket.md` describes all of them.
+         * @description Frames are JSON objects with a `type`: `subscribe`, `credit`, `commit`, `unsubscribe`, `produce`, `authenticate` and `ping` from
+         *     the client; `welcome`, `subscribed`, `records`, `committed`, `produced`, `caught_up`, `gap`, `rebalance`, `unsubscribed`,
+         *     `expiring`, `authenticated`, `error`, `goaway` and `pong` from the server. `broker/docs/formats/websocket.md` describes all of them.
          */
         get: operations["open_socket"];
         put?: never;
@@ -16837,7 +16837,7 @@ export interface operations {
                 "Sec-WebSocket-Version"?: string | null;
                 /** @description 16 random bytes as base64 */
                 "Sec-WebSocket-Key"?: string | null;
-                /** @description If this header is present, it must contain `levada.v1` */
+                /** @description If this header is present, it must contain `levada.v1`. A second protocol `levada.token.TOKEN` logs in */
                 "Sec-WebSocket-Protocol"?: string | null;
             };
             path?: never;
