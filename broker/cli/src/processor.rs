@@ -127,7 +127,10 @@ pub(crate) async fn run(command: ProcessorCommand, client: &Client, mut printer:
         }
         ProcessorCommand::SetOwner(SetOwner { name, owner }) => {
             let processor = client.set_processor_owner(&name, &owner).await?;
-            printer.result(&processor, format!("processor {name} runs with the permissions of {owner}"))?;
+            let mut text =
+                format!("processor {name} has the permissions of {owner}, and is {}", processor.state.as_str());
+            text.extend(processor.failure.iter().map(|failure| format!(": {}", one_line(failure.reason.as_bytes()))));
+            printer.result(&processor, text)?;
         }
         ProcessorCommand::Reset(Reset { name, to, dry_run }) => {
             let reset = client.reset_processor(&name, &ResetProcessor { start: to, dry_run }).await?;

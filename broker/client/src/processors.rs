@@ -70,7 +70,7 @@ impl Client {
     /// Gives a processor to another principal, with whose permissions it runs from then on.
     ///
     /// # Errors
-    /// See [`ClientError`]; `denied` if that principal lacks a permission.
+    /// See [`ClientError`]; `invalid-field` if there is no such principal.
     pub async fn set_processor_owner(&self, name: &str, owner: &str) -> Result<Processor, ClientError> {
         let change = SetProcessorOwner { owner: owner.to_owned() };
         self.send_for_json(self.request(Method::PUT, &["v1", PROCESSORS, name, "owner"])?.json(&change)).await

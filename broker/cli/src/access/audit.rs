@@ -6,9 +6,11 @@ use clap::Args;
 use levada_api::ErrorCode;
 use levada_client::Client;
 use serde::Deserialize;
+use tokio::time::interval;
 
 use crate::consume::{self, GroupArgs, ReadOptions, RecordStyle};
 use crate::input::position;
+use crate::module::POLL_INTERVAL;
 use crate::output::{Printer, time_text};
 
 const TOPIC: &str = "__audit";
@@ -42,13 +44,18 @@ struct Entry {
 pub(super) async fn run(command: AuditCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
     let AuditCommand { from, follow, max } = command;
     // The first entry creates the topic.
-    match client.topic(TOPIC).await {
-        Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::TopicNotFound) => {
+    let mut ticks = interval(POLL_INTERVAL);
+    while client
+        .topic(TOPIC)
+        .await
+        .is_err_and(|error| error.problem().is_some_and(|it| it.code == ErrorCode::TopicNotFound))
+    {
+        if !follow {
             printer.list::<()>(&[], "no entries yet")?;
             return Ok(ExitCode::SUCCESS);
         }
-        other => other?,
-    };
+        ticks.tick().await;
+    }
     let (topics, style, group) = (vec![TOPIC.to_owned()], RecordStyle::Audit, GroupArgs::default());
     consume::read(
         ReadOptions { topics, from, until: None, partition: None, follow, max, style, group },

@@ -2,6 +2,7 @@
 //! engine, the server and Kafka).
 
 mod commands;
+mod secrets;
 mod start;
 
 use std::fs::{self, File};

@@ -111,15 +111,17 @@ async fn grants_groups_quotas_and_owners_are_changed_and_shown() {
         ("token revoke a", 2, "`levada token list` shows the ids"),
         ("token create a --lifetime 5", 2, "such as 90d"),
         ("principal set a", 2, "--disable"),
-        ("processor set-owner p a", 1, "a may not write topic out"),
+        ("processor set-owner p nobody", 1, "there is no principal nobody"),
     ] {
         let error = broker.levada(line).failed(code);
         assert!(error.contains(words), "{line}: {error}");
     }
     assert!(broker.levada("grant typo consume").err.contains("typo has no token yet"));
-    broker.levada("grant a develop").ok();
-    assert_eq!(broker.levada("processor set-owner p a --output json").json()["owner"], "a");
+    assert!(broker.levada("processor set-owner p a").ok().starts_with("processor p has the permissions of a, and is "));
+    until("the processor stops", async || broker.levada("processor describe p").ok().contains("a may not write topic"))
+        .await;
 
+    broker.levada("grant a read --topic out").ok();
     let ticket = broker.levada_as(&token, "ticket in --lifetime 1m").ok();
     for (topic, status) in [("in", 200), ("out", 403)] {
         assert_eq!(
