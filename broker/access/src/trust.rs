@@ -47,6 +47,8 @@ pub struct TrustImage {
 pub enum TrustChange {
     /// Adds keys. Calls without TLS are still accepted.
     AddKeys(BTreeMap<DirectoryId, Fingerprint>),
+    /// Removes the key of a directory.
+    RemoveKey(DirectoryId),
     /// Ends calls without TLS, and with them the shared secret.
     RequireKeys,
     /// Stores an invitation, and removes those that have ended.
@@ -120,6 +122,7 @@ impl TrustImage {
     pub fn apply(&mut self, change: &TrustChange) -> Result<(), AccessRefusal> {
         match change {
             TrustChange::AddKeys(keys) => self.change_nodes().keys.extend(keys.clone()),
+            TrustChange::RemoveKey(directory) => drop(self.change_nodes().keys.remove(directory)),
             TrustChange::RequireKeys => self.change_nodes().is_required = true,
             TrustChange::Invite { secret, now, expires } => {
                 self.invitations.retain(|_, end| *end > *now);
@@ -144,13 +147,6 @@ impl TrustImage {
         }
         let reason = "the invitation was already used, or has expired; `levada cluster invite` writes a new one";
         Err(AccessRefusal::Invalid(reason.to_owned()))
-    }
-
-    /// Removes the keys of the directories that no longer belong to the cluster.
-    pub fn remove_keys(&mut self, is_removed: impl Fn(DirectoryId) -> bool) {
-        if self.nodes.keys.keys().any(|directory| is_removed(*directory)) {
-            self.change_nodes().keys.retain(|directory, _| !is_removed(*directory));
-        }
     }
 
     fn change_nodes(&mut self) -> &mut NodeKeys {

@@ -24,10 +24,22 @@ pub struct Cluster {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
+    /// Whether the nodes call each other only over TLS.
+    #[serde(default)]
+    pub secured: bool,
     /// Numbers of partitions, also those of internal topics.
     pub partitions: PartitionCounts,
     /// Partitions with a replica that is not in sync: at most 1,000, those without a leader first.
     pub out_of_sync: Vec<PartitionReplicas>,
+}
+
+/// What lets one node join the cluster.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeInvitation {
+    /// The content of the new node's `--cluster-secret-file`.
+    pub invitation: String,
+    /// When it ends, in milliseconds since 1970.
+    pub expires_at: i64,
 }
 
 /// A node of the cluster.

@@ -33,8 +33,8 @@ pub use access::{
     StorageQuota, StorageQuotas,
 };
 pub use cluster::{
-    ChangedPartitions, Cluster, ElectLeaders, HealthReport, HealthStatus, Node, PartitionCounts, PartitionReplicas,
-    ReassignPartition,
+    ChangedPartitions, Cluster, ElectLeaders, HealthReport, HealthStatus, Node, NodeInvitation, PartitionCounts,
+    PartitionReplicas, ReassignPartition,
 };
 pub use error::{Effect, ErrorCode, FieldError, Members, Problem, echo};
 pub use groups::{

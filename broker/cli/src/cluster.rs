@@ -6,14 +6,17 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use clap::Subcommand;
-use levada_api::{Cluster, ElectLeaders, Node, PartitionCounts, PartitionReplicas, ReassignPartition};
+use levada_api::{Cluster, ElectLeaders, Node, NodeInvitation, PartitionCounts, PartitionReplicas, ReassignPartition};
 use levada_client::Client;
+use levada_tls::write_private_file;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
 pub(crate) use self::local::LOCAL_DATA_DIR;
 use crate::Connection;
+use crate::failure::Usage;
 use crate::output::{Printer, node_list, note, table};
 
 /// The time between two requests of `describe --wait`.
@@ -31,6 +34,13 @@ pub(crate) enum ClusterCommand {
         #[arg(long, value_name = "SECONDS")]
         wait: Option<u32>,
     },
+    /// Write an invitation, with which one node can join within an hour. This turns on TLS between the nodes.
+    Invite {
+        /// The new file. Copy it to the new node, and give it to `serve --cluster-secret-file`.
+        file: PathBuf,
+    },
+    /// Turn on TLS between the nodes of a running cluster, and end its shared secret for ever.
+    Secure,
     /// Move the leaders and replicas of a node to other nodes.
     Drain {
         /// The id of the node.
@@ -85,6 +95,12 @@ pub(crate) async fn run(
     match command {
         ClusterCommand::Local(command) => local::run(&command, printer).await?,
         ClusterCommand::Describe { wait } => return describe(&connection.client().await?, wait, printer).await,
+        ClusterCommand::Invite { file } => invite(&connection.logged_in_client()?, &file, printer).await?,
+        ClusterCommand::Secure => {
+            connection.logged_in_client()?.secure_cluster().await?;
+            let text = "the nodes call each other only over TLS; a new node needs `levada cluster invite`";
+            printer.result(&json!({ "secured": true }), text)?;
+        }
         ClusterCommand::Drain { node, cancel } => {
             connection.client().await?.set_draining(node, !cancel).await?;
             let state = if cancel { "not draining" } else { "draining; `levada cluster describe` shows the progress" };
@@ -106,6 +122,17 @@ pub(crate) async fn run(
         ClusterCommand::Recover { data_dir, .. } => recover(&data_dir, printer)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn invite(client: &Client, file: &Path, mut printer: Printer) -> anyhow::Result<()> {
+    let name = file.display();
+    if file.exists() {
+        return Err(Usage(format!("{name} exists; each node needs its own invitation, so choose another name")).into());
+    }
+    let NodeInvitation { invitation, expires_at } = client.invite_node().await?;
+    write_private_file(file, format!("{invitation}\n").as_bytes()).with_context(|| format!("cannot write {name}"))?;
+    let text = format!("wrote {name}; within an hour, start one node with --cluster-secret-file {name}");
+    Ok(printer.result(&json!({ "file": file, "expires_at": expires_at }), text)?)
 }
 
 fn recover(data_dir: &Path, mut printer: Printer) -> anyhow::Result<()> {
@@ -162,12 +189,13 @@ fn cluster_text(cluster: &Cluster) -> String {
     let Cluster { cluster_id, node, version, .. } = cluster;
     let PartitionCounts { total, under_replicated, below_minimum, leaderless, catching_up } = cluster.partitions;
     let warning = cluster.warning.as_ref().map(|warning| format!("\nwarning: {warning}")).unwrap_or_default();
+    let secured = if cluster.secured { "; the nodes use TLS" } else { "" };
     let rows = cluster.nodes.iter().map(|node| node_row(node, cluster));
     let nodes = table(["NODE", "ADDRESS", "RACK", "STATE", "ROLE", "LEADERS", "REPLICAS"], rows);
     let in_sync = if warning.is_empty() { "all replicas are in sync" } else { "these numbers may be out of date" };
     let partitions = partition_table(&cluster.out_of_sync, in_sync);
     format!(
-        "cluster {cluster_id}, as node {node} (version {version}) knows it{warning}\n\n{nodes}\n\n{total} partitions: \
+        "cluster {cluster_id}, as node {node} (version {version}) knows it{secured}{warning}\n\n{nodes}\n\n{total} partitions: \
          {under_replicated} under-replicated, {below_minimum} below their minimum, {leaderless} leaderless, {catching_up} \
          catching up\n{partitions}"
     )

@@ -21,6 +21,16 @@ const CLUSTER: &str = "Cluster";
 
 /// The heading of the options for the logins of an identity provider.
 const COMPANY: &str = "Company logins";
+/// The heading of the options for TLS.
+const TLS: &str = "TLS";
+
+/// A certificate without files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Tls {
+    /// For trying it out: the broker signs its own certificate. Clients have to trust tls/ca.pem of the data directory.
+    SelfSigned,
+}
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
@@ -245,6 +255,23 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_CLIENT_SECRET_FILE", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     oidc_client_secret_file: Option<PathBuf>,
+    /// Use TLS for HTTP and Kafka clients without certificate files.
+    #[arg(long, help_heading = TLS, env = "LEVADA_TLS", value_enum)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tls: Option<Tls>,
+    /// Use TLS for HTTP and Kafka clients, with the certificate and its chain in this file (PEM). The files of TLS are read again
+    /// every 10 seconds.
+    #[arg(long, help_heading = TLS, env = "LEVADA_TLS_CERT", value_name = "FILE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tls_cert: Option<PathBuf>,
+    /// The private key of --tls-cert (PEM).
+    #[arg(long, help_heading = TLS, env = "LEVADA_TLS_KEY", value_name = "FILE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tls_key: Option<PathBuf>,
+    /// Clients can log in with a certificate that an authority in this file (PEM) has signed.
+    #[arg(long, help_heading = TLS, env = "LEVADA_TLS_CLIENT_CA", value_name = "FILE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tls_client_ca: Option<PathBuf>,
     /// Nodes of the cluster to join, separated by commas. Without it, an empty data directory founds a new cluster.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_JOIN", value_name = "HOST:PORT", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -253,7 +280,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_ADVERTISE", value_name = "HOST:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     advertise: Option<String>,
-    /// A file with the secret that all nodes share. Without it, only nodes on this machine are accepted.
+    /// The file of `levada cluster invite`, or a file with a secret that all nodes share. Without it, only nodes on this machine
+    /// are accepted, and only without a login.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_CLUSTER_SECRET_FILE", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster_secret_file: Option<PathBuf>,
@@ -334,6 +362,10 @@ pub(crate) struct ServeConfig {
     pub(crate) oidc_issuer: Option<String>,
     pub(crate) oidc_client_id: Option<String>,
     pub(crate) oidc_client_secret_file: Option<PathBuf>,
+    pub(crate) tls: Option<Tls>,
+    pub(crate) tls_cert: Option<PathBuf>,
+    pub(crate) tls_key: Option<PathBuf>,
+    pub(crate) tls_client_ca: Option<PathBuf>,
     pub(crate) join: Vec<String>,
     pub(crate) advertise: Option<String>,
     pub(crate) cluster_secret_file: Option<PathBuf>,
@@ -395,6 +427,10 @@ impl Default for ServeConfig {
             oidc_issuer: None,
             oidc_client_id: None,
             oidc_client_secret_file: None,
+            tls: None,
+            tls_cert: None,
+            tls_key: None,
+            tls_client_ca: None,
             join: cluster.join,
             advertise: cluster.advertise,
             cluster_secret_file: None,

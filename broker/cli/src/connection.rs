@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Args;
 use levada_client::{Client, ClientError, ClientOptions};
-use levada_node::{NodeOptions, OperatorFiles};
+use levada_node::{NodeOptions, OperatorFiles, authority_file};
 
 use crate::cluster::LOCAL_DATA_DIR;
 use crate::failure::Usage;
@@ -19,8 +19,6 @@ use crate::serve::ready::local_address;
 pub(crate) const GLOBAL: &str = "Global options";
 /// The data directory of the package and of the container. The unit `levada.service` may write there.
 pub(crate) const PACKAGE_DATA_DIR: &str = "/var/lib/levada";
-/// The authority of `--tls=self-signed`, in the data directory.
-const SELF_SIGNED_CA: &str = "tls/ca.pem";
 
 /// How to connect to a broker.
 #[derive(Clone, Debug, Args)]
@@ -72,7 +70,7 @@ impl Connection {
     fn clients(&self) -> anyhow::Result<(Client, Option<Client>)> {
         let (token, identity) = (token::read(self.token_file.as_deref())?, self.identity()?);
         let local = Client::loopback_target(&self.url).and_then(|(ip, port)| LocalBroker::find(ip, port));
-        let self_signed = local.as_ref().map(|local| local.data_dir.join(SELF_SIGNED_CA));
+        let self_signed = local.as_ref().map(|local| authority_file(&local.data_dir));
         let ca_file = self.ca_file.clone().or(self_signed.filter(|path| path.exists()));
         let authorities = ca_file.as_deref().map(read_pem).transpose()?;
         let options = ClientOptions {

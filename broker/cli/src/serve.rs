@@ -13,10 +13,11 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
+use levada_access::Invitation;
 use levada_client::{Client, ClientOptions};
 use levada_node::{
     ClusterSecret, ClusterSettings, EngineSettings, KafkaSettings, Node, NodeOptions, OptionError, ServerOptions,
-    ServerStartError, StartError,
+    ServerStartError, StartError, TlsSettings,
 };
 use tracing::info;
 
@@ -69,8 +70,8 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     limits.check()?;
     let modules = config.modules.then_some(limits);
     let mut options = config.options();
-    options.server.cluster_secret = config.cluster_secret_file.as_deref().map(read_secret).transpose()?;
     (options.jwt, options.server.oidc) = (company_login::jwt(&config)?, company_login::oidc(&config)?);
+    config.cluster_secret_file.iter().try_for_each(|path| read_cluster_secret(path, &mut options))?;
     let started = match start_node(options.clone(), modules).await {
         Err(error @ StartError::Kafka { .. }) if config.kafka_listen.is_none() => {
             note(format!("warning: the demo runs without Kafka clients: {error}"));
@@ -86,9 +87,9 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
             return Ok(ExitCode::SUCCESS);
         }
     }
-    let scheme = "http";
+    let scheme = if config.options().tls.is_on() { "https" } else { "http" };
     let demo = if config.demo {
-        let client = demo_client(&server, scheme)?;
+        let client = demo_client(&server)?;
         let position = demo::begin(&client).await;
         Some((client, position))
     } else {
@@ -121,9 +122,16 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     Ok(ExitCode::SUCCESS)
 }
 
-fn read_secret(path: &Path) -> Result<ClusterSecret, Usage> {
-    let secret = std::fs::read(path).map_err(|error| error.to_string()).and_then(|bytes| ClusterSecret::new(&bytes));
-    secret.map_err(|rule| Usage(OptionError::new("--cluster-secret-file", path.display(), rule).to_string()))
+/// The file has an invitation, or a shared secret of any bytes.
+fn read_cluster_secret(path: &Path, options: &mut NodeOptions) -> Result<(), Usage> {
+    let read = std::fs::read(path).map_err(|error| error.to_string()).and_then(|bytes| {
+        match Invitation::parse(&levada_input::decode_document(&bytes).unwrap_or_default())? {
+            Some(invitation) => options.cluster.invitation = Some(invitation),
+            None => options.server.cluster_secret = Some(ClusterSecret::new(&bytes)?),
+        }
+        Ok(())
+    });
+    read.map_err(|rule| Usage(OptionError::new("--cluster-secret-file", path.display(), rule).to_string()))
 }
 
 /// Starts the node; with the limits of modules, it runs modules.
@@ -146,6 +154,12 @@ impl ServeConfig {
                 Auth::Off => levada_node::Auth::Off,
             },
             jwt: None,
+            tls: TlsSettings {
+                is_self_signed: self.tls.is_some(),
+                certificate: self.tls_cert.clone(),
+                key: self.tls_key.clone(),
+                client_authorities: self.tls_client_ca.clone(),
+            },
             engine: EngineSettings {
                 auto_create_topics: self.auto_create_topics,
                 num_partitions: self.num_partitions,
@@ -160,6 +174,7 @@ impl ServeConfig {
             },
             cluster: ClusterSettings {
                 join: self.join.clone(),
+                invitation: None,
                 advertise: self.advertise.clone(),
                 rack: self.rack.clone(),
                 voters: self.voters,
@@ -214,8 +229,9 @@ fn start_error(error: StartError) -> anyhow::Error {
     }
 }
 
-/// A client of this broker. It always logs in, because the first principal turns the login on while the demo runs.
-fn demo_client(node: &Node, scheme: &str) -> anyhow::Result<Client> {
+/// A client of this broker. It always logs in, because the first principal turns the login on while the demo runs. On this
+/// machine it needs no TLS.
+fn demo_client(node: &Node) -> anyhow::Result<Client> {
     let options = ClientOptions { token: Some(node.operator_token().expose()), ..ClientOptions::default() };
-    Ok(Client::with_options(&ready::local_url(scheme, node.address()), options)?)
+    Ok(Client::with_options(&ready::local_url("http", node.address()), options)?)
 }

@@ -1,6 +1,6 @@
 //! Requests about the cluster: describe it, drain and remove nodes, move replicas and leaders.
 
-use levada_api::{ChangedPartitions, Cluster, ElectLeaders, ReassignPartition};
+use levada_api::{ChangedPartitions, Cluster, ElectLeaders, NodeInvitation, ReassignPartition};
 use reqwest::Method;
 
 use crate::{Client, ClientError};
@@ -12,6 +12,22 @@ impl Client {
     /// See [`ClientError`].
     pub async fn cluster(&self) -> Result<Cluster, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", "cluster"])?).await
+    }
+
+    /// Turns on TLS between the nodes, and ends the shared secret.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn secure_cluster(&self) -> Result<(), ClientError> {
+        self.send(self.request(Method::POST, &["v1", "cluster", "secure"])?).await.map(drop)
+    }
+
+    /// Creates an invitation for one node.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn invite_node(&self) -> Result<NodeInvitation, ClientError> {
+        self.send_for_json(self.request(Method::POST, &["v1", "cluster", "invitations"])?).await
     }
 
     /// Begins or stops moving the replicas of a node to other nodes.

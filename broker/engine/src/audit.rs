@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use levada_access::{AccessChange, AccessImage, AuditEntry, Credential, Verifier};
+use levada_access::{AccessChange, AccessImage, AuditEntry, Credential, TrustChange, Verifier};
 use levada_cluster::{ACCESS_LEVEL, ReplicaChange, RowChange};
 use levada_metadata::{Command, Image};
 use levada_model::{CredentialId, Principal};
@@ -58,6 +58,8 @@ fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
             (if *draining { "drain node" } else { "undrain node" }, node.to_string())
         }
         Command::RemoveNode { node } => ("remove node", node.to_string()),
+        Command::ChangeTrust(TrustChange::RequireKeys) => ("secure cluster", String::new()),
+        Command::ChangeTrust(TrustChange::Invite { .. }) => ("invite node", String::new()),
         Command::ChangeReplicas(rows) => replicas_action(rows, image),
         _ => return Vec::new(),
     }]

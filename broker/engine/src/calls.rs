@@ -13,6 +13,7 @@ mod kafka_records;
 mod kafka_transactions;
 mod login;
 mod modules;
+mod node_keys;
 mod records;
 mod redrive;
 mod replicas;

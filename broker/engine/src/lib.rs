@@ -83,7 +83,9 @@ pub use levada_extension::TopicPartition;
 pub use levada_membership::{ClusterOptions, NodeFailure, RecoveredCluster};
 pub use levada_metadata::{ModuleUse, NodeRefusal, StartPosition};
 pub use levada_partition::{Isolation, PartitionError, PartitionUnavailable};
-pub use levada_peers::{PeerError, PeerFuture, PeerMessage, PeerRejection, Peers};
+pub use levada_peers::{
+    PeerError, PeerFuture, PeerMessage, PeerRejection, PeerTls, Peers, REDEEM_CALL, TLS_CALL_PREFIX,
+};
 pub use levada_replicas::ReplicationStats;
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
 pub use pattern::{PatternError, select_by_pattern};

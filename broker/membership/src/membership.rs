@@ -3,6 +3,7 @@
 //! Not here: heartbeats and what the controller does about replicas (the engine).
 
 mod calls;
+mod keys;
 mod lost;
 mod voters;
 
@@ -86,6 +87,9 @@ impl Membership {
         self.node.spawn(Box::pin(self.clone().stop_at_failure()));
         self.node.spawn(Box::pin(self.clone().watch_controller()));
         self.node.spawn(Box::pin(voters::follow_nodes(self.metadata.clone())));
+        if self.has_tls() {
+            self.node.spawn(Box::pin(self.clone().remove_keys()));
+        }
     }
 
     /// Joins the cluster if the directory has none, and registers. It never returns if the node fails.
@@ -93,6 +97,7 @@ impl Membership {
     pub async fn register(&self, kept: bool) {
         let metadata = &*self.metadata;
         while !self.succeeds(metadata.store_identity().await).await {}
+        self.use_invitation().await;
         let member = metadata.host.identity.lock().member;
         let (cluster, node) = match member {
             Some(member) => member,
@@ -179,12 +184,17 @@ impl Membership {
                     Err(error) => reasons.push(format!("{address}: {error}")),
                 }
             }
-            let reason = format!("the node cannot join its cluster at {}", reasons.join("; at "));
-            if self.set_waiting(reason.clone()) {
-                tracing::warn!(%reason, "the node waits");
-            }
-            self.pause().await;
+            self.wait_to_join(&reasons).await;
         }
+    }
+
+    /// Reports why each address has failed, and pauses.
+    async fn wait_to_join(&self, reasons: &[String]) {
+        let reason = format!("the node cannot join its cluster at {}", reasons.join("; at "));
+        if self.set_waiting(reason.clone()) {
+            tracing::warn!(%reason, "the node waits");
+        }
+        self.pause().await;
     }
 
     /// Whether a step of the start has succeeded. If not, this reports it and pauses.
@@ -323,6 +333,9 @@ impl Membership {
                 tracing::warn!(%node, reason = %self.metadata.no_quorum(), "the node has lost its controller");
             }
             sleep_until(next_round).await;
+            if self.metadata.controller().is_none() {
+                self.refresh_keys().await;
+            }
         }
     }
 

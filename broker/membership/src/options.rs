@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_access::Invitation;
 use levada_cluster::{ClusterTiming, FEATURE_LEVEL, NodeDetails};
 use levada_peers::{PeerClient, PeerError, PeerFuture, PeerMessage, Peers};
 use levada_quorum::QuorumOptions;
@@ -20,6 +21,8 @@ pub struct ClusterOptions {
     pub rack: Option<String>,
     /// Addresses of nodes of the cluster. With any, an empty directory joins or waits; it never founds a cluster.
     pub join: Vec<String>,
+    /// Lets the cluster accept the key of this node. It is ignored once that has happened.
+    pub invitation: Option<Invitation>,
     /// The number of voters that this node aims at while it is the controller. It does not lower a higher number.
     pub voters: usize,
     /// The times of heartbeats and replicas.
@@ -43,6 +46,7 @@ impl Default for ClusterOptions {
             kafka_address: None,
             rack: None,
             join: Vec::new(),
+            invitation: None,
             voters: 3,
             timing: ClusterTiming::default(),
             election_timeout,

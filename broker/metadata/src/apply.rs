@@ -96,6 +96,10 @@ impl Image {
                 self.access = Arc::new(self.access.with_changes(changes)?);
                 Ok(Applied::Done)
             }
+            Command::ChangeTrust(change) => {
+                Arc::make_mut(&mut self.trust).apply(change)?;
+                Ok(Applied::Done)
+            }
             Command::SetProcessorOwner { name, owner } => {
                 let processor =
                     ProcessorImage { owner: owner.without_login(), ..ProcessorImage::clone(&*self.processor(name)?) };

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_access::{AccessChange, AccessRefusal, AuditEntry};
+use levada_access::{AccessChange, AccessRefusal, AuditEntry, TrustChange};
 use levada_cluster::{IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use levada_model::{
     DirectoryId, Incarnation, LeaderEpoch, ModuleName, ModuleRef, NodeId, Offset, PartitionIndex, Principal,
@@ -193,6 +193,8 @@ pub enum Command {
     Resign(Vec<RowChange<NodeId>>),
     /// Changes principals, credentials, grants and quotas. All changes are applied, or none.
     ChangeAccess(Vec<AccessChange>),
+    /// Changes the keys of the nodes, or the invitations.
+    ChangeTrust(TrustChange),
     /// Lets a processor run with the permissions of another principal.
     SetProcessorOwner {
         /// The processor.

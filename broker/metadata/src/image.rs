@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_access::{AccessImage, AuditImage};
+use levada_access::{AccessImage, AuditImage, TrustImage};
 use levada_cluster::{Nodes, PartitionImage, RowView, Stage, TopicRules};
 use levada_model::{
     ClusterId, ModuleDigest, ModuleName, ModuleWorld, Offset, PartitionIndex, Principal, ProcessorName, ProducerId,
@@ -44,6 +44,9 @@ pub struct Image {
     /// Principals, credentials, grants and quotas.
     #[serde(default, skip_serializing_if = "AccessImage::is_empty")]
     pub access: Arc<AccessImage>,
+    /// The keys of the nodes, and invitations.
+    #[serde(default, skip_serializing_if = "TrustImage::is_unused")]
+    pub trust: Arc<TrustImage>,
     /// The entries that wait for the audit topic.
     #[serde(default, skip_serializing_if = "AuditImage::is_unused")]
     pub audit: Arc<AuditImage>,
@@ -125,6 +128,7 @@ impl Image {
             states: BTreeMap::new(),
             resets: BTreeMap::new(),
             access: Arc::default(),
+            trust: Arc::default(),
             audit: Arc::default(),
         }
     }

@@ -16,7 +16,7 @@ const FIRST_FORMAT: u32 = 3;
 const EPOCH_START_FORMAT: u32 = 4;
 /// It adds the [newer fields](crate::ProcessorSpec::newer_field) of a processor's document.
 const DOCUMENT_FORMAT: u32 = 5;
-/// It adds the commands about principals and the audit topic.
+/// It adds the commands about principals, the keys of nodes, and the audit topic.
 const ACCESS_FORMAT: u32 = 6;
 /// The newest format.
 const FORMAT: u32 = ACCESS_FORMAT;
@@ -85,6 +85,7 @@ impl Command {
             Self::PutProcessor { spec, .. } if spec.newer_field().is_some() => DOCUMENT_FORMAT,
             Self::ResetPositions { with: Some(command), .. } => command.format(),
             Self::ChangeAccess(_)
+            | Self::ChangeTrust(_)
             | Self::SetProcessorOwner { .. }
             | Self::Audited { .. }
             | Self::ForgetAudit { .. } => ACCESS_FORMAT,

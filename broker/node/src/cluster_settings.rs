@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use levada_access::Invitation;
 use levada_engine::{ClusterOptions, ClusterTiming};
 use levada_kafka::KafkaListener;
 use levada_server::{OptionError, Server, ServerOptions};
@@ -20,6 +21,8 @@ const RACK_BYTES: RangeInclusive<usize> = 1..=255;
 pub struct ClusterSettings {
     /// Nodes (`host:port`) of the cluster to join. Without any, an empty data directory founds a cluster.
     pub join: Vec<String>,
+    /// Lets a cluster with TLS accept this node. Its addresses are used if `join` is empty.
+    pub invitation: Option<Invitation>,
     /// The `host:port` at which the other nodes reach this one; none: the address on which it listens.
     pub advertise: Option<String>,
     /// The rack of the node.
@@ -41,6 +44,7 @@ impl Default for ClusterSettings {
         let ClusterOptions { join, rack, voters, catch_up_bytes_per_second, timing, .. } = ClusterOptions::default();
         Self {
             join,
+            invitation: None,
             advertise: None,
             rack,
             voters,
@@ -56,7 +60,7 @@ impl ClusterSettings {
     pub(crate) fn check(&self, server: &ServerOptions) -> Result<(), OptionError> {
         self.join.iter().try_for_each(|address| OptionError::check_node_address("--join", address))?;
         self.advertise.iter().try_for_each(|address| OptionError::check_node_address("--advertise", address))?;
-        let expects_peers = !self.join.is_empty() || server.cluster_secret.is_some();
+        let expects_peers = !self.join.is_empty() || self.invitation.is_some() || server.cluster_secret.is_some();
         if expects_peers && self.advertise.is_none() && server.listen.ip().is_unspecified() {
             let rule = "other nodes cannot connect to this address; name the one that they should use with --advertise";
             return Err(OptionError::new("--listen", server.listen, rule));
@@ -97,7 +101,13 @@ impl ClusterSettings {
             kafka_address: kafka_advertise.or_else(|| Some(kafka_address(kafka?.address(), &advertise))),
             advertise,
             rack: self.rack.clone(),
-            join: self.join.clone(),
+            join: self
+                .invitation
+                .as_ref()
+                .filter(|_| self.join.is_empty())
+                .map_or(&self.join, |invitation| &invitation.addresses)
+                .clone(),
+            invitation: self.invitation.clone(),
             voters: self.voters,
             catch_up_bytes_per_second: self.catch_up_bytes_per_second,
             timing: ClusterTiming { session_ms, replica_lag_ms, replace_dead_ms, ..ClusterTiming::default() },

@@ -10,6 +10,7 @@ mod node;
 mod operator_files;
 mod options;
 mod process_limits;
+mod tls;
 
 pub use cluster_settings::ClusterSettings;
 pub use jwt_keys::JwtSettings;
@@ -19,3 +20,4 @@ pub use levada_server::{ClusterSecret, OidcOptions, OptionError, ServerOptions, 
 pub use node::{Node, ReadyError, ShutdownError, StartError, recover, start, start_with, start_with_modules};
 pub use operator_files::OperatorFiles;
 pub use options::{Auth, EngineSettings, KafkaSettings, NodeOptions};
+pub use tls::{TlsSettings, authority_file};

@@ -28,6 +28,7 @@ use crate::directory_lock::DirectoryLock;
 use crate::jwt_keys::JwtKeys;
 use crate::operator_files::OperatorFiles;
 use crate::process_limits::{OpenFiles, handle_file_size_signal, raise_file_size_limit};
+use crate::tls::Tls;
 
 /// How long a shutdown lets requests finish by themselves before the engine closes, which ends the waiting reads.
 const DRAIN_TIME_MAX: Duration = Duration::from_millis(500);
@@ -59,6 +60,9 @@ pub enum StartError {
     /// [`recover`] could not found a cluster from the data directory.
     #[error(transparent)]
     Recover(OpenError),
+    /// A certificate or a key cannot be used.
+    #[error(transparent)]
+    Tls(#[from] levada_tls::TlsError),
     /// The HTTP server did not start.
     #[error(transparent)]
     Server(#[from] levada_server::StartError),
@@ -108,6 +112,7 @@ pub struct Node {
     operator_token: Secret,
     /// Reads the keys of JWTs again, until it is dropped.
     _reload: JoinSet<()>,
+    _tls: Tls,
     /// Locks the data directory until the logs are closed.
     lock: Arc<DirectoryLock>,
 }
@@ -169,11 +174,21 @@ pub async fn start_with(
         );
     }
     let connections_max = (connections_max / listeners).max(1);
-    let for_clients = ForClients::default();
-    let kafka =
-        options.kafka_options()?.map(|kafka| start_kafka(kafka, connections_max, &for_clients.kafka)).transpose()?;
-    let server_options = ServerOptions { max_connections: connections_max, ..options.server.clone() };
+    let (for_clients, tls) = (ForClients::default(), Tls::start(&options)?);
+    let kafka = options
+        .kafka_options()?
+        .map(|kafka| {
+            start_kafka(KafkaOptions { tls: tls.clients.clone(), ..kafka }, connections_max, &for_clients.kafka)
+        })
+        .transpose()?;
+    let server_options = ServerOptions {
+        max_connections: connections_max,
+        tls: tls.clients.clone(),
+        node_tls: Some(tls.nodes.clone()),
+        ..options.server.clone()
+    };
     let server = Server::start(&server_options, Arc::clone(&for_clients.http)).await?;
+    server.add_metrics(tls.metrics());
     if let Some(kafka) = &kafka {
         server.add_metrics(kafka.metrics());
     }
@@ -204,6 +219,7 @@ pub async fn start_with(
         shutdown_timeout,
         operator_token,
         _reload,
+        _tls: tls,
         lock,
     })
 }

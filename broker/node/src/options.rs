@@ -12,6 +12,7 @@ use levada_server::{OptionError, ServerOptions};
 use crate::cluster_settings::ClusterSettings;
 use crate::jwt_keys::JwtSettings;
 use crate::process_limits::memory_bytes;
+use crate::tls::TlsSettings;
 
 /// Least memory for compaction: some ten thousand keys a pass.
 const COMPACTION_BYTES_FLOOR: usize = 1 << 20;
@@ -31,6 +32,8 @@ pub struct NodeOptions {
     pub auth: Auth,
     /// Which JWTs log a client in; none: no JWT does.
     pub jwt: Option<JwtSettings>,
+    /// The TLS for clients.
+    pub tls: TlsSettings,
     /// The settings of the engine.
     pub engine: EngineSettings,
     /// The options of the HTTP server.
@@ -94,6 +97,7 @@ impl Default for NodeOptions {
             shutdown_timeout: Duration::from_secs(30),
             auth: Auth::default(),
             jwt: None,
+            tls: TlsSettings::default(),
             engine: EngineSettings::default(),
             server: ServerOptions::default(),
             kafka: KafkaSettings::default(),
@@ -143,7 +147,11 @@ impl NodeOptions {
 
     /// An option that has an effect only with a login.
     fn issuer_flag(&self) -> Option<&'static str> {
-        let flags = [("--jwt-keys", self.jwt.is_some()), ("--oidc-issuer", self.server.oidc.is_some())];
+        let flags = [
+            ("--jwt-keys", self.jwt.is_some()),
+            ("--oidc-issuer", self.server.oidc.is_some()),
+            ("--tls-client-ca", self.tls.client_authorities.is_some()),
+        ];
         flags.into_iter().find_map(|(flag, is_set)| is_set.then_some(flag))
     }
 
@@ -169,6 +177,7 @@ impl NodeOptions {
             return Err(OptionError::new("--auth", "off", format!("{flag} needs a login; leave out one of the two")));
         }
         self.jwt.iter().try_for_each(|jwt| jwt.rules().map(drop))?;
+        self.tls.check()?;
         self.kafka_options()?;
         self.engine.check()?;
         self.cluster.check(&self.server)?;

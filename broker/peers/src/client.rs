@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
-use super::{PeerError, PeerMessage, PeerRejection, Peers};
+use super::{PeerError, PeerMessage, PeerRejection, PeerTls, Peers};
 
 /// A request to another node. It and its response travel as JSON, so keys of maps must be strings or numbers.
 pub trait PeerCall: Serialize + DeserializeOwned {
@@ -65,6 +65,11 @@ impl PeerClient {
     pub fn set_identity(&self, cluster: ClusterId, node: NodeId) {
         let identity = Identity { cluster, node };
         assert_eq!(*self.identity.get_or_init(|| identity), identity, "a node keeps its identity");
+    }
+
+    /// The TLS of the transport, if it has one.
+    pub fn tls(&self) -> Option<Arc<dyn PeerTls>> {
+        self.transport.tls()
     }
 
     /// Sets where a node is called.

@@ -6,13 +6,20 @@ mod client;
 mod message;
 
 use std::pin::Pin;
+use std::sync::Arc;
 
+use levada_access::{Fingerprint, NodeKeys};
 use levada_model::{ClusterError, ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 pub use client::{PeerCall, PeerClient, PeerRequest};
 pub use message::PeerMessage;
+
+/// A transport sends the calls whose names begin with this over TLS, also while [`NodeKeys::is_required`] is false.
+pub const TLS_CALL_PREFIX: &str = "quorum-tls-";
+/// The only call that a transport accepts from a key that it does not know. It carries an invitation.
+pub const REDEEM_CALL: &str = "quorum-tls-redeem";
 
 /// The transport between nodes: HTTP in the program, a seeded network in the simulation.
 ///
@@ -23,6 +30,26 @@ pub trait Peers: Send + Sync {
     /// Gives `message` to `Engine::serve_peer` of the node at `address` (`host:port`), and
     /// returns its response. It needs no time-out: the caller drops the future at its deadline.
     fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture;
+
+    /// Its TLS, if it has one.
+    fn tls(&self) -> Option<Arc<dyn PeerTls>> {
+        None
+    }
+}
+
+/// The keys with which a transport recognises nodes.
+pub trait PeerTls: Send + Sync {
+    /// The key of this node. The first call creates it, and blocks.
+    ///
+    /// # Errors
+    /// When it cannot be stored.
+    fn own_key(&self) -> Result<Fingerprint, String>;
+
+    /// The newest list that was offered.
+    fn keys(&self) -> Arc<NodeKeys>;
+
+    /// Uses a list from now on, if it is newer.
+    fn offer_keys(&self, keys: &Arc<NodeKeys>);
 }
 
 /// A call on its way.

@@ -28,15 +28,17 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use levada_access::Fingerprint;
 use levada_engine::PeerRejection;
 use levada_model::Vital;
 use levada_model::limits::CURSOR_CHARS_MAX;
+use levada_tls::{NodeTls, Protocol, Stream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, watch};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::options::ServerOptions;
-use crate::peers::{self, PeerEndpoint};
+use crate::peers::{self, PeerCaller, PeerEndpoint};
 use activity::{Activity, Busy, OpenConnections, Times, WatchedStream, now_ms};
 use body::{LingeringBody, ResponseBody};
 use permits::WaitingConnections;
@@ -68,6 +70,8 @@ pub(crate) struct Acceptor {
     phase: watch::Receiver<Phase>,
     permits: Arc<Permits>,
     peers: PeerEndpoint,
+    tls: Option<levada_tls::Acceptor>,
+    node_tls: Option<Arc<NodeTls>>,
     http: http1::Builder,
     times: Times,
     open: Arc<OpenConnections>,
@@ -82,7 +86,8 @@ impl Acceptor {
         peers: PeerEndpoint,
     ) -> Self {
         let (http, times) = (http(options), Times::new(options));
-        Self { service, phase, permits, peers, http, times, open: Arc::default() }
+        let (tls, node_tls) = (options.tls.clone(), options.node_tls.clone());
+        Self { service, phase, permits, peers, tls, node_tls, http, times, open: Arc::default() }
     }
 
     /// Accepts until the server drains.
@@ -168,17 +173,23 @@ impl Acceptor {
         stream.set_nodelay(true)?;
         limit_unsent(&stream)?;
         let (local, remote) = (LocalAddress(stream.local_addr()?), stream.peer_addr()?.ip());
-        let client = Arc::new(Client::new(remote, false, None));
-        let info = ConnectionInfo { local, remote, client, permit, phase: self.phase.clone() };
         let activity = Arc::new(Activity::new(&self.open));
         let _listed = self.open.list(&activity);
+        let mut check = interval(self.times.check_interval());
+        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let stream = tokio::select! {
+            biased;
+            stream = self.handshake(stream) => stream?,
+            () = self.until_unwanted(&activity, &mut check) => return Ok(()),
+        };
+        let client = Arc::new(Client::new(remote, stream.is_tls(), stream.client_identity()));
+        let info =
+            ConnectionInfo { local, remote, node_key: stream.node_key(), client, permit, phase: self.phase.clone() };
         let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&activity)));
         let service = service_fn(|request| self.respond(request, &info, &activity, Busy::begin(&activity)));
         let mut connection = pin!(self.http.serve_connection(io, service).with_upgrades());
         let mut phase = self.phase.clone();
         let mut draining = false;
-        let mut check = interval(self.times.check_interval());
-        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 done = connection.as_mut() => return Ok(done?),
@@ -203,6 +214,28 @@ impl Acceptor {
         }
     }
 
+    /// Waits for the first bytes, and runs the TLS that they ask for. HTTP rejects a TLS that the server does not have.
+    async fn handshake(&self, stream: TcpStream) -> io::Result<Stream> {
+        match (Protocol::peek(&stream).await?, &self.tls, &self.node_tls) {
+            (Protocol::Tls, Some(tls), _) => tls.accept(stream).await,
+            (Protocol::Peer, _, Some(tls)) => Arc::clone(tls).accept(stream).await,
+            _ => Ok(Stream::Plain(stream)),
+        }
+    }
+
+    /// Returns when a connection has to close before its first request. The handshake counts as a part of the request's head.
+    async fn until_unwanted(&self, activity: &Activity, check: &mut Interval) {
+        loop {
+            tokio::select! {
+                () = self.phase_is_draining() => return,
+                () = activity.close_requested() => return,
+                _ = check.tick() => if activity.close_reason(now_ms(), self.times).is_some() {
+                    return;
+                }
+            }
+        }
+    }
+
     async fn respond(
         &self,
         request: Request<Incoming>,
@@ -210,7 +243,7 @@ impl Acceptor {
         activity: &Activity,
         busy: Busy,
     ) -> Result<hyper::Response<ResponseBody>, Infallible> {
-        let response = if request.uri().path().starts_with(peers::PATH_PREFIX) {
+        let response = if info.node_key.is_some() || request.uri().path().starts_with(peers::PATH_PREFIX) {
             // This future is large, and the connections of clients should not reserve its memory.
             let response = Box::pin(self.respond_to_peer(request, info, activity)).await;
             response.unwrap_or_else(|rejection| peers::reject(&rejection))
@@ -233,10 +266,12 @@ impl Acceptor {
         activity: &Activity,
     ) -> Result<Response, PeerRejection> {
         let (head, body) = request.into_parts();
-        self.peers.authorize(&head, info.remote)?;
-        self.permits.change_to_peer(&info.permit);
-        activity.set_peer();
-        self.peers.respond(&head.uri.path()[peers::PATH_PREFIX.len()..], body).await
+        let caller = self.peers.authorize(&head, info.remote, info.node_key.as_ref())?;
+        if caller == PeerCaller::Node {
+            self.permits.change_to_peer(&info.permit);
+            activity.set_peer();
+        }
+        self.peers.respond(&head, body, caller).await
     }
 
     async fn phase_is_draining(&self) {
@@ -255,6 +290,8 @@ pub(crate) struct LocalAddress(pub(crate) SocketAddr);
 pub(crate) struct ConnectionInfo {
     local: LocalAddress,
     remote: IpAddr,
+    /// The key of the other end, if it uses the TLS of nodes.
+    node_key: Option<Fingerprint>,
     /// To be kept until the socket is closed.
     pub(crate) client: Arc<Client>,
     /// The same.

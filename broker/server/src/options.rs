@@ -5,6 +5,7 @@
 use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
@@ -12,6 +13,7 @@ use http::HeaderValue;
 use http::uri::Authority;
 use levada_access::Secret;
 use levada_model::limits::{BODY_BYTES_MAX, MODULE_BYTES_MAX};
+use levada_tls::{Acceptor, NodeTls};
 use reqwest::Url;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
@@ -147,6 +149,10 @@ pub struct ServerOptions {
     pub listen: SocketAddr,
     /// The secret that all nodes have. Without one, only nodes on this machine may call this one.
     pub cluster_secret: Option<ClusterSecret>,
+    /// The TLS for clients. With it, only programs on this machine may still connect without.
+    pub tls: Option<Acceptor>,
+    /// The keys for TLS between nodes.
+    pub node_tls: Option<Arc<NodeTls>>,
     /// Names (`host` or `host:port`) that requests may have in `Host`, besides loopback and the listen address.
     pub allowed_hosts: Vec<String>,
     /// Origins (`scheme://host[:port]`) whose web pages may read and write.
@@ -188,6 +194,8 @@ impl Default for ServerOptions {
         Self {
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 8080)),
             cluster_secret: None,
+            tls: None,
+            node_tls: None,
             allowed_hosts: Vec::new(),
             allowed_origins: Vec::new(),
             public_url: None,

@@ -1,4 +1,5 @@
-//! Calls between nodes over HTTP, on the port that clients use: `POST /peer/v1/CALL`, with one message as each body.
+//! Calls between nodes over HTTP, on the port that clients use: `POST /peer/v1/CALL`, with one message as each body. In a secured cluster
+//! they have the TLS of nodes, whatever the clients have.
 //!
 //! Not here: what the calls mean (`levada_engine`), and the permits of their connections (`connection`).
 
@@ -6,7 +7,7 @@ mod client;
 mod endpoint;
 
 pub(crate) use client::HttpPeers;
-pub(crate) use endpoint::{PeerEndpoint, reject};
+pub(crate) use endpoint::{PeerCaller, PeerEndpoint, reject};
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -16,7 +17,6 @@ use axum::body::Body;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use hyper::body::Incoming;
-use levada_model::limits::PEER_BODY_BYTES_MAX;
 
 /// The path of a call, without its name.
 pub(crate) const PATH_PREFIX: &str = "/peer/v1/";
@@ -46,6 +46,6 @@ impl http_body::Body for MessageBody {
 }
 
 /// Reads a whole body. It is copied once if it arrives in several pieces.
-async fn read_body(body: Incoming) -> Result<Bytes, axum::Error> {
-    axum::body::to_bytes(Body::new(body), PEER_BODY_BYTES_MAX).await
+async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, axum::Error> {
+    axum::body::to_bytes(Body::new(body), bytes_max).await
 }

@@ -3,11 +3,11 @@
 //! Whether a key belongs to a node is checked after it: by the caller before it sends anything, and by the receiver for each call.
 //! So the removal of a node also ends its open connections.
 
-use std::io;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use levada_access::{Fingerprint, NodeKeys};
 use parking_lot::Mutex;
@@ -116,6 +116,12 @@ impl NodeTls {
     fn loaded(&self) -> io::Result<Arc<OwnKey>> {
         let missing = || format!("this node has no key {}; give it a new invitation", self.path.display());
         self.own.lock().clone().ok_or_else(|| io::Error::other(missing()))
+    }
+}
+
+impl fmt::Debug for NodeTls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("NodeTls").field(&self.path).finish()
     }
 }
 

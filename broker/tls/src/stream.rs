@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use hyper_util::client::legacy::connect::{Connected, Connection};
 use levada_access::{ExternalIdentity, Fingerprint, LoginError};
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
@@ -107,6 +108,12 @@ impl Stream {
         let Self::Tls(stream) = self else { return None };
         let state = stream.get_ref().1;
         state.peer_certificates()?.first().filter(|_| is_node == (state.alpn_protocol() == Some(PEER_PROTOCOL)))
+    }
+}
+
+impl Connection for Stream {
+    fn connected(&self) -> Connected {
+        Connected::new()
     }
 }
 

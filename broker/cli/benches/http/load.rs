@@ -5,9 +5,12 @@
 use std::borrow::Cow;
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use levada_tls::Stream;
+use levada_tls::testing::TestAuthority;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::process::Server;
@@ -81,11 +84,34 @@ pub(crate) fn run(server: &Server, requests: &[Vec<u8>], connections: usize, dur
 
 /// Lets each script have a connection, for `duration` after a warm-up of a fifth of it.
 pub(crate) fn run_scripts(server: &Server, scripts: Vec<Box<dyn Script>>, duration: Duration) -> Measurement {
+    measure(server, None, scripts, duration)
+}
+
+/// As [`run`], with one request, over TLS.
+pub(crate) fn run_over_tls(
+    server: &Server,
+    authority: &Arc<TestAuthority>,
+    request: &[u8],
+    connections: usize,
+    duration: Duration,
+) -> Measurement {
+    let scripts = (0..connections).map(|_| Box::new(RepeatedRequest(request.to_vec())) as Box<dyn Script>);
+    measure(server, Some(authority), scripts.collect(), duration)
+}
+
+fn measure(
+    server: &Server,
+    tls: Option<&Arc<TestAuthority>>,
+    scripts: Vec<Box<dyn Script>>,
+    duration: Duration,
+) -> Measurement {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let go = |scripts: Vec<Box<dyn Script>>, until: Instant| async move {
-            let tasks: Vec<_> =
-                scripts.into_iter().map(|script| tokio::spawn(one_connection(server.port, script, until))).collect();
+            let tasks: Vec<_> = scripts
+                .into_iter()
+                .map(|script| tokio::spawn(one_connection(server.port, tls.cloned(), script, until)))
+                .collect();
             let (mut scripts, mut all) = (Vec::new(), Vec::new());
             for task in tasks {
                 let (script, latencies) = task.await.expect("the task lives").expect("all is answered with 2xx");
@@ -106,17 +132,22 @@ pub(crate) fn run_scripts(server: &Server, scripts: Vec<Box<dyn Script>>, durati
 
 async fn one_connection(
     port: u16,
+    tls: Option<Arc<TestAuthority>>,
     mut script: Box<dyn Script>,
     until: Instant,
 ) -> io::Result<(Box<dyn Script>, Vec<f64>)> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    stream.set_nodelay(true)?;
+    let mut stream = match tls {
+        Some(authority) => authority.connect(([127, 0, 0, 1], port).into(), None).await?,
+        None => Stream::Plain(TcpStream::connect(("127.0.0.1", port)).await?),
+    };
+    stream.tcp().set_nodelay(true)?;
     let mut buffer = vec![0; 256 << 10];
     let mut latencies = Vec::new();
     while Instant::now() < until {
         let request = script.next();
         let sent = Instant::now();
         stream.write_all(&request).await?;
+        stream.flush().await?;
         let body = answer(&mut stream, &mut buffer).await?;
         let latency = sent.elapsed().as_secs_f64() * 1e6;
         drop(request);
@@ -131,7 +162,7 @@ async fn one_connection(
 ///
 /// # Errors
 /// When the connection ends, or the status is not 2xx.
-pub(crate) async fn answer(stream: &mut TcpStream, buffer: &mut [u8]) -> io::Result<Range<usize>> {
+pub(crate) async fn answer(stream: &mut (impl AsyncRead + Unpin), buffer: &mut [u8]) -> io::Result<Range<usize>> {
     let mut have = 0;
     let (head, length) = loop {
         have += match stream.read(&mut buffer[have..]).await? {

@@ -1,8 +1,8 @@
 //! Levada against bare servers and the bare disk, in one run, as ratios: `cargo bench --bench http`.
 //!
 //! `-- NAME…` runs only the named ones of: json-one, json-hundred, batches, fsync-one,
-//! footprint, readers, ws-push, ws-latency, ws-idle, txn-produce, txn-commit, txn-execute. `LEVADA_BENCH_SECONDS` (default
-//! 3) is the length of each load, `LEVADA_BENCH_TURNS` (default 3) how often the two sides take turns, `LEVADA_BENCH_IN` a
+//! footprint, readers, ws-push, ws-latency, ws-idle, txn-produce, txn-commit, txn-execute, token, tls. `LEVADA_BENCH_SECONDS`
+//! (default 3) is the length of each load, `LEVADA_BENCH_TURNS` (default 3) how often the two sides take turns, `LEVADA_BENCH_IN` a
 //! folder on the disk under test (default: the target folder), and `LEVADA_PROGRAM` another build of the program.
 
 mod bare;
@@ -10,6 +10,7 @@ mod cases;
 mod disk;
 mod load;
 mod process;
+mod security;
 mod sockets;
 mod table;
 mod transactions;
@@ -35,7 +36,7 @@ fn main() {
         duration: Duration::from_secs(number("LEVADA_BENCH_SECONDS", 3)),
         turns: usize::try_from(number("LEVADA_BENCH_TURNS", 3)).expect("a small number"),
     };
-    let all: [(&str, Case); 12] = [
+    let all: [(&str, Case); 14] = [
         ("json-one", cases::json_one),
         ("json-hundred", cases::json_hundred),
         ("batches", cases::batches),
@@ -48,6 +49,8 @@ fn main() {
         ("txn-produce", transactions::produce),
         ("txn-commit", transactions::commit),
         ("txn-execute", transactions::execute),
+        ("token", security::token),
+        ("tls", security::tls),
     ];
     let wanted: Vec<String> = std::env::args().skip(1).filter(|argument| !argument.starts_with("--")).collect();
     table::head();

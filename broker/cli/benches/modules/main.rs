@@ -9,6 +9,7 @@
 mod broker;
 mod cases;
 #[path = "../http/load.rs"]
+#[expect(dead_code, reason = "the bench of HTTP uses the rest")]
 mod load;
 mod measuring;
 #[path = "../http/process.rs"]

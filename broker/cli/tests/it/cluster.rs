@@ -7,5 +7,6 @@ mod failover;
 mod gate;
 mod history;
 mod links;
+mod node_keys;
 pub(crate) mod nodes;
 mod operation;

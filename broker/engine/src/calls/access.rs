@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use levada_access::{AccessChange, AccessImage, Grant, Quotas, Subject};
 use levada_cluster::ACCESS_LEVEL;
-use levada_metadata::Command;
+use levada_metadata::{Command, Image};
 use levada_model::limits::ACCESS_CHANGES_MAX;
 use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Timestamp};
 use levada_peers::PeerCall;
@@ -118,25 +118,41 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns when all nodes that answer in time have the changes, so that a new token works at once at any node.
     pub(super) async fn propose_access(
         &self,
         who: &Principal,
         changes: Vec<AccessChange>,
     ) -> Result<Arc<AccessImage>, AccessError> {
-        let context = &self.parts.context;
-        context.metadata.catch_up().await?;
-        let image = context.metadata.image();
-        if let Some((node, _)) = image.nodes.members().find(|(_, node)| node.details.feature_level < ACCESS_LEVEL) {
-            return Err(AccessError::OlderNode(node));
-        }
-        if !image.access.has_principals() && changes.iter().any(AccessChange::stores_subject) {
+        self.check_access_level().await?;
+        let image = self.parts.context.access.image();
+        if !image.has_principals() && changes.iter().any(AccessChange::stores_subject) {
+            // Securing the cluster cannot be undone, so a change that would be refused must not do it.
+            image.with_changes(&changes)?;
             self.check_no_node_is_open().await?;
+            self.require_node_keys(who).await?;
         }
-        let change = context.metadata.propose(context.audited(who, Command::ChangeAccess(changes))).await?;
+        Ok(self.propose_and_spread(who, Command::ChangeAccess(changes)).await?.access.clone())
+    }
+
+    /// Checks that all nodes know the commands about principals and keys.
+    pub(super) async fn check_access_level(&self) -> Result<(), AccessError> {
+        self.parts.context.metadata.catch_up().await?;
+        let image = self.parts.context.metadata.image();
+        let older = image.nodes.members().find(|(_, node)| node.details.feature_level < ACCESS_LEVEL);
+        older.map_or(Ok(()), |(node, _)| Err(AccessError::OlderNode(node)))
+    }
+
+    /// Returns when all nodes that answer in time have the change, so that a new token works at once at any node.
+    pub(super) async fn propose_and_spread(
+        &self,
+        who: &Principal,
+        command: Command,
+    ) -> Result<Arc<Image>, AccessError> {
+        let context = &self.parts.context;
+        let change = context.metadata.propose(context.audited(who, command)).await?;
         context.access.follow_image();
         context.ask_others(&CatchUp, SPREAD_WAIT_MAX).await;
-        Ok(change.image.access.clone())
+        Ok(change.image)
     }
 
     async fn check_no_node_is_open(&self) -> Result<(), AccessError> {

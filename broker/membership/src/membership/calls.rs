@@ -80,7 +80,7 @@ impl Membership {
             Identify::NAME => host.peers.serve(message, |Identify| async { host.identity.lock().directory }).await,
             ReachBack::NAME => host.peers.serve(message, |call| self.serve_reach_back(call)).await,
             ReportOldCopy::NAME => host.peers.serve_with_parts(message, |request| self.expel(request)).await,
-            _ => Err(PeerRejection::UnknownCall(name.to_owned())),
+            _ => self.serve_keys(name, message).await,
         }
     }
 

@@ -1,10 +1,11 @@
-//! Principals, credentials and waiting audit entries as tables of redb. Files of earlier versions do not have these tables.
+//! Principals, credentials, the keys of nodes and waiting audit entries as tables of redb. Files of earlier versions do not
+//! have these tables.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use levada_access::{AccessImage, AuditImage};
+use levada_access::AccessImage;
 use levada_metadata::Image;
 use redb::{ReadTransaction, TableDefinition, WriteTransaction};
 use serde::Serialize;
@@ -18,7 +19,8 @@ const CREDENTIALS: Table = TableDefinition::new("credentials");
 /// It has one row for each of the keys below.
 const ACCESS: Table = TableDefinition::new("access");
 const SETTINGS_KEY: &[u8] = b"settings";
-const AUDIT_KEY: &[u8] = b"audit";
+pub(super) const TRUST_KEY: &[u8] = b"trust";
+pub(super) const AUDIT_KEY: &[u8] = b"audit";
 
 pub(super) fn load_access(read: &ReadTransaction) -> Result<AccessImage, String> {
     Ok(AccessImage {
@@ -28,15 +30,12 @@ pub(super) fn load_access(read: &ReadTransaction) -> Result<AccessImage, String>
     })
 }
 
-pub(super) fn load_audit(read: &ReadTransaction) -> Result<Arc<AuditImage>, String> {
-    load_row(read, AUDIT_KEY)
-}
-
 /// Writes what differs between two images.
 pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
     persist_map(write, SUBJECTS, &old.access.subjects, &new.access.subjects)?;
     persist_map(write, CREDENTIALS, &old.access.credentials, &new.access.credentials)?;
     persist_row(write, SETTINGS_KEY, &old.access.settings, &new.access.settings)?;
+    persist_row(write, TRUST_KEY, &old.trust, &new.trust)?;
     persist_row(write, AUDIT_KEY, &old.audit, &new.audit)
 }
 
@@ -54,7 +53,7 @@ where
     Ok(map)
 }
 
-fn load_row<T: Default + DeserializeOwned>(read: &ReadTransaction, key: &[u8]) -> Result<T, String> {
+pub(super) fn load_row<T: Default + DeserializeOwned>(read: &ReadTransaction, key: &[u8]) -> Result<T, String> {
     let row = later_rows_of(read, ACCESS)?.into_iter().find(|(own, _)| own == key);
     row.map_or_else(|| Ok(T::default()), |(_, value)| decode_plain(&value))
         .map_err(|error| format!("the row {:?} of {ACCESS}: {error}", String::from_utf8_lossy(key)))

@@ -198,6 +198,7 @@ impl Host for QuorumHost {
                 self.peers.set_address(*id, &node.details.address);
             }
         }
+        self.peers.tls().inspect(|tls| tls.offer_keys(&new.trust.nodes));
         self.image.store(new.clone());
         // Already here, so that the count includes the change when its proposer continues.
         self.notify();

@@ -58,6 +58,7 @@ impl ReplicatedMetadata {
         identity.history.raise();
         let peers = Arc::new(options.peer_client());
         contents.image.nodes.0.iter().for_each(|(id, node)| peers.set_address(*id, &node.details.address));
+        peers.tls().inspect(|tls| tls.offer_keys(&contents.image.trust.nodes));
         let quorum_options =
             QuorumOptions { election_timeout: options.election_timeout, kept_entries: options.kept_entries };
         let host = Arc::new(QuorumHost {

@@ -39,7 +39,8 @@ pub(super) fn load(read: &ReadTransaction) -> Result<(Image, bool), String> {
         states: load_by_processor(read, STATES, rows::decode_of_processor)?,
         resets: load_by_processor(read, RESETS, rows::decode_of_processor)?,
         access: Arc::new(access_tables::load_access(read)?),
-        audit: access_tables::load_audit(read)?,
+        trust: access_tables::load_row(read, access_tables::TRUST_KEY)?,
+        audit: access_tables::load_row(read, access_tables::AUDIT_KEY)?,
     };
     Ok((image, is_old))
 }
@@ -138,7 +139,10 @@ fn rows_of(read: &ReadTransaction, table: Table) -> Result<Rows, String> {
 pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
     let row =
         ClusterRow { cluster_id: new.cluster_id, next_producer_id: new.next_producer_id, nodes: new.nodes.clone() };
-    write.open_table(CLUSTER)?.insert(CLUSTER_KEY, &*row.encode(!new.access.is_empty() || !new.audit.is_unused()))?;
+    write.open_table(CLUSTER)?.insert(
+        CLUSTER_KEY,
+        &*row.encode(!new.access.is_empty() || !new.trust.is_unused() || !new.audit.is_unused()),
+    )?;
     persist_topics(write, old, new)?;
     persist_deletions(write, old, new)?;
     persist_modules(write, old, new)?;

@@ -22,7 +22,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levada-quorum", &["levada-model", "levada-threads"]),
     ("levada-log", &["levada-model"]),
     ("levada-partition", &["levada-cluster", "levada-log", "levada-model", "levada-threads"]),
-    ("levada-peers", &["levada-model"]),
+    ("levada-peers", &["levada-access", "levada-model"]),
     (
         "levada-membership",
         &[
@@ -138,6 +138,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "levada-cli",
         &[
+            "levada-access",
+            "levada-tls",
             "levada-api",
             "levada-client",
             "levada-dashboard",

@@ -10,9 +10,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use levada_model::{Clock, SystemClock};
+use levada_tls::Stream;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -225,13 +225,14 @@ impl Drop for Busy {
 
 /// A stream that notes when bytes are received and sent.
 pub(super) struct WatchedStream {
-    stream: TcpStream,
+    stream: Stream,
     activity: Arc<Activity>,
+    is_flushing: bool,
 }
 
 impl WatchedStream {
-    pub(super) fn new(stream: TcpStream, activity: Arc<Activity>) -> Self {
-        Self { stream, activity }
+    pub(super) fn new(stream: Stream, activity: Arc<Activity>) -> Self {
+        Self { stream, activity, is_flushing: false }
     }
 
     fn note(&self, wrote: &Poll<io::Result<usize>>) {
@@ -272,7 +273,15 @@ impl AsyncWrite for WatchedStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        // TLS keeps what the socket does not accept, so a client that reads nothing can stall this too.
+        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+        if flushed.is_pending() {
+            self.activity.stalls();
+            self.is_flushing = true;
+        } else if std::mem::take(&mut self.is_flushing) {
+            self.activity.sent_bytes();
+        }
+        flushed
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -14,6 +14,7 @@ use levada_engine::{CountedConnection, Engine, Meter, Presented};
 use levada_model::{Login, Principal, RequestSource};
 use parking_lot::Mutex;
 
+use super::LocalAddress;
 use super::head_rules::{Exemptions, HeadRules};
 use crate::login::{Cookie, Sent, Site, Visitor};
 use crate::openapi::is_open_operation;
@@ -31,6 +32,8 @@ pub(crate) struct Gate {
     state: AppState,
     pub(super) head_rules: HeadRules,
     site: Arc<Site>,
+    /// Whether the server has TLS for clients.
+    has_tls: bool,
     /// The paths of the files for browsers.
     open_files: Vec<&'static str>,
 }
@@ -52,6 +55,15 @@ impl Client {
         certificate: Option<Result<ExternalIdentity, LoginError>>,
     ) -> Self {
         Self { address: address.to_canonical(), is_tls, certificate, counted: Mutex::default() }
+    }
+
+    /// Whether a server with TLS serves this request. What stays on this machine needs none, and neither do health checks.
+    fn may_speak(&self, parts: &Parts) -> bool {
+        let own = parts.extensions.get::<LocalAddress>().map(|own| own.0.ip().to_canonical());
+        self.is_tls
+            || self.address.is_loopback()
+            || own == Some(self.address)
+            || matches!(parts.uri.path(), "/healthz" | "/readyz")
     }
 
     fn source(&self, request_id: &HeaderValue) -> RequestSource {
@@ -82,7 +94,13 @@ impl Gate {
         state: AppState,
         open_files: Vec<&'static str>,
     ) -> Result<Self, OptionError> {
-        Ok(Self { state, head_rules: HeadRules::new(options)?, site: Arc::new(Site::new(options)?), open_files })
+        Ok(Self {
+            state,
+            head_rules: HeadRules::new(options)?,
+            site: Arc::new(Site::new(options)?),
+            has_tls: options.tls.is_some(),
+            open_files,
+        })
     }
 
     /// Whether a page of any origin may read the response: the request has a ticket, or is the preflight of one that may have one.
@@ -102,6 +120,9 @@ impl Gate {
     /// # Errors
     /// Why it may not.
     pub(super) fn admit(&self, parts: &mut Parts, client: &Client, id: &HeaderValue) -> Result<(), Problem> {
+        if self.has_tls && !client.may_speak(parts) {
+            return Err(Problem::new(ErrorCode::InvalidRequest, "this broker uses TLS; change http:// to https://"));
+        }
         let engine = self.state.engine();
         // Until the engine is open nothing is served, and a client must get 503 whatever its `Host` is.
         let needs_login = engine.as_ref().ok().is_none_or(|engine| engine.needs_login());
@@ -193,5 +214,30 @@ impl Gate {
     fn session<'a>(&self, engine: &Engine, parts: &'a Parts, client: &Client) -> Option<&'a str> {
         parts.headers.get(header::COOKIE)?;
         Cookie::of_session(engine, self.site.is_secure(client.is_tls)).find(&parts.headers)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_tls_the_network_reaches_only_the_health_checks() {
+        for (address, is_tls, path, expected) in [
+            ("192.0.2.1", false, "/v1/topics", false),
+            ("192.0.2.1", false, "/", false),
+            ("192.0.2.1", false, "/readyz", true),
+            ("192.0.2.1", true, "/v1/topics", true),
+            ("192.0.2.2", false, "/v1/topics", true),
+            ("::ffff:127.0.0.1", false, "/v1/topics", true),
+        ] {
+            let client = Client::new(address.parse().expect("an address"), is_tls, None);
+            let request = http::Request::get(path).extension(LocalAddress(([192, 0, 2, 2], 1).into())).body(());
+            assert_eq!(
+                client.may_speak(&request.expect("a request").into_parts().0),
+                expected,
+                "{address} {is_tls} {path}"
+            );
+        }
     }
 }

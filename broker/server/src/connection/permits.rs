@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use levada_model::limits::PEER_CONNECTIONS_MAX;
+use levada_tls::Protocol;
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::io::ReadBuf;
@@ -16,7 +17,7 @@ use crate::metrics::GaugeGuard;
 
 /// Most accepted connections that wait for a permit, on a node with peers.
 const WAITING_MAX: usize = 128;
-/// The first bytes that a node sends. It writes the head of its request at once.
+/// The first bytes that a node sends without TLS. It writes the head of its request at once.
 const CALL_START: &[u8] = b"POST /peer/";
 
 /// All permits of a server.
@@ -96,9 +97,10 @@ impl WaitingConnections {
     fn find_peer(&mut self, cx: &mut Context<'_>, permits: &Permits) -> Option<(TcpStream, ConnectionPermit)> {
         let mut unchecked = self.0.iter_mut().enumerate().filter(|(_, (_, is_checked))| !is_checked);
         let (index, permit) = unchecked.find_map(|(index, (stream, is_checked))| {
-            let mut start = [0; CALL_START.len()];
+            let mut start = [0; Protocol::PEEK_BYTES];
             *is_checked = stream.poll_peek(cx, &mut ReadBuf::new(&mut start)).is_ready();
-            let peers = (start == CALL_START).then(|| Arc::clone(&permits.peers))?;
+            let peers = (start.starts_with(CALL_START) || Protocol::of(&start) == Protocol::Peer)
+                .then(|| Arc::clone(&permits.peers))?;
             Some((index, peers.try_acquire_owned().ok()?))
         })?;
         Some((self.0.remove(index)?.0, ConnectionPermit(Mutex::new((permit, None)))))

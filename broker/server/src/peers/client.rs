@@ -4,15 +4,23 @@ use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::{HeaderValue, Request, Response, header};
+use futures_util::future::BoxFuture;
+use http::uri::Scheme;
+use http::{HeaderValue, Request, Response, Uri, header};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{self, Client};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
-use levada_engine::{PeerError, PeerFuture, PeerMessage, Peers};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use levada_access::{Fingerprint, NodeKeys};
+use levada_engine::{PeerError, PeerFuture, PeerMessage, PeerTls, Peers, TLS_CALL_PREFIX};
+use levada_model::limits::PEER_BODY_BYTES_MAX;
+use levada_tls::{NodeTls, Stream};
 use tokio::sync::SetOnce;
+use tokio::time::timeout;
+use tower::{BoxError, Service};
 
 use super::{MESSAGE, MessageBody, PATH_PREFIX, REJECTION, read_body};
 use crate::options::ClusterSecret;
@@ -26,26 +34,44 @@ const IDLE_CONNECTIONS_MAX: usize = 256;
 
 /// The transport of the program.
 pub(crate) struct HttpPeers {
-    client: Client<HttpConnector, MessageBody>,
+    client: Client<Connector, MessageBody>,
     /// Names this node in the logs of proxies.
     user_agent: HeaderValue,
     secret: Option<ClusterSecret>,
+    keys: Option<Arc<Keys>>,
     first_call: Arc<SetOnce<()>>,
+}
+
+/// The keys of the nodes, as the engine sees them.
+struct Keys(Arc<NodeTls>);
+
+/// Connects to a node, with TLS if the URL has https.
+#[derive(Clone)]
+struct Connector {
+    tcp: HttpConnector,
+    tls: Option<Arc<NodeTls>>,
 }
 
 impl HttpPeers {
     /// It sets `first_call` when it is first used: from then on, the node has peers.
-    pub(crate) fn new(listen: SocketAddr, secret: Option<ClusterSecret>, first_call: Arc<SetOnce<()>>) -> Self {
+    pub(crate) fn new(
+        listen: SocketAddr,
+        secret: Option<ClusterSecret>,
+        tls: Option<Arc<NodeTls>>,
+        first_call: Arc<SetOnce<()>>,
+    ) -> Self {
         let mut connector = HttpConnector::new();
+        connector.enforce_http(false);
         connector.set_nodelay(true);
         connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(connector);
+            .build(Connector { tcp: connector, tls: tls.clone() });
+        let keys = tls.map(|tls| Arc::new(Keys(tls)));
         let user_agent = format!("levada/{} ({listen})", env!("CARGO_PKG_VERSION"));
-        Self { client, user_agent: user_agent.try_into().expect("an address is plain text"), secret, first_call }
+        Self { client, user_agent: user_agent.try_into().expect("an address is plain text"), secret, keys, first_call }
     }
 }
 
@@ -53,10 +79,13 @@ impl Peers for HttpPeers {
     fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture {
         // It fails for all later calls.
         let _ = self.first_call.set(());
-        let mut request = Request::post(format!("http://{address}{PATH_PREFIX}{name}"))
+        let is_tls =
+            self.keys.as_ref().is_some_and(|keys| keys.keys().is_required || name.starts_with(TLS_CALL_PREFIX));
+        let scheme = if is_tls { "https" } else { "http" };
+        let mut request = Request::post(format!("{scheme}://{address}{PATH_PREFIX}{name}"))
             .header(header::CONTENT_TYPE, MESSAGE)
             .header(header::USER_AGENT, &self.user_agent);
-        if let Some(secret) = &self.secret {
+        if let Some(secret) = self.secret.as_ref().filter(|_| !is_tls) {
             request = request.header(header::AUTHORIZATION, secret.authorization());
         }
         let response = match request.body(MessageBody(message.into_chunks().into_iter())) {
@@ -64,6 +93,46 @@ impl Peers for HttpPeers {
             Err(error) => Err(PeerError::NotSent(format!("invalid address {address:?}: {error}"))),
         };
         Box::pin(async move { read_response(response?.await.map_err(|error| send_error(&error))?).await })
+    }
+
+    fn tls(&self) -> Option<Arc<dyn PeerTls>> {
+        Some(self.keys.clone()?)
+    }
+}
+
+impl PeerTls for Keys {
+    fn own_key(&self) -> Result<Fingerprint, String> {
+        self.0.own_key().map_err(|error| error.to_string())
+    }
+
+    fn keys(&self) -> Arc<NodeKeys> {
+        self.0.keys()
+    }
+
+    fn offer_keys(&self, keys: &Arc<NodeKeys>) {
+        self.0.offer_keys(keys);
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Stream>;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<TokioIo<Stream>, BoxError>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        self.tcp.poll_ready(cx).map_err(BoxError::from)
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let tls = self.tls.clone().filter(|_| uri.scheme() == Some(&Scheme::HTTPS));
+        let connecting = self.tcp.call(uri);
+        Box::pin(async move {
+            let stream = connecting.await?.into_inner();
+            Ok(TokioIo::new(match tls {
+                Some(tls) => timeout(CONNECT_TIMEOUT, tls.connect(stream)).await??,
+                None => Stream::Plain(stream),
+            }))
+        })
     }
 }
 
@@ -84,9 +153,11 @@ fn send_error(error: &legacy::Error) -> PeerError {
 async fn read_response(response: Response<Incoming>) -> Result<PeerMessage, PeerError> {
     let (head, body) = response.into_parts();
     match head.headers.get(header::CONTENT_TYPE).and_then(|media| media.to_str().ok()) {
-        Some(MESSAGE) => PeerMessage::decode(read_body(body).await.map_err(maybe_sent)?).map_err(maybe_sent),
+        Some(MESSAGE) => {
+            PeerMessage::decode(read_body(body, PEER_BODY_BYTES_MAX).await.map_err(maybe_sent)?).map_err(maybe_sent)
+        }
         Some(REJECTION) => {
-            let body = read_body(body).await.map_err(maybe_sent)?;
+            let body = read_body(body, PEER_BODY_BYTES_MAX).await.map_err(maybe_sent)?;
             Err(PeerError::Rejected(serde_json::from_slice(&body).map_err(maybe_sent)?))
         }
         // A proxy may have passed the call on.
@@ -106,7 +177,7 @@ mod tests {
     use super::*;
 
     async fn error_of_call_to(address: impl ToString) -> PeerError {
-        let peers = HttpPeers::new(([127, 0, 0, 1], 1).into(), None, Arc::default());
+        let peers = HttpPeers::new(([127, 0, 0, 1], 1).into(), None, None, Arc::default());
         let call = peers.call(&address.to_string(), "x", PeerMessage::default());
         call.await.expect_err("no node is there")
     }

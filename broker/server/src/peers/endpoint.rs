@@ -9,15 +9,21 @@ use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use http::{Method, StatusCode, header};
 use hyper::body::Incoming;
-use levada_engine::{Engine, PeerMessage, PeerRejection};
+use levada_access::Fingerprint;
+use levada_engine::{Engine, PeerMessage, PeerRejection, REDEEM_CALL};
+use levada_model::limits::PEER_BODY_BYTES_MAX;
+use levada_tls::NodeTls;
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
-use super::{MESSAGE, MessageBody, REJECTION, read_body};
+use super::{MESSAGE, MessageBody, PATH_PREFIX, REJECTION, read_body};
 use crate::options::ClusterSecret;
 
 /// Longest time for the body of a call. The caller has given up long before.
 const BODY_TIMEOUT: Duration = Duration::from_secs(120);
+/// The limits of a call that anyone can make.
+const GUEST_BODY_BYTES_MAX: usize = 4 << 10;
+const GUEST_BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Browsers add at least one of these headers to a POST, and a page cannot remove them.
 const BROWSER_HEADERS: [&str; 2] = ["origin", "sec-fetch-site"];
 /// Headers with which a proxy on this machine says that it passes on the request of another machine.
@@ -26,38 +32,90 @@ const PROXY_HEADERS: [&str; 3] = ["forwarded", "x-forwarded-for", "x-real-ip"];
 /// Decides who is a node, and gives its calls to the engine.
 pub(crate) struct PeerEndpoint {
     secret: Option<ClusterSecret>,
+    tls: Option<Arc<NodeTls>>,
     engine: Arc<SetOnce<Engine>>,
 }
 
+/// What the caller has proved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PeerCaller {
+    /// It is a node.
+    Node,
+    /// Nothing yet; its call has an invitation.
+    Guest,
+}
+
 impl PeerEndpoint {
-    pub(crate) fn new(secret: Option<ClusterSecret>, engine: Arc<SetOnce<Engine>>) -> Self {
-        Self { secret, engine }
+    pub(crate) fn new(secret: Option<ClusterSecret>, tls: Option<Arc<NodeTls>>, engine: Arc<SetOnce<Engine>>) -> Self {
+        Self { secret, tls, engine }
     }
 
-    /// Checks that a request from the address `from` is the call of a node.
-    pub(crate) fn authorize(&self, head: &Parts, from: IpAddr) -> Result<(), PeerRejection> {
+    /// Checks that a request is the call of a node. `key` is that of the caller, if the connection has the TLS of nodes.
+    pub(crate) fn authorize(
+        &self,
+        head: &Parts,
+        from: IpAddr,
+        key: Option<&Fingerprint>,
+    ) -> Result<PeerCaller, PeerRejection> {
         let is_call = head.method == Method::POST
+            && !call_name(head).is_empty()
             && head.headers.get(header::CONTENT_TYPE).is_some_and(|media| media == MESSAGE)
             && !has_any(head, &BROWSER_HEADERS);
-        let reason = match (&self.secret, head.headers.get(header::AUTHORIZATION)) {
+        // Only the open engine knows the keys, and whether it needs a login.
+        if is_call && self.tls.is_some() && self.engine.get().is_none() {
+            return Err(PeerRejection::NotReady);
+        }
+        let keys = self.tls.as_ref().map(|tls| tls.keys()).unwrap_or_default();
+        let reason = match key {
             _ if !is_call => "this path is only for the nodes of the cluster",
-            (Some(secret), Some(sent)) if secret.matches(sent) => return Ok(()),
-            (None, None) if from.to_canonical().is_loopback() && !has_any(head, &PROXY_HEADERS) => return Ok(()),
-            (None, None) => {
-                "nodes on different machines need a secret: start all nodes with the same --cluster-secret-file"
+            Some(key) if keys.contains(key) => return Ok(PeerCaller::Node),
+            Some(_) if call_name(head) == REDEEM_CALL => return Ok(PeerCaller::Guest),
+            Some(_) => {
+                "the cluster does not know the key of the caller: it was removed, or needs `levada cluster invite`"
             }
-            _ => "the nodes do not have the same secret: start all nodes with the same --cluster-secret-file",
+            None if keys.is_required => {
+                "the nodes of this cluster use TLS: start a new one with the file of `levada cluster invite`"
+            }
+            None => match self.check_secret(head, from) {
+                Ok(()) => return Ok(PeerCaller::Node),
+                Err(reason) => reason,
+            },
         };
         Err(PeerRejection::Forbidden(reason.to_owned()))
     }
 
     /// Runs an authorized call.
-    pub(crate) async fn respond(&self, name: &str, body: Incoming) -> Result<Response, PeerRejection> {
-        let body = timeout(BODY_TIMEOUT, read_body(body)).await.map_err(malformed)?.map_err(malformed)?;
+    pub(crate) async fn respond(
+        &self,
+        head: &Parts,
+        body: Incoming,
+        caller: PeerCaller,
+    ) -> Result<Response, PeerRejection> {
         let engine = self.engine.get().ok_or(PeerRejection::NotReady)?;
-        let message = engine.serve_peer(name, PeerMessage::decode(body)?).await?;
+        let (bytes_max, time_max) = match caller {
+            PeerCaller::Node => (PEER_BODY_BYTES_MAX, BODY_TIMEOUT),
+            PeerCaller::Guest => (GUEST_BODY_BYTES_MAX, GUEST_BODY_TIMEOUT),
+        };
+        let body = timeout(time_max, read_body(body, bytes_max)).await.map_err(malformed)?.map_err(malformed)?;
+        let message = engine.serve_peer(call_name(head), PeerMessage::decode(body)?).await?;
         let body = Body::new(MessageBody(message.into_chunks().into_iter()));
         Ok(([(header::CONTENT_TYPE, MESSAGE)], body).into_response())
+    }
+
+    /// The rule until the cluster is secured. If programs on this machine need a login, they are no nodes either.
+    fn check_secret(&self, head: &Parts, from: IpAddr) -> Result<(), &'static str> {
+        let is_local = from.to_canonical().is_loopback() && !has_any(head, &PROXY_HEADERS);
+        match (&self.secret, head.headers.get(header::AUTHORIZATION)) {
+            (Some(secret), Some(sent)) if secret.matches(sent) => Ok(()),
+            (None, None) if self.engine.get().is_some_and(Engine::needs_login) => {
+                Err("this node needs a login: start a new node with the file of `levada cluster invite`")
+            }
+            (None, None) if is_local => Ok(()),
+            (None, None) => {
+                Err("nodes on different machines need a secret: start all nodes with the same --cluster-secret-file")
+            }
+            _ => Err("the nodes do not have the same secret: start all nodes with the same --cluster-secret-file"),
+        }
     }
 }
 
@@ -71,6 +129,10 @@ pub(crate) fn reject(rejection: &PeerRejection) -> Response {
     };
     let body = serde_json::to_vec(rejection).expect("a rejection is plain data");
     (status, [(header::CONTENT_TYPE, REJECTION), (header::CONNECTION, "close")], body).into_response()
+}
+
+fn call_name(head: &Parts) -> &str {
+    head.uri.path().strip_prefix(PATH_PREFIX).unwrap_or_default()
 }
 
 fn has_any(head: &Parts, headers: &[&str]) -> bool {
@@ -104,13 +166,13 @@ mod tests {
             (&ours, &other, HERE, "accept", false),
             (&ours, &None, HERE, "accept", false),
         ] {
-            let request = Request::post("/").header("content-type", MESSAGE).header(header, "x");
+            let request = Request::post("/peer/v1/x").header("content-type", MESSAGE).header(header, "x");
             let (mut head, ()) = request.body(()).expect("a request").into_parts();
             head.headers.extend(sent.iter().map(|secret| (header::AUTHORIZATION, secret.authorization().clone())));
-            let endpoint = PeerEndpoint::new(own.clone(), Arc::default());
-            assert_eq!(endpoint.authorize(&head, from.into()).is_ok(), is_node, "{own:?} {from:?} {head:?}");
+            let endpoint = PeerEndpoint::new(own.clone(), None, Arc::default());
+            assert_eq!(endpoint.authorize(&head, from.into(), None).is_ok(), is_node, "{own:?} {from:?} {head:?}");
             head.headers.remove("content-type");
-            assert!(endpoint.authorize(&head, from.into()).is_err());
+            assert!(endpoint.authorize(&head, from.into(), None).is_err());
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The cluster, its health and its metrics.
 
+mod node_keys;
 mod replicas;
 
 use axum::extract::State;
@@ -18,7 +19,12 @@ const METRICS_TEXT: &str = "application/openmetrics-text; version=1.0.0; charset
 
 /// The routes of this file.
 pub(super) fn routes() -> ApiRouter {
-    replicas::routes().route(operation!(alive)).route(operation!(ready)).require_json().route(operation!(metrics))
+    replicas::routes()
+        .merge(node_keys::routes())
+        .route(operation!(alive))
+        .route(operation!(ready))
+        .require_json()
+        .route(operation!(metrics))
 }
 
 /// Check that the process is running

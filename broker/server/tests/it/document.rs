@@ -43,6 +43,7 @@ const VERBS: &[&str] = &[
     "remove",
     "reset",
     "resume",
+    "secure",
     "revoke",
     "rotate",
     "set",

@@ -52,6 +52,7 @@ async fn describe(
         node: cluster.node.0,
         controller: cluster.controller.filter(|_| warning.is_none()).map(|node| node.0),
         warning,
+        secured: engine.is_cluster_secured(),
         nodes: nodes(&cluster),
         partitions: counts,
         out_of_sync: out_of_sync.iter().map(partition).collect(),

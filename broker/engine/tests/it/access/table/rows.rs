@@ -240,6 +240,8 @@ fn cluster() -> Vec<Row> {
         "alter cluster" => w.elect_leaders(who, Election::Preferred, None).await;
         "alter cluster" => fails_with(w.drain_node(who, NodeId(9), true).await, "NoNode");
         "alter cluster" => fails_with(w.remove_node(who, NodeId(9)).await, "NoNode");
+        "alter cluster" => fails_with(w.secure_cluster(who).await, "Refused");
+        "alter cluster" => fails_with(w.invite_node(who).await, "Refused");
         "describe cluster" => w.describe_access(who);
         "" => w.describe_own_access(who);
         "alter cluster" => w.change_access(who, vec![AccessChange::SetStorageQuota("z".to_owned(), Some(1))]).await;

@@ -1,0 +1,89 @@
+//! What a token and TLS cost: the processor time of the same requests with and without them.
+
+use std::sync::Arc;
+
+use levada_tls::testing::TestAuthority;
+use serde_json::{Value, json};
+
+use crate::cases::{JSON, Setting, ask, by_turns, create, records_json};
+use crate::load::{self, Measurement, request};
+use crate::process::{Server, program};
+use crate::table;
+
+const RECORDS: &str = "/v1/topics/t/records";
+const CONNECTIONS: usize = 16;
+const PRINCIPALS: usize = 100_000;
+/// Most grants in one request.
+const GRANTS: usize = 1_000;
+
+/// A small produce with a token, at a broker with one principal and then with many, against a broker without a login.
+pub(crate) fn token(setting: &Setting<'_>) {
+    let dir = setting.fresh("login");
+    let (secured, open) = (Server::levada(&dir), Server::levada(&setting.fresh("open")));
+    create(&secured, "t", 1, "page-cache");
+    create(&open, "t", 1, "page-cache");
+    let operator = std::fs::read_to_string(dir.join("operator-token")).expect("the broker has written it");
+    let created = post(&secured, &operator, "/v1/tokens", &json!({ "principal": "sensor-0" }));
+    let created: Value = serde_json::from_slice(&created).expect("a token");
+    let bearer = format!("Bearer {}", created["token"].as_str().expect("a token"));
+    let with = [request("POST", RECORDS, &[JSON, ("Authorization", &bearer)], &records_json(1))];
+    let without = [request("POST", RECORDS, &[JSON], &records_json(1))];
+    for principals in [1, PRINCIPALS] {
+        for first in (0..principals).step_by(GRANTS) {
+            let grants: Vec<_> = (first..principals.min(first + GRANTS)).map(grant).collect();
+            post(&secured, &operator, "/v1/grants", &json!({ "grants": grants }));
+        }
+        compare(
+            setting,
+            &format!("one JSON record a request with a token, {principals} principals"),
+            "no login",
+            &|| load::run(&secured, &with, CONNECTIONS, setting.duration),
+            &|| load::run(&open, &without, CONNECTIONS, setting.duration),
+        );
+    }
+}
+
+/// Writes and reads with TLS and without, at one broker.
+pub(crate) fn tls(setting: &Setting<'_>) {
+    let dir = setting.fresh("tls");
+    let server = Server::serve(program(), &dir, &["--tls=self-signed"]);
+    let authority = Arc::new(TestAuthority::open(&dir.join("tls")));
+    create(&server, "t", 1, "page-cache");
+    let batches = ("Accept", "application/vnd.levada.record-batch");
+    for (what, request) in [
+        ("one JSON record a request", request("POST", RECORDS, &[JSON], &records_json(1))),
+        ("100 JSON records a request", request("POST", RECORDS, &[JSON], &records_json(100))),
+        (
+            "reads of record batches",
+            request("GET", "/v1/topics/t/partitions/0/records?max_bytes=524288", &[batches], b""),
+        ),
+    ] {
+        compare(
+            setting,
+            &format!("{what} over TLS"),
+            "plain",
+            &|| load::run_over_tls(&server, &authority, &request, CONNECTIONS, setting.duration),
+            &|| load::run(&server, std::slice::from_ref(&request), CONNECTIONS, setting.duration),
+        );
+    }
+}
+
+fn compare(
+    setting: &Setting<'_>,
+    what: &str,
+    against: &str,
+    ours: &dyn Fn() -> Measurement,
+    theirs: &dyn Fn() -> Measurement,
+) {
+    let (ours, theirs, ratio, _) = by_turns(setting, ours, theirs, |measured| measured.server_cpu_us);
+    table::row(&format!("{what}: CPU time"), &format!("{ours:.1} µs"), &format!("{against} {theirs:.1} µs"), ratio);
+}
+
+fn grant(number: usize) -> Value {
+    json!({ "to": format!("sensor-{number}"), "resource": "topic", "pattern": "prefix", "name": "t", "operations": ["write"] })
+}
+
+fn post(server: &Server, token: &str, path: &str, body: &Value) -> Vec<u8> {
+    let bearer = format!("Bearer {}", token.trim());
+    ask(server, &request("POST", path, &[JSON, ("Authorization", &bearer)], body.to_string().as_bytes()))
+}

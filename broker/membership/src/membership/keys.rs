@@ -1,0 +1,236 @@
+//! How nodes come to know each other's keys: all at once when a cluster is secured, and a new node through an invitation.
+//!
+//! A node that was down may not know the key of the controller, which then cannot send it the metadata. So a node without a
+//! controller asks the nodes that it knows for their list. Not here: TLS itself (the transport).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use levada_access::{Fingerprint, Invitation, NodeKeys, TrustChange};
+use levada_metadata::Command;
+use levada_model::{ClusterCause, ClusterError, DirectoryId, NodeId};
+use levada_peers::{PeerCall, PeerMessage, PeerRejection, PeerTls, REDEEM_CALL};
+use levada_threads::{boxed, run_blocking};
+use serde::{Deserialize, Serialize};
+
+use super::calls::{JoinError, REACH_BACK_TIMEOUTS};
+use super::{JOIN_TIMEOUTS, Membership};
+use crate::error::NodeFailure;
+use crate::metadata::{Metadata, MetadataError};
+
+/// Asks a node for its key. It creates one if it has none.
+#[derive(Serialize, Deserialize)]
+struct ReadOwnKey;
+
+/// Asks a node to call all others over TLS.
+#[derive(Serialize, Deserialize)]
+struct CheckKeys;
+
+/// Asks a node for its list of keys.
+#[derive(Serialize, Deserialize)]
+struct ReadKeys;
+
+/// Uses an invitation, so that the cluster accepts the sender's key.
+#[derive(Serialize, Deserialize)]
+struct Redeem {
+    secret: String,
+    directory: DirectoryId,
+    key: Fingerprint,
+}
+
+impl PeerCall for ReadOwnKey {
+    const NAME: &'static str = "quorum-own-key";
+    type Response = Result<(DirectoryId, Fingerprint), String>;
+}
+
+impl PeerCall for CheckKeys {
+    const NAME: &'static str = "quorum-check-keys";
+    type Response = Result<(), String>;
+}
+
+impl PeerCall for ReadKeys {
+    const NAME: &'static str = "quorum-tls-keys";
+    const BEFORE_JOINING: bool = true;
+    type Response = Arc<NodeKeys>;
+}
+
+impl PeerCall for Redeem {
+    const NAME: &'static str = REDEEM_CALL;
+    const BEFORE_JOINING: bool = true;
+    type Response = Result<Arc<NodeKeys>, JoinError>;
+}
+
+impl Membership {
+    /// Whether the transport between the nodes has TLS. That of a simulation has none.
+    pub fn has_tls(&self) -> bool {
+        self.metadata.host.peers.tls().is_some()
+    }
+
+    /// Stores the keys of all nodes, and checks that each node reaches all others with them. Calls without TLS still work.
+    ///
+    /// # Errors
+    /// When a node does not answer, or cannot be called over TLS.
+    #[boxed]
+    pub async fn exchange_keys(&self) -> Result<(), MetadataError> {
+        let mut keys =
+            BTreeMap::from([self.own_key().await.map_err(|reason| failed(self.metadata.node(), &reason))?]);
+        for node in self.other_members() {
+            keys.extend([self.ask(node, &ReadOwnKey).await?]);
+        }
+        self.metadata.propose(Command::ChangeTrust(TrustChange::AddKeys(keys))).await?;
+        // A node accepts a key only after it has applied that command.
+        self.node.catch_up_others(self.metadata.host.options.election_timeout * REACH_BACK_TIMEOUTS).await;
+        self.check_keys().await.map_err(|reason| failed(self.metadata.node(), &reason))?;
+        for node in self.other_members() {
+            self.ask(node, &CheckKeys).await?;
+        }
+        Ok(())
+    }
+
+    /// Answers the calls of this file.
+    pub(super) async fn serve_keys(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
+        let peers = &self.metadata.host.peers;
+        match (name, peers.tls()) {
+            (ReadOwnKey::NAME, Some(_)) => peers.serve(message, |ReadOwnKey| self.own_key()).await,
+            (CheckKeys::NAME, Some(_)) => peers.serve(message, |CheckKeys| self.check_keys()).await,
+            (ReadKeys::NAME, Some(tls)) => peers.serve(message, |ReadKeys| async move { tls.keys() }).await,
+            (Redeem::NAME, Some(_)) => peers.serve(message, |call| self.serve_redeem(call)).await,
+            _ => Err(PeerRejection::UnknownCall(name.to_owned())),
+        }
+    }
+
+    /// Returns when the cluster has the key of this node, if it was started with an invitation. It never returns if it fails.
+    pub(super) async fn use_invitation(&self) {
+        let host = &self.metadata.host;
+        let (Some(invitation), Some(tls)) = (&host.options.invitation, host.peers.tls()) else { return };
+        if let Err(reason) = self.redeem(invitation, &*tls).await {
+            self.fail(NodeFailure::Rejected(reason));
+            std::future::pending().await
+        }
+    }
+
+    /// Takes the newest list of keys that the known nodes have.
+    pub(super) async fn refresh_keys(&self) {
+        let (host, image) = (&self.metadata.host, self.metadata.image());
+        let Some(tls) = host.peers.tls().filter(|tls| tls.keys().version > 0) else { return };
+        let members = image.nodes.members().map(|(_, node)| &node.details.address);
+        for address in members.chain(&host.options.join).collect::<BTreeSet<_>>() {
+            if let Ok((keys, _)) = host.peers.call_address(address, None, &ReadKeys, Vec::new(), self.after(1)).await {
+                tls.offer_keys(&keys);
+            }
+        }
+    }
+
+    /// As the controller, removes the key of each removed node. That waits until the node has left the quorum: it may be needed
+    /// to hand over its vote.
+    pub(super) async fn remove_keys(self: Arc<Self>) {
+        while !self.node.is_closing() && self.wait_until(|| self.removable_key().is_some()).await {
+            if let Some(directory) = self.removable_key() {
+                // A failure is tried again.
+                drop(self.metadata.propose(Command::ChangeTrust(TrustChange::RemoveKey(directory))).await);
+            }
+            self.pause().await;
+        }
+    }
+
+    fn removable_key(&self) -> Option<DirectoryId> {
+        let (metadata, image) = (&self.metadata, self.metadata.image());
+        let mut removed = image.nodes.0.iter().filter(|(id, node)| {
+            !image.nodes.is_member(**id)
+                && image.trust.nodes.keys.contains_key(&node.directory)
+                && !metadata.quorum.members().nodes.contains(id)
+        });
+        removed.next().map(|(_, node)| node.directory).filter(|_| metadata.controller() == Some(metadata.node()))
+    }
+
+    async fn redeem(&self, invitation: &Invitation, tls: &dyn PeerTls) -> Result<(), String> {
+        let host = &self.metadata.host;
+        let (directory, key) = self.own_key().await?;
+        if tls.keys().contains(&key) {
+            return Ok(());
+        }
+        if host.identity.lock().member.is_some_and(|(cluster, _)| cluster != invitation.cluster) {
+            return Err("the invitation is for another cluster than this data directory; use an empty one".to_owned());
+        }
+        tls.offer_keys(&invitation.nodes);
+        let call = Redeem { secret: invitation.secret.clone(), directory, key };
+        loop {
+            let mut reasons = Vec::new();
+            for address in &host.options.join {
+                match host.peers.call_address(address, None, &call, Vec::new(), self.after(JOIN_TIMEOUTS)).await {
+                    Ok((Ok(keys), _)) => {
+                        tls.offer_keys(&keys);
+                        return Ok(());
+                    }
+                    Ok((Err(JoinError::Rejected(reason)), _)) => return Err(reason),
+                    Ok((Err(JoinError::Later(reason)), _)) => reasons.push(format!("{address}: {reason}")),
+                    Err(error) => reasons.push(format!("{address}: {error}")),
+                }
+            }
+            self.wait_to_join(&reasons).await;
+        }
+    }
+
+    /// Anyone can make this call. A wrong secret costs no call to another node, and a repeated call changes nothing.
+    async fn serve_redeem(&self, Redeem { secret, directory, key }: Redeem) -> Result<Arc<NodeKeys>, JoinError> {
+        if !self.node.is_ready() {
+            return Err(JoinError::Later(PeerRejection::NotReady.to_string()));
+        }
+        let (secret, now, trust) =
+            (Fingerprint::of(secret.as_bytes()), self.directory.clock().wall(), self.metadata.image().trust.clone());
+        if trust.nodes.keys.get(&directory) == Some(&key) {
+            return Ok(trust.nodes.clone());
+        }
+        trust.check_invitation(&secret, now).map_err(|refusal| JoinError::Rejected(refusal.to_string()))?;
+        match self.metadata.propose(Command::ChangeTrust(TrustChange::Redeem { secret, now, directory, key })).await {
+            Ok(change) => {
+                self.node.catch_up_others(self.metadata.host.options.election_timeout).await;
+                Ok(change.image.trust.nodes.clone())
+            }
+            // After a refusal the next try finds that an earlier one has succeeded, or that the invitation is used up.
+            Err(error) => Err(JoinError::Later(error.to_string())),
+        }
+    }
+
+    async fn own_key(&self) -> Result<(DirectoryId, Fingerprint), String> {
+        let tls = self.metadata.host.peers.tls().ok_or("this node has no TLS")?;
+        let key = run_blocking(move || tls.own_key()).await?;
+        Ok((self.metadata.host.identity.lock().directory, key))
+    }
+
+    async fn check_keys(&self) -> Result<(), String> {
+        for node in self.other_members() {
+            let called = self.metadata.host.peers.call(node, &ReadKeys, self.after(REACH_BACK_TIMEOUTS)).await;
+            called.map_err(|error| {
+                format!("it cannot call node {node} over TLS ({error}); a proxy between them must pass TCP")
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn ask<T, C: PeerCall<Response = Result<T, String>>>(
+        &self,
+        node: NodeId,
+        call: &C,
+    ) -> Result<T, ClusterError> {
+        let response = self.metadata.host.peers.call(node, call, self.after(JOIN_TIMEOUTS)).await;
+        response
+            .unwrap_or_else(|error| Err(format!("{error}; start or remove it")))
+            .map_err(|reason| failed(node, &reason))
+    }
+
+    fn other_members(&self) -> Vec<NodeId> {
+        self.metadata
+            .image()
+            .nodes
+            .members()
+            .map(|(node, _)| node)
+            .filter(|node| *node != self.metadata.node())
+            .collect()
+    }
+}
+
+fn failed(node: NodeId, reason: &str) -> ClusterError {
+    let message = format!("all nodes must take part in turning on TLS between them, but node {node} cannot: {reason}");
+    ClusterError::new(ClusterCause::NodeUnreachable, message)
+}
