@@ -10,8 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::BoxFuture;
 use levada_membership::{ClusterOptions, Metadata};
 use levada_model::{
-    Authorizer, ClusterError, Denied, Incarnation, NodeId, Offset, Operation, PartitionIndex, Principal, Resource,
-    TopicName, Vital,
+    ClusterError, Denied, Incarnation, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicName, Vital,
 };
 use levada_partition::LogDirectory;
 use levada_peers::PeerClient;
@@ -35,7 +34,6 @@ pub(crate) struct Context {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) modules: Arc<Modules>,
     pub(crate) access: Arc<Access>,
-    pub(crate) authorizer: Arc<dyn Authorizer>,
     pub(crate) storage_quotas: StorageQuotas,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) counters: Counters,
@@ -112,14 +110,12 @@ impl Context {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Result<(), Denied> {
-        self.authorizer.authorize(who, operation, resource)?;
         self.access.authorize(who, operation, resource)
     }
 
     /// Whether the principal may do an operation, for example to select what a list shows.
     pub(crate) fn allows(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> bool {
-        self.authorizer.authorize(who, operation, resource).is_ok()
-            && self.access.check(who, operation, resource).is_ok()
+        self.access.check(who, operation, resource).is_ok()
     }
 
     /// Checks an attempt to do an operation with each of these topics.

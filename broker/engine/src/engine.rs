@@ -12,7 +12,7 @@ use std::time::Duration;
 use levada_extension::ModuleHost;
 use levada_log::Storage;
 use levada_membership::{ClusterOptions, Membership, NodeFailure};
-use levada_model::{Authorizer, Clock, ClusterId, NodeId};
+use levada_model::{Clock, ClusterId, NodeId};
 use levada_partition::{DirectoryOptions, LogThreads, StopReason};
 use levada_replicas::Replicas;
 use levada_threads::{boxed, run_blocking, run_in_parallel, run_to_completion};
@@ -47,8 +47,6 @@ pub struct EngineOptions {
     pub clock: Arc<dyn Clock>,
     /// How clients log in.
     pub access: AccessOptions,
-    /// Decides which principal may do what.
-    pub authorizer: Arc<dyn Authorizer>,
     /// Whether the first produce to a topic creates it.
     pub auto_create_topics: bool,
     /// The partitions of a topic that a produce creates, or that a Kafka client creates without a number.
@@ -87,7 +85,6 @@ impl EngineOptions {
             data_dir: "data".into(),
             clock,
             access: AccessOptions::default(),
-            authorizer: Arc::new(levada_model::AllowAll),
             auto_create_topics: false,
             num_partitions: 1,
             transaction_timeout_max: Duration::from_mins(15),

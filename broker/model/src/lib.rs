@@ -39,7 +39,7 @@ pub use module::{ModuleDigest, ModuleDigestError, ModuleWorld};
 pub use names::{
     GroupName, InstanceId, MemberId, ModuleName, ModuleRef, NameError, ProcessorName, TopicName, TransactionalId,
 };
-pub use permission::{AllowAll, Authorizer, DenialCause, Denied, Operation, Resource, ResourceKind};
+pub use permission::{DenialCause, Denied, Operation, Resource, ResourceKind};
 pub use principal::{CredentialId, CredentialIdError, Login, Principal, RequestSource};
 pub use record::{Header, Record};
 pub use time::{TimeCause, TimeError, TimeUnit, parse_date, parse_time};

@@ -492,6 +492,8 @@ pub const SESSION_LIFETIME_MS: u64 = 12 * 60 * 60 * 1000;
 pub const LOGIN_CODE_LIFETIME_MS: u64 = 60 * 60 * 1000;
 /// Most unused login codes of one principal at one node. A further one ends the oldest.
 pub const LOGIN_CODES_MAX: usize = 10;
+/// How long an invitation for a node is valid.
+pub const INVITATION_LIFETIME_MS: u64 = 60 * 60 * 1000;
 /// How long a ticket is valid, unless its creator sets that.
 pub const TICKET_LIFETIME_MS: u64 = 10 * 60 * 1000;
 /// Longest lifetime of a ticket.

@@ -206,20 +206,3 @@ impl fmt::Display for Denied {
         write!(f, "{principal} may not {} {}; {remedy}", operation.as_str(), kind.with_name(resource))
     }
 }
-
-/// Decides whether a principal may do an operation. Every engine call uses it, so it must not block.
-pub trait Authorizer: Send + Sync + 'static {
-    /// # Errors
-    /// [`Denied`] if the principal lacks the permission.
-    fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied>;
-}
-
-/// Allows every operation.
-#[derive(Debug, Default, Clone, Copy)]
-pub struct AllowAll;
-
-impl Authorizer for AllowAll {
-    fn authorize(&self, _: &Principal, _: Operation, _: Resource<'_>) -> Result<(), Denied> {
-        Ok(())
-    }
-}

@@ -14,7 +14,7 @@ use levada_engine::{
 };
 use levada_extension::ModuleHost;
 use levada_kafka::{KafkaListener, KafkaOptions};
-use levada_model::{AllowAll, SystemClock};
+use levada_model::SystemClock;
 use levada_processors::ProcessorService;
 use levada_server::{Backend, OptionError, Server, ServerOptions};
 use levada_threads::boxed;
@@ -288,7 +288,6 @@ fn engine_options(
         data_dir: options.data_dir.clone(),
         clock: Arc::new(SystemClock),
         access,
-        authorizer: Arc::new(AllowAll),
         auto_create_topics: options.creates_topics(),
         num_partitions: settings.num_partitions,
         transaction_timeout_max: settings.transaction_timeout_max,

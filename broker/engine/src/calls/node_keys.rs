@@ -5,16 +5,13 @@ use std::net::SocketAddr;
 use levada_access::{Fingerprint, Invitation, SecretKind, TrustChange};
 use levada_metadata::Command;
 use levada_model::Principal;
-use levada_model::limits::LOGIN_CODE_LIFETIME_MS;
+use levada_model::limits::INVITATION_LIFETIME_MS;
 use levada_threads::boxed;
 
 use super::Issued;
 use crate::access::new_token;
 use crate::engine::Engine;
 use crate::error::AccessError;
-
-/// How long an invitation is valid.
-const INVITATION_LIFETIME_MS: u64 = LOGIN_CODE_LIFETIME_MS;
 
 impl Engine {
     /// Whether the nodes call each other only over TLS.

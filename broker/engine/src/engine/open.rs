@@ -170,7 +170,6 @@ fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc
         metadata: metadata.clone(),
         modules: Arc::new(modules),
         access,
-        authorizer: options.authorizer.clone(),
         counters: Counters::default(),
         closing: AtomicBool::new(false),
         cluster: options.cluster.clone(),
