@@ -5,7 +5,7 @@
 #     docker compose --project-name levada exec node-1 levada token create NAME
 #
 # Clients have to log in. They use no TLS, so the ports are published on loopback only. HTTP has the ports 8081 to 8083, and Kafka
-# 9092 to 9094.
+# 9092 to 9094. The first token turns on TLS between the nodes; after that, a new node needs `levada cluster invite`.
 
 x-node: &node
   build:
