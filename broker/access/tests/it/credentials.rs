@@ -106,12 +106,11 @@ proptest! {
     #![proptest_config(seeded(2_000))]
 
     #[test]
-    fn no_text_makes_a_parser_panic_or_is_a_ticket(text in "(lv[dsct]_)?[0-9a-f]{0,17}[_.é😀]{0,2}\\PC{0,80}") {
+    fn no_text_makes_a_parser_panic_or_is_a_ticket(text in "(lv[dscti]_)?[0-9a-f]{0,17}[_.é😀]{0,2}\\PC{0,80}") {
         for kind in [SecretKind::Token, SecretKind::Session, SecretKind::LoginCode] {
             prop_assert!(kind.error_for(&text) != LoginError::UnknownToken);
             prop_assert!(kind.id_in(&text).is_none_or(|id| text[4..].starts_with(&id.to_string())));
         }
-        prop_assert!(TicketKey::new([1; 32]).verify(&text).is_none());
-        prop_assert!(Subject::new(&text).ok().is_none_or(|subject| subject.as_str() == text));
+        crate::fuzz::parse(text.as_bytes());
     }
 }

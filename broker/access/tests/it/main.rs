@@ -3,8 +3,11 @@
 mod authorization;
 mod changes;
 mod credentials;
+#[path = "../../fuzz/parse.rs"]
+mod fuzz;
 mod jwts;
 mod quotas;
+mod trust;
 
 use std::sync::Arc;
 

@@ -50,6 +50,10 @@ impl Engine {
             return Err(AccessError::invalid(reason));
         }
         self.secure_cluster(who).await?;
+        if context.is_alone() {
+            // If it has lost its key, no other node can invite it.
+            self.parts.membership.exchange_keys().await?;
+        }
         let secret = new_token(SecretKind::LoginCode).secret.expose().to_owned();
         let (now, expires) = (context.access.now(), context.access.after(INVITATION_LIFETIME_MS));
         let invite = TrustChange::Invite { secret: Fingerprint::of(secret.as_bytes()), now, expires };

@@ -5,13 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use levada_access::{Fingerprint, Invitation, NodeKeys, TrustChange};
 use levada_metadata::Command;
+use levada_model::limits::INVITATION_LIFETIME_MS;
 use levada_model::{ClusterCause, ClusterError, DirectoryId, NodeId};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection, PeerTls, REDEEM_CALL};
 use levada_threads::{boxed, run_blocking};
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::calls::{JoinError, REACH_BACK_TIMEOUTS};
 use super::{JOIN_TIMEOUTS, Membership};
@@ -121,26 +124,30 @@ impl Membership {
         }
     }
 
-    /// As the controller, removes the key of each removed node. That waits until the node has left the quorum: it may be needed
-    /// to hand over its vote.
+    /// As the controller, removes the keys that belong to no node.
     pub(super) async fn remove_keys(self: Arc<Self>) {
-        while !self.node.is_closing() && self.wait_until(|| self.removable_key().is_some()).await {
-            if let Some(directory) = self.removable_key() {
+        while !self.node.is_closing() && self.wait_until(|| self.spare_key().is_some()).await {
+            let Some(spare @ (wait, directory)) = self.spare_key() else { continue };
+            if timeout(wait, self.wait_until(|| self.spare_key() != Some(spare))).await.is_err() {
                 // A failure is tried again.
                 drop(self.metadata.propose(Command::ChangeTrust(TrustChange::RemoveKey(directory))).await);
+                self.pause().await;
             }
-            self.pause().await;
         }
     }
 
-    fn removable_key(&self) -> Option<DirectoryId> {
+    /// The next key to remove, and the wait before that. An invited node gets some time to join. A removed node keeps its key until it
+    /// has left the quorum, since it may have to hand over its vote.
+    fn spare_key(&self) -> Option<(Duration, DirectoryId)> {
         let (metadata, image) = (&self.metadata, self.metadata.image());
-        let mut removed = image.nodes.0.iter().filter(|(id, node)| {
-            !image.nodes.is_member(**id)
-                && image.trust.nodes.keys.contains_key(&node.directory)
-                && !metadata.quorum.members().nodes.contains(id)
+        let spare = image.trust.nodes.keys.keys().filter_map(|directory| {
+            match image.nodes.0.iter().find(|(_, node)| node.directory == *directory) {
+                Some((id, _)) if image.nodes.is_member(*id) || metadata.quorum.members().nodes.contains(id) => None,
+                Some(_) => Some((Duration::ZERO, *directory)),
+                None => Some((Duration::from_millis(INVITATION_LIFETIME_MS), *directory)),
+            }
         });
-        removed.next().map(|(_, node)| node.directory).filter(|_| metadata.controller() == Some(metadata.node()))
+        spare.min().filter(|_| metadata.controller() == Some(metadata.node()))
     }
 
     async fn redeem(&self, invitation: &Invitation, tls: &dyn PeerTls) -> Result<(), String> {

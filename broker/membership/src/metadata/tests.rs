@@ -6,13 +6,14 @@ use std::io::{IoSlice, Read};
 use std::sync::Arc;
 
 use flate2::read::GzDecoder;
+use levada_access::{AccessChange, AuditEntry, Credential, Quota, Subject, TrustChange, Verifier};
 use levada_cluster::FIRST_NODE;
 use levada_log::{CrashPlan, SimStorage, Storage};
 use levada_metadata::{Applied, Command, Image, Refusal, Stage};
-use levada_model::{ManualClock, ProducerId, Timestamp, TopicId, TopicName, limits};
+use levada_model::{CredentialId, ManualClock, Principal, ProducerId, Timestamp, TopicId, TopicName, limits};
 use levada_threads::Simulation;
 use proptest::collection::vec;
-use proptest::prelude::proptest;
+use proptest::prelude::{Strategy, prop_oneof, proptest};
 use proptest::test_runner::Config;
 use redb::TableDefinition;
 use serde_json::json;
@@ -100,13 +101,36 @@ proptest! {
 
     #[test]
     fn the_file_matches_the_applied_commands_also_after_power_cuts(
-        commands in vec(levada_metadata::arbitrary::command(), 1..40),
+        commands in vec(prop_oneof![3 => levada_metadata::arbitrary::command(), 1 => access_command()], 1..50),
         cut in 0..40_usize,
     ) {
         let _simulation = Simulation::begin(0);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
         runtime.block_on(check_commands(&commands, cut));
     }
+}
+
+/// A command about principals, keys or the audit. Names and ids are few, so that rows are added, changed and removed.
+fn access_command() -> impl Strategy<Value = Command> {
+    ("[a-d]", 0..4_u64, 0..9_u8).prop_map(|(name, number, kind)| {
+        let (subject, id, now) = (Subject::new(&name).expect("a valid name"), CredentialId(number), Timestamp(0));
+        let verifier = Verifier::Token { digest: "digest".into(), scram: Vec::new(), description: String::new() };
+        let change = match kind {
+            0 | 1 => {
+                let credential = Credential { principal: name, created_at: now, expires: None, verifier };
+                AccessChange::PutCredential(id, Arc::new(credential))
+            }
+            2 => AccessChange::RevokeCredential(id),
+            3 => AccessChange::SetQuota(subject, Quota::Requests, number.try_into().ok()),
+            4 => AccessChange::DeleteSubject(subject),
+            5 => AccessChange::SetStorageQuota(name, Some(number)),
+            6 => return Command::ChangeTrust(TrustChange::RequireKeys),
+            7 => return Command::ForgetAudit { before: number },
+            _ => AccessChange::ExpireCredential(id, now),
+        };
+        let entry = AuditEntry::new(&Principal::operator(), "change", String::new(), now);
+        Command::Audited { entries: vec![Arc::new(entry)], command: Box::new(Command::ChangeAccess(vec![change])) }
+    })
 }
 
 async fn check_commands(commands: &[Command], cut: usize) {

@@ -152,6 +152,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-templates",
         ],
     ),
+    ("levada-access-fuzz", &["levada-access", "levada-model"]),
     ("levada-extension-fuzz", &["levada-extension", "levada-model"]),
     ("levada-kafka-fuzz", &["levada-kafka"]),
     ("levada-log-fuzz", &["levada-log", "levada-model"]),
@@ -292,6 +293,7 @@ fn released() -> Vec<(String, Vec<String>)> {
 fn nothing_that_is_only_for_tests_is_released() {
     let released = released();
     for name in [
+        "levada-tls",
         "levada-metadata",
         "levada-log",
         "levada-partition",

@@ -1,7 +1,7 @@
 //! TLS between real nodes: invitations, the move away from a shared secret, and who may make the calls of a node.
 
 use std::fs;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -49,6 +49,11 @@ async fn case_04_with_a_login_only_an_unused_invitation_makes_a_node() {
     let (status, text) = plain_call(&nodes, 1).await;
     assert!(status == StatusCode::FORBIDDEN && text.contains("levada cluster invite"), "{status} {text}");
 
+    // A single node replaces its own lost key.
+    as_operator(&nodes, 1, "cluster secure").ok();
+    nodes.stop(1);
+    fs::remove_file(nodes.path(1).join("tls/node.key")).expect("it has a key");
+    nodes.start(1);
     invite(&mut nodes, 2);
     nodes.start(2);
     nodes.flags.insert(3, nodes.flags[&2].clone());
@@ -84,11 +89,16 @@ async fn a_node_that_was_down_learns_newer_keys_and_a_removed_node_loses_its_key
     invite(&mut nodes, 4);
     nodes.stop(3);
     nodes.start(4);
-    // Only node 4 is left to be the controller, and node 3 does not know its key.
-    for line in ["cluster drain 1", "cluster drain 2"] {
-        as_operator(&nodes, 4, line).ok();
-    }
+    as_operator(&nodes, 4, "cluster drain 1").ok();
+    until("node 4 has the vote of node 1", async || {
+        let cluster = as_operator(&nodes, 4, "cluster describe --output json").json();
+        cluster["nodes"][0]["voter"] == false && cluster["nodes"][3]["voter"] == true && cluster["controller"] != 1
+    })
+    .await;
+    // Now a quorum needs nodes 3 and 4, and node 3 can learn the key of node 4 only from node 1.
+    nodes.kill(2);
     nodes.start(3);
+    nodes.start(2);
     until("node 1 is removed", async || {
         operator_command(&nodes, 3, "cluster remove 1").output().is_ok_and(|it| it.status.success())
     })
@@ -125,7 +135,7 @@ async fn a_running_cluster_moves_from_its_secret_to_tls_and_a_login_without_a_st
     }
     nodes.wait_until_in_sync();
 
-    let mut securing = operator_command(&nodes, 2, "cluster secure").spawn().expect("it starts");
+    let mut securing = operator_command(&nodes, 2, "cluster secure").stdout(Stdio::null()).spawn().expect("it starts");
     let mut sent = 0;
     while securing.try_wait().expect("it is a child").is_none() || sent % 3 != 0 {
         let request = http_client().post(format!("{}/v1/topics/t/records", nodes.at(sent % 3 + 1).server.url));

@@ -41,6 +41,8 @@ pub(super) const ROWS: &[Row] = &[
     ("GET /v1/cluster", SEES_CLUSTER, Status(200)),
     ("GET /v1/samples", SEES_CLUSTER, Status(200)),
     ("GET /v1/readers", SEES_CLUSTER, Status(200)),
+    ("POST /v1/cluster/secure", MANAGES, Status(204)),
+    ("POST /v1/cluster/invitations", MANAGES, Status(201)),
     ("POST /v1/cluster/elect {}", MANAGES, Status(200)),
     (r#"POST /v1/cluster/reassign {"topic": "in", "partition": 0, "replicas": [1]}"#, MANAGES, Status(200)),
     ("POST /v1/cluster/nodes/1/drain", MANAGES, Status(409)),
