@@ -43,7 +43,7 @@ impl AccessImage {
     /// use that, so it never reads more than its topics.
     ///
     /// # Errors
-    /// When the ticket has ended, or is for something else.
+    /// When the credential has ended, or is a ticket for something else.
     pub fn authorize_without_login(
         &self,
         who: &Principal,
@@ -56,12 +56,13 @@ impl AccessImage {
         checked.map_err(|cause| Denied::new(who, operation, resource, cause))
     }
 
-    /// Checks that a ticket is still valid, on a broker that needs no login. Its maker may be anonymous.
+    /// Checks the credential of a client that has one, on a broker that needs no login. So the deletion of the last principal, which
+    /// turns the login off, still ends its connections. The maker of a ticket may be anonymous.
     ///
     /// # Errors
     /// When not.
     pub fn check_without_login(&self, who: &Principal, now: Timestamp) -> Result<(), DenialCause> {
-        who.read_login(|login| if login.ticket_topics.is_some() { self.check_credential(login, now) } else { Ok(()) })
+        who.read_login(|login| self.check_credential(login, now))
     }
 
     /// When a login ends by itself. A rotation can move that time.

@@ -15,7 +15,7 @@ use crate::{AccessRefusal, ScramMechanism, Secret};
 
 const INVITATION_PREFIX: &str = "lvi_";
 
-/// The SHA-256 digest of a node's public key or of an invitation's secret, in Base64.
+/// A SHA-256 digest in Base64 for URLs, such as of a node's public key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Fingerprint(String);
 

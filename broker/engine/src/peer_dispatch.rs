@@ -31,7 +31,9 @@ impl Engine {
             // A node is live while it opens its logs.
             Heartbeat::NAME => peers.serve(message, |call: Heartbeat| parts.heartbeats.receive(call)).await,
             Ping::NAME => peers.serve(message, |Ping| async {}).await,
-            IsLoginOff::NAME => peers.serve(message, |IsLoginOff| async { self.login_mode() == LoginMode::Off }).await,
+            IsLoginOff::NAME => {
+                peers.serve(message, |IsLoginOff| async { parts.context.access.mode == LoginMode::Off }).await
+            }
             _ if !parts.context.is_ready() => Err(PeerRejection::NotReady),
             PartitionCalls::NAME => {
                 peers.serve_with_parts(message, |request| parts.context.catalog.serve_partitions(request)).await

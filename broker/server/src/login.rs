@@ -57,6 +57,11 @@ pub(crate) struct Visitor {
     pub(crate) is_secure: bool,
 }
 
+/// Whether a proxy says that it passes on the request of another machine.
+pub(crate) fn is_from_proxy(headers: &HeaderMap) -> bool {
+    headers.keys().any(|name| PROXY_HEADERS.contains(name))
+}
+
 impl Site {
     /// # Errors
     /// When an option of the login is invalid.
@@ -85,7 +90,7 @@ impl Site {
     pub(crate) fn watch_for_proxy(&self, headers: &HeaderMap) {
         if self.is_local
             && !self.has_proxy.load(Ordering::Relaxed)
-            && (self.has_foreign_name || headers.keys().any(|name| PROXY_HEADERS.contains(name)))
+            && (self.has_foreign_name || is_from_proxy(headers))
             && !self.has_proxy.swap(true, Ordering::Relaxed)
         {
             tracing::warn!("{BEHIND_PROXY}");

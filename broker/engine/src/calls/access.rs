@@ -97,11 +97,20 @@ impl Engine {
     }
 
     pub(super) fn authorize_management(&self, who: &Principal) -> Result<(), Denied> {
-        if who.is_anonymous() {
-            let denied = Denied::new(who, Operation::Alter, Resource::Cluster, DenialCause::NoLogin);
-            return Err(self.parts.context.access.reject(denied));
-        }
+        self.reject_anonymous(who, Operation::Alter)?;
         self.authorize(who, Operation::Alter, Resource::Cluster)
+    }
+
+    pub(super) fn reject_anonymous(&self, who: &Principal, operation: Operation) -> Result<(), Denied> {
+        if who.is_anonymous() {
+            return Err(self.parts.context.access.reject(Denied::new(
+                who,
+                operation,
+                Resource::Cluster,
+                DenialCause::NoLogin,
+            )));
+        }
+        Ok(())
     }
 
     /// For what a principal may do with itself, and a ticket may not.
@@ -149,7 +158,12 @@ impl Engine {
         command: Command,
     ) -> Result<Arc<Image>, AccessError> {
         let context = &self.parts.context;
-        let change = context.metadata.propose(context.audited(who, command)).await?;
+        // Otherwise a request that is on its way could give a revoked client a new token.
+        let is_logged_in =
+            |image: &Image| who.is_anonymous() || image.access.check_login(who, context.access.now()).is_ok();
+        let change = context.metadata.propose_if(context.audited(who, command), &is_logged_in).await?;
+        let change =
+            change.ok_or_else(|| Denied::new(who, Operation::Alter, Resource::Cluster, DenialCause::Revoked))?;
         context.access.follow_image();
         context.ask_others(&CatchUp, SPREAD_WAIT_MAX).await;
         Ok(change.image)

@@ -10,7 +10,7 @@ use levada_access::{
 use levada_model::limits::{
     JSON_INTEGER_MAX, SESSION_LIFETIME_MS, TICKET_LIFETIME_MS_MAX, TICKET_TOPICS_MAX, TOKEN_DESCRIPTION_CHARS_MAX,
 };
-use levada_model::{CredentialId, DenialCause, Denied, Login, Operation, Principal, Resource, Timestamp, TopicName};
+use levada_model::{CredentialId, Denied, Login, Operation, Principal, Resource, Timestamp, TopicName};
 use levada_threads::{boxed, run_blocking};
 
 use crate::access::{new_token, random};
@@ -92,13 +92,18 @@ impl Engine {
         self.store_token(who, principal, lifetime_ms, description, Some(end)).await
     }
 
-    /// Revokes a token, with the sessions and tickets that were made with it.
+    /// Revokes a token, with the sessions and tickets that were made with it. A manager can also end a session by its id, which the
+    /// audit topic has.
     ///
     /// # Errors
     /// When the caller may not, or there is no such token.
     #[boxed]
     pub async fn revoke_token(&self, who: &Principal, id: CredentialId) -> Result<(), AccessError> {
-        self.find_token(who, id).await?;
+        if self.parts.context.access.image().credentials.get(&id).is_some_and(|credential| credential.is_session()) {
+            self.authorize_management(who)?;
+        } else {
+            self.find_token(who, id).await?;
+        }
         self.propose_access(who, vec![AccessChange::RevokeCredential(id)]).await.map(drop)
     }
 
@@ -133,11 +138,7 @@ impl Engine {
         let (access, login) = (&self.parts.context.access, who.read_login(Login::clone));
         let (session, expires) = (new_token(SecretKind::Session), self.end_within_login(&login, SESSION_LIFETIME_MS));
         // The session of a session ends with the token of that one, since a revocation follows one step.
-        let parent =
-            login.credential.and_then(|id| match access.image().credentials.get(&id).map(|own| &own.verifier) {
-                Some(Verifier::Session { parent, .. }) => *parent,
-                _ => Some(id),
-            });
+        let parent = self.token_of(&login);
         let verifier = session.session_verifier(parent, login.groups);
         let credential =
             Credential { principal: who.to_string(), created_at: access.now(), expires: Some(expires), verifier };
@@ -204,10 +205,7 @@ impl Engine {
 
     /// As `check_own_login`, also on a broker that needs no login.
     fn check_logged_in(&self, who: &Principal) -> Result<(), Denied> {
-        if who.is_anonymous() {
-            let denied = Denied::new(who, Operation::Create, Resource::Cluster, DenialCause::NoLogin);
-            return Err(self.parts.context.access.reject(denied));
-        }
+        self.reject_anonymous(who, Operation::Create)?;
         self.check_own_login(who, Operation::Create)
     }
 
@@ -233,6 +231,7 @@ impl Engine {
         description: String,
         with: Option<AccessChange>,
     ) -> Result<(TokenInfo, Secret), AccessError> {
+        let lifetime_ms = lifetime_ms.into_iter().chain(self.lifetime_ms_max(who)).min();
         let token = new_token(SecretKind::Token);
         let (token, verifier) = run_blocking(move || (token.clone(), token.verifier(description))).await;
         let created_at = self.parts.context.access.now();
@@ -242,6 +241,21 @@ impl Engine {
         let put = AccessChange::PutCredential(token.id, Arc::new(credential));
         self.propose_access(who, std::iter::once(put).chain(with).collect()).await?;
         Ok((info, token.secret))
+    }
+
+    /// A principal can renew its token, but not make one that lives longer than the operator has allowed.
+    fn lifetime_ms_max(&self, who: &Principal) -> Option<u64> {
+        let (image, id) = (self.parts.context.access.image(), self.token_of(&who.read_login(Login::clone))?);
+        let token = image.credentials.get(&id).filter(|_| !self.may_manage(who))?;
+        Some(token.expires?.0.abs_diff(token.created_at.0))
+    }
+
+    /// The token of a login, or that with which its session was made.
+    fn token_of(&self, login: &Login) -> Option<CredentialId> {
+        match self.parts.context.access.image().credentials.get(&login.credential?).map(|own| &own.verifier) {
+            Some(Verifier::Session { parent, .. }) => *parent,
+            _ => login.credential,
+        }
     }
 
     fn end_after(&self, ms: u64) -> Timestamp {

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use levada_access::{LoginError, ScramKeys, ScramMechanism};
 use levada_model::{Denied, Operation, Principal, RequestSource, Resource};
 
-use crate::access::{AccessCheck, LoginMode, Meter, Presented};
+use crate::access::{AccessCheck, Meter, Presented};
 use crate::engine::Engine;
 
 impl Engine {
@@ -14,12 +14,6 @@ impl Engine {
     #[must_use]
     pub fn needs_login(&self) -> bool {
         self.parts.context.access.needs_login()
-    }
-
-    /// How the node was started.
-    #[must_use]
-    pub fn login_mode(&self) -> LoginMode {
-        self.parts.context.access.mode
     }
 
     /// The principal of a credential.

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_access::{Fingerprint, Invitation, NodeKeys, TrustChange};
+use levada_access::{AuditEntry, Fingerprint, Invitation, NodeKeys, TrustChange};
 use levada_metadata::Command;
 use levada_model::limits::INVITATION_LIFETIME_MS;
-use levada_model::{ClusterCause, ClusterError, DirectoryId, NodeId};
+use levada_model::{ClusterCause, ClusterError, DirectoryId, NodeId, Principal};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection, PeerTls, REDEEM_CALL};
 use levada_threads::{boxed, run_blocking};
 use serde::{Deserialize, Serialize};
@@ -189,7 +189,12 @@ impl Membership {
             return Ok(trust.nodes.clone());
         }
         trust.check_invitation(&secret, now).map_err(|refusal| JoinError::Rejected(refusal.to_string()))?;
-        match self.metadata.propose(Command::ChangeTrust(TrustChange::Redeem { secret, now, directory, key })).await {
+        let entry = AuditEntry::new(&Principal::broker(), "accept invited node", format!("key {key}"), now);
+        let mut command = Command::ChangeTrust(TrustChange::Redeem { secret, now, directory, key });
+        if !self.metadata.image().audit.is_unused() {
+            command = Command::Audited { entries: vec![Arc::new(entry)], command: Box::new(command) };
+        }
+        match self.metadata.propose(command).await {
             Ok(change) => {
                 self.node.catch_up_others(self.metadata.host.options.election_timeout).await;
                 Ok(change.image.trust.nodes.clone())

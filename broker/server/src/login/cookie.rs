@@ -1,6 +1,7 @@
 //! The cookies of the dashboard (RFC 6265).
 
 use http::{HeaderMap, HeaderValue, header};
+use levada_access::Fingerprint;
 use levada_engine::Engine;
 
 /// One cookie of this cluster.
@@ -27,7 +28,9 @@ impl Cookie {
     fn new(kind: &str, same_site: &'static str, engine: &Engine, is_secure: bool) -> Self {
         // Only this host can set a cookie with that prefix, and only with https.
         let prefix = if is_secure { "__Host-" } else { "" };
-        Self { name: format!("{prefix}levada-{kind}-{}", engine.cluster_id()), same_site, is_secure }
+        // Clients without a login must not learn the id of the cluster: the invented salts of SCRAM follow from it.
+        let cluster = Fingerprint::of(engine.cluster_id().0.as_bytes()).to_string();
+        Self { name: format!("{prefix}levada-{kind}-{cluster:.12}"), same_site, is_secure }
     }
 
     /// Its value in a request. The cookies of other servers on this host may contain any bytes.

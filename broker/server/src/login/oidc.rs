@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::header;
-use levada_access::{ExternalIdentity, JwtAlgorithm, JwtIssuer, JwtRules};
+use levada_access::{ExternalIdentity, Fingerprint, JwtAlgorithm, JwtIssuer, JwtRules};
 use levada_api::echo;
 use levada_model::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::redirect::Policy;
 use reqwest::{RequestBuilder, Url};
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
 
@@ -256,7 +255,7 @@ fn lists(list: &Value, item: &str) -> bool {
 }
 
 fn digest(text: &str) -> String {
-    BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(text))
+    Fingerprint::of(text.as_bytes()).to_string()
 }
 
 fn busy() -> String {

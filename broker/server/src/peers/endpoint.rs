@@ -17,6 +17,7 @@ use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
 use super::{MESSAGE, MessageBody, PATH_PREFIX, REJECTION, read_body};
+use crate::login::is_from_proxy;
 use crate::options::ClusterSecret;
 
 /// Longest time for the body of a call. The caller has given up long before.
@@ -26,8 +27,6 @@ const GUEST_BODY_BYTES_MAX: usize = 4 << 10;
 const GUEST_BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Browsers add at least one of these headers to a POST, and a page cannot remove them.
 const BROWSER_HEADERS: [&str; 2] = ["origin", "sec-fetch-site"];
-/// Headers with which a proxy on this machine says that it passes on the request of another machine.
-const PROXY_HEADERS: [&str; 3] = ["forwarded", "x-forwarded-for", "x-real-ip"];
 
 /// Decides who is a node, and gives its calls to the engine.
 pub(crate) struct PeerEndpoint {
@@ -60,7 +59,7 @@ impl PeerEndpoint {
         let is_call = head.method == Method::POST
             && !call_name(head).is_empty()
             && head.headers.get(header::CONTENT_TYPE).is_some_and(|media| media == MESSAGE)
-            && !has_any(head, &BROWSER_HEADERS);
+            && !BROWSER_HEADERS.iter().any(|name| head.headers.contains_key(*name));
         // Only the open engine knows the keys, and whether it needs a login.
         if is_call && self.tls.is_some() && self.engine.get().is_none() {
             return Err(PeerRejection::NotReady);
@@ -99,12 +98,14 @@ impl PeerEndpoint {
         let body = timeout(time_max, read_body(body, bytes_max)).await.map_err(malformed)?.map_err(malformed)?;
         let message = engine.serve_peer(call_name(head), PeerMessage::decode(body)?).await?;
         let body = Body::new(MessageBody(message.into_chunks().into_iter()));
-        Ok(([(header::CONTENT_TYPE, MESSAGE)], body).into_response())
+        // A guest may have the permit of a node, which it must not keep.
+        let close = (caller == PeerCaller::Guest).then_some([(header::CONNECTION, "close")]);
+        Ok(([(header::CONTENT_TYPE, MESSAGE)], close, body).into_response())
     }
 
     /// The rule until the cluster is secured. If programs on this machine need a login, they are no nodes either.
     fn check_secret(&self, head: &Parts, from: IpAddr) -> Result<(), &'static str> {
-        let is_local = from.to_canonical().is_loopback() && !has_any(head, &PROXY_HEADERS);
+        let is_local = from.to_canonical().is_loopback() && !is_from_proxy(&head.headers);
         match (&self.secret, head.headers.get(header::AUTHORIZATION)) {
             (Some(secret), Some(sent)) if secret.matches(sent) => Ok(()),
             (None, None) if self.engine.get().is_some_and(Engine::needs_login) => {
@@ -133,10 +134,6 @@ pub(crate) fn reject(rejection: &PeerRejection) -> Response {
 
 fn call_name(head: &Parts) -> &str {
     head.uri.path().strip_prefix(PATH_PREFIX).unwrap_or_default()
-}
-
-fn has_any(head: &Parts, headers: &[&str]) -> bool {
-    headers.iter().any(|name| head.headers.contains_key(*name))
 }
 
 fn malformed(error: impl ToString) -> PeerRejection {

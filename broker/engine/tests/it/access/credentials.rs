@@ -51,10 +51,44 @@ fn a_rotated_token_works_for_its_grace_and_a_connection_continues_with_the_new_o
 }
 
 #[test]
+fn a_principal_makes_no_token_that_lives_longer_than_its_own() {
+    simulate(1, async {
+        let (node, _bench) = open(&[]).await;
+        let ((endless, _), (_, secret)) = (token(&node, "a", None).await, token(&node, "a", Some(1_000)).await);
+        let who = log_in(&node, &secret).expect("a login");
+        let cookie = node.create_session(&who).await.expect("a session").secret;
+        let in_browser = present(&node, Presented::Session(cookie.expose())).expect("a login");
+        for made in [
+            node.create_token(&who, new_token("a", None)).await,
+            node.create_token(&in_browser, new_token("a", Some(5_000))).await,
+            node.rotate_token(&who, endless.id, 0).await,
+        ] {
+            let (made, _) = made.expect("a token");
+            assert_eq!(made.expires.map(|end| end.0 - made.created_at.0), Some(1_000));
+        }
+    });
+}
+
+#[test]
+fn a_deleted_principal_keeps_nothing_although_it_was_the_last_one_and_was_making_a_token() {
+    simulate(1, async {
+        let (node, _bench) = open(&["t"]).await;
+        let who = log_in(&node, &token(&node, "a", None).await.1).expect("a login");
+        let mut making = Box::pin(node.create_token(&who, new_token("a", None)));
+        assert!(futures_util::FutureExt::now_or_never(&mut making).is_none(), "it has passed its check, and waits");
+        change(&node, vec![AccessChange::DeleteSubject(subject("a"))]).await;
+        assert_denied(making.await, "was revoked");
+        assert!(!node.needs_login());
+        assert_denied(send(&node, &who, "t", "v").await, "was revoked");
+        assert_denied(node.create_token(&who, new_token("b", None)).await, "was revoked");
+    });
+}
+
+#[test]
 fn a_session_ends_with_its_logout_its_token_or_its_time() {
     simulate(1, async {
         let (node, bench) = open(&[]).await;
-        for end in ["logout", "token", "time"] {
+        for end in ["logout", "token", "operator", "time"] {
             let (info, secret) = token(&node, "a", None).await;
             let cookie =
                 node.create_session(&log_in(&node, &secret).expect("a login")).await.expect("a session").secret;
@@ -62,6 +96,11 @@ fn a_session_ends_with_its_logout_its_token_or_its_time() {
             let who = present(&node, Presented::Session(cookie.expose())).expect("a login");
             match end {
                 "logout" => node.end_session(&who).await.expect("it ends"),
+                "operator" => {
+                    let id = who.read_login(|login| login.credential).expect("a session is stored");
+                    assert_denied(node.revoke_token(&who, id).await, "may not alter the cluster");
+                    node.revoke_token(&operator(), id).await.expect("it is ended");
+                }
                 "token" => node.revoke_token(&who, info.id).await.expect("it is revoked"),
                 _ => bench.clock.advance(SESSION_LIFETIME_MS.cast_signed()),
             }
