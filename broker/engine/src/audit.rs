@@ -30,7 +30,8 @@ impl Context {
 fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
     vec![match command {
         Command::ChangeAccess(changes) => {
-            return changes.iter().map(|change| access_action(change, &image.access)).collect();
+            let effective = changes.iter().filter(|change| !revokes_nothing(change, &image.access));
+            return effective.map(|change| access_action(change, &image.access)).collect();
         }
         Command::CreateTopic { name, .. } => ("create topic", name.to_string()),
         // Without the values: the config of a module may be large, or confidential.
@@ -75,6 +76,13 @@ fn replicas_action(rows: &[RowChange<ReplicaChange>], image: &Image) -> (&'stati
     let [row] = rows else { return (action, format!("{} partitions", rows.len())) };
     let topic = image.topics.iter().find(|(_, topic)| topic.id == row.topic);
     (action, format!("{} partition {}", topic.map_or("", |(name, _)| name.as_str()), row.partition))
+}
+
+/// An entry for such a change would say that a permission is gone, while another grant may still give it.
+fn revokes_nothing(change: &AccessChange, access: &AccessImage) -> bool {
+    let AccessChange::Revoke(from, grant) = change else { return false };
+    let mut stored = access.subject(from.as_str()).into_iter().flat_map(|row| &row.grants);
+    !stored.any(|own| own.has_resources_of(grant) && !own.operations.is_disjoint(&grant.operations))
 }
 
 fn access_action(change: &AccessChange, access: &AccessImage) -> (&'static str, String) {

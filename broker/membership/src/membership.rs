@@ -97,7 +97,7 @@ impl Membership {
     pub async fn register(&self, kept: bool) {
         let metadata = &*self.metadata;
         while !self.succeeds(metadata.store_identity().await).await {}
-        self.use_invitation().await;
+        self.ensure_key().await;
         let member = metadata.host.identity.lock().member;
         let (cluster, node) = match member {
             Some(member) => member,
@@ -333,8 +333,10 @@ impl Membership {
                 tracing::warn!(%node, reason = %self.metadata.no_quorum(), "the node has lost its controller");
             }
             sleep_until(next_round).await;
-            if self.metadata.controller().is_none() {
-                self.refresh_keys().await;
+            if self.metadata.controller().is_none()
+                && let Some(reason) = self.refresh_keys().await
+            {
+                tracing::warn!(%node, %reason, "another node rejects this one");
             }
         }
     }

@@ -41,6 +41,10 @@ pub(super) async fn run(command: PrincipalCommand, client: &Client, printer: &mu
             printer.list(&principals, text(&principals))?;
         }
         PrincipalCommand::Set { name, groups, disable, enable } => {
+            if (disable || enable) && !name.contains(':') {
+                // With a typing error it would create a principal, and the meant one would stay as it is.
+                client.principal(subject(&name)?).await?;
+            }
             let groups = groups.map(|groups| groups.into_iter().filter(|group| !group.is_empty()).collect());
             let change = AlterPrincipal { groups, disabled: (disable || enable).then_some(disable) };
             let principal = client.alter_principal(subject(&name)?, &change).await?;

@@ -11,7 +11,7 @@ use levada_access::{AuditEntry, Fingerprint, Invitation, NodeKeys, TrustChange};
 use levada_metadata::Command;
 use levada_model::limits::INVITATION_LIFETIME_MS;
 use levada_model::{ClusterCause, ClusterError, DirectoryId, NodeId, Principal};
-use levada_peers::{PeerCall, PeerMessage, PeerRejection, PeerTls, REDEEM_CALL};
+use levada_peers::{PeerCall, PeerError, PeerMessage, PeerRejection, PeerTls, REDEEM_CALL};
 use levada_threads::{boxed, run_blocking};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -102,26 +102,38 @@ impl Membership {
         }
     }
 
-    /// Returns when the cluster has the key of this node, if it was started with an invitation. It never returns if it fails.
-    pub(super) async fn use_invitation(&self) {
-        let host = &self.metadata.host;
-        let (Some(invitation), Some(tls)) = (&host.options.invitation, host.peers.tls()) else { return };
-        if let Err(reason) = self.redeem(invitation, &*tls).await {
+    /// Returns when the cluster has the key of this node, if it needs one. It never returns if it fails.
+    pub(super) async fn ensure_key(&self) {
+        let Some(tls) = self.metadata.host.peers.tls() else { return };
+        let ensured = match &self.metadata.host.options.invitation {
+            Some(invitation) => self.redeem(invitation, &*tls).await,
+            None if tls.keys().is_required && !self.other_members().is_empty() => {
+                let lost = "the cluster does not know the key in tls/node.key; start this node with a new `levada cluster invite`";
+                self.own_key().await.and_then(|(_, key)| tls.keys().contains(&key).then_some(()).ok_or(lost.to_owned()))
+            }
+            None => Ok(()),
+        };
+        if let Err(reason) = ensured {
             self.fail(NodeFailure::Rejected(reason));
             std::future::pending().await
         }
     }
 
-    /// Takes the newest list of keys that the known nodes have.
-    pub(super) async fn refresh_keys(&self) {
+    /// Takes the newest list of keys that the known nodes have. If one of them rejects this node's key, returns its reason.
+    pub(super) async fn refresh_keys(&self) -> Option<String> {
         let (host, image) = (&self.metadata.host, self.metadata.image());
-        let Some(tls) = host.peers.tls().filter(|tls| tls.keys().version > 0) else { return };
+        let (tls, mut rejection) = (host.peers.tls().filter(|tls| tls.keys().version > 0)?, None);
         let members = image.nodes.members().map(|(_, node)| &node.details.address);
         for address in members.chain(&host.options.join).collect::<BTreeSet<_>>() {
-            if let Ok((keys, _)) = host.peers.call_address(address, None, &ReadKeys, Vec::new(), self.after(1)).await {
-                tls.offer_keys(&keys);
+            match host.peers.call_address(address, None, &ReadKeys, Vec::new(), self.after(1)).await {
+                Ok((keys, _)) => tls.offer_keys(&keys),
+                Err(PeerError::Rejected(PeerRejection::Forbidden(reason))) => {
+                    rejection = Some(format!("{address}: {reason}"))
+                }
+                Err(_) => (),
             }
         }
+        rejection
     }
 
     /// As the controller, removes the keys that belong to no node.
@@ -232,13 +244,8 @@ impl Membership {
     }
 
     fn other_members(&self) -> Vec<NodeId> {
-        self.metadata
-            .image()
-            .nodes
-            .members()
-            .map(|(node, _)| node)
-            .filter(|node| *node != self.metadata.node())
-            .collect()
+        let own = self.metadata.host.identity.lock().directory;
+        self.metadata.image().nodes.members().filter(|(_, node)| node.directory != own).map(|(id, _)| id).collect()
     }
 }
 

@@ -70,6 +70,8 @@ async fn case_04_with_a_login_only_an_unused_invitation_makes_a_node() {
     nodes.start(2);
     nodes.stop(2);
     fs::remove_file(nodes.path(2).join("tls/node.key")).expect("it has a key");
+    nodes.flags.remove(&2);
+    assert!(rejected_start(&nodes, 2).contains("does not know the key in tls/node.key"));
     fs::remove_file(nodes.path("invitation-2")).expect("it was written");
     invite(&mut nodes, 2);
     nodes.start(2);
