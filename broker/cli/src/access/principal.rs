@@ -41,7 +41,7 @@ pub(super) async fn run(command: PrincipalCommand, client: &Client, printer: &mu
             printer.list(&principals, text(&principals))?;
         }
         PrincipalCommand::Set { name, groups, disable, enable } => {
-            if (disable || enable) && !name.contains(':') {
+            if groups.is_none() && !name.contains(':') {
                 // With a typing error it would create a principal, and the meant one would stay as it is.
                 client.principal(subject(&name)?).await?;
             }

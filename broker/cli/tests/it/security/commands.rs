@@ -112,6 +112,7 @@ async fn grants_groups_quotas_and_owners_are_changed_and_shown() {
         ("token create a --lifetime 5", 2, "such as 90d"),
         ("principal set a", 2, "--disable"),
         ("processor set-owner p nobody", 1, "there is no principal nobody"),
+        ("principal set typo --disable", 1, "typo"),
     ] {
         let error = broker.levada(line).failed(code);
         assert!(error.contains(words), "{line}: {error}");
