@@ -7,7 +7,7 @@ use std::time::Duration;
 use levada_engine::{ClusterOptions, CreateTopic, Engine, EngineOptions, GroupOptions};
 use levada_kafka::{KafkaListener, KafkaOptions, TestClient};
 use levada_log::SimStorage;
-use levada_model::{AllowAll, ManualClock, Principal, Timestamp, TopicName};
+use levada_model::{ManualClock, Principal, Timestamp, TopicName};
 use serde_json::{Value, json};
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, interval};
@@ -54,7 +54,6 @@ impl Broker {
             data_dir: "data".into(),
             groups: GroupOptions { initial_rebalance_delay: Duration::ZERO, ..GroupOptions::default() },
             access: Default::default(),
-            authorizer: Arc::new(AllowAll),
             auto_create_topics: false,
             num_partitions: 1,
             transaction_timeout_max: Duration::from_mins(15),
