@@ -411,6 +411,7 @@ pub fn echo(text: &str) -> Cow<'_, str> {
 
 /// Removes the middle of a text that is too long, because the beginning and the end are both useful.
 fn cut(text: String, chars_max: usize) -> String {
+    let text = hide_tokens(text);
     // A character has at least one byte.
     if text.len() <= chars_max {
         return text;
