@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 
+use levada_model::CredentialId;
 use levada_model::limits::{DETAIL_CHARS_MAX, ECHO_CHARS_MAX, PROBLEM_ERRORS_MAX};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -424,11 +425,29 @@ fn cut(text: String, chars_max: usize) -> String {
     text.chars().take(half).chain(['…']).chain(text.chars().skip(count - half)).collect()
 }
 
+/// Errors quote the request, where a user may have pasted a token into the wrong place. Its id stays.
+fn hide_tokens(mut text: String) -> String {
+    let starts: Vec<_> = text.rmatch_indices("lvd_").map(|(at, prefix)| at + prefix.len()).collect();
+    for start in starts {
+        if let Some((id, rest)) = text[start..].split_once('_').filter(|(id, _)| id.parse::<CredentialId>().is_ok()) {
+            let (secret, length) = (start + id.len() + 1, rest.bytes().take_while(u8::is_ascii_hexdigit).count());
+            text.replace_range(secret..secret + length, "…");
+        }
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn a_problem_repeats_no_token() {
+        let problem = Problem::new(ErrorCode::InvalidField, "\"lvd_0123456789abcdef_5ec7e7\" is no lvd_ID_SECRET");
+        assert_eq!(problem.detail, "\"lvd_0123456789abcdef_…\" is no lvd_ID_SECRET");
+    }
 
     #[test]
     fn codes_are_distinct_kebab_case_and_equal_to_those_of_serde() {

@@ -133,8 +133,8 @@ impl Gate {
         if !needs_login {
             self.site.watch_for_proxy(&parts.headers);
         }
-        // Whether the node needs a login is not known yet, and its metrics have only the counters of its listeners.
-        let is_early_scrape = engine.is_err() && self.site.is_local && parts.uri.path() == "/metrics" && !has_ticket;
+        // A node that starts has only the metrics of its listeners.
+        let is_early_scrape = engine.is_err() && self.starts_open() && parts.uri.path() == "/metrics" && !has_ticket;
         if !is_open && !is_early_scrape {
             let engine = engine?;
             let who = self.log_in(engine, parts, sent, client, id, needs_login || has_ticket)?;
@@ -152,6 +152,11 @@ impl Gate {
             parts.extensions.insert(Visitor { site, source: client.source(id), is_secure });
         }
         Ok(())
+    }
+
+    /// Whether a node that is not ready seems to need no login. Only its open engine knows.
+    fn starts_open(&self) -> bool {
+        self.state.engine_for_peers().get().map_or(self.site.is_local, |engine| !engine.needs_login())
     }
 
     fn is_open(&self, parts: &Parts) -> bool {
