@@ -95,6 +95,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/cluster/invitations": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Invite a node
+         * @description One node can join with the invitation, within an hour. This turns on TLS between the nodes.
+         */
+        post: operations["create_invitation"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/cluster/nodes/{node}": {
         parameters: {
             query?: never;
@@ -163,6 +183,27 @@ export interface paths {
          * @description Old replicas are deleted when all new ones are in sync. To cancel a reassignment, name the old replicas again.
          */
         post: operations["reassign_partition"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/cluster/secure": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Turn on TLS between the nodes
+         * @description All nodes must run. They exchange their keys, and then accept no call without TLS: the shared secret ends for ever. Clients
+         *     notice nothing. The first principal and the first invitation do this too. It needs a login, also on a broker that has none.
+         */
+        post: operations["secure_cluster"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1850,6 +1891,8 @@ export interface components {
             out_of_sync: components["schemas"]["PartitionReplicas"][];
             /** @description Numbers of partitions, also those of internal topics. */
             partitions: components["schemas"]["PartitionCounts"];
+            /** @description Whether the nodes call each other only over TLS. */
+            secured?: boolean;
             /** @description The version of the node that responds. */
             version: string;
             /** @description Why the rest may be out of date, and what to do; absent if the controller has confirmed it. */
@@ -3409,6 +3452,16 @@ export interface components {
             replicas: number;
             /** @description Whether it votes on changes of the metadata. */
             voter: boolean;
+        };
+        /** @description What lets one node join the cluster. */
+        NodeInvitation: {
+            /**
+             * Format: int64
+             * @description When it ends, in milliseconds since 1970.
+             */
+            expires_at: number;
+            /** @description The content of the new node's `--cluster-secret-file`. */
+            invitation: string;
         };
         /** @description A partition in which a member could not continue at its position. */
         OffsetReset: {
@@ -5787,6 +5840,100 @@ export interface operations {
             };
         };
     };
+    create_invitation: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The invitation. It is a secret, and is shown once */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["NodeInvitation"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     remove_node: {
         parameters: {
             query?: never;
@@ -6195,6 +6342,89 @@ export interface operations {
             };
             /** @description `invalid-field`, `invalid-replicas` */
             422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    secure_cluster: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The nodes call each other only over TLS */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
                 headers: {
                     [name: string]: unknown;
                 };
