@@ -97,6 +97,10 @@ fn pointer(path: &serde_path_to_error::Path) -> String {
 fn detail_of(error: &serde_json::Error) -> String {
     match without_place(&error.to_string()) {
         detail if detail == EXPECTED_VALUE => "the value has the wrong type".to_owned(),
+        // The string may be a credential that was sent without its object.
+        detail if detail.starts_with("invalid type: string") && detail.ends_with("expected an object") => {
+            "invalid type: a string, expected an object".to_owned()
+        }
         detail => detail,
     }
 }

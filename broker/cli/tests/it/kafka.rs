@@ -134,7 +134,8 @@ fn the_demo_continues_with_a_warning_if_its_kafka_port_is_taken() {
 
 #[tokio::test]
 async fn a_hostile_frame_ends_its_connection_with_a_clear_log_line() {
-    let broker = Broker::start(&[LISTEN, "--body-timeout-ms=200"]);
+    // After ten in a second, these lines are no warnings.
+    let broker = Broker::start(&[LISTEN, "--body-timeout-ms=200", "--log-level=levada_kafka=debug"]);
     for (bytes, words) in [
         (&b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"[..], "sent HTTP to the Kafka port"),
         (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc", "began TLS"),
@@ -142,7 +143,7 @@ async fn a_hostile_frame_ends_its_connection_with_a_clear_log_line() {
         (b"\0\0\0\0\0\x03\0\x01", "invalid length 0 of a request"),
         (b"\x7f\xff\xff\xff\0\0\0\x09", "invalid length 2147483647 of a request: expected 10 to 104857600"),
         (b"\x01\0\0\x01\0\x03\0\x01", "invalid length 16777217 of a request: expected 10 to 16777216"),
-        (b"\0\0\0\x0a\0\x11\0\x01", "API key 17"),
+        (b"\0\0\0\x0a\0\x29\0\x01", "API key 41"),
         (b"\0\0\0\x0a\0\0\0\x02", "unsupported version 2 of Produce: expected 3 to 13"),
         (b"\0\0\0\x0e\0\x03\0\x01\0\0\0\x01\xff\xff\x7f\xff\xff\xff", "Metadata version 1: invalid topics: it needs"),
         (b"\0\0\0\x0e\0\x03\0\0\0\0\0\x01\xff\xff\xff\xff\xff\xff", "invalid topics: it must not be null"),
