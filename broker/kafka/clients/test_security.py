@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-
 from install import HERE, TARGET, java_command
 from processes import TIMEOUT_S, Levada, Sandbox, run_steps, wait_for
 
