@@ -9,12 +9,8 @@ mod cpu_work;
 mod simulation;
 mod watched;
 
-/// Makes an `async fn` return a boxed future, so that it is compiled once, in its own crate.
-///
-/// Rust compiles a plain `async fn`, with all that it awaits, in each crate that awaits it. So every public one of the large crates
-/// has this attribute, unless it is generic. The price is one allocation for each call.
-pub use async_recursion::async_recursion as boxed;
 pub use blocking::{run_blocking, run_in_parallel, run_to_completion};
 pub use cpu_work::{CpuWork, run_cpu_work};
+pub use levada_boxed::boxed;
 pub use simulation::{Simulation, is_simulated, random_id};
 pub use watched::WatchedValue;

@@ -16,11 +16,11 @@ impl Engine {
     /// # Errors
     /// See [`KafkaProduceError`]; nothing was stored then.
     #[boxed]
-    pub async fn begin_kafka_batch<'a>(
-        &'a self,
+    pub async fn begin_kafka_batch(
+        &self,
         who: &Principal,
         topic: &TopicName,
-        batch: KafkaBatch<'a>,
+        batch: KafkaBatch<'_>,
     ) -> Result<AcceptedBatch, KafkaProduceError> {
         if let Some(transaction) = batch.transaction {
             self.authorize(who, Operation::Write, Resource::TransactionalId(&transaction.id))
