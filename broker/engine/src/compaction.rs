@@ -14,7 +14,7 @@ use std::time::Duration;
 use levada_log::{CompactionPass, CompactionState, UncompactedReason};
 use levada_model::{PartitionIndex, TopicName, Vital};
 use levada_partition::{CompactError, Partition, remedy};
-use levada_threads::run_blocking;
+use levada_threads::{run_blocking, spawn_task};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
@@ -62,7 +62,7 @@ impl Compaction {
         let cleaner = Arc::<Cleaner>::default();
         match Handle::try_current() {
             Ok(runtime) => {
-                drop(runtime.spawn(compact_until_stopped(cleaner.clone(), Arc::downgrade(context), interval)))
+                spawn_task(&runtime, compact_until_stopped(cleaner.clone(), Arc::downgrade(context), interval));
             }
             Err(_) => tracing::debug!("without a runtime, logs are compacted only on demand"),
         }

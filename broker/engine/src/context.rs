@@ -67,8 +67,11 @@ impl Context {
 
     /// Starts a task that is dropped when the engine closes or is dropped. Its panic stops the node.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        // Boxed, so that the code of a task is compiled once.
-        let task: BoxFuture<'static, ()> = Box::pin(task);
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    /// Not generic, so that tokio's code for a task is compiled once.
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
         if let Some(tasks) = &mut *self.tasks.lock() {
             while tasks.try_join_next().is_some() {}
             tasks.spawn(async {

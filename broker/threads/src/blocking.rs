@@ -9,13 +9,14 @@ use std::pin::Pin;
 use std::thread;
 
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use crate::simulation::is_simulated;
 
 /// The result of any task. tokio's code for tasks is large, and is compiled for each type of work and result, so all work here has
 /// the same types.
-type AnyResult = Box<dyn Any + Send>;
+pub(crate) type AnyResult = Box<dyn Any + Send>;
 
 /// Runs work that blocks on a thread that may block. It runs to its end even if the returned future is dropped.
 pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
@@ -27,6 +28,15 @@ pub async fn run_to_completion<T: Send + 'static>(work: impl Future<Output = T> 
     downcast(result_of(start(Box::pin(async { Box::new(work.await) as AnyResult }))).await)
 }
 
+/// Starts a task that runs to its end.
+pub fn spawn_task(runtime: &Handle, task: impl Future<Output = ()> + Send + 'static) {
+    spawn_boxed(runtime, Box::pin(task));
+}
+
+fn spawn_boxed(runtime: &Handle, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
+    runtime.spawn(task);
+}
+
 fn start_blocking(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
     if is_simulated() { start(Box::pin(async { work() })) } else { tokio::task::spawn_blocking(work) }
 }
@@ -35,7 +45,7 @@ fn start(work: Pin<Box<dyn Future<Output = AnyResult> + Send>>) -> JoinHandle<An
     tokio::spawn(work)
 }
 
-fn downcast<T: 'static>(result: AnyResult) -> T {
+pub(crate) fn downcast<T: 'static>(result: AnyResult) -> T {
     *result.downcast().expect("the work returns this type")
 }
 

@@ -8,7 +8,8 @@ use std::thread::available_parallelism;
 
 use tokio::sync::Semaphore;
 
-use crate::run_blocking;
+use crate::blocking::{AnyResult, downcast, run_blocking};
+use crate::boxed;
 use crate::simulation::is_simulated;
 
 /// Most work that runs on the calling thread, in bytes that are read once (as for a checksum).
@@ -51,13 +52,12 @@ pub async fn run_cpu_work<T: Send + 'static>(
     run: impl FnOnce() -> T + Send + 'static,
 ) -> T {
     let cost = bytes.saturating_mul(work.weight());
-    if cost <= IN_PLACE_BYTES_MAX {
-        run()
-    } else if is_simulated() {
-        run_blocking(run).await
-    } else {
-        THREADS.run(cost > SMALL_BYTES_MAX, run).await
-    }
+    if cost <= IN_PLACE_BYTES_MAX { run() } else { downcast(run_apart(cost, Box::new(|| Box::new(run()))).await) }
+}
+
+#[boxed]
+async fn run_apart(cost: usize, run: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
+    if is_simulated() { run_blocking(run).await } else { THREADS.run(cost > SMALL_BYTES_MAX, run).await }
 }
 
 struct Threads {

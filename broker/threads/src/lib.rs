@@ -9,7 +9,7 @@ mod cpu_work;
 mod simulation;
 mod watched;
 
-pub use blocking::{run_blocking, run_in_parallel, run_to_completion};
+pub use blocking::{run_blocking, run_in_parallel, run_to_completion, spawn_task};
 pub use cpu_work::{CpuWork, run_cpu_work};
 pub use levada_boxed::boxed;
 pub use simulation::{Simulation, is_simulated, random_id};

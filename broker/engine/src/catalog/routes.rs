@@ -95,7 +95,12 @@ impl Routes {
     }
 
     pub(super) fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
-        let (routes, task): (_, futures_util::future::BoxFuture<'_, ()>) = (self.clone(), Box::pin(task));
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    /// Not generic, so that tokio's code for a task is compiled once.
+    fn spawn_boxed(self: &Arc<Self>, task: futures_util::future::BoxFuture<'static, ()>) {
+        let routes = self.clone();
         self.runtime.spawn(async move {
             // After a panic, an outbox would never send again.
             let _vital = levada_model::Vital;

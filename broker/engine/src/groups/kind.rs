@@ -121,7 +121,7 @@ fn start_assignment(shard: &ShardContext<'_, GroupKind>, task: AssignTask) {
     let catalog = Arc::downgrade(&context.catalog);
     let machine = shard.machine_ref();
     let modules = shard.set().kind().modules.clone();
-    shard.runtime().spawn(async move {
+    shard.spawn(async move {
         refresh_soon(partitions).await;
         let Some(input) = catalog.upgrade().map(|it| assignors::with_lags(input, &committed, &it.topics())) else {
             return;

@@ -10,6 +10,7 @@ use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
 use levada_model::{GroupName, Offset, Timestamp, TopicName};
 use levada_partition::Isolation;
+use levada_threads::boxed;
 use tokio::task::JoinSet;
 
 use super::Groups;
@@ -33,6 +34,7 @@ impl Groups {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub(crate) async fn offsets(&self, group: &GroupName) -> Result<Vec<CommittedOffset>, GroupError> {
         let coordinator = self.existing_coordinator(group).await?;
         let committed = coordinator.committed(group.clone()).await?;
@@ -45,6 +47,7 @@ impl Groups {
     ///
     /// # Errors
     /// See [`GroupError`].
+    #[boxed]
     pub(crate) async fn commit_offsets(
         &self,
         group: &GroupName,

@@ -42,7 +42,7 @@ pub(crate) enum Delivery {
 /// Declares the calls of a kind: `DELIVERY Variant = method(arguments) -> result;`.
 ///
 /// The method of [`CoordinatorHandle`] runs a call. A [`Route`](super::Route) gets a method of the same name that works on
-/// every node; on a single node it only calls the first one. For a gathered call the [`ShardSet`](super::ShardSet) gets it.
+/// every node. For a gathered call the [`ShardSet`](super::ShardSet) gets it.
 macro_rules! coordinator_calls {
     ($kind:ty: $calls:ident -> $replies:ident;
      $($delivery:ident $variant:ident = $method:ident($($name:ident: $type:ty),*) -> $result:ty;)*) => {
@@ -100,9 +100,6 @@ macro_rules! coordinator_calls {
      $method:ident($($name:ident: $type:ty),*) -> $result:ty) => {
         impl $crate::shards::Route<$kind> {
             pub(crate) async fn $method(&self, $($name: $type),*) -> Result<$result, <$kind as $crate::shards::Kind>::Error> {
-                if let Some(coordinator) = self.alone() {
-                    return coordinator.$method($($name),*).await;
-                }
                 let reply = self.call($calls::$variant(($($name,)*))).await?;
                 let $replies::$variant(result) = reply else { unreachable!("a call has its own reply") };
                 Ok(result)

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_coordinator::Now;
-use tokio::runtime::Handle;
+use levada_threads::spawn_task;
 use tokio::time::sleep;
 
 use super::ShardSet;
@@ -40,9 +40,9 @@ impl<K: Kind> ShardContext<'_, K> {
         &self.loaded.machine
     }
 
-    /// For tasks.
-    pub(crate) fn runtime(&self) -> &Handle {
-        &self.loaded.runtime
+    /// Starts a task that runs to its end.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        spawn_task(&self.loaded.runtime, task);
     }
 
     /// To wait until the step is durable.

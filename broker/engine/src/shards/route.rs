@@ -107,10 +107,9 @@ impl<K: Kind> ShardSet<K> {
         for route in routes {
             let (reply, call) = (first.next().and_then(Result::ok), call.clone());
             results.push(async move {
-                let result = match (reply, route.alone()) {
-                    (Some(reply), _) => Ok(reply),
-                    (None, Some(coordinator)) => call.run(&coordinator).await,
-                    (None, None) => route.call(call).await,
+                let result = match reply {
+                    Some(reply) => Ok(reply),
+                    None => route.call(call).await,
                 };
                 (route, result)
             });
@@ -161,6 +160,9 @@ impl<K: Kind> Route<K> {
 
     /// Sends a call until a coordinator answers it, as far as its [`Delivery`] allows.
     pub(crate) fn call(&self, call: K::Call) -> BoxFuture<'_, CallResult<K>> {
+        if let Some(coordinator) = self.alone() {
+            return Box::pin(async move { call.run(&coordinator).await });
+        }
         Box::pin(async move {
             let (delivery, deadline, doubt) = (call.delivery(), leader_deadline(), Mutex::new(None));
             let is_repeated = delivery != Delivery::Once;

@@ -18,6 +18,7 @@ use std::time::Duration;
 use levada_coordinator::{CoordinatorRecord, Now, TopicsView};
 use levada_model::{Backoff, LeaderEpoch, Offset, Tick, Timestamp, Vital};
 use levada_partition::{NewAppend, Partition, PartitionError};
+use levada_threads::spawn_task;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -71,6 +72,20 @@ impl<K: Kind> State<K> {
         matches!(self, Self::Loaded(loaded) if Arc::ptr_eq(&loaded.progress, progress))
     }
 
+    /// Whether a step of a request may run; none if the machine is not loaded.
+    fn accept_step(&mut self, set: &ShardSet<K>) -> Option<Result<(), ShardError>> {
+        let Self::Loaded(loaded) = &*self else { return None };
+        if let Some(refusal) = set.refusal() {
+            return Some(Err(refusal));
+        }
+        if loaded.batches.is_closed() {
+            // The runtime in which it was loaded has ended.
+            self.unload();
+            return None;
+        }
+        Some(if loaded.partition.has_room() { Ok(()) } else { Err(ShardError::Overloaded) })
+    }
+
     /// Drops the machine, if it is loaded.
     fn unload(&mut self) {
         if let Self::Loaded(loaded) = &*self {
@@ -107,6 +122,9 @@ pub(crate) struct Stepped<T> {
     /// Whether the step stores something.
     pub(crate) has_entry: bool,
 }
+
+/// A step that keeps its result itself.
+type AnyStep<'a, K> = dyn FnMut(&mut <K as Kind>::Machine, Now, &Catalog) -> StepParts<(), K> + 'a;
 
 /// When the records of a step are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,7 +166,7 @@ impl<K: Kind> Shard<K> {
         let (result, loading) = loading::begin();
         *state = State::Loading(loading.clone());
         let load = Load { set: Arc::downgrade(set), shard: self.clone(), partition: Arc::downgrade(partition) };
-        Handle::current().spawn(async move { result.send(load.run(previous, wait).await) });
+        spawn_task(&Handle::current(), async move { result.send(load.run(previous, wait).await) });
         Some(loading)
     }
 
@@ -169,7 +187,7 @@ impl<K: Kind> Shard<K> {
         let progress = Arc::new(Progress::new(end));
         let (batches, queued) = mpsc::unbounded_channel();
         let runtime = Handle::current();
-        runtime.spawn(follow(Arc::downgrade(set), Arc::downgrade(self), progress.clone(), queued));
+        spawn_task(&runtime, follow(Arc::downgrade(set), Arc::downgrade(self), progress.clone(), queued));
         let mut loaded = Box::new(LoadedShard {
             machine,
             partition,
@@ -224,17 +242,8 @@ impl<K: Kind> Shard<K> {
         step: &mut Option<impl FnOnce(&mut K::Machine, Now, &Catalog) -> K::Step<T>>,
     ) -> Option<Result<Stepped<T>, ShardError>> {
         let mut state = self.state.lock();
-        let State::Loaded(loaded) = &*state else { return None };
-        if let Some(refusal) = set.refusal() {
+        if let Err(refusal) = state.accept_step(set)? {
             return Some(Err(refusal));
-        }
-        if loaded.batches.is_closed() {
-            // The runtime in which it was loaded has ended.
-            state.unload();
-            return None;
-        }
-        if !loaded.partition.has_room() {
-            return Some(Err(ShardError::Overloaded));
         }
         let step = step.take().expect("a step runs once");
         let stepped = self.step(set, &mut state, Storing::Now, step)?;
@@ -293,6 +302,27 @@ impl<K: Kind> Shard<K> {
         storing: Storing,
         step: impl FnOnce(&mut K::Machine, Now, &Catalog) -> K::Step<T>,
     ) -> Option<Result<Stepped<T>, PartitionError>> {
+        let (mut step, mut result) = (Some(step), None);
+        let stepped = self.run_step(set, state, storing, &mut |machine, now, catalog| {
+            let parts = K::parts(step.take().expect("a step runs once")(machine, now, catalog));
+            result = Some(parts.result);
+            StepParts { result: (), entry: parts.entry, news: parts.news, effects: parts.effects }
+        });
+        Some(stepped?.map(|Stepped { receipt, has_entry, .. }| Stepped {
+            result: result.expect("the step has run"),
+            receipt,
+            has_entry,
+        }))
+    }
+
+    /// The part of [`step`](Self::step) that is compiled once for all steps.
+    fn run_step(
+        self: &Arc<Self>,
+        set: &Arc<ShardSet<K>>,
+        state: &mut State<K>,
+        storing: Storing,
+        step: &mut AnyStep<'_, K>,
+    ) -> Option<Result<Stepped<()>, PartitionError>> {
         let mut loaded = match std::mem::take(state) {
             State::Loaded(loaded) => loaded,
             other => {
@@ -303,7 +333,7 @@ impl<K: Kind> Shard<K> {
         *state = State::Unloaded { previous: Some(loaded.progress.clone()) };
         let due_before = K::next_due(&loaded.machine);
         let now = set.now();
-        let StepParts { result, entry, news, effects } = K::parts(step(&mut loaded.machine, now, &set.context.catalog));
+        let StepParts { result, entry, news, effects } = step(&mut loaded.machine, now, &set.context.catalog);
         let has_entry = entry.is_some();
         let stored = match (entry, storing) {
             (None, _) => Ok(()),
@@ -341,7 +371,7 @@ impl<K: Kind> Shard<K> {
         }
         if !std::mem::replace(&mut loaded.has_timer, true) {
             let (set, shard) = (Arc::downgrade(set), Arc::downgrade(self));
-            loaded.runtime.spawn(store_deferred_later(set, shard, loaded.progress.clone()));
+            spawn_task(&loaded.runtime, store_deferred_later(set, shard, loaded.progress.clone()));
         }
         Ok(())
     }

@@ -100,7 +100,7 @@ impl Kind for TransactionKind {
 fn send_markers(shard: &ShardContext<'_, TransactionKind>, markers: WriteMarkers) {
     let set = Arc::downgrade(shard.set());
     let (receipt, machine) = (shard.receipt(), shard.machine_ref());
-    shard.runtime().spawn(async move {
+    shard.spawn(async move {
         // If it is not durable, the coordinator is loaded again, and continues with the state in its log.
         if receipt.durable().await.is_err() {
             return;
