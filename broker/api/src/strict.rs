@@ -10,7 +10,7 @@ use levada_model::limits::JSON_INTEGER_MAX;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeOwned, Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use serde_path_to_error::Segment;
+use serde_path_to_error::{Segment, Track};
 
 use crate::{ErrorCode, Problem, echo};
 
@@ -19,28 +19,25 @@ use crate::{ErrorCode, Problem, echo};
 /// # Errors
 /// 400 `invalid-json` if the body is not JSON, 422 `invalid-field` with a JSON pointer if a field is invalid.
 pub fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    let (mut reader, mut track) = (serde_json::Deserializer::from_slice(body), Track::new());
+    Object::deserialize(serde_path_to_error::Deserializer::new(&mut reader, &mut track))
+        .and_then(|Object(read)| reader.end().map(|()| read))
+        .map_err(|error| problem_of(body, &track.path(), &error))
+}
+
+fn problem_of(body: &[u8], path: &serde_path_to_error::Path, error: &serde_json::Error) -> Problem {
     if body.iter().all(u8::is_ascii_whitespace) {
-        return Err(Problem::new(ErrorCode::InvalidJson, "the body is empty; expected a JSON object"));
+        return Problem::new(ErrorCode::InvalidJson, "the body is empty; expected a JSON object");
     }
-    let error = match serde_json::from_slice::<Object<T>>(body) {
-        Ok(Object(read)) => return Ok(read),
-        Err(error) => error,
-    };
-    if !error.is_data() && !is_valid_json(body, &error) {
-        return Err(Problem::new(ErrorCode::InvalidJson, format!("the body is not JSON: {error}")));
+    if !error.is_data() && !is_valid_json(body, error) {
+        return Problem::new(ErrorCode::InvalidJson, format!("the body is not JSON: {error}"));
     }
-    // The path is followed only after an error, because that is slower.
-    let mut reader = serde_json::Deserializer::from_slice(body);
-    let Err(error) = serde_path_to_error::deserialize::<_, Object<T>>(&mut reader) else {
-        return Err(Problem::new(ErrorCode::InvalidJson, error.to_string()));
-    };
-    let mut pointer = pointer(error.path());
-    let detail = detail_of(&error.into_inner());
+    let (mut pointer, detail) = (pointer(path), detail_of(error));
     // serde reports a repetition after it has left the field.
     if let Some(name) = detail.strip_prefix("duplicate field `").and_then(|rest| rest.strip_suffix('`')) {
         pointer = format!("{pointer}/{}", pointer_token(&echo(name)));
     }
-    Err(Problem::new(ErrorCode::InvalidField, format!("{}: {detail}", shown(&pointer))).at(pointer, detail))
+    Problem::new(ErrorCode::InvalidField, format!("{}: {detail}", shown(&pointer))).at(pointer, detail)
 }
 
 /// The text of serde_json for a syntax error, and also for a value of the wrong type instead of an enum.

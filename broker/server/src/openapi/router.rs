@@ -4,7 +4,8 @@
 use axum::Router;
 use axum::handler::Handler;
 use axum::middleware;
-use axum::routing::MethodRouter;
+use axum::routing::{MethodFilter, MethodRouter, on};
+use utoipa::openapi::HttpMethod;
 use utoipa_axum::PathItemExt;
 use utoipa_axum::router::UtoipaMethodRouter;
 
@@ -45,10 +46,12 @@ pub(crate) struct ApiRouter {
 
 impl Operation {
     pub(crate) fn new<P: utoipa::Path, T: 'static>(handler: impl Handler<T, AppState>, describe: Describe) -> Self {
-        let filters = P::methods().into_iter().map(|method| method.to_method_filter());
-        let methods = filters.fold(MethodRouter::new(), |methods, filter| methods.on(filter, handler.clone()));
-        Self { path: P::path(), methods, describe }
+        Self { path: P::path(), methods: on(filter_of(&P::methods()), handler), describe }
     }
+}
+
+fn filter_of(methods: &[HttpMethod]) -> MethodFilter {
+    methods.iter().map(HttpMethod::to_method_filter).reduce(MethodFilter::or).expect("an operation has a method")
 }
 
 impl ApiRouter {
