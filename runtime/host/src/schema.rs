@@ -3,11 +3,9 @@
 
 use std::collections::HashMap;
 
-use jsonschema::{PatternOptions, Validator};
 use levada_extension::{ModuleBusy, ModuleConfigError, ModuleDigest, ModuleLoadError};
 use levada_model::limits::{MODULE_CONFIG_BYTES_MAX, MODULE_REASON_BYTES_MAX};
 use parking_lot::Mutex;
-use serde_json::Value;
 
 use crate::compiler::{Task, TaskError};
 use crate::contract::truncated;
@@ -34,7 +32,7 @@ impl Schema {
             let detail = format!("it has {} bytes; at most {MODULE_CONFIG_BYTES_MAX} are allowed", config.len());
             return Err(ModuleConfigError::Schema { detail });
         }
-        let Some(schema) = &self.text else { return parse_config(config).map(drop).map_err(schema_error) };
+        let Some(schema) = &self.text else { return levada_schema::parse(config).map(drop).map_err(schema_error) };
         let digest = ModuleDigest::of(config.as_bytes());
         if let Some(known) = self.checked.lock().get(&digest) {
             return known.clone();
@@ -66,33 +64,6 @@ pub(crate) fn check_uploaded(host: &Inner, schema: &str) -> Result<(), ModuleLoa
         }
         Err(error) => Err(error.into()),
     }
-}
-
-/// Returns what is wrong with a schema. Runs in the compiler's process.
-pub(crate) fn check_schema(text: &str) -> Result<(), String> {
-    compile(text).map(drop)
-}
-
-/// Returns the first error of a config. Runs in the compiler's process.
-pub(crate) fn check_config(schema: &str, config: &str) -> Result<(), String> {
-    let value = parse_config(config)?;
-    compile(schema)?.validate(&value).map_err(|error| match error.instance_path().as_str() {
-        "" => error.to_string(),
-        path => format!("at {path}: {error}"),
-    })
-}
-
-fn parse_config(config: &str) -> Result<Value, String> {
-    serde_json::from_str(config).map_err(|error| format!("it is not JSON: {error}"))
-}
-
-/// Compiles a schema. References to other documents are not fetched, and patterns take linear time.
-fn compile(text: &str) -> Result<Validator, String> {
-    let schema: Value = serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))?;
-    jsonschema::draft202012::options()
-        .with_pattern_options(PatternOptions::regex())
-        .build(&schema)
-        .map_err(|error| format!("it is not a valid JSON Schema: {error}"))
 }
 
 fn schema_error(detail: String) -> ModuleConfigError {

@@ -159,7 +159,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levada-log-fuzz", &["levada-log", "levada-model"]),
     ("levada-fixtures", &[]),
     ("guests", &["levada-plugin"]),
-    ("levada-host", &["levada-extension", "levada-model"]),
+    ("levada-schema", &[]),
+    ("levada-host", &["levada-extension", "levada-model", "levada-schema"]),
     // What plug-in authors use knows the contract and nothing of the broker.
     ("levada-plugin", &[]),
     ("flatten-array", &["levada-plugin"]),

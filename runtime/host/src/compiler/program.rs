@@ -14,7 +14,6 @@ use wit_component::ComponentEncoder;
 use super::{INVALID_INPUT, Task, TaskLimits};
 use crate::artifact::load_compiled;
 use crate::engine::Engines;
-use crate::schema;
 
 /// The priority of a background task, below that of the broker.
 const NICE: i32 = 10;
@@ -92,12 +91,12 @@ pub(super) fn run_task(engines: Option<&Engines>, task: Task, input: &[u8]) -> R
             let engine = engines.expect("the caller has engines for a compilation").get(meter);
             compile(engine, input).map_err(|error| format!("{error:#}"))
         }
-        Task::Schema => schema::check_schema(text(input)?).map(|()| Vec::new()),
+        Task::Schema => levada_schema::check_schema(text(input)?).map(|()| Vec::new()),
         Task::Config => {
             let (length, texts) = input.split_first_chunk().ok_or("the input is too short")?;
             let length = usize::try_from(u64::from_be_bytes(*length)).map_err(|_| "the input is too short")?;
             let (schema, config) = texts.split_at_checked(length).ok_or("the input is too short")?;
-            schema::check_config(text(schema)?, text(config)?).map(|()| Vec::new())
+            levada_schema::check_config(text(schema)?, text(config)?).map(|()| Vec::new())
         }
     }
 }
