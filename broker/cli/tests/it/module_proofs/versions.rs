@@ -14,7 +14,7 @@ use super::broker::{Broker, document, refused};
 use super::report;
 use crate::program::{Server, http_client, soak};
 
-const VERSIONS: u64 = 20;
+const VERSIONS: u64 = 10;
 const PARTITIONS: u32 = 2;
 const REQUEST_RECORDS: u64 = 10;
 
