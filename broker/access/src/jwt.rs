@@ -9,14 +9,12 @@ use std::str::FromStr;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use jsonwebtoken::{Algorithm, DecodingKey};
 use levada_model::Timestamp;
-use levada_model::limits::{JSON_INTEGER_MAX, PRINCIPAL_GROUPS_MAX};
+use levada_model::limits::{JSON_INTEGER_MAX, JWT_CLOCK_LEEWAY_MS, PRINCIPAL_GROUPS_MAX};
 use serde_json::Value;
 use thiserror::Error;
 
 use crate::{ExternalIdentity, JwtVerifier, LoginError, Subject};
 
-/// How far the issuer's clock may be ahead, so that a new JWT works at once. `exp` has no leeway: clients renew before it.
-const CLOCK_LEEWAY_MS: i64 = 60_000;
 /// The sizes of an RSA modulus that aws-lc accepts, in Base64 characters: 2,048 to 8,192 bits.
 const RSA_MODULUS_CHARS: std::ops::RangeInclusive<usize> = 342..=1_367;
 
@@ -173,7 +171,7 @@ impl JwtIssuer {
         if expires <= now {
             return Err(LoginError::Expired);
         }
-        let latest_start = now.0.saturating_add(CLOCK_LEEWAY_MS);
+        let latest_start = now.0.saturating_add(JWT_CLOCK_LEEWAY_MS);
         if claims.get("nbf").is_some_and(|start| time(start).is_none_or(|start| start.0 > latest_start)) {
             return Err(invalid("it is not valid yet (nbf); compare the clocks of the issuer and the broker"));
         }

@@ -8,6 +8,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use levada_model::Tick;
+use levada_model::limits::QUOTA_PAUSE_MS_MAX;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -93,6 +94,14 @@ impl Quotas {
     /// The higher of each two limits, or the only one.
     pub(crate) fn highest(self, other: Self) -> Self {
         Self(Quota::ALL.map(|quota| self.get(quota).max(other.get(quota))))
+    }
+}
+
+impl QuotaExceeded {
+    /// How long waiting work pauses before it repeats its checks, so that it notices a changed quota or a lost permission.
+    #[must_use]
+    pub fn pause(&self) -> Duration {
+        self.wait.min(Duration::from_millis(QUOTA_PAUSE_MS_MAX))
     }
 }
 

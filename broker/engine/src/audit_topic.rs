@@ -11,6 +11,7 @@ use std::time::Duration;
 use levada_cluster::ACCESS_LEVEL;
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_metadata::Command;
+use levada_model::limits::{AUDIT_RETENTION_MS, AUDIT_SUM_PERIOD_MS};
 use levada_model::{Offset, PartitionIndex, Principal, Record, TopicName};
 use levada_partition::{Isolation, NewAppend};
 use serde_json::json;
@@ -22,9 +23,6 @@ use crate::read::PartitionReader;
 use crate::topics::{CreateTopic, TopicChanges};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-const RETENTION_MS: u64 = 90 * DAY_MS;
-/// For how long a node sums logins and rejections.
-const SUM_PERIOD: Duration = Duration::from_secs(60);
 /// The wait before a tally is proposed again.
 const RETRY_WAIT: Duration = Duration::from_secs(1);
 /// How long the maintenance and the close wait for the audit topic.
@@ -52,7 +50,7 @@ impl AuditTopic {
         let tally = &self.context.access.tally;
         loop {
             tally.wait_for(&TallyKind::ALL).await;
-            let end = Instant::now() + SUM_PERIOD;
+            let end = Instant::now() + Duration::from_millis(AUDIT_SUM_PERIOD_MS);
             while Instant::now() < end {
                 tokio::select! {
                     biased;
@@ -166,7 +164,9 @@ impl AuditTopic {
 }
 
 fn new_topic() -> CreateTopic {
-    let config =
-        BTreeMap::from([("retention.ms".to_owned(), json!(RETENTION_MS)), ("segment.ms".to_owned(), json!(DAY_MS))]);
+    let config = BTreeMap::from([
+        ("retention.ms".to_owned(), json!(AUDIT_RETENTION_MS)),
+        ("segment.ms".to_owned(), json!(DAY_MS)),
+    ]);
     CreateTopic { name: TopicName::new("__audit").expect("a valid name"), partitions: 1, config }
 }

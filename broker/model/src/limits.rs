@@ -392,6 +392,8 @@ pub const REJECT_REASON_CHARS_MAX: usize = 4_096;
 pub const KAFKA_PRODUCE_BYTES_MAX: usize = 100 << 20;
 /// Largest frame of any other Kafka request.
 pub const KAFKA_REQUEST_BYTES_MAX: usize = 16 << 20;
+/// Largest frame of the Kafka requests that need no login: a credential, and what surrounds it.
+pub const KAFKA_LOGIN_BYTES_MAX: usize = 20 << 10;
 /// Most elements in all arrays of one Kafka request: an element of one byte needs much more memory when it is decoded.
 pub const KAFKA_ELEMENTS_MAX: usize = 100_000;
 /// Most Produce requests of one Kafka connection without a response; then the broker stops reading.
@@ -470,6 +472,7 @@ pub const PREFERRED_ELECTIONS_MAX: usize = 100;
 pub const REPLICA_FETCH_BYTES_MAX: usize = 8 << 20;
 /// Most partitions of a node that are not in sync and store batches at the same time. The other log threads stay free for appends.
 pub const CATCH_UP_PARTITIONS_MAX: usize = 8;
+
 /// Longest name of a principal or of a group of principals, in characters.
 pub const PRINCIPAL_NAME_CHARS_MAX: usize = 255;
 /// Most principals and groups of principals together.
@@ -480,12 +483,14 @@ pub const PRINCIPAL_GROUPS_MAX: usize = 200;
 pub const GRANTS_MAX: usize = 1_000;
 /// Most changes of principals, grants and quotas in one request.
 pub const ACCESS_CHANGES_MAX: usize = 1_000;
-/// Most tokens of one principal. It can have as many sessions; a further one ends the oldest.
+/// Most tokens of one principal; a further one replaces an expired one. It can have as many sessions; a further one ends the oldest.
 pub const TOKENS_MAX: usize = 100;
 /// Longest description of a token, in characters.
 pub const TOKEN_DESCRIPTION_CHARS_MAX: usize = 200;
 /// How long a token is valid, unless its creator sets that.
 pub const TOKEN_LIFETIME_MS: u64 = 365 * 24 * 60 * 60 * 1000;
+/// How long a token works after its rotation, unless the request sets that.
+pub const ROTATION_GRACE_MS: u64 = 60 * 60 * 1000;
 /// How long a session of the dashboard is valid.
 pub const SESSION_LIFETIME_MS: u64 = 12 * 60 * 60 * 1000;
 /// How long the code of a one-time link to the dashboard is valid.
@@ -502,7 +507,33 @@ pub const TICKET_LIFETIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 pub const TICKET_TOPICS_MAX: usize = 20;
 /// Longest token, JWT or ticket that a client may send.
 pub const CREDENTIAL_BYTES_MAX: usize = 16 << 10;
+/// How long before the end of its login a WebSocket is notified.
+pub const LOGIN_NOTICE_MS: u64 = 30_000;
+/// How far the clock of a JWT's issuer may be ahead (`nbf`). `exp` has no leeway: clients renew before it.
+pub const JWT_CLOCK_LEEWAY_MS: i64 = 60_000;
+/// How long a user has for the pages of the provider of a company login.
+pub const OIDC_LOGIN_MS_MAX: u64 = 10 * 60 * 1000;
+/// Time-out of a request to that provider.
+pub const OIDC_PROVIDER_TIMEOUT_MS: u64 = 10_000;
+/// Largest response of that provider.
+pub const OIDC_RESPONSE_BYTES_MAX: usize = 256 << 10;
+/// Allowed iterations of a password for SCRAM, as in Kafka.
+pub const SCRAM_PASSWORD_ITERATIONS: RangeInclusive<u32> = 4_096..=16_384;
+/// Allowed sizes of its salt.
+pub const SCRAM_SALT_BYTES: RangeInclusive<usize> = 1..=256;
+/// Largest file of certificates or keys. A bundle of all public authorities has a quarter of this.
+pub const PEM_FILE_BYTES_MAX: u64 = 1 << 20;
+/// Time between two reads of the files of TLS, and of the keys of JWTs.
+pub const KEY_RELOAD_INTERVAL_MS: u64 = 10_000;
 /// Most storage quotas.
 pub const STORAGE_QUOTAS_MAX: usize = 1_000;
+/// Longest pause of a stream or a Kafka connection at a quota. Then it repeats its checks, and so notices a changed quota.
+pub const QUOTA_PAUSE_MS_MAX: u64 = 250;
+/// `retention.ms` with which the audit topic is created.
+pub const AUDIT_RETENTION_MS: u64 = 90 * 24 * 60 * 60 * 1000;
+/// For how long a node sums equal logins and rejections in one audit entry.
+pub const AUDIT_SUM_PERIOD_MS: u64 = 60_000;
+/// Most such entries of one kind, node and period. Further events are only counted, in one more entry.
+pub const AUDIT_SUMS_MAX: usize = 500;
 /// Most audit entries that wait while the audit topic cannot be written. Further ones replace the oldest.
 pub const AUDIT_PENDING_MAX: usize = 10_000;

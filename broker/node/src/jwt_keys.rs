@@ -7,12 +7,10 @@ use std::time::Duration;
 
 use levada_access::{ExternalIdentity, JwtIssuer, JwtRules, JwtVerifier, LoginError};
 use levada_model::Timestamp;
+use levada_model::limits::KEY_RELOAD_INTERVAL_MS;
 use levada_server::OptionError;
 use levada_threads::run_blocking;
 use tokio::time::{Instant, sleep_until};
-
-/// The time between two reads of the file.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Which JWTs a node accepts.
 #[derive(Clone, Debug)]
@@ -70,7 +68,7 @@ impl JwtKeys {
     pub(crate) async fn follow(self: Arc<Self>) {
         let mut last_error = None;
         loop {
-            sleep_until(Instant::now() + RELOAD_INTERVAL).await;
+            sleep_until(Instant::now() + Duration::from_millis(KEY_RELOAD_INTERVAL_MS)).await;
             let keys = Arc::clone(&self);
             let error = run_blocking(move || keys.reload()).await.err();
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
@@ -150,7 +148,7 @@ mod tests {
         tokio::spawn(Arc::clone(&keys).follow());
         for (text, expected) in [("{\"keys\":[".to_owned(), [true, false]), (jwks(ISSUED[1].0), [false, true])] {
             save(&path, &text);
-            sleep_until(Instant::now() + RELOAD_INTERVAL + Duration::from_secs(1)).await;
+            sleep_until(Instant::now() + Duration::from_millis(KEY_RELOAD_INTERVAL_MS + 1_000)).await;
             assert_eq!(ISSUED.map(|(_, jwt)| keys.verify(jwt, Timestamp(0)).is_ok()), expected, "{text}");
         }
     }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_model::limits::KEY_RELOAD_INTERVAL_MS;
 use levada_model::{Clock, SystemClock, Vital};
 use levada_server::OptionError;
 use levada_threads::run_blocking;
@@ -18,8 +19,6 @@ use crate::NodeOptions;
 /// The folder of the data directory with the node's own keys.
 const FOLDER: &str = "tls";
 const NODE_KEY_FILE: &str = "node.key";
-/// How often the files of certificates are read.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The TLS that clients of both listeners get. Nodes have their own between them.
 #[derive(Clone, Debug, Default)]
@@ -105,7 +104,7 @@ async fn reload(acceptor: Acceptor, expiry: Gauge, has_failed: Gauge) {
     let (_vital, mut last_error) = (Vital, None);
     loop {
         expiry.set(acceptor.expires().0 / 1000);
-        sleep_until(Instant::now() + RELOAD_INTERVAL).await;
+        sleep_until(Instant::now() + Duration::from_millis(KEY_RELOAD_INTERVAL_MS)).await;
         let reloading = acceptor.clone();
         let reloaded = run_blocking(move || reloading.reload(SystemClock.now())).await;
         match &reloaded {

@@ -6,13 +6,11 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use levada_model::limits::PEM_FILE_BYTES_MAX;
 use rcgen::KeyPair;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
-
-/// Longest file. A bundle of all public authorities has a quarter of this.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// A file of certificates or keys cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -40,10 +38,10 @@ impl TlsError {
 impl PemFile {
     pub(crate) fn read(path: &Path) -> Result<Self, TlsError> {
         let mut bytes = Vec::new();
-        let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+        let read = File::open(path).and_then(|file| file.take(PEM_FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
         let reason = match (read, &bytes[..]) {
             (Err(error), _) => return Err(TlsError::new(path, error)),
-            (Ok(length), _) if length as u64 > FILE_BYTES_MAX => "it is larger than 1 MiB; expected a file in PEM",
+            (Ok(length), _) if length as u64 > PEM_FILE_BYTES_MAX => "it is larger than 1 MiB; expected a file in PEM",
             (_, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [_, 0, ..]) => "it is in UTF-16; save it as UTF-8",
             (_, [0x30, 0x80..=0x84, ..]) => "it is in DER or PKCS #12; convert it to PEM with openssl",
             _ => {

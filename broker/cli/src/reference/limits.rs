@@ -25,6 +25,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("WebSockets", &["WS_SUBSCRIPTIONS_MAX"]),
     ("Monitoring", &["SAMPLE_INTERVAL_MS"]),
     ("Clusters", &["LEADER_WAIT_MS", "PEER_BODY_BYTES_MAX"]),
+    ("Security", &["PRINCIPAL_NAME_CHARS_MAX"]),
 ];
 
 /// A constant of the source.

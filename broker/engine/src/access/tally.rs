@@ -7,14 +7,13 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hash, RandomState};
 
 use levada_access::{AuditEntry, AuditOutcome, LoginError};
+use levada_model::limits::AUDIT_SUMS_MAX;
 use levada_model::{Denied, Principal, RequestSource};
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 
 use super::Access;
 
-/// Most entries of each kind between two writes. Further events are only counted, in one more entry.
-const ENTRIES_MAX: usize = 500;
 const LOG_IN: &str = "log in";
 
 /// Each kind has its own limit, so that a flood of one kind hides no entry of another.
@@ -89,11 +88,11 @@ impl Tally {
     /// Calls `new` only for the first event of an entry, so all others allocate nothing.
     fn add(&self, kind: TallyKind, key: u64, count: u64, new: &dyn Fn() -> AuditEntry) {
         let Sums { entries, indexes } = &mut *self.sums[kind as usize].lock();
-        if let Some(index) = indexes.get(&key).copied().or((entries.len() > ENTRIES_MAX).then_some(ENTRIES_MAX)) {
+        if let Some(index) = indexes.get(&key).copied().or((entries.len() > AUDIT_SUMS_MAX).then_some(AUDIT_SUMS_MAX)) {
             entries[index].count += count;
             return;
         }
-        let entry = if entries.len() < ENTRIES_MAX {
+        let entry = if entries.len() < AUDIT_SUMS_MAX {
             indexes.insert(key, entries.len());
             new()
         } else {

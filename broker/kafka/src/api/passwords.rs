@@ -2,12 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use levada_access::{
-    AccessChange, AccessImage, Credential, SCRAM_ITERATIONS, ScramKeys, ScramMechanism, Subject, SubjectKind, Verifier,
-};
+use levada_access::{AccessChange, AccessImage, Credential, ScramKeys, ScramMechanism, Subject, SubjectKind, Verifier};
+use levada_model::limits::{SCRAM_PASSWORD_ITERATIONS, SCRAM_SALT_BYTES};
 
 use super::access::{Planned, begin_change, describe_access, store};
 use super::names::distinct;
@@ -17,9 +15,6 @@ use crate::failure::{Failure, code_and_message};
 use crate::messages::{alter_user_scram_credentials as alter, describe_user_scram_credentials as describe};
 
 const MECHANISMS: [(i8, ScramMechanism); 2] = [(1, ScramMechanism::Sha256), (2, ScramMechanism::Sha512)];
-/// As in Kafka.
-const ITERATIONS: RangeInclusive<u32> = SCRAM_ITERATIONS.get()..=16_384;
-const SALT_BYTES: RangeInclusive<usize> = 1..=256;
 
 /// What a request does to the passwords of one user: the number of a mechanism, and its new password or none.
 type Changes<'a> = Vec<(i8, Option<&'a alter::ScramCredentialUpsertion>)>;
@@ -93,14 +88,15 @@ fn plan(call: &Call<'_>, image: &AccessImage, user: &str, changes: &Changes<'_>)
 }
 
 fn keys(mechanism: ScramMechanism, new: &alter::ScramCredentialUpsertion) -> Result<ScramKeys, Failure> {
-    let iterations = NonZeroU32::new(new.iterations.cast_unsigned()).filter(|count| ITERATIONS.contains(&count.get()));
+    let iterations = NonZeroU32::new(new.iterations.cast_unsigned())
+        .filter(|count| SCRAM_PASSWORD_ITERATIONS.contains(&count.get()));
     let Some(iterations) = iterations else {
-        let (min, max) = ITERATIONS.into_inner();
+        let (min, max) = SCRAM_PASSWORD_ITERATIONS.into_inner();
         return Err(unacceptable(format!("invalid number {} of iterations: expected {min} to {max}", new.iterations)));
     };
     let digest_bytes = mechanism.hash(&[]).len();
-    if !SALT_BYTES.contains(&new.salt.len()) || new.salted_password.len() != digest_bytes {
-        let (min, max) = SALT_BYTES.into_inner();
+    if !SCRAM_SALT_BYTES.contains(&new.salt.len()) || new.salted_password.len() != digest_bytes {
+        let (min, max) = SCRAM_SALT_BYTES.into_inner();
         return Err(unacceptable(format!("expected a salt of {min} to {max} bytes, and a digest of {digest_bytes}")));
     }
     Ok(ScramKeys::new(mechanism, new.salt.clone(), iterations, &new.salted_password))

@@ -17,8 +17,6 @@ use crate::messages::{produce, sasl_authenticate};
 const LENGTH_BYTES: usize = 4;
 /// Key, version, correlation id and the length of the client id.
 const HEADER_BYTES_MIN: usize = 10;
-/// Largest frame of the requests that need no login: a credential, and what surrounds it.
-const OPEN_BYTES_MAX: usize = limits::CREDENTIAL_BYTES_MAX + (4 << 10);
 /// The least and the most memory that a frame gets before its bytes have arrived.
 const FIRST_BYTES_MIN: usize = 4 << 10;
 const FIRST_BYTES_MAX: usize = 2 << 20;
@@ -57,7 +55,7 @@ pub(super) async fn read_start(
     Transfer::of_request(shared).step(0, input.read_exact(wanted)).await?;
     let [a, b, c, d, head @ ..] = start;
     if is_raw {
-        let length = check_length(i32::from_be_bytes([a, b, c, d]), 0, OPEN_BYTES_MAX)?;
+        let length = check_length(i32::from_be_bytes([a, b, c, d]), 0, limits::KAFKA_LOGIN_BYTES_MAX)?;
         return Ok(FrameStart { api: sasl_authenticate::Request::API, length, head: None });
     }
     let (api, length) = check_start(start)?;
@@ -126,7 +124,7 @@ fn check_start(start: [u8; 8]) -> Result<(&'static Api, usize), ConnectionError>
         (i32::from_be_bytes([a, b, c, d]), i16::from_be_bytes([e, f]), i16::from_be_bytes([g, h]));
     let api = APIS.iter().copied().find(|api| api.key == key);
     let max = match api {
-        Some(api) if is_open(api) => OPEN_BYTES_MAX,
+        Some(api) if is_open(api) => limits::KAFKA_LOGIN_BYTES_MAX,
         _ if key == produce::Request::API.key => limits::KAFKA_PRODUCE_BYTES_MAX,
         _ => limits::KAFKA_REQUEST_BYTES_MAX,
     };

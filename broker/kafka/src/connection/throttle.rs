@@ -14,9 +14,6 @@ use crate::api::is_open;
 use crate::codec::{Api, ApiRequest};
 use crate::messages::{fetch, produce};
 
-/// How soon a waiting connection notices a higher quota.
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
 /// The quotas that count for one request.
 pub(super) struct Throttle {
     meter: Meter,
@@ -48,7 +45,7 @@ impl Throttle {
             let pause = match throttle.longest_wait() {
                 None => return Ok(throttle),
                 Some(exceeded) if waited >= wait_max => return Err(exceeded),
-                Some(exceeded) => exceeded.wait.min(CHECK_INTERVAL),
+                Some(exceeded) => exceeded.pause(),
             };
             sleep_until(Instant::now() + pause).await;
             waited += pause;

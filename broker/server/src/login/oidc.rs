@@ -11,6 +11,7 @@ use http::header;
 use levada_access::{ExternalIdentity, Fingerprint, JwtAlgorithm, JwtIssuer, JwtRules};
 use levada_api::echo;
 use levada_model::Timestamp;
+use levada_model::limits::{OIDC_PROVIDER_TIMEOUT_MS, OIDC_RESPONSE_BYTES_MAX};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::redirect::Policy;
 use reqwest::{RequestBuilder, Url};
@@ -21,9 +22,7 @@ use tokio::time::timeout;
 use crate::options::{OidcOptions, OptionError, is_safe_url};
 
 /// Longest time for one request to the provider, and longest wait for a turn to send one.
-const PROVIDER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Largest response of the provider.
-const RESPONSE_BYTES_MAX: usize = 256 << 10;
+const PROVIDER_TIMEOUT: Duration = Duration::from_millis(OIDC_PROVIDER_TIMEOUT_MS);
 /// Most codes that are exchanged at the same time.
 const EXCHANGES_MAX: usize = 8;
 /// How long the provider's description and keys are used.
@@ -60,9 +59,6 @@ struct Provider {
 }
 
 impl OidcAttempt {
-    /// How long the user has for the provider's pages.
-    pub(crate) const LIFETIME_S: u64 = 10 * 60;
-
     pub(crate) fn new() -> Self {
         let mut random = [0; 32];
         getrandom::fill(&mut random).expect("the system has random numbers");
@@ -226,8 +222,8 @@ async fn fetch_json(request: RequestBuilder, what: &str) -> Result<Value, String
     let mut response = request.header(header::ACCEPT, "application/json").send().await.map_err(broken)?;
     let mut body = Vec::new();
     while let Some(piece) = response.chunk().await.map_err(broken)? {
-        if body.len() + piece.len() > RESPONSE_BYTES_MAX {
-            return Err(format!("the provider's {what} has returned more than {RESPONSE_BYTES_MAX} bytes"));
+        if body.len() + piece.len() > OIDC_RESPONSE_BYTES_MAX {
+            return Err(format!("the provider's {what} has returned more than {OIDC_RESPONSE_BYTES_MAX} bytes"));
         }
         body.extend_from_slice(&piece);
     }

@@ -6,7 +6,6 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -20,9 +19,6 @@ use tokio::time::sleep;
 
 use crate::problems::access::quota_exceeded;
 use crate::response::ProblemResponse;
-
-/// Longest pause of a stream. After it, the stream sees a changed quota or a lost permission.
-const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// The quotas of one client. Each call uses the current ones, so a change also reaches open streams.
 #[derive(Clone)]
@@ -80,7 +76,7 @@ impl Throttle {
 /// Waits before a stream tries again.
 #[expect(clippy::disallowed_methods, reason = "a balance grows with the time, without a notification")]
 pub(super) async fn pause(exceeded: QuotaExceeded) {
-    sleep(exceeded.wait.min(PAUSE_MAX)).await;
+    sleep(exceeded.pause()).await;
 }
 
 impl HttpBody for CountedBody {

@@ -8,6 +8,7 @@ use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use http::{HeaderMap, HeaderValue, header};
 use levada_api::{ErrorCode, Problem, echo};
 use levada_engine::{Engine, Presented};
+use levada_model::limits::OIDC_LOGIN_MS_MAX;
 
 use super::sessions::open_session;
 use crate::login::{Cookie, Oidc, OidcAttempt, Visitor, url_encode};
@@ -31,7 +32,7 @@ pub(super) async fn begin(
 ) -> Result<Response, ProblemResponse> {
     let attempt = OidcAttempt::new();
     let page = oidc(&visitor)?.login_page(&attempt, &callback_url(&visitor, &headers), engine.now()).await;
-    let cookie = Cookie::of_oidc_attempt(&engine, visitor.is_secure).set(&attempt.0, OidcAttempt::LIFETIME_S);
+    let cookie = Cookie::of_oidc_attempt(&engine, visitor.is_secure).set(&attempt.0, OIDC_LOGIN_MS_MAX / 1000);
     Ok(match page {
         Ok(page) => ([(header::SET_COOKIE, cookie)], Redirect::to(page.as_str())).into_response(),
         Err(error) => show_error(&error),

@@ -4,7 +4,7 @@ use http::StatusCode;
 use levada_access::Secret;
 use levada_api::{CreateTicket, CreateToken, CreatedTicket, CreatedToken, RotateToken, SecretText, Token, TokenList};
 use levada_engine::{NewToken, TokenInfo};
-use levada_model::limits::{TICKET_LIFETIME_MS, TOKEN_LIFETIME_MS};
+use levada_model::limits::{ROTATION_GRACE_MS, TICKET_LIFETIME_MS, TOKEN_LIFETIME_MS};
 use levada_model::{CredentialId, TopicName};
 
 use super::conversion::{cut_page, groups, subject, subject_parameter};
@@ -12,9 +12,6 @@ use crate::problems::{invalid_field, topic_name};
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, TokenPath};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{Caller, OpenEngine};
-
-/// How long a token works after its rotation, unless the request sets that.
-const ROTATION_GRACE_MS: u64 = 60 * 60 * 1000;
 
 /// Create a token
 ///

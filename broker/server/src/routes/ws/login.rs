@@ -5,13 +5,14 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use levada_access::LoginError;
 use levada_engine::{Engine, Presented};
+use levada_model::limits::LOGIN_NOTICE_MS;
 use levada_model::{Denied, Principal};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
 /// How long before the end of its login the client is notified. For a login of less than twice this time it is half of that
 /// login, so that a client with short credentials does not renew them without a pause.
-const NOTICE: Duration = Duration::from_secs(30);
+const NOTICE: Duration = Duration::from_millis(LOGIN_NOTICE_MS);
 
 /// What happens to a login.
 pub(super) enum LoginEvent {
