@@ -10,6 +10,7 @@ mod groups;
 mod login;
 pub mod media;
 mod modules;
+mod problem;
 mod processors;
 mod record_answer;
 mod record_in;
@@ -36,7 +37,7 @@ pub use cluster::{
     ChangedPartitions, Cluster, ElectLeaders, HealthReport, HealthStatus, Node, NodeInvitation, PartitionCounts,
     PartitionReplicas, ReassignPartition,
 };
-pub use error::{Effect, ErrorCode, FieldError, Members, Problem, echo};
+pub use error::{Effect, ErrorCode};
 pub use groups::{
     AssignorConfig, AssignorFallback, AssignorWord, CommitGroup, CommittedGroup, DeadLetters, GroupDescription,
     GroupGap, GroupHeartbeat, GroupLag, GroupList, GroupMember, GroupOffset, GroupOffsets, GroupPartition, GroupPlace,
@@ -53,6 +54,7 @@ pub use modules::{
     ModuleTemplate, ModuleTemplateList, ModuleUse, ModuleUseKind, ModuleVersion, PutModule, VerdictWord, WitFile,
     WitPackage, WorldWord,
 };
+pub use problem::{FieldError, Members, Problem, echo};
 pub use processors::{
     CountAggregate, DryRunFailure, DryRunProcessor, EmitWord, ExplainedModule, ExplainedRecord, FilterStep, GroupBy,
     GuaranteeWord, HoppingWindow, JsonField, JsonKey, KeyWord, LateRecords, MapStep, OnError, Pointers, Processor,

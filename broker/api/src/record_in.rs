@@ -21,7 +21,7 @@ use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use thiserror::Error;
 
-use crate::error::echo;
+use crate::problem::echo;
 use crate::strict::{pointer_token, without_place};
 use crate::value_text::BOM;
 use fields::RecordSeed;

@@ -16,7 +16,7 @@ pub use frame::{
 };
 
 use super::FrameId;
-use crate::error::echo;
+use crate::problem::echo;
 use crate::record_query::IsolationWord;
 use crate::strict::{self, Object, Whole, pointer_token, without_place};
 use crate::{ErrorCode, GroupPlace, JoinGroup, Problem};
