@@ -211,10 +211,9 @@ impl AccessImage {
         }
         let credentials = Arc::make_mut(&mut self.credentials);
         credentials.retain(|_, old| !old.is_session() || old.expires.is_none_or(|end| end > new.created_at));
-        let own = credentials.iter().filter(|(_, old)| old.is_session() && old.principal == new.principal);
-        let own: Vec<_> = own.map(|(id, old)| (old.created_at, *id)).collect();
-        if let Some((_, oldest)) = own.iter().min().filter(|_| own.len() >= TOKENS_MAX) {
-            credentials.remove(oldest);
+        let mut own = credentials.iter().filter(|(_, old)| old.is_session() && old.principal == new.principal);
+        if let Some(oldest) = Credential::oldest_at_limit(&mut own, TOKENS_MAX) {
+            credentials.remove(&oldest);
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 //! the CRC-32 of all before them: secret scanners and error messages can tell a token from a typing error.
 
 use std::fmt::{self, Write as _};
+use std::sync::Arc;
 
 use aws_lc_rs::{constant_time, digest};
 use bytes::Bytes;
@@ -170,6 +171,15 @@ impl Credential {
     #[must_use]
     pub fn id_of_password(user: &str, mechanism: ScramMechanism) -> CredentialId {
         CredentialId(u64::from_be_bytes(*mechanism.hash(user.as_bytes()).first_chunk().expect("a digest is longer")))
+    }
+
+    /// Which of the credentials of a principal a new one replaces: the oldest, if there are `max` of them.
+    pub fn oldest_at_limit(
+        own: &mut dyn Iterator<Item = (&CredentialId, &Arc<Self>)>,
+        max: usize,
+    ) -> Option<CredentialId> {
+        let own: Vec<_> = own.map(|(id, credential)| (credential.created_at, *id)).collect();
+        own.iter().min().filter(|_| own.len() >= max).map(|(_, id)| *id)
     }
 
     /// Whether this is its secret. The time of the comparison says nothing about the stored digest.

@@ -1,15 +1,15 @@
 //! The files with which a user of the data directory logs in: the operator token, and the address at which it is valid.
 //!
-//! Both are new at each start, so a crash may lose them, and they are not synced. The token has its own file, so that a shell can
-//! read it.
+//! Both are new at each start. The token has its own file, so that a shell can read it.
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use levada_access::Secret;
+use levada_tls::write_private_file;
 
 const TOKEN_FILE: &str = "operator-token";
 const ADDRESS_FILE: &str = "operator-address";
@@ -49,18 +49,12 @@ impl OperatorFiles {
 
 /// Gives a file a new line. On a full disk it reuses the space of the old one, since the operator must log in to delete topics.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let (new, line) = (path.with_extension("new"), format!("{text}\n"));
-    // A crash may have left it.
-    drop(fs::remove_file(&new));
-    let replaced = write(OpenOptions::new().create_new(true), &new, &line).and_then(|()| fs::rename(&new, path));
-    replaced.or_else(|error| {
-        drop(fs::remove_file(&new));
-        write(&mut OpenOptions::new(), path, &line).map_err(|_| error)
-    })
+    let line = format!("{text}\n");
+    write_private_file(path, line.as_bytes()).or_else(|error| overwrite(path, &line).map_err(|_| error))
 }
 
-fn write(options: &mut OpenOptions, path: &Path, line: &str) -> io::Result<()> {
-    let mut file = options.write(true).mode(PRIVATE).open(path)?;
+fn overwrite(path: &Path, line: &str) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).open(path)?;
     if file.metadata()?.permissions().mode() & 0o777 != PRIVATE {
         file.set_permissions(Permissions::from_mode(PRIVATE))?;
     }

@@ -109,8 +109,7 @@ pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<(
     // A file that a crash has left may have other permissions. If it cannot be removed, the next step fails.
     let _ = fs::remove_file(&temporary);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
+    let replaced = file.write_all(content).and_then(|()| file.sync_all()).and_then(|()| fs::rename(&temporary, path));
+    replaced.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
     File::open(folder)?.sync_all()
 }

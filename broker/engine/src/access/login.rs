@@ -79,10 +79,9 @@ impl Access {
         let (code, login, now) = (new_token(SecretKind::LoginCode), who.read_login(Login::clone), self.now());
         let mut codes = self.login_codes.lock();
         codes.retain(|_, old| old.created_at.0.saturating_add_unsigned(LOGIN_CODE_LIFETIME_MS) > now.0);
-        let own = codes.iter().filter(|(_, old)| old.principal == who.as_str());
-        let own: Vec<_> = own.map(|(id, old)| (old.created_at, *id)).collect();
-        if let Some((_, oldest)) = own.iter().min().filter(|_| own.len() >= LOGIN_CODES_MAX) {
-            codes.remove(oldest);
+        let mut own = codes.iter().filter(|(_, old)| old.principal == who.as_str());
+        if let Some(oldest) = Credential::oldest_at_limit(&mut own, LOGIN_CODES_MAX) {
+            codes.remove(&oldest);
         }
         let verifier = code.session_verifier(login.credential, login.groups);
         let credential = Credential { principal: who.to_string(), created_at: now, expires: login.expires, verifier };
