@@ -9,6 +9,7 @@ use levada_access::{
 };
 use levada_model::limits::{
     JSON_INTEGER_MAX, SESSION_LIFETIME_MS, TICKET_LIFETIME_MS_MAX, TICKET_TOPICS_MAX, TOKEN_DESCRIPTION_CHARS_MAX,
+    TOKENS_MAX,
 };
 use levada_model::{CredentialId, Denied, Login, Operation, Principal, Resource, Timestamp, TopicName};
 use levada_threads::{boxed, run_blocking};
@@ -238,9 +239,20 @@ impl Engine {
         let credential =
             Credential { principal, created_at, expires: lifetime_ms.map(|ms| self.end_after(ms)), verifier };
         let info = token_info(token.id, &credential).expect("it is a token");
+        let rotated = if let Some(AccessChange::ExpireCredential(id, _)) = with { Some(id) } else { None };
+        let removal = self.spare_token(&info.principal, rotated).map(AccessChange::RevokeCredential);
         let put = AccessChange::PutCredential(token.id, Arc::new(credential));
-        self.propose_access(who, std::iter::once(put).chain(with).collect()).await?;
+        self.propose_access(who, [removal, Some(put), with].into_iter().flatten().collect()).await?;
         Ok((info, token.secret))
+    }
+
+    /// The expired token that makes room for a new one, if the principal has as many as it may. Each rotation leaves one behind.
+    fn spare_token(&self, principal: &str, except: Option<CredentialId>) -> Option<CredentialId> {
+        let (image, now) = (self.parts.context.access.image(), self.parts.context.access.now());
+        let own = image.credentials.iter().filter(|(_, own)| own.is_token() && own.principal == principal);
+        let own: Vec<_> = own.map(|(id, own)| (own.expires, *id)).collect();
+        let expired = own.iter().filter(|(end, id)| end.is_some_and(|end| end <= now) && Some(*id) != except);
+        expired.min().filter(|_| own.len() >= TOKENS_MAX).map(|(_, id)| *id)
     }
 
     /// A principal can renew its token, but not make one that lives longer than the operator has allowed.

@@ -1,7 +1,9 @@
 //! Tokens, sessions, login codes and tickets on one node.
 
+use levada_access::{Credential, Verifier};
 use levada_engine::{AccessOptions, LoginMode, OpenError, new_operator_token};
-use levada_model::limits::{LOGIN_CODE_LIFETIME_MS, SESSION_LIFETIME_MS};
+use levada_model::CredentialId;
+use levada_model::limits::{LOGIN_CODE_LIFETIME_MS, SESSION_LIFETIME_MS, TOKENS_MAX};
 
 use super::*;
 use crate::cluster::simulate;
@@ -47,6 +49,24 @@ fn a_rotated_token_works_for_its_grace_and_a_connection_continues_with_the_new_o
         bench.clock.advance(1_000);
         assert_eq!(log_in(&node, &secret), Err(LoginError::Expired));
         node.check_login(&who).expect("it has the new token");
+    });
+}
+
+#[test]
+fn at_the_limit_a_new_token_replaces_an_expired_one_and_never_a_valid_one() {
+    simulate(1, async {
+        let (node, bench) = open(&[]).await;
+        let (short, _) = token(&node, "a", Some(1_000)).await;
+        let verifier = Verifier::Token { digest: "".into(), scram: Vec::new(), description: String::new() };
+        let endless = Arc::new(Credential { principal: "a".into(), created_at: node.now(), expires: None, verifier });
+        let others = (1..TOKENS_MAX as u64).map(|id| AccessChange::PutCredential(CredentialId(id), endless.clone()));
+        change(&node, others.collect()).await;
+        let refused = node.rotate_token(&operator(), CredentialId(1), 1).await.expect_err("all are valid");
+        assert!(refused.to_string().contains("remove one first"), "{refused}");
+        bench.clock.advance(1_000);
+        node.rotate_token(&operator(), CredentialId(1), 1).await.expect("one has expired");
+        let listed = node.tokens(&operator(), None, None, usize::MAX).expect("a list");
+        assert!(listed.len() == TOKENS_MAX && !listed.contains(&short));
     });
 }
 
