@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use levada_access::{ExternalIdentity, LoginError, SCRAM_ITERATIONS, ScramKeys, ScramMechanism};
 use levada_engine::{Engine, Presented};
-use levada_model::{CredentialId, Login, Principal, RequestSource};
+use levada_model::{CredentialId, DenialCause, Denied, Login, Operation, Principal, RequestSource, Resource};
 use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep_until};
@@ -34,7 +34,17 @@ pub(crate) struct ClientLogin {
     certificate_error: Option<LoginError>,
     /// The principal of the first successful exchange.
     proven: SetOnce<Principal>,
+    /// Set if the last successful exchange was one of SCRAM.
+    password: Mutex<Option<ProvenPassword>>,
     step: Mutex<Step>,
+}
+
+/// A new password has the id of the old one, so only its keys tell the connections of the two apart.
+struct ProvenPassword {
+    user: String,
+    mechanism: ScramMechanism,
+    /// The keys that the client knows: those of its proof, and those with which it replaces them.
+    known: [Option<ScramKeys>; 2],
 }
 
 /// What an exchange of SASL returns for a message.
@@ -86,7 +96,14 @@ impl ClientLogin {
                 (anonymous, other.and_then(Result::err))
             }
         };
-        Self { is_tls, first, certificate_error, proven: SetOnce::new(), step: Mutex::default() }
+        Self {
+            is_tls,
+            first,
+            certificate_error,
+            proven: SetOnce::new(),
+            password: Mutex::default(),
+            step: Mutex::default(),
+        }
     }
 
     pub(crate) fn who(&self) -> &Principal {
@@ -135,38 +152,68 @@ impl ClientLogin {
     /// Continues the exchange with a message of the client.
     pub(crate) fn respond(&self, engine: &Engine, message: &[u8]) -> Result<Reply, LoginFailure> {
         self.advance(|step| {
-            let (who, reply) = match step {
+            let (who, reply, password) = match step {
                 Step::Selected { mechanism: Mechanism::Plain, .. } => {
-                    (self.find_bearer(engine, sasl::plain_password(message)?)?, String::new())
+                    (self.find_bearer(engine, sasl::plain_password(message)?)?, String::new(), None)
                 }
                 Step::Selected { mechanism: Mechanism::OAuthBearer, .. } => {
-                    (self.find_bearer(engine, sasl::bearer_token(message)?)?, String::new())
+                    (self.find_bearer(engine, sasl::bearer_token(message)?)?, String::new(), None)
                 }
                 Step::Selected { mechanism: Mechanism::Scram(mechanism), is_raw } => {
                     let (challenge, keys) = challenge(engine, mechanism, ScramStart::parse(message)?);
                     let reply = Reply { message: challenge.message.clone().into(), is_last: false };
                     return Ok((Step::Challenged { challenge: Box::new(challenge), keys, is_raw }, reply));
                 }
-                Step::Challenged { challenge, keys, .. } => self.verify(engine, &challenge, keys.as_ref(), message)?,
+                Step::Challenged { challenge, keys, .. } => {
+                    let (who, reply) = self.verify(engine, &challenge, keys.as_ref(), message)?;
+                    let user = challenge.start.user;
+                    let password =
+                        keys.map(|keys| ProvenPassword { user, mechanism: keys.mechanism, known: [Some(keys), None] });
+                    (who, reply, password)
+                }
                 Step::Idle | Step::Failed(_) => return Err(LoginFailure::Order),
             };
             match self.proven.get() {
                 Some(old) => engine.renew_login(old, &who)?,
                 None => self.proven.set(who).expect("the step is locked"),
             }
+            *self.password.lock() = password;
             Ok((Step::Idle, Reply { message: reply.into(), is_last: true }))
         })
     }
 
-    /// Returns when the connection has to close: the client has not logged in by `deadline`, its credential has expired or was
-    /// revoked, or the broker has begun to need a login.
+    /// Notes that this client sets a password. If that is its own, the connection stays open, and so gets the response.
+    pub(crate) fn note_new_password(&self, engine: &Engine, user: &str, new: &ScramKeys) {
+        if let Some(own) = &mut *self.password.lock()
+            && (own.user.as_str(), own.mechanism) == (user, new.mechanism)
+        {
+            own.known = [engine.scram_keys(user, own.mechanism), Some(new.clone())];
+        }
+    }
+
+    /// Returns when the connection has to close: the client has not logged in by `deadline`, its credential has expired, was
+    /// revoked or replaced, or the broker has begun to need a login.
     pub(crate) async fn until_ended(&self, engine: &Engine, deadline: Instant) -> ConnectionError {
         let is_missing = self.is_missing(engine);
         tokio::select! {
             biased;
-            who = self.proven.wait() => until_invalid(engine, who).await,
+            who = self.proven.wait() => self.until_invalid(engine, who).await,
             () = sleep_until(deadline), if is_missing => ConnectionError::LoginTooSlow,
-            error = until_invalid(engine, &self.first), if !is_missing => error,
+            error = self.until_invalid(engine, &self.first), if !is_missing => error,
+        }
+    }
+
+    async fn until_invalid(&self, engine: &Engine, who: &Principal) -> ConnectionError {
+        ConnectionError::LoginEnded(engine.until_denied(who, &|| self.check(engine, who)).await)
+    }
+
+    fn check(&self, engine: &Engine, who: &Principal) -> Result<(), Denied> {
+        engine.check_login(who)?;
+        match &*self.password.lock() {
+            Some(own) if !own.known.contains(&engine.scram_keys(&own.user, own.mechanism)) => {
+                Err(Denied::new(who, Operation::Describe, Resource::Cluster, DenialCause::Revoked))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -211,10 +258,6 @@ impl Mechanism {
             Self::OAuthBearer => "OAUTHBEARER",
         }
     }
-}
-
-async fn until_invalid(engine: &Engine, who: &Principal) -> ConnectionError {
-    ConnectionError::LoginEnded(engine.until_denied(who, &|| engine.check_login(who)).await)
 }
 
 fn challenge(engine: &Engine, mechanism: ScramMechanism, start: ScramStart) -> (ScramChallenge, Option<ScramKeys>) {

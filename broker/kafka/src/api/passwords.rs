@@ -76,7 +76,9 @@ fn plan(call: &Call<'_>, image: &AccessImage, user: &str, changes: &Changes<'_>)
         let id = Credential::id_of_password(user, mechanism);
         planned.push(match new {
             Some(new) => {
-                let (verifier, created_at) = (Verifier::Scram(keys(mechanism, new)?), call.engine.now());
+                let keys = keys(mechanism, new)?;
+                call.session.login.note_new_password(call.engine, user, &keys);
+                let (verifier, created_at) = (Verifier::Scram(keys), call.engine.now());
                 let credential = Credential { principal: user.to_owned(), created_at, expires: None, verifier };
                 AccessChange::PutCredential(id, Arc::new(credential))
             }

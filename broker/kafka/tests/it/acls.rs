@@ -250,6 +250,23 @@ async fn a_password_logs_in_with_its_mechanism_until_it_is_replaced_or_deleted()
 }
 
 #[tokio::test]
+async fn a_new_password_closes_the_connections_of_the_old_one_except_that_which_sets_it() {
+    let (broker, mut admin) = start().await;
+    assert_eq!(admin.call(&set_password("ada", "old", 4_096)).await.results[0].error_code, NONE);
+    broker.allow_only("ada", &[(ResourceKind::Cluster, Operation::Alter)]).await;
+    let [mut setting, mut idle] = [broker.client().await, broker.client().await];
+    for client in [&mut setting, &mut idle] {
+        assert_eq!(scram(client, ScramMechanism::Sha256, "ada", "old").await.error_code, NONE);
+    }
+    for password in ["new", "newer"] {
+        assert_eq!(setting.call(&set_password("ada", password, 4_096)).await.results[0].error_code, NONE);
+    }
+    assert_eq!(idle.receive_frame().await, None);
+    assert_eq!(admin.call(&set_password("ada", "other", 4_096)).await.results[0].error_code, NONE);
+    assert_eq!(setting.receive_frame().await, None);
+}
+
+#[tokio::test]
 async fn users_and_the_default_user_have_byte_rates_and_nothing_else_has_a_quota() {
     let (broker, mut client) = start().await;
     let mut removal = quota("user", Some("b"), "producer_byte_rate", 0.0);
