@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 use crate::{AccessRefusal, ScramMechanism, Secret};
 
 const INVITATION_PREFIX: &str = "lvi_";
+/// By this, an invitation without its beginning is told from a shared secret.
+const INVITATION_SUFFIX: &str = ".invitation";
 
 /// A SHA-256 digest in Base64 for URLs, such as of a node's public key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -162,10 +164,13 @@ impl Invitation {
     /// # Errors
     /// The rule, when it is damaged.
     pub fn parse(text: &str) -> Result<Option<Self>, &'static str> {
-        let Some(encoded) = text.trim().strip_prefix(INVITATION_PREFIX) else { return Ok(None) };
         // Mail programs and terminals wrap long lines.
-        let json = BASE64_URL_SAFE_NO_PAD.decode(encoded.split_whitespace().collect::<String>()).unwrap_or_default();
-        serde_json::from_slice(&json)
+        let text: String = text.split_whitespace().collect();
+        if !text.starts_with(INVITATION_PREFIX) && !text.contains(INVITATION_SUFFIX) {
+            return Ok(None);
+        }
+        let encoded = text.strip_prefix(INVITATION_PREFIX).unwrap_or_default().trim_end_matches(INVITATION_SUFFIX);
+        serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(encoded).unwrap_or_default())
             .map(Some)
             .or(Err("the invitation is incomplete or damaged; copy the whole file again"))
     }
@@ -174,7 +179,7 @@ impl Invitation {
     #[must_use]
     pub fn to_text(&self) -> Secret {
         let json = serde_json::to_vec(self).expect("plain data has a JSON form");
-        Secret::new(format!("{INVITATION_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(json)))
+        Secret::new(format!("{INVITATION_PREFIX}{}{INVITATION_SUFFIX}", BASE64_URL_SAFE_NO_PAD.encode(json)))
     }
 }
 

@@ -117,6 +117,15 @@ fn explain(printer: &Printer, text: impl std::fmt::Display) {
     }
 }
 
+/// A grant or a quota creates its principal, so a mistyped name is no error.
+async fn explain_missing_token(name: &str, client: &Client, printer: &Printer) {
+    let is_local = !name.contains(':') && name != "everyone";
+    if is_local && client.tokens(Some(name)).await.is_ok_and(|tokens| tokens.is_empty()) {
+        let remedy = format!("if the name is mistyped, `levada principal delete {name}` removes it");
+        explain(printer, format!("{name} has no token yet: `levada token create {name}` creates one; {remedy}"));
+    }
+}
+
 /// A name for the path of a request. A token in its place would reach the logs of proxies.
 fn subject(name: &str) -> Result<&str, Usage> {
     if name.starts_with("lvd_") {

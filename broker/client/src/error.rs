@@ -4,7 +4,7 @@ use std::error::Error as _;
 use std::io;
 use std::time::Duration;
 
-use levada_api::Problem;
+use levada_api::{ErrorCode, Problem};
 use rustls::CertificateError;
 use thiserror::Error;
 
@@ -150,11 +150,12 @@ impl ClientError {
     }
 
     /// Whether the same request may succeed later: after a connection failed or was lost, or after a problem that is `retryable`.
+    /// A storage quota is the exception: it lasts until an operator or the retention makes room, so a retry would only hide it.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Broken { .. } => true,
-            Self::Refused { problem, .. } => problem.retryable,
+            Self::Refused { problem, .. } => problem.retryable && problem.code != ErrorCode::StorageQuota,
             _ => false,
         }
     }

@@ -29,7 +29,9 @@ fn an_invitation_survives_wrapped_lines_and_a_shared_secret_is_none() {
     let (start, end) = text.expose().split_at(40);
     assert!(!format!("{invitation:?}").contains("hidden"));
     assert_eq!(Invitation::parse(&format!(" {start}\r\n{end}\r\n")), Ok(Some(invitation)));
-    assert!(Invitation::parse(start).is_err());
+    for damaged in [start, end, &text.expose()[1..], &format!("Here it is: \"{start}{end}\"")] {
+        assert!(Invitation::parse(damaged).is_err(), "{damaged}");
+    }
     assert_eq!(Invitation::parse("0123456789abcdef"), Ok(None));
 }
 

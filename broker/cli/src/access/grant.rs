@@ -6,7 +6,7 @@ use levada_api::{ChangeGrants, Grant, OperationWord, PatternWord, PresetGrant, P
 use levada_client::Client;
 use serde_json::{Value, from_value, json};
 
-use super::{explain, subject};
+use super::{explain, explain_missing_token, subject};
 use crate::failure::Usage;
 use crate::output::{Printer, one_line, plain, table};
 
@@ -95,10 +95,12 @@ pub(super) async fn run(command: GrantCommand, client: &Client, printer: &mut Pr
         grants => format!("{name} may now{}", sentences(grants)),
     };
     printer.result(&added, text)?;
-    // A grant creates its principal, so a mistyped name is no error.
-    let is_local = !name.contains(':') && name != "everyone";
-    if is_local && client.tokens(Some(name)).await.is_ok_and(|tokens| tokens.is_empty()) {
-        explain(printer, format!("{name} has no token yet; `levada token create {name}` creates one"));
+    explain_missing_token(name, client, printer).await;
+    if let Some(grant) = added.grants.iter().find(|it| it.resource == ResourceWord::Topic && !it.name.is_empty())
+        && client.topics().await.is_ok_and(|topics| !topics.iter().any(|topic| matches(grant, &topic.name)))
+    {
+        let hint = "`levada topic list` shows the topics, and `levada revoke` takes a mistyped grant back";
+        explain(printer, format!("the grant matches no topic yet; {hint}"));
     }
     Ok(())
 }
@@ -156,6 +158,13 @@ impl GrantArgs {
             (ResourceWord::Cluster, &self.cluster.then(String::new)),
         ];
         named.into_iter().find_map(|(kind, name)| Some((kind, name.clone()?)))
+    }
+}
+
+fn matches(grant: &Grant, name: &str) -> bool {
+    match grant.pattern {
+        PatternWord::Literal => name == grant.name,
+        PatternWord::Prefix => name.starts_with(&grant.name),
     }
 }
 

@@ -6,12 +6,24 @@ use levada_api::{AlterQuotas, Quotas, StorageQuota};
 use levada_client::Client;
 use serde_json::json;
 
-use super::subject;
+use super::{explain_missing_token, subject};
 use crate::output::{Printer, table};
 
 /// The names of the flags, in the order of [`values`].
 const LIMITS: [&str; 5] =
     ["bytes-in-per-second", "bytes-out-per-second", "requests-per-second", "module-ms-per-second", "connections"];
+const UNITS: [(&str, u64); 10] = [
+    ("", 1),
+    ("B", 1),
+    ("kB", 1_000),
+    ("MB", 1_000_000),
+    ("GB", 1_000_000_000),
+    ("TB", 1_000_000_000_000),
+    ("KiB", 1 << 10),
+    ("MiB", 1 << 20),
+    ("GiB", 1 << 30),
+    ("TiB", 1 << 40),
+];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QuotaCommand {
@@ -31,7 +43,8 @@ pub(crate) enum QuotaCommand {
     SetStorage {
         /// The start of the topics' names; `''` for all topics.
         prefix: String,
-        /// Most bytes.
+        /// Most bytes, such as `5000`, `10GB` or `1.5TiB`.
+        #[arg(value_parser = size_bytes)]
         bytes: u64,
     },
     /// Remove a limit of the size of topics.
@@ -46,11 +59,11 @@ pub(crate) enum QuotaCommand {
 pub(crate) struct Set {
     /// A principal, `group:NAME` or `everyone`.
     name: String,
-    /// Most bytes that it sends.
-    #[arg(long, group = "limit", value_name = "BYTES")]
+    /// Most bytes that it sends, such as `5000`, `100kB` or `1MiB`.
+    #[arg(long, group = "limit", value_name = "BYTES", value_parser = size_bytes)]
     bytes_in_per_second: Option<u64>,
     /// Most bytes that it receives.
-    #[arg(long, group = "limit", value_name = "BYTES")]
+    #[arg(long, group = "limit", value_name = "BYTES", value_parser = size_bytes)]
     bytes_out_per_second: Option<u64>,
     /// Most requests.
     #[arg(long, group = "limit", value_name = "COUNT")]
@@ -75,7 +88,9 @@ pub(super) async fn run(command: QuotaCommand, client: &Client, printer: &mut Pr
                 connections: set.connections.map(Some),
                 remove: Vec::new(),
             };
-            alter(&set.name, &change, client, printer).await
+            alter(&set.name, &change, client, printer).await?;
+            explain_missing_token(&set.name, client, printer).await;
+            Ok(())
         }
         QuotaCommand::Remove { name, limits } => {
             let named = LIMITS.into_iter().filter(|limit| limits.is_empty() || limits.iter().any(|own| own == limit));
@@ -133,4 +148,31 @@ fn values(quotas: &Quotas) -> [Option<u64>; LIMITS.len()] {
         quotas.module_ms_per_second,
         quotas.connections,
     ]
+}
+
+/// A number with a unit may have a fraction, and is rounded to whole bytes. The server checks the range.
+fn size_bytes(text: &str) -> Result<u64, &'static str> {
+    let (number, unit) = text.split_at(text.find(|char: char| char.is_alphabetic()).unwrap_or(text.len()));
+    let (number, factor) = (number.trim_end(), UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit)));
+    let bytes = factor.and_then(|(_, factor)| match number.parse::<u64>() {
+        Ok(whole) => whole.checked_mul(*factor),
+        Err(_) if *factor == 1 || number.starts_with('-') => None,
+        Err(_) => number.parse::<f64>().ok().map(|number| (number * *factor as f64).round() as u64),
+    });
+    bytes.ok_or("expected a whole number of bytes, or a number with kB, MB, GB, TB, KiB, MiB, GiB or TiB, such as 10GB")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::size_bytes;
+
+    #[test]
+    fn a_size_has_a_decimal_or_a_binary_unit_or_none() {
+        for (text, bytes) in [("7", 7), ("7B", 7), ("10GB", 10_000_000_000), ("2 kb", 2_000), ("1.5MiB", 3 << 19)] {
+            assert_eq!(size_bytes(text), Ok(bytes), "{text}");
+        }
+        for text in ["", "GB", "1.5", "1,5GB", "10G", "-1kB", "1e3", "NaN", "99999999999TB"] {
+            assert!(size_bytes(text).is_err(), "{text}");
+        }
+    }
 }

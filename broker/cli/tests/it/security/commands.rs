@@ -67,7 +67,7 @@ async fn a_token_is_created_granted_rotated_and_revoked() {
 #[tokio::test]
 async fn grants_groups_quotas_and_owners_are_changed_and_shown() {
     let home = Home::new();
-    let broker = home.start("");
+    let broker = home.start("--log-level=info,levada::access=info");
     for line in ["topic create in", "topic create out"] {
         broker.levada(line).ok();
     }
@@ -89,7 +89,7 @@ async fn grants_groups_quotas_and_owners_are_changed_and_shown() {
             "a has at most 9000 bytes-in-per-second, 8 connections",
         ),
         ("quota remove a connections", "a has at most 9000 bytes-in-per-second"),
-        ("quota set-storage o 5000000", "topics that begin with o have at most 5000000 bytes together"),
+        ("quota set-storage o 5MB", "topics that begin with o have at most 5000000 bytes together"),
         (
             "quota list",
             "OF                        AT MOST\na                         9000 bytes-in-per-second\n\
@@ -117,7 +117,22 @@ async fn grants_groups_quotas_and_owners_are_changed_and_shown() {
         let error = broker.levada(line).failed(code);
         assert!(error.contains(words), "{line}: {error}");
     }
-    assert!(broker.levada("grant typo consume").err.contains("typo has no token yet"));
+    for (line, hint, is_shown) in [
+        ("grant typo consume", "typo has no token yet", true),
+        ("quota set typo2 --connections 1", "`levada principal delete typo2`", true),
+        ("quota set a --connections 9", "has no token", false),
+        ("grant typo consume inn", "matches no topic", true),
+        ("grant typo write --topic i", "matches no topic", true),
+        ("grant typo consume i", "matches no topic", false),
+    ] {
+        assert_eq!(broker.levada(line).err.contains(hint), is_shown, "{line}");
+    }
+    // One record fills the quota. A command that retried would be rejected once a second.
+    broker.levada("topic create full").ok();
+    broker.levada("quota set-storage full 1").ok();
+    broker.levada("produce full").ok();
+    assert!(broker.levada("produce full").failed(1).contains("storage quota of 1 bytes"));
+    assert_eq!(home.read("log").matches("status=429").count(), 1);
     assert!(broker.levada("processor set-owner p a").ok().starts_with("processor p has the permissions of a, and is "));
     until("the processor stops", async || broker.levada("processor describe p").ok().contains("a may not write topic"))
         .await;
