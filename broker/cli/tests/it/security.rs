@@ -2,6 +2,7 @@
 //! engine, the server and Kafka).
 
 mod commands;
+mod provider;
 mod secrets;
 mod start;
 
@@ -15,8 +16,9 @@ use tempfile::TempDir;
 use crate::program::{Printed, Running, http_client, program, run, write_file};
 
 /// A public key, and a JWT that it checks: for `ada` in the group `staff`, until the year 2100.
-const JWKS: &str = r#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"rxTGv4i54SBZzfRIBUOdssRHQk9CwlFYesfX5165ynw"}]}"#;
-const JWT: &str = "eyJhbGciOiJFZERTQSJ9.eyJpc3MiOiJodHRwczovL2xvZ2luLmV4YW1wbGUiLCJhdWQiOiJsZXZhZGEiLCJzdWIiOiJhZGEiLCJ\
+pub(crate) const JWKS: &str =
+    r#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"rxTGv4i54SBZzfRIBUOdssRHQk9CwlFYesfX5165ynw"}]}"#;
+pub(crate) const JWT: &str = "eyJhbGciOiJFZERTQSJ9.eyJpc3MiOiJodHRwczovL2xvZ2luLmV4YW1wbGUiLCJhdWQiOiJsZXZhZGEiLCJzdWIiOiJhZGEiLCJ\
                    ncm91cHMiOlsic3RhZmYiXSwiZXhwIjo0MTAyNDQ0ODAwfQ._7MKDU_SrXTQUrTbIVHqg7Ibmrs10G5NHq5SYRwSwgia55t6DDlA\
                    TCylBgNzNRzStetf7yTptR9SDkag4EoMBA";
 

@@ -4,6 +4,7 @@ mod audit;
 mod cases;
 mod cluster;
 mod credentials;
+mod node_keys;
 mod processors;
 mod quotas;
 mod table;

@@ -3,11 +3,14 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
+use levada_kafka::TestClient;
+use levada_kafka::messages::{metadata, sasl_authenticate, sasl_handshake};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 use super::nodes::{Nodes, until};
-use crate::program::{Printed, http_client, run, write_file};
+use crate::program::{Printed, ReservedPort, http_client, run, write_file};
+use crate::security::{JWKS, JWT};
 
 /// A command with the operator token of a node.
 fn operator_command(nodes: &Nodes, node: u32, line: &str) -> Command {
@@ -32,6 +35,30 @@ async fn plain_call(nodes: &Nodes, node: u32) -> (StatusCode, String) {
     let request = http_client().post(format!("{}/peer/v1/quorum-identify", nodes.at(node).server.url));
     let response = request.header("content-type", "application/vnd.levada.peer").send().await.expect("a response");
     (response.status(), response.text().await.expect("a text"))
+}
+
+/// Stores a record in each partition of `t`, and returns the status.
+async fn produce(nodes: &Nodes, node: u32, token: &str) -> StatusCode {
+    let records: Vec<Value> = (0..3).map(|partition| json!({ "partition": partition, "value": 1 })).collect();
+    let request = http_client().post(format!("{}/v1/topics/t/records", nodes.at(node).server.url)).bearer_auth(token);
+    request.json(&json!({ "records": records })).send().await.expect("a response").status()
+}
+
+fn operator_token(nodes: &Nodes, node: u32) -> String {
+    fs::read_to_string(nodes.path(node).join("operator-token")).expect("it was written").trim().to_owned()
+}
+
+/// A Kafka connection that has logged in with OAUTHBEARER and sees `t`, or the code of its error.
+async fn kafka_client(port: &ReservedPort, token: &str) -> Result<TestClient, i16> {
+    let mut client = TestClient::connect(port.address()).await;
+    client.call(&sasl_handshake::Request { mechanism: "OAUTHBEARER".to_owned() }).await;
+    let auth_bytes = format!("n,,\x01auth=Bearer {token}\x01\x01").into();
+    if let code @ 1.. = client.call(&sasl_authenticate::Request { auth_bytes }).await.error_code.0 {
+        return Err(code);
+    }
+    let cluster = client.call(&metadata::Request::default()).await;
+    assert_eq!((cluster.brokers.len(), cluster.topics.len()), (3, 1));
+    Ok(client)
 }
 
 /// Starts a node that must fail, and returns its log.
@@ -125,34 +152,55 @@ async fn a_running_cluster_moves_from_its_secret_to_tls_and_a_login_without_a_st
     let mut nodes = nodes.with_three().await;
     nodes.levada(1, "topic create t --partitions 3").ok();
 
-    for node in 1..=3 {
+    // One client has the same JWT from the first step to the last, and another one the operator token of each node.
+    write_file(&nodes.path("jwks.json"), JWKS);
+    let jwt = format!("--jwt-keys={} --jwt-issuer=https://login.example", nodes.path("jwks.json").display());
+    let (kafka_ports, mut stored) = ([(); 3].map(|()| ReservedPort::new()), 0);
+    for (node, port) in (1..).zip(&kafka_ports) {
         let rejected = as_operator(&nodes, 3, "token create app").failed(1);
         assert!(rejected.contains("runs with --auth=off"), "{rejected}");
         nodes.stop(node);
         if node == 2 {
             assert!(as_operator(&nodes, 1, "cluster secure").failed(1).contains("node 2 cannot"));
         }
-        nodes.flags.insert(node, secret.clone());
+        nodes.flags.insert(node, format!("{secret} {jwt} --jwt-audience=levada --kafka-listen={}", port.address()));
         nodes.start(node);
+        as_operator(&nodes, node, "cluster describe --wait 60").ok();
+        for other in 1..=3 {
+            // A restarted node knows the JWT, whose principal cannot have a grant yet.
+            let expected = if other <= node { StatusCode::FORBIDDEN } else { StatusCode::OK };
+            assert_eq!(produce(&nodes, other, JWT).await, expected);
+            assert_eq!(produce(&nodes, other, &operator_token(&nodes, other)).await, StatusCode::OK);
+            stored += 1 + usize::from(other > node);
+        }
     }
-    nodes.wait_until_in_sync();
 
     let mut securing = operator_command(&nodes, 2, "cluster secure").stdout(Stdio::null()).spawn().expect("it starts");
-    let mut sent = 0;
-    while securing.try_wait().expect("it is a child").is_none() || sent % 3 != 0 {
-        let request = http_client().post(format!("{}/v1/topics/t/records", nodes.at(sent % 3 + 1).server.url));
-        let records: Vec<Value> = (0..3).map(|partition| json!({ "partition": partition, "value": sent })).collect();
-        let response = request.json(&json!({ "records": records })).send().await.expect("a response");
-        assert!(response.status().is_success(), "{}", response.text().await.expect("a text"));
-        sent += 1;
+    while securing.try_wait().expect("it is a child").is_none() {
+        for node in 1..=3 {
+            assert_eq!(produce(&nodes, node, &operator_token(&nodes, node)).await, StatusCode::OK);
+            stored += 1;
+        }
     }
     assert!(securing.wait().expect("it has ended").success());
-    assert_eq!(nodes.levada(3, "cluster describe --output json").json()["secured"], true);
+    assert_eq!(as_operator(&nodes, 3, "cluster describe --output json").json()["secured"], true);
     drop(nodes.start_until_logged(4, "the nodes of this cluster use TLS").await);
 
-    let token =
-        as_operator(&nodes, 1, "token create app --output json").json()["token"].as_str().expect("a text").to_owned();
-    as_operator(&nodes, 2, "grant app consume t").ok();
-    let read = run(nodes.at(3).server.command(&["consume", "t"]).env("LEVADA_TOKEN", token), b"").ok();
-    assert_eq!(read.lines().count(), 3 * sent as usize);
+    let token = as_operator(&nodes, 1, "token create app --groups staff").ok().trim_end().to_owned();
+    as_operator(&nodes, 2, "grant group:staff read,write --topic t").ok();
+    let mut connections = Vec::new();
+    for (node, port) in (1..).zip(&kafka_ports) {
+        // A node that was slow for a second applies the grant later.
+        until("the JWT is granted", async || produce(&nodes, node, JWT).await == StatusCode::OK).await;
+        stored += 1;
+        kafka_client(port, JWT).await.expect("the JWT logs in");
+        assert_eq!(kafka_client(port, &JWT.replace("._7MK", "._8MK")).await.err(), Some(58));
+        connections.push(kafka_client(port, &token).await.expect("the token logs in"));
+    }
+    let read = run(nodes.at(3).server.command(&["consume", "t"]).env("LEVADA_TOKEN", &token), b"").ok();
+    assert_eq!(read.lines().count(), 3 * stored);
+    as_operator(&nodes, 1, &format!("token revoke {token}")).ok();
+    for connection in &mut connections {
+        assert_eq!(connection.receive_frame().await, None);
+    }
 }

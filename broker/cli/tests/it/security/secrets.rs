@@ -1,32 +1,37 @@
 //! No secret reaches the log, an error, the metrics, the audit topic or the printed configuration.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::{SinkExt as _, StreamExt as _};
+use levada_access::Invitation;
 use levada_kafka::TestClient;
 use levada_kafka::messages::{sasl_authenticate, sasl_handshake};
-use reqwest::RequestBuilder;
+use reqwest::redirect::Policy;
+use reqwest::{RequestBuilder, Url};
 use serde_json::json;
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::{Error, Message};
 
+use super::provider::Provider;
 use super::start::JWT_FLAGS;
 use super::{Broker, Home, JWT};
 use crate::cluster::nodes::until;
-use crate::program::{ReservedPort, http_client, run, write_file};
+use crate::program::{http_client, run, write_file};
 
 const OIDC_SECRET: &str = "the-brokers-own-secret-at-its-provider-7f3a9c1e5b";
+const OIDC_CODE: &str = "what-the-provider-gives-to-the-browser-9b4e1d7c3a";
 const CLUSTER_SECRET: &str = "what-all-nodes-of-this-cluster-share-2d8e6a4c0f";
 
 /// RabbitMQ logged the `Authorization` header (CVE-2025-50200), and Grafana let a token in a URL leak (CVE-2023-1387).
 #[tokio::test]
 async fn case_23_no_secret_is_shown_after_every_kind_of_credential_was_sent_to_every_place() {
-    let (home, provider) = (Home::new(), ReservedPort::new());
+    let (home, provider) = (Home::new(), Provider::start());
     write_file(&home.path("oidc-secret"), OIDC_SECRET);
     write_file(&home.path("cluster-secret"), CLUSTER_SECRET);
     let flags = format!(
         "--log-level=trace --kafka-listen=127.0.0.1:0 --cluster-secret-file=cluster-secret {JWT_FLAGS} \
-         --oidc-issuer=http://{} --oidc-client-id=levada --oidc-client-secret-file=oidc-secret",
-        provider.address()
+         --oidc-issuer={} --oidc-client-id=levada --oidc-client-secret-file=oidc-secret",
+        provider.issuer
     );
     let broker = home.start(&flags);
     broker.levada("topic create t").ok();
@@ -51,7 +56,7 @@ async fn case_23_no_secret_is_shown_after_every_kind_of_credential_was_sent_to_e
         responses.push(over_kafka(&broker, "SCRAM-SHA-256", format!("n,,n={secret},r=nonce")).await);
         responses.push(over_kafka(&broker, "SCRAM-SHA-512", format!("\0a\0{secret}")).await);
     }
-    responses.push(text(http_client().get(format!("{}/v1/session/oidc", broker.url))).await);
+    let mut others = through_provider(&broker, &provider, &mut responses).await;
     let responses = responses.join("\n");
     // Each interface has accepted a secret, and has rejected one.
     for sign in ["HTTP 200", "HTTP 401", r#""type":"authenticated""#, "WebSocket 401", "Kafka 0", "Kafka 58"] {
@@ -62,15 +67,19 @@ async fn case_23_no_secret_is_shown_after_every_kind_of_credential_was_sent_to_e
     let printed = run(&mut home.serve(&format!("{flags} --print-config")), b"").ok();
     let log = broker.stop();
     // The shutdown has written the sums of the failed logins.
-    let broker = home.start("");
-    until("failed logins in the audit topic", async || broker.levada("audit --from earliest").out.contains("denied"))
-        .await;
+    let broker = home.start("--log-level=trace");
+    let (invitation, invited_logs) = invite_node(&broker);
+    others.extend(invitation.into_iter().chain([OIDC_SECRET, CLUSTER_SECRET].map(str::to_owned)));
+    for words in ["denied", "jwt:bob", "accept invited node"] {
+        until(words, async || broker.levada("audit --from earliest").out.contains(words)).await;
+    }
     let audit = broker.levada("audit --from earliest --output ndjson").ok();
     assert!(metrics.contains("levada_ready") && printed.contains("oidc-secret") && log.contains("/v1/whoami"));
+    let log = log + &home.read("log") + &invited_logs;
     for (place, shown) in
         [("responses", responses), ("metrics", metrics), ("config", printed), ("log", log), ("audit", audit)]
     {
-        for secret in good.into_iter().chain([OIDC_SECRET, CLUSTER_SECRET]) {
+        for secret in good.into_iter().chain(others.iter().map(String::as_str)) {
             // The start of a token is its id, and that of a JWT or a ticket has only its claims.
             let parts =
                 secret.as_bytes()[secret.len() - 42..].windows(12).map(|part| str::from_utf8(part).expect("ASCII"));
@@ -80,6 +89,47 @@ async fn case_23_no_secret_is_shown_after_every_kind_of_credential_was_sent_to_e
             assert_eq!(line.flatten(), None, "a secret is in the {place}");
         }
     }
+}
+
+/// A company login, and a second one with the used code. Returns their secrets.
+async fn through_provider(broker: &Broker<'_>, provider: &Provider, responses: &mut Vec<String>) -> Vec<String> {
+    let browser = reqwest::Client::builder().no_proxy().redirect(Policy::none()).build().expect("a client");
+    let begun = browser.get(format!("{}/v1/session/oidc", broker.url)).send().await.expect("a response");
+    let (attempt, page) = (header(&begun, "set-cookie"), Url::parse(&header(&begun, "location")).expect("a URL"));
+    let [state, nonce] =
+        ["state", "nonce"].map(|name| page.query_pairs().find(|(own, _)| own == name).expect(name).1.into_owned());
+    let basic = BASE64_STANDARD.encode(format!("levada:{OIDC_SECRET}"));
+    let mut secrets = vec![provider.approve(&nonce), attempt.clone(), OIDC_CODE.to_owned(), basic];
+    for is_accepted in [true, false] {
+        let callback = format!("{}/v1/session/oidc/callback?code={OIDC_CODE}&state={state}", broker.url);
+        let response = browser.get(callback).header("cookie", &attempt).send().await.expect("a response");
+        let location = header(&response, "location");
+        assert!(if is_accepted { location == "/" } else { location.contains("invalid_grant") }, "{location}");
+        secrets.extend(is_accepted.then(|| header(&response, "set-cookie")));
+        responses.push(location);
+    }
+    secrets
+}
+
+/// Without the attributes of a cookie.
+fn header(response: &reqwest::Response, name: &str) -> String {
+    response.headers()[name].to_str().expect("text").split(';').next().expect("a first part").to_owned()
+}
+
+/// Lets a node start with a damaged invitation, and then join with the whole one. Returns its secrets, and all that was printed.
+fn invite_node(broker: &Broker<'_>) -> ([String; 2], String) {
+    let (guest, written) = (Home::new(), broker.levada("cluster invite invitation"));
+    let text = broker.home.read("invitation");
+    write_file(&guest.path("damaged"), &text[1..]);
+    write_file(&guest.path("whole"), &text);
+    let rejected = run(&mut guest.serve("--cluster-secret-file=damaged"), b"").failed(2);
+    assert!(rejected.contains("the invitation is incomplete"), "{rejected}");
+    let flags = "--log-level=trace --cluster-secret-file=whole";
+    let config = run(&mut guest.serve(&format!("{flags} --print-config")), b"").ok();
+    let log = guest.start(flags).stop();
+    let secret = Invitation::parse(&text).expect("it is whole").expect("it is one").secret;
+    let encoded = text.split('.').next().expect("a first part").to_owned();
+    ([secret, encoded], [written.out, written.err, rejected, config, log].join("\n"))
 }
 
 /// Sends a secret to each place of a request that takes one, and to those where users put one by mistake.
