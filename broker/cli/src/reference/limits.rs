@@ -73,7 +73,10 @@ fn each_form_of_expression_has_the_value_that_the_compiler_gives_it() {
 
 /// A size in the largest unit that divides it.
 pub(super) fn bytes(count: u64) -> String {
-    in_units(count, &[(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB"), (1, "bytes")])
+    in_units(
+        count,
+        &[(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB"), (1, if count == 1 { "byte" } else { "bytes" })],
+    )
 }
 
 /// A time in the largest unit that divides it.
