@@ -118,7 +118,7 @@ impl AccessImage {
                 for (own, credential) in Arc::make_mut(&mut self.credentials) {
                     if (own == id || credential.parent() == Some(*id)) && credential.expires.is_none_or(|end| end > *at)
                     {
-                        Arc::make_mut(credential).expires = Some(*at);
+                        Arc::make_mut(credential).shorten(*at);
                     }
                 }
             }

@@ -67,6 +67,9 @@ pub enum Verifier {
         scram: Vec<ScramKeys>,
         /// What it is for, in the words of its creator.
         description: String,
+        /// What it was before its first rotation.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        original: Option<OriginalToken>,
     },
     /// A session of the dashboard.
     Session {
@@ -80,6 +83,13 @@ pub enum Verifier {
     },
     /// A password from Kafka's tools. It works only with SCRAM.
     Scram(ScramKeys),
+}
+
+/// What a rotation has changed. A client that has missed the response rotates the same token again, and gets the same lifetime.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OriginalToken {
+    expires: Option<Timestamp>,
 }
 
 impl Secret {
@@ -152,7 +162,7 @@ impl Token {
             let salted = mechanism.salt_password(self.secret.0.as_bytes(), &salt, SCRAM_ITERATIONS);
             ScramKeys::new(mechanism, salt.clone(), SCRAM_ITERATIONS, &salted)
         });
-        Verifier::Token { digest: self.digest(), scram: scram.into(), description }
+        Verifier::Token { digest: self.digest(), scram: scram.into(), description, original: None }
     }
 
     /// The verifier of a session, or of a login code.
@@ -201,6 +211,24 @@ impl Credential {
             Verifier::Session { .. } => &[],
         };
         all.iter().find(|keys| keys.mechanism == mechanism)
+    }
+
+    /// The lifetime with which it was created; none: no end.
+    #[must_use]
+    pub fn lifetime_ms(&self) -> Option<u64> {
+        let expires = match self.verifier {
+            Verifier::Token { original: Some(original), .. } => original.expires,
+            _ => self.expires,
+        };
+        expires.map(|end| end.0.abs_diff(self.created_at.0))
+    }
+
+    /// Gives it an earlier end.
+    pub(crate) fn shorten(&mut self, end: Timestamp) {
+        if let Verifier::Token { original, .. } = &mut self.verifier {
+            original.get_or_insert(OriginalToken { expires: self.expires });
+        }
+        self.expires = Some(end);
     }
 
     /// Whether it is a token.

@@ -20,7 +20,7 @@ mod trust;
 pub use audit::{AuditEntry, AuditImage, AuditOutcome};
 pub use authentication::{ExternalIdentity, JwtVerifier, LoginError};
 pub use change::{AccessChange, AccessRefusal};
-pub use credential::{Credential, Secret, SecretKind, Token, Verifier};
+pub use credential::{Credential, OriginalToken, Secret, SecretKind, Token, Verifier};
 pub use grant::{Grant, Pattern, Preset};
 pub use image::{AccessImage, AccessSettings, SubjectImage};
 pub use jwt::{JwksError, JwtAlgorithm, JwtIssuer, JwtRules};

@@ -30,7 +30,13 @@ fn image(changes: &[AccessChange]) -> AccessImage {
 
 /// Stores a token that no secret matches. Its keys for SCRAM would take milliseconds.
 fn put_token(id: u64, principal: &str, expires: Option<i64>) -> AccessChange {
-    put(id, principal, 0, expires, Verifier::Token { digest: "".into(), scram: Vec::new(), description: String::new() })
+    put(
+        id,
+        principal,
+        0,
+        expires,
+        Verifier::Token { digest: "".into(), scram: Vec::new(), description: String::new(), original: None },
+    )
 }
 
 fn put(id: u64, principal: &str, created_at: i64, expires: Option<i64>, verifier: Verifier) -> AccessChange {

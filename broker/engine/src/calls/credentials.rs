@@ -87,8 +87,9 @@ impl Engine {
         id: CredentialId,
         grace_ms: u64,
     ) -> Result<(TokenInfo, Secret), AccessError> {
-        let TokenInfo { principal, description, created_at, expires, .. } = self.find_token(who, id).await?;
-        let lifetime_ms = expires.map(|end| end.0.abs_diff(created_at.0));
+        let TokenInfo { principal, description, .. } = self.find_token(who, id).await?;
+        let image = self.parts.context.access.image();
+        let lifetime_ms = image.credentials.get(&id).ok_or(AccessRefusal::NoCredential(id))?.lifetime_ms();
         let end = AccessChange::ExpireCredential(id, self.end_after(grace_ms));
         self.store_token(who, principal, lifetime_ms, description, Some(end)).await
     }

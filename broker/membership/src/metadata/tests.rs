@@ -114,7 +114,8 @@ proptest! {
 fn access_command() -> impl Strategy<Value = Command> {
     ("[a-d]", 0..4_u64, 0..9_u8).prop_map(|(name, number, kind)| {
         let (subject, id, now) = (Subject::new(&name).expect("a valid name"), CredentialId(number), Timestamp(0));
-        let verifier = Verifier::Token { digest: "digest".into(), scram: Vec::new(), description: String::new() };
+        let verifier =
+            Verifier::Token { digest: "digest".into(), scram: Vec::new(), description: String::new(), original: None };
         let change = match kind {
             0 | 1 => {
                 let credential = Credential { principal: name, created_at: now, expires: None, verifier };

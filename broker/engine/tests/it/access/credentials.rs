@@ -43,6 +43,8 @@ fn a_rotated_token_works_for_its_grace_and_a_connection_continues_with_the_new_o
         bench.clock.advance(5_000);
         let (new, new_secret) = node.rotate_token(&who, old.id, 1_000).await.expect("a token");
         assert_eq!(new.expires.map(|end| end.0 - new.created_at.0), Some(10_000));
+        let (again, _) = node.rotate_token(&who, old.id, 1_000).await.expect("a token");
+        assert_eq!(again.expires, new.expires, "a repeated rotation does not take the grace for the lifetime");
         assert_eq!(node.login_time_left(&who), Some(Duration::from_secs(1)));
         assert_eq!(node.renew_login(&who, &other), Err(LoginError::OtherPrincipal));
         node.renew_login(&who, &log_in(&node, &new_secret).expect("a login")).expect("the same principal");
@@ -57,7 +59,8 @@ fn at_the_limit_a_new_token_replaces_an_expired_one_and_never_a_valid_one() {
     simulate(1, async {
         let (node, bench) = open(&[]).await;
         let (short, _) = token(&node, "a", Some(1_000)).await;
-        let verifier = Verifier::Token { digest: "".into(), scram: Vec::new(), description: String::new() };
+        let verifier =
+            Verifier::Token { digest: "".into(), scram: Vec::new(), description: String::new(), original: None };
         let endless = Arc::new(Credential { principal: "a".into(), created_at: node.now(), expires: None, verifier });
         let others = (1..TOKENS_MAX as u64).map(|id| AccessChange::PutCredential(CredentialId(id), endless.clone()));
         change(&node, others.collect()).await;
