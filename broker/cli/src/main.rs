@@ -2,6 +2,7 @@
 //! failure, 2 wrong usage). Not here: what the commands do.
 
 mod access;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod allocator;
 mod bench;
 mod cluster;
@@ -106,8 +107,11 @@ fn main() -> ExitCode {
     if matches!(cli.command, Command::CompileModule) {
         return levada_host::run_compiler();
     }
-    if matches!(cli.command, Command::Serve(_)) {
-        allocator::return_large_blocks();
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    if matches!(cli.command, Command::Serve(_))
+        && let Err(error) = allocator::prepare_for_broker()
+    {
+        return failure::report(&error.into());
     }
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,

@@ -118,6 +118,8 @@ pub const PARTITION_QUEUE_APPENDS_MAX: usize = 4_096;
 pub const PARTITION_QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Most memory of the broker for recent batches, which readers at the end of a log get without a file.
 pub const TAIL_CACHE_BYTES_MAX: usize = 64 << 20;
+/// Most free memory that the broker keeps for a few seconds, for the buffers of the next large requests.
+pub const FREE_BLOCKS_BYTES_MAX: usize = 32 << 20;
 /// Default of `--compaction-memory-bytes`: memory for the keys during a compaction (Kafka's `log.cleaner.dedupe.buffer.size`,
 /// which is 128 MiB).
 pub const COMPACTION_MEMORY_BYTES: usize = 64 << 20;
@@ -420,6 +422,8 @@ pub const WS_INFLIGHT_PRODUCES_MAX: usize = 64;
 pub const WS_INFLIGHT_BYTES_MAX: usize = 16 << 20;
 /// Most bytes of responses that a WebSocket has not read; then the broker stops reading.
 pub const WS_ANSWER_BYTES_MAX: usize = 8 << 20;
+/// Most memory of the broker for the JSON of recent records, which all subscriptions of a topic share.
+pub const WS_SHARED_TEXT_BYTES_MAX: usize = 16 << 20;
 /// Longest time from the first to the last byte of a WebSocket message.
 pub const WS_MESSAGE_TIMEOUT_MS: u64 = 120_000;
 /// Most characters of a frame's `id` on a WebSocket.
