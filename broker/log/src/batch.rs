@@ -13,6 +13,7 @@ mod records;
 mod remnant;
 mod section;
 mod varint;
+mod window;
 
 pub use builder::{BatchBuilder, NewBatch};
 pub use compression::CompressionError;
@@ -21,3 +22,4 @@ pub use marker::{CoordinatorEpoch, Marker, TransactionEnd};
 pub use records::{RecordRef, RecordView, Records, RecordsError};
 pub(crate) use remnant::{UnpackedBatch, cover, emptied};
 pub use section::RecordSection;
+pub(crate) use window::Window;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use levada_log::ReadChunk;
+use levada_log::{Batch, ReadChunk};
 use levada_model::{LeaderEpoch, Offset, limits};
 use levada_partition::{AppendResults, Isolation, Partition, PartitionError};
 use levada_peers::{PeerCall, PeerRequest};
@@ -134,10 +134,7 @@ impl PartitionHandle {
                     return Err(ClusterError::leader_moved(self.index()));
                 }
                 read.map(|ReadChunk { batches, gaps, next_offset, aborted }| {
-                    read_parts.push(match &batches[..] {
-                        [batch] => batch.bytes().clone(),
-                        all => all.iter().map(|batch| &batch.bytes()[..]).collect::<Vec<_>>().concat().into(),
-                    });
+                    read_parts.push(Batch::join(&batches));
                     Answer::Chunk { gaps, next_offset, aborted }
                 })
             }

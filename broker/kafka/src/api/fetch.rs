@@ -5,6 +5,7 @@
 use std::sync::atomic::Ordering;
 
 use levada_engine::{Isolation, KafkaFetch, KafkaFetchPartition, KafkaFetched};
+use levada_log::Batch;
 use levada_model::{Offset, limits};
 
 use super::brokers::Brokers;
@@ -106,7 +107,7 @@ fn set_records(entry: &mut PartitionData, fetched: KafkaFetched, read_replica: O
     entry.log_start_offset = fetched.log_start_offset.0.cast_signed();
     match read_replica {
         Some(broker) => entry.preferred_read_replica = broker,
-        None => entry.records = Records(fetched.batches.iter().map(|batch| batch.bytes().clone()).collect()),
+        None => entry.records = Records(Batch::pieces(&fetched.batches)),
     }
 }
 

@@ -214,3 +214,22 @@ async fn omitted_batches_count_for_the_limit_of_a_response() {
     assert_eq!(outlines(&mut client, &request).await, ["gap 0-1", ""]);
     assert_eq!(outlines(&mut client, &request).await, ["", "gap 0-1"]);
 }
+
+#[tokio::test]
+async fn a_bit_that_flips_after_a_fetch_is_reported_and_its_batch_is_not_sent_again() {
+    let (broker, mut client) = start(1).await;
+    for text in ["first", "flips", "third"] {
+        store(&mut client, 0, batch(&[text])).await;
+    }
+    let broker = broker.restart().await;
+    let mut client = broker.client().await;
+    assert_eq!(outlines(&mut client, &fetch_request(&[0])).await, ["0-0, 1-1, 2-2"]);
+    let segment = broker.disk.paths().into_iter().find_map(|path| {
+        let at = broker.disk.contents(&path).windows(5).position(|bytes| bytes == b"flips")?;
+        path.ends_with(".log").then_some((path, at))
+    });
+    let (path, at) = segment.expect("a segment has the record");
+    broker.disk.corrupt(&path, at as u64, 1);
+    assert_eq!(outlines(&mut client, &fetch_request(&[0])).await, ["0-0, 2-2"]);
+    assert_eq!(broker.engine.stats().damaged_ranges, 1);
+}

@@ -6,6 +6,8 @@ use levada_model::{
 };
 use thiserror::Error;
 
+use super::Window;
+
 /// Bytes before the records.
 pub const HEADER_BYTES: usize = 61;
 
@@ -32,6 +34,9 @@ const KNOWN_BITS: i16 =
     COMPRESSION_BITS | APPEND_TIME_BIT | TRANSACTIONAL_BIT | CONTROL_BIT | DELETE_HORIZON_BIT | LOST_BIT;
 /// What the format writes for "no producer id", "no epoch" and "no sequence".
 const NONE: i8 = -1;
+/// A built batch keeps unused capacity up to this part (1/N) of its size, or so many bytes.
+const SPARE_PART: usize = 16;
+const SPARE_BYTES: usize = 32;
 
 /// A batch's head, decoded. Says nothing about the records or the CRC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -225,10 +230,20 @@ impl BatchHeader {
 }
 
 /// A whole batch whose header and CRC were checked. Cheap to clone: the bytes are shared.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Batch {
     header: BatchHeader,
     bytes: Bytes,
+    /// What its bytes are a part of, if it was read from a file.
+    pub(super) window: Option<Window>,
+}
+
+impl Eq for Batch {}
+
+impl PartialEq for Batch {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes == other.bytes
+    }
 }
 
 impl Batch {
@@ -238,7 +253,7 @@ impl Batch {
     /// When the front is not a whole batch with a matching CRC; `bytes` is then as it was.
     pub fn parse(bytes: &mut Bytes) -> Result<Self, BatchError> {
         let header = parse_checked(bytes)?;
-        Ok(Self { header, bytes: bytes.split_to(header.size_bytes) })
+        Ok(Self { header, bytes: bytes.split_to(header.size_bytes), window: None })
     }
 
     /// The header.
@@ -329,7 +344,7 @@ impl BatchBuf {
         header.leader_epoch = leader_epoch;
         put(&mut bytes, BASE_OFFSET_AT, base_offset.0.to_be_bytes());
         put(&mut bytes, LEADER_EPOCH_AT, leader_epoch.0.to_be_bytes());
-        Batch { header, bytes: bytes.freeze() }
+        Batch { header, bytes: bytes.freeze(), window: None }
     }
 
     /// Writes the header in front of the records that `bytes` holds after room for it. Length and CRC are computed.
@@ -354,6 +369,10 @@ impl BatchBuf {
         header.crc = crc_of(&bytes);
         put(&mut bytes, CRC_AT, header.crc.to_be_bytes());
         header.check().expect("the builder keeps the rules");
+        // The tail cache counts only the length, and compression can leave most of a buffer unused.
+        if bytes.capacity() - bytes.len() > (bytes.len() / SPARE_PART).max(SPARE_BYTES) {
+            bytes = Bytes::from(Vec::from(bytes).into_boxed_slice()).into();
+        }
         Self { header, bytes }
     }
 

@@ -11,6 +11,7 @@ use levada_model::{LeaderEpoch, Offset};
 
 use super::epochs::Epochs;
 use super::types::Damage;
+use crate::batch::Window;
 use crate::{Batch, BatchHeader, File, HEADER_BYTES};
 
 const MAGIC: u8 = 2;
@@ -46,7 +47,7 @@ pub(super) struct Walk {
     /// Whether no batch was found after the last damage.
     stranded: bool,
     epochs: Epochs,
-    window: Bytes,
+    window: Window,
     window_position: u64,
     window_bytes: usize,
 }
@@ -62,7 +63,7 @@ impl Walk {
             at,
             stranded: false,
             epochs: Epochs::default(),
-            window: Bytes::new(),
+            window: Window::default(),
             window_position: 0,
             window_bytes: window_bytes.max(HEADER_BYTES),
         }
@@ -254,31 +255,36 @@ impl Walk {
     }
 
     fn header_at(&mut self, position: u64) -> io::Result<Option<BatchHeader>> {
-        Ok(self.bytes_at(position, HEADER_BYTES)?.and_then(|bytes| BatchHeader::parse(&bytes).ok()))
+        Ok(self.load(position, HEADER_BYTES)?.and_then(|start| BatchHeader::parse(&self.window.bytes()[start..]).ok()))
     }
 
     /// The batch at `position` if its CRC matches.
     fn batch_at(&mut self, position: u64) -> io::Result<Option<Batch>> {
         let Some(header) = self.header_at(position)? else { return Ok(None) };
-        let bytes = self.bytes_at(position, header.size_bytes)?;
-        Ok(bytes.and_then(|mut bytes| Batch::parse(&mut bytes).ok()))
+        Ok(self.load(position, header.size_bytes)?.and_then(|start| self.window.batch_at(start).ok()))
     }
 
-    /// At least `need` bytes from `position` on; none if the file ends before. Takes no more memory than the file has.
+    /// At least `need` bytes from `position` on; none if the file ends before.
     fn bytes_at(&mut self, position: u64, need: usize) -> io::Result<Option<Bytes>> {
+        Ok(self.load(position, need)?.map(|start| self.window.bytes().slice(start..)))
+    }
+
+    /// Makes the window contain `need` bytes from `position` on, and returns where they begin in it. None if the file ends before.
+    /// Takes no more memory than the file has.
+    fn load(&mut self, position: u64, need: usize) -> io::Result<Option<usize>> {
         let left = usize::try_from(self.limit.saturating_sub(position)).unwrap_or(usize::MAX);
         if left < need {
             return Ok(None);
         }
-        let window_end = self.window_position + self.window.len() as u64;
+        let window_end = self.window_position + self.window.bytes().len() as u64;
         if position < self.window_position || position + need as u64 > window_end {
             let mut buf = BytesMut::zeroed(left.min(self.window_bytes.max(need)));
             let have = self.file.read_at(&mut buf, position)?;
             buf.truncate(have);
-            self.window = buf.freeze();
+            self.window = Window::new(buf.freeze());
             self.window_position = position;
         }
         let start = usize::try_from(position - self.window_position).expect("within the window");
-        Ok(self.window.get(start..start + need).is_some().then(|| self.window.slice(start..)))
+        Ok((start + need <= self.window.bytes().len()).then_some(start))
     }
 }

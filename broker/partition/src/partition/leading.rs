@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use levada_cluster::{Fetch, FetchVerdict, IsrProposal, LeaderLog};
 use levada_log::{Batch, ReadError};
 use levada_model::Offset;
@@ -63,7 +63,7 @@ impl Partition {
                 let batches = self.batches_for(position, max_bytes).await?;
                 let (high_watermark, log_start) = (self.high_watermark(), self.log_start());
                 let marks = LeaderMarks { high_watermark, log_start, dropped_end: self.reader.dropped_end() };
-                (FetchReply::Batches(marks), joined(&batches))
+                (FetchReply::Batches(marks), Batch::join(&batches))
             }
             FetchVerdict::Diverged(divergence) => (FetchReply::Diverged(divergence), Bytes::new()),
             FetchVerdict::Restart => {
@@ -144,13 +144,4 @@ impl Partition {
     fn log_failed_read(&self, error: &ReadError) {
         tracing::warn!(path = %self.path.display(), %error, "the log cannot be read for a follower, which asks again");
     }
-}
-
-fn joined(batches: &[Batch]) -> Bytes {
-    if let [only] = batches {
-        return only.bytes().clone();
-    }
-    let mut bytes = BytesMut::with_capacity(batches.iter().map(|batch| batch.bytes().len()).sum());
-    batches.iter().for_each(|batch| bytes.extend_from_slice(batch.bytes()));
-    bytes.freeze()
 }

@@ -16,17 +16,17 @@ use levada_model::{ByteBudget, HeldBytes};
 
 use super::ProblemResponse;
 
-/// A body that keeps a value until the client has read the body.
-pub(crate) struct HeldBody<B, H> {
-    pub(crate) body: B,
-    pub(crate) _held: H,
+/// A body that keeps its memory until the client has read it.
+struct HeldBody {
+    body: Body,
+    _held: HeldBytes,
 }
 
-impl<B: HttpBody<Data = Bytes> + Unpin, H: Unpin> HttpBody for HeldBody<B, H> {
+impl HttpBody for HeldBody {
     type Data = Bytes;
-    type Error = B::Error;
+    type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         Pin::new(&mut self.body).poll_frame(cx)
     }
 

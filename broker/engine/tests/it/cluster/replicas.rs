@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{Acks, AlterTopic, ProduceRequest};
+use levada_engine::{Acks, AlterTopic, ProduceRequest, StartPosition};
 use levada_log::Storage;
 use levada_model::Offset;
 use levada_partition::Partition;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::{Calls, Cluster, Effect, eventually, pass, simulate};
 use crate::groups::Member;
-use crate::support::{all, create, me, name, offsets, p, produce, request, to};
+use crate::support::{all, create, fetch, me, name, offsets, p, produce, request, to};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 
@@ -173,6 +173,23 @@ fn damaged_copies_are_kept_aside_and_copied_again() {
             assert_eq!(cluster.node(node).replication_stats().resignations, 1);
             assert_eq!(segments(&cluster, node, "data/aside").len(), 1);
         }
+    });
+}
+
+#[test]
+fn a_copy_that_is_damaged_after_a_read_is_copied_again() {
+    simulate(1, async {
+        let (cluster, [leader, ..]) = started().await;
+        write(&cluster, leader, "second").await;
+        // So the tail cache is empty.
+        cluster.stop(leader).await;
+        cluster.restart(leader).await;
+        eventually("the preferred replica leads", async || cluster.leader("t", 0).await == leader).await;
+        assert_eq!(all(&cluster.node(leader), "t", 0, 0).await.len(), 2);
+        cluster.disk(leader).corrupt(&segments(&cluster, leader, "data/log")[0], 65, 0x10);
+        drop(fetch(&cluster.node(leader), "t", 0, StartPosition::Earliest).await);
+        eventually("the copy is kept aside", async || segments(&cluster, leader, "data/aside").len() == 1).await;
+        assert_copies(&cluster, &["first", "second"]).await;
     });
 }
 

@@ -108,6 +108,7 @@ const ORDERS: &[Order] = &[
             "options",
             "metrics",
             "readers",
+            "record_texts",
             "sample_ring",
             "response",
             "problems",

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::body::Body;
@@ -15,13 +16,13 @@ use http_body::{Frame, SizeHint};
 use levada_api::media::{JSON, NDJSON, RECORD_BATCH};
 use levada_api::{Aborted, Gap, GapCause, GroupGap, Problem, RecordOut, Rendering, ValueForm};
 use levada_engine::{Fetched, FetchedRecords, GroupPart};
-use levada_log::{Damage, RecordRef, RecordsError};
+use levada_log::{Batch, Damage, RecordRef, RecordsError};
 use levada_model::limits::READ_ABORTED_MAX;
-use levada_model::{Offset, PartitionIndex, TopicName};
+use levada_model::{HeldBytes, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use crate::problems::fetch;
-use crate::response::{HeldBody, IsCounted};
+use crate::response::IsCounted;
 
 /// Bytes after which a piece of a response is full. A response that fits into one piece has a Content-Length.
 pub(crate) const PIECE_BYTES: usize = 32 << 10;
@@ -117,10 +118,12 @@ pub(super) fn batches(fetched: Fetched) -> Response {
     let last_end = fetched.batches.last().map(|batch| batch.header().next_offset());
     let next_offset = last_end.map_or(fetched.next_offset, |last_end| last_end.max(fetched.next_offset));
     let offsets = offset_headers(&fetched, next_offset);
-    let frames: VecDeque<Bytes> = fetched.batches.iter().map(|batch| batch.bytes().clone()).collect();
+    let frames: VecDeque<Bytes> = Batch::pieces(&fetched.batches)
+        .into_iter()
+        .map(|bytes| Bytes::from_owner(CountedPiece { bytes, _held: fetched.held.clone() }))
+        .collect();
     let left = frames.iter().map(|frame| frame.len() as u64).sum();
-    let body = HeldBody { body: Frames { frames, left }, _held: fetched.held.clone() };
-    let mut response = Body::new(body).into_response();
+    let mut response = Body::new(Frames { frames, left }).into_response();
     response.extensions_mut().insert(IsCounted);
     response.headers_mut().extend(offsets);
     response.headers_mut().extend(aborted(&fetched).map(|list| (ABORTED, list)));
@@ -252,6 +255,18 @@ fn body_of(mut pieces: PieceWriter, mut first: Vec<u8>, end: Vec<u8>) -> Result<
     Ok(Body::from_stream(rest).into_response())
 }
 
+/// Bytes of a read with its memory. hyper drops a body when it has taken the last piece, which may then wait long for the client.
+struct CountedPiece {
+    bytes: Bytes,
+    _held: Option<Arc<HeldBytes>>,
+}
+
+impl AsRef<[u8]> for CountedPiece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 /// A body of shared bytes whose length is known.
 struct Frames {
     frames: VecDeque<Bytes>,
@@ -274,5 +289,27 @@ impl http_body::Body for Frames {
 
     fn size_hint(&self) -> SizeHint {
         SizeHint::with_exact(self.left)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt;
+    use levada_log::BatchBuf;
+    use levada_model::{ByteBudget, LeaderEpoch, Timestamp};
+
+    use super::*;
+    use crate::record_texts::tests::read_of;
+
+    #[tokio::test]
+    async fn batches_count_as_memory_for_reads_until_their_last_piece_is_dropped() {
+        let reads = ByteBudget::default();
+        let read = read_of(vec![BatchBuf::gap(0, Timestamp(1)).stamp(Offset(0), LeaderEpoch(0))]);
+        let mut body = batches(Fetched { held: Some(Arc::new(reads.share(99, 99))), ..read }).into_body();
+        let piece = body.frame().await.expect("a piece");
+        drop(body);
+        assert_eq!(reads.used_bytes(), 99);
+        drop(piece);
+        assert_eq!(reads.used_bytes(), 0);
     }
 }

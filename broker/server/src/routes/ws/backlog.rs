@@ -11,12 +11,15 @@ use serde::Serialize;
 
 use super::credit::CreditBalance;
 use super::socket::Outgoing;
+use crate::record_texts::TextRead;
 use crate::routes::read::{NextItem, PIECE_BYTES, PartitionRead, gaps, new_piece, write_record};
 
 /// The result of a read of one partition. `topic` is the topic's number.
 pub(super) struct Read {
     pub(super) topic: usize,
     pub(super) fetched: Fetched,
+    /// Its records, if other subscriptions share their text.
+    pub(super) text: Option<TextRead>,
 }
 
 impl Read {
@@ -50,6 +53,7 @@ enum Rest {
     /// The gap before the records of a read.
     Gap(Gap),
     Records(Box<PartitionRead>),
+    Text(TextRead),
     Batches(Batches),
 }
 
@@ -58,6 +62,7 @@ impl Rest {
         match self {
             Self::Gap(gap) => PartitionIndex(gap.partition),
             Self::Records(part) => part.partition,
+            Self::Text(text) => text.partition,
             Self::Batches(batches) => batches.partition,
         }
     }
@@ -98,16 +103,15 @@ impl Backlog {
 
     /// Adds the results of reads, one for each partition. Their first gaps are sent first, because gaps need no credit.
     pub(super) fn push(&mut self, mut reads: Vec<Read>) {
-        for Read { topic, fetched } in &mut reads {
+        for Read { topic, fetched, .. } in &mut reads {
             if let Some(gap) = take_first_gap(fetched) {
                 self.parts.push_back((*topic, Rest::Gap(gap)));
             }
         }
-        self.parts.extend(reads.into_iter().map(|Read { topic, fetched }| match self.form {
-            StreamForm::Json | StreamForm::Text | StreamForm::Base64 => {
-                (topic, Rest::Records(Box::new(PartitionRead::new(fetched))))
-            }
-            StreamForm::Batches => (topic, Rest::Batches(Batches::new(fetched))),
+        self.parts.extend(reads.into_iter().map(|Read { topic, fetched, text }| match text {
+            Some(text) => (topic, Rest::Text(text)),
+            None if self.form == StreamForm::Batches => (topic, Rest::Batches(Batches::new(fetched))),
+            None => (topic, Rest::Records(Box::new(PartitionRead::new(fetched)))),
         }));
     }
 
@@ -125,6 +129,7 @@ impl Backlog {
         let counts = self.parts.iter().map(|(_, part)| match part {
             Rest::Gap(gap) => gap.to - gap.from,
             Rest::Records(part) => part.left(),
+            Rest::Text(text) => text.left(),
             Rest::Batches(batches) => batches.left(),
         });
         counts.sum()
@@ -136,7 +141,7 @@ impl Backlog {
             Some((_, Rest::Gap(_))) => true,
             Some((_, Rest::Records(part))) => part.is_broken() || matches!(part.peek(), Ok(NextItem::Gap(_))),
             Some((_, Rest::Batches(batches))) => batches.gap().is_some(),
-            None => false,
+            Some((_, Rest::Text(_))) | None => false,
         }
     }
 
@@ -208,15 +213,23 @@ impl Backlog {
         credit: &mut CreditBalance,
         positions: &mut impl ClientPositions,
     ) -> Result<Option<Frame>, RecordsError> {
-        let form = match self.form {
-            StreamForm::Text => ValueForm::Text,
-            StreamForm::Base64 => ValueForm::Base64,
-            StreamForm::Json | StreamForm::Batches => ValueForm::Auto,
-        };
-        let rendering = Rendering { form, one_line: false };
+        let rendering = Rendering { form: value_form(self.form), one_line: false };
         let mut frame = RecordsFrame::default();
-        while let Some((topic, Rest::Records(part))) = self.parts.front_mut() {
-            let (topic, partition) = (*topic, part.partition);
+        while let Some((topic, rest)) = self.parts.front_mut() {
+            let (topic, partition) = (*topic, rest.partition());
+            let part = match rest {
+                Rest::Records(part) => part,
+                Rest::Text(text) => {
+                    let has_ended = frame.add_text(&self.id, text, credit);
+                    positions.set(topic, partition, text.position());
+                    if !has_ended {
+                        break;
+                    }
+                    self.parts.pop_front();
+                    continue;
+                }
+                Rest::Gap(_) | Rest::Batches(_) => break,
+            };
             if !frame.is_empty() && part.is_broken() {
                 // The records before the broken batch are sent first.
                 break;
@@ -318,6 +331,24 @@ impl RecordsFrame {
         self.out.len()
     }
 
+    /// Adds as many records as fit and as the credit allows. Returns whether the read has ended.
+    fn add_text(&mut self, id: &FrameId, text: &mut TextRead, credit: &mut CreditBalance) -> bool {
+        while let Some(record) = text.peek() {
+            if !credit.spend(1, record.len() as u64, self.is_empty()) {
+                return false;
+            }
+            self.begin(id);
+            self.out.extend_from_slice(record);
+            self.count += 1;
+            text.pass();
+            if self.out.len() >= PIECE_BYTES && text.peek().is_some() {
+                return false;
+            }
+        }
+        text.pass();
+        true
+    }
+
     /// Removes the record that begins at `start`, and the comma before it.
     fn remove_last(&mut self, start: usize) {
         self.out.truncate(start - usize::from(self.count > 0));
@@ -376,6 +407,15 @@ impl Batches {
 
     fn left(&self) -> u64 {
         self.next_offset.0.saturating_sub(self.at.0)
+    }
+}
+
+/// How values are written in text frames.
+pub(super) fn value_form(form: StreamForm) -> ValueForm {
+    match form {
+        StreamForm::Text => ValueForm::Text,
+        StreamForm::Base64 => ValueForm::Base64,
+        StreamForm::Json | StreamForm::Batches => ValueForm::Auto,
     }
 }
 

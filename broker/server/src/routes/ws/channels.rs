@@ -13,8 +13,8 @@ use super::member::Member;
 use super::socket::Outgoing;
 use super::subscription::Subscription;
 use crate::metrics::GaugeGuard;
-use crate::readers::LiveReaders;
 use crate::routes::throttle::Throttle;
+use crate::state::AppState;
 
 /// Commands that may wait for one subscription.
 pub(super) const COMMANDS_MAX: usize = 16;
@@ -60,7 +60,7 @@ impl Channels {
 /// What every kind of subscription needs.
 pub(super) struct SubscriptionContext {
     pub(super) engine: Engine,
-    pub(super) readers: LiveReaders,
+    pub(super) state: AppState,
     pub(super) who: Principal,
     /// The client's `User-Agent`.
     pub(super) client: Arc<str>,
@@ -75,14 +75,14 @@ pub(super) struct SubscriptionContext {
 /// Serves a subscription until it ends.
 pub(super) async fn serve(
     engine: Engine,
-    readers: LiveReaders,
+    state: AppState,
     who: Principal,
     client: Arc<str>,
     subscribe: Subscribe,
     mut channels: Channels,
 ) {
     let Subscribe { id, of, isolation, form, filter, progress } = subscribe;
-    let context = SubscriptionContext { engine, readers, who, client, id, isolation, form, filter, progress };
+    let context = SubscriptionContext { engine, state, who, client, id, isolation, form, filter, progress };
     let last = match of {
         StreamOf::Topics { topics, start } => match Subscription::open(&context, &topics, &start).await {
             Ok(subscription) => subscription.serve(&mut channels).await,

@@ -377,8 +377,7 @@ impl Session {
             _running: self.state.metrics().subscription(),
         };
         let (who, client) = (self.who.clone(), Arc::clone(&self.client));
-        let readers = self.state.readers().clone();
-        self.tasks.spawn(channels::serve(self.engine.clone(), readers, who, client, subscribe, channels));
+        self.tasks.spawn(channels::serve(self.engine.clone(), self.state.clone(), who, client, subscribe, channels));
         self.subscriptions.insert(id, commands);
         Ok(())
     }

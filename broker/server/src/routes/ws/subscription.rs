@@ -1,6 +1,7 @@
 //! A subscription of topics: a task that reads them and sends frames to the session while there is credit.
 
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -14,7 +15,7 @@ use levada_model::limits::{READ_BYTES_DEFAULT, READ_RECORDS_MAX};
 use levada_model::{Denied, ModuleRef, Offset, PartitionIndex, TopicName};
 use tokio::time::{Instant, sleep_until};
 
-use super::backlog::{ClientPositions, Read};
+use super::backlog::{ClientPositions, Read, value_form};
 use super::channels::{Channels, Command, SubscriptionContext};
 use super::frame_queue::FrameQueue;
 use super::socket::Outgoing;
@@ -22,6 +23,7 @@ use super::start;
 use crate::cursor::encode_topics;
 use crate::problems::{denied, fetch, invalid_field};
 use crate::readers::{LiveReader, Registration};
+use crate::record_texts::TopicTexts;
 use crate::routes::read::params::{FILTER_RULE, open_filter};
 use crate::routes::read::{ReadPermissions, set_position};
 use crate::routes::throttle::{Throttle, pause};
@@ -45,7 +47,7 @@ pub(super) fn chunk_bytes(form: StreamForm) -> usize {
 }
 
 /// A read that is running: the reader, and its records.
-type Reading = BoxFuture<'static, (TopicsReader, Result<Vec<TopicPart>, FetchError>)>;
+type Reading = BoxFuture<'static, (TopicsReader, Result<Vec<Read>, FetchError>)>;
 
 /// A subscription of topics.
 pub(super) struct Subscription {
@@ -59,6 +61,8 @@ pub(super) struct Subscription {
     lag: u64,
     out: FrameQueue,
     form: StreamForm,
+    /// One for each topic; none with a filter or for stored batches.
+    texts: Arc<[Arc<TopicTexts>]>,
     /// The next read begins when only so many offsets are left to send: while one half of a read is sent, the next read runs.
     refill_at: u64,
     /// Whether to read once without credit, because the first frame may be a gap.
@@ -113,7 +117,7 @@ impl Subscription {
             member: None,
         };
         let filter = context.filter.as_ref().and_then(|filter| ModuleRef::in_setting(&filter.module));
-        let registration = context.readers.register(LiveReader {
+        let registration = context.state.readers().register(LiveReader {
             topics: topics.clone(),
             kind: ReaderKind::Websocket,
             client: context.client.to_string(),
@@ -122,6 +126,10 @@ impl Subscription {
         });
         let mut out = FrameQueue::new(context.id.clone(), context.form, &subscribed);
         topics.iter().for_each(|topic| out.backlog().add_topic(topic.clone()));
+        let shared =
+            topics.iter().zip(&positions).filter(|_| context.filter.is_none() && context.form != StreamForm::Batches);
+        let all = context.state.record_texts();
+        let texts = shared.map(|(name, it)| all.join(it.topic_id, name.clone(), value_form(context.form))).collect();
         let permissions = ReadPermissions { engine: context.engine.clone(), who: context.who.clone(), topics, filter };
         let mut this = Self {
             reader: Reader::Idle(Some(Box::new(reader))),
@@ -131,6 +139,7 @@ impl Subscription {
             lag,
             out,
             form: context.form,
+            texts,
             refill_at: 0,
             reads_without_credit: !is_whole,
             failed: None,
@@ -201,25 +210,29 @@ impl Subscription {
             // Before the client has everything, a read does not wait: it may find only offsets without records.
             let longest = if self.reports_progress { PROGRESS_INTERVAL } else { Duration::MAX };
             let wait = if self.out.is_caught_up() { longest } else { Duration::ZERO };
-            let bytes = chunk_bytes(self.form);
+            let (bytes, texts) = (chunk_bytes(self.form), Arc::clone(&self.texts));
             let allowed = throttle.check(Quota::BytesOut);
             self.reader = Reader::Reading(Box::pin(async move {
                 let read = match allowed {
                     Ok(()) => reader.next(READ_RECORDS_MAX, bytes, wait).await,
                     Err(exceeded) => Err(FetchError::Quota(exceeded)),
                 };
-                if let Err(FetchError::Quota(exceeded)) = read {
-                    pause(exceeded).await;
-                    return (*reader, Ok(Vec::new()));
-                }
+                let read = match read {
+                    Ok(parts) => Ok(with_texts(parts, &texts).await),
+                    Err(FetchError::Quota(exceeded)) => {
+                        pause(exceeded).await;
+                        Ok(Vec::new())
+                    }
+                    Err(error) => Err(error),
+                };
                 (*reader, read)
             }));
         }
     }
 
-    fn add_records(&mut self, mut reader: TopicsReader, parts: Vec<TopicPart>) {
+    fn add_records(&mut self, mut reader: TopicsReader, parts: Vec<Read>) {
         if self.form == StreamForm::Batches {
-            for TopicPart { topic, fetched } in &parts {
+            for Read { topic, fetched, .. } in &parts {
                 if let Some(last) = fetched.batches.last() {
                     reader.pass(*topic, fetched.partition, last.header().next_offset());
                 }
@@ -233,7 +246,7 @@ impl Subscription {
             self.unreported = parts.is_empty().then(|| reader.dropped());
         }
         self.reader = Reader::Idle(Some(Box::new(reader)));
-        self.out.push_reads(parts.into_iter().map(|TopicPart { topic, fetched }| Read { topic, fetched }).collect());
+        self.out.push_reads(parts);
         self.refill_at = self.out.backlog().left() / 2;
         self.check_end();
     }
@@ -280,7 +293,7 @@ impl Subscription {
 impl Reader {
     /// The result of the running read; never returns if none is running. The future may be dropped, and the function called
     /// again.
-    async fn read(&mut self) -> (TopicsReader, Result<Vec<TopicPart>, FetchError>) {
+    async fn read(&mut self) -> (TopicsReader, Result<Vec<Read>, FetchError>) {
         match self {
             Self::Reading(reading) => reading.await,
             Self::Idle(_) => pending().await,
@@ -296,6 +309,19 @@ impl ClientPositions for Vec<Positions> {
     fn cursor(&self) -> String {
         encode_topics(self)
     }
+}
+
+/// Adds the text that other subscriptions share, where that is possible.
+async fn with_texts(parts: Vec<TopicPart>, texts: &[Arc<TopicTexts>]) -> Vec<Read> {
+    let mut reads = Vec::with_capacity(parts.len());
+    for TopicPart { topic, fetched } in parts {
+        let text = match texts.get(topic) {
+            Some(texts) => texts.read(&fetched).await,
+            None => None,
+        };
+        reads.push(Read { topic, fetched, text });
+    }
+    reads
 }
 
 async fn filter_of(context: &SubscriptionContext, filter: &StreamFilter) -> Result<RecordFilter, Problem> {

@@ -12,6 +12,7 @@ use crate::contract::Contract;
 use crate::harness::{Harness, event_names};
 use crate::produce::{read, store};
 use crate::raw::PATIENCE;
+use crate::ws::client::{Client, offsets};
 
 /// The non-empty segments below a directory.
 fn segments(dir: &Path) -> Vec<PathBuf> {
@@ -37,6 +38,13 @@ fn damage(segment: &Path, at: &str) {
     file.write_all(&[bytes[place] ^ 1]).expect("it is written");
 }
 
+async fn subscribed(harness: &Harness, format: &str) -> Client {
+    let mut client = Client::open(harness).await;
+    client.subscribe(json!({ "from": 0, "format": format })).await;
+    client.credit(9).await;
+    client
+}
+
 #[tokio::test]
 async fn a_damaged_batch_is_a_gap_in_every_kind_of_read() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -51,9 +59,23 @@ async fn a_damaged_batch_is_a_gap_in_every_kind_of_read() {
     harness.node.shutdown().await.expect("clean");
     let segments = segments(dir.path());
     assert_eq!(segments.len(), 1, "{segments:?}");
+    let harness = Harness::start_under(contract, |options| options.data_dir = dir.path().into()).await;
+    // Earlier reads do not hide it, also if subscriptions share their text.
+    assert_eq!(read(&harness, "t", 0, "").await.get("gaps"), None);
+    let mut earlier = [subscribed(&harness, "json").await, subscribed(&harness, "json").await];
+    for client in &mut earlier {
+        assert_eq!(offsets(&client.records(3).await), [0, 1, 2]);
+    }
     damage(&segments[0], "\"damaged\"");
 
-    let harness = Harness::start_under(contract, |options| options.data_dir = dir.path().into()).await;
+    let mut client = subscribed(&harness, "json").await;
+    assert_eq!(offsets(&client.records(1).await), [0]);
+    assert_eq!(client.expect("gap").await["cause"], "damaged");
+    assert_eq!(offsets(&client.records(1).await), [2]);
+    let mut client = subscribed(&harness, "batches").await;
+    assert_eq!(client.binary().await.0["next_offset"], 1);
+    assert_eq!(client.expect("gap").await["cause"], "damaged");
+
     let gap = json!({ "partition": 0, "from": 1, "to": 2, "cause": "damaged" });
     let whole = read(&harness, "t", 0, "").await;
     let values: Vec<_> =
@@ -68,6 +90,7 @@ async fn a_damaged_batch_is_a_gap_in_every_kind_of_read() {
         let answer = harness.send(request).await.expect(200);
         let reported: Value = serde_json::from_str(answer.header("levada-gaps")).expect("JSON");
         assert_eq!((reported, answer.header("levada-next-offset")), (json!([gap]), "3"));
+        assert!(!answer.body.windows(7).any(|bytes| bytes == b"damaged"), "{media}");
     }
     let topic = harness.get(&format!("/v1/topics/t/records?from={cursor}")).await.expect(200).json();
     assert_eq!(topic["gaps"], json!([gap]));

@@ -7,6 +7,8 @@ use proptest::prelude::*;
 use serde_json::Value;
 
 use super::*;
+use crate::record_texts::RecordTexts;
+use crate::record_texts::tests::{read_of, subscribe};
 
 /// The client's position in the only partition.
 struct Position(u64);
@@ -61,22 +63,7 @@ fn fetched(log: &[Section]) -> Fetched {
         batches.push(built.stamp(Offset(at), LeaderEpoch(0)));
         at += sizes.len() as u64;
     }
-    Fetched {
-        partition: PartitionIndex(0),
-        batches,
-        filtered: None,
-        aborted: Vec::new(),
-        from: Offset(0),
-        max_records: usize::MAX,
-        gaps,
-        next_offset: Offset(at),
-        high_watermark: Offset(at),
-        last_stable_offset: Offset(at),
-        log_start_offset: Offset(0),
-        held: None,
-        unpacked_start: Default::default(),
-        leader_epoch: LeaderEpoch(0),
-    }
+    Fetched { gaps, ..read_of(batches) }
 }
 
 fn number(value: &Value) -> u64 {
@@ -120,7 +107,7 @@ fn a_batch_that_cannot_be_decoded_is_an_error_without_credit_and_is_never_passed
     fetched.batches[1] = Batch::parse(&mut Bytes::from(broken)).expect("the checksum is right");
     let mut backlog = Backlog::new(FrameId::Number(1), StreamForm::Json);
     backlog.add_topic(TopicName::new("t").expect("a name"));
-    backlog.push(vec![Read { topic: 0, fetched }]);
+    backlog.push(vec![Read { topic: 0, fetched, text: None }]);
     let (mut credit, mut position) = (CreditBalance::default(), Position(0));
     credit.add(Credit { records: Some(1), bytes: None });
     let frame = backlog.next(&mut credit, &mut position, 0).expect("sound").expect("a frame");
@@ -128,6 +115,49 @@ fn a_batch_that_cannot_be_decoded_is_an_error_without_credit_and_is_never_passed
     assert!(!credit.has_credit() && backlog.begins_with_gap_or_error() && backlog.begins_with_gap_or_error());
     assert!(backlog.next(&mut credit, &mut position, 0).is_err());
     assert_eq!(position.0, 1);
+}
+
+/// The text of all frames of a read, with the last credit unlimited.
+fn frames_of(read: Read, form: StreamForm, credits: &[Credit]) -> Vec<Bytes> {
+    let (mut credit, mut position, mut frames) = (CreditBalance::default(), Position(0), Vec::new());
+    let mut backlog = Backlog::new(FrameId::Number(1), form);
+    backlog.add_topic(TopicName::new("t").expect("a name"));
+    backlog.push(vec![read]);
+    for grant in credits.iter().chain([&Credit { records: Some(u64::MAX), bytes: Some(u64::MAX) }]) {
+        credit.add(*grant);
+        while let Some(Outgoing::Text(frame)) = backlog.next(&mut credit, &mut position, 0).expect("sound") {
+            frames.push(frame);
+        }
+    }
+    assert!(backlog.is_empty());
+    frames
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn shared_text_gives_the_same_frames_as_the_subscription_writes_itself(
+        mut log in any_log(),
+        credits in any_credits(),
+        form in prop_oneof![Just(StreamForm::Json), Just(StreamForm::Text), Just(StreamForm::Base64)],
+        (from, max_records) in (0..8_u64, 1..30_usize),
+    ) {
+        log.iter_mut().for_each(|section| section.lost = 0);
+        let whole = fetched(&log);
+        let from = Offset(from).min(whole.next_offset);
+        let next_offset = from.advance(max_records as u64).min(whole.next_offset);
+        let fetched = Fetched { from, max_records, next_offset, ..whole };
+        let all = RecordTexts::default();
+        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+        let expected = frames_of(Read { topic: 0, fetched: fetched.clone(), text: None }, form, &credits);
+        // The first writes the text, and the second finds it.
+        for texts in &[(); 2].map(|()| subscribe(&all, 1, value_form(form))) {
+            let text = Some(runtime.block_on(texts.read(&fetched)).expect("it is shared"));
+            let frames = frames_of(Read { topic: 0, fetched: fetched.clone(), text }, form, &credits);
+            prop_assert!(frames == expected);
+        }
+    }
 }
 
 proptest! {
@@ -144,7 +174,7 @@ proptest! {
         let mut backlog = Backlog::new(FrameId::Number(1), form);
         backlog.add_topic(TopicName::new("t").expect("a name"));
         if end > 0 {
-            backlog.push(vec![Read { topic: 0, fetched }]);
+            backlog.push(vec![Read { topic: 0, fetched, text: None }]);
         }
         let (mut credit, mut position, mut sent_offsets, mut granted) = (CreditBalance::default(), Position(0), Vec::new(), 0_u64);
         let all = Credit { records: Some(u64::MAX / 2), bytes: Some(u64::MAX / 2) };

@@ -56,7 +56,7 @@ impl MemberPositions {
             self.topics.push((part.topic_id, part.topic));
             self.topics.len() - 1
         });
-        let read = Read { topic, fetched: part.fetched };
+        let read = Read { topic, fetched: part.fetched, text: None };
         self.set(topic, read.fetched.partition, read.begin());
         read
     }

@@ -1,0 +1,224 @@
+//! The JSON of the records of recent batches, written once for all subscriptions of a topic.
+//!
+//! A subscription finds a text only by a batch that it has read itself. So permissions, isolation, retention and the check for
+//! damage work as without this cache, and it needs no notification of any change. Not here: frames and credit (`routes`).
+
+use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+use levada_api::{RecordOut, Rendering, ValueForm};
+use levada_engine::Fetched;
+use levada_log::{Batch, BatchHeader};
+use levada_model::limits::{READ_RECORDS_MAX, WS_SHARED_TEXT_BYTES_MAX};
+use levada_model::{HeldBytes, Offset, PartitionIndex, TopicId, TopicName};
+use levada_threads::{CpuWork, run_cpu_work};
+use parking_lot::Mutex;
+
+/// Most text of one read. The subscription writes a larger one itself, a frame at a time.
+const READ_TEXT_BYTES_MAX: usize = 4 << 20;
+/// The usual text of a record besides its topic, key, value and headers.
+const RECORD_TEXT_BYTES: usize = 128;
+/// The memory of a batch's text besides its records: its allocations, and its entries in the cache.
+const TEXT_OVERHEAD_BYTES: usize = 512;
+
+/// The cache of the whole server; clones are the same one.
+#[derive(Clone, Default)]
+pub(crate) struct RecordTexts(Arc<Mutex<Cache>>);
+
+/// The use of the cache for one topic by one subscription.
+pub(crate) struct TopicTexts {
+    all: RecordTexts,
+    name: TopicName,
+    form: ValueForm,
+    audience: Audience,
+}
+
+/// The rest of a read without gaps, as text.
+pub(crate) struct TextRead {
+    pub(crate) partition: PartitionIndex,
+    /// Each with the indexes of the records that are left, one at least.
+    texts: VecDeque<(Arc<BatchText>, Range<usize>)>,
+    position: Offset,
+    next_offset: Offset,
+    /// The texts count as memory for reads, because the cache may drop them.
+    _memory: Option<HeldBytes>,
+}
+
+/// The subscriptions that get the same text: their topic, and the number of their form.
+type Audience = (TopicId, u8);
+/// With the batch's first offset.
+type Key = (Audience, PartitionIndex, Offset);
+
+#[derive(Default)]
+struct Cache {
+    subscriptions: HashMap<Audience, usize>,
+    texts: HashMap<Key, Arc<BatchText>>,
+    /// The keys of `texts`, the oldest first.
+    order: VecDeque<Key>,
+    bytes: usize,
+}
+
+/// The objects of all records of a batch, one after the other.
+struct BatchText {
+    /// A compaction or an unclean election can put another batch at the same offset.
+    header: BatchHeader,
+    text: Box<[u8]>,
+    /// The offset of each record, and where its object ends.
+    records: Box<[(Offset, usize)]>,
+}
+
+impl RecordTexts {
+    /// Counts a subscription of the topic until the result is dropped.
+    pub(crate) fn join(&self, id: TopicId, name: TopicName, form: ValueForm) -> Arc<TopicTexts> {
+        let audience = (id, form as u8);
+        *self.0.lock().subscriptions.entry(audience).or_default() += 1;
+        Arc::new(TopicTexts { all: self.clone(), name, form, audience })
+    }
+}
+
+impl TopicTexts {
+    /// The records of a read as text. None if no other subscription could use it, if the read has gaps, a filter or a broken batch,
+    /// or if the text is too large.
+    pub(crate) async fn read(self: &Arc<Self>, fetched: &Fetched) -> Option<TextRead> {
+        if !fetched.gaps.is_empty() || fetched.filtered.is_some() || self.all.0.lock().subscriptions[&self.audience] < 2
+        {
+            return None;
+        }
+        let (partition, from, next_offset) = (fetched.partition, fetched.from, fetched.next_offset);
+        let batches = fetched.batches.iter().filter(|batch| !batch.header().is_control());
+        let texts = match batches.clone().map(|batch| self.find(partition, batch)).collect() {
+            Some(texts) => texts,
+            None => {
+                let (this, batches) = (Arc::clone(self), batches.cloned().collect::<Vec<_>>());
+                let work_bytes = fetched.unpacking_bytes().min(READ_TEXT_BYTES_MAX);
+                run_cpu_work(CpuWork::Parse, work_bytes, move || this.find_or_write(partition, &batches)).await?
+            }
+        };
+        let bytes = texts.iter().map(|text| text.memory_bytes()).sum();
+        let mut memory = fetched.held.as_ref().map(|held| held.join());
+        if bytes > READ_TEXT_BYTES_MAX || memory.as_mut().is_some_and(|memory| !memory.set(bytes)) {
+            return None;
+        }
+        let texts = texts.into_iter().filter_map(|text| {
+            let wanted = text.count_below(from)..text.count_below(next_offset);
+            (!wanted.is_empty()).then_some((text, wanted))
+        });
+        Some(TextRead { partition, texts: texts.collect(), position: from, next_offset, _memory: memory })
+    }
+
+    fn find(&self, partition: PartitionIndex, batch: &Batch) -> Option<Arc<BatchText>> {
+        let cache = self.all.0.lock();
+        let text = cache.texts.get(&(self.audience, partition, batch.header().base_offset))?;
+        (text.header == *batch.header()).then(|| Arc::clone(text))
+    }
+
+    fn find_or_write(&self, partition: PartitionIndex, batches: &[Batch]) -> Option<Vec<Arc<BatchText>>> {
+        let mut bytes_left = READ_TEXT_BYTES_MAX;
+        let texts = batches.iter().map(|batch| {
+            let text = self.find(partition, batch).or_else(|| self.write(partition, batch, bytes_left))?;
+            bytes_left = bytes_left.checked_sub(text.memory_bytes())?;
+            Some(text)
+        });
+        texts.collect()
+    }
+
+    /// Writes the text and adds it to the cache, unless the batch is broken or too large.
+    fn write(&self, partition: PartitionIndex, batch: &Batch, bytes_max: usize) -> Option<Arc<BatchText>> {
+        let (header, count) = (*batch.header(), batch.header().record_count as usize);
+        let usual_bytes = header.size_bytes + count * (RECORD_TEXT_BYTES + self.name.as_str().len());
+        if count > READ_RECORDS_MAX || usual_bytes > bytes_max {
+            return None;
+        }
+        let (mut text, mut records) = (Vec::with_capacity(usual_bytes), Vec::with_capacity(count));
+        for stored in batch.records().ok()? {
+            let stored = stored.ok().filter(|stored| text.len() + stored.record.size_bytes() <= bytes_max)?;
+            let record = RecordOut {
+                topic: Some(&self.name),
+                partition,
+                offset: stored.offset,
+                timestamp: stored.timestamp,
+                timestamp_type: stored.timestamp_type,
+                record: &stored.record,
+            };
+            record.write_json(Rendering { form: self.form, one_line: false }, &mut text);
+            records.push((stored.offset, text.len()));
+        }
+        let text = Arc::new(BatchText { header, text: text.into(), records: records.into() });
+        (text.memory_bytes() <= bytes_max).then(|| {
+            self.all.0.lock().add((self.audience, partition, header.base_offset), Arc::clone(&text));
+            text
+        })
+    }
+}
+
+impl Drop for TopicTexts {
+    fn drop(&mut self) {
+        let mut cache = self.all.0.lock();
+        let count = cache.subscriptions.get_mut(&self.audience).expect("this subscription is counted");
+        *count -= 1;
+        if *count == 0 {
+            cache.subscriptions.remove(&self.audience);
+        }
+        if cache.subscriptions.is_empty() {
+            *cache = Cache::default();
+        }
+    }
+}
+
+impl TextRead {
+    /// The object of the next record, without moving past it.
+    pub(crate) fn peek(&self) -> Option<&[u8]> {
+        let (BatchText { text, records, .. }, index) = self.texts.front().map(|(text, left)| (&**text, left.start))?;
+        let start = index.checked_sub(1).map_or(0, |before| records[before].1);
+        Some(&text[start..records[index].1])
+    }
+
+    /// Moves past the next record, or to the end if there is none.
+    pub(crate) fn pass(&mut self) {
+        self.position = self.texts.front_mut().map_or(self.next_offset, |(text, left)| {
+            left.start += 1;
+            text.records[left.start - 1].0.advance(1)
+        });
+        self.texts.pop_front_if(|(_, left)| left.start == left.end);
+    }
+
+    /// The offset after everything that was passed.
+    pub(crate) fn position(&self) -> Offset {
+        self.position
+    }
+
+    /// How many offsets are left.
+    pub(crate) fn left(&self) -> u64 {
+        self.next_offset.0.saturating_sub(self.position.0)
+    }
+}
+
+impl Cache {
+    /// Adds a text, and drops the oldest ones until the limit is kept.
+    fn add(&mut self, key: Key, text: Arc<BatchText>) {
+        self.bytes += text.memory_bytes();
+        match self.texts.insert(key, text) {
+            Some(replaced) => self.bytes -= replaced.memory_bytes(),
+            None => self.order.push_back(key),
+        }
+        while self.bytes > WS_SHARED_TEXT_BYTES_MAX
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.bytes -= self.texts.remove(&oldest).expect("the order has the same keys").memory_bytes();
+        }
+    }
+}
+
+impl BatchText {
+    fn memory_bytes(&self) -> usize {
+        self.text.len() + size_of_val(&*self.records) + TEXT_OVERHEAD_BYTES
+    }
+
+    fn count_below(&self, end: Offset) -> usize {
+        self.records.partition_point(|(offset, _)| *offset < end)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;
