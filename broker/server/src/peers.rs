@@ -13,9 +13,9 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use axum::body::Body;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
+use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 
 /// The path of a call, without its name.
@@ -45,7 +45,12 @@ impl http_body::Body for MessageBody {
     }
 }
 
-/// Reads a whole body. It is copied once if it arrives in several pieces.
-async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, axum::Error> {
-    axum::body::to_bytes(Body::new(body), bytes_max).await
+/// Reads a whole body, with one copy. Even a single piece is copied: it is a part of the connection's buffer, and a small batch in
+/// the tail cache would keep all of that.
+async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, axum::BoxError> {
+    let (mut body, mut pieces) = (Limited::new(body, bytes_max), Vec::new());
+    while let Some(frame) = body.frame().await {
+        pieces.extend(frame?.into_data().ok());
+    }
+    Ok(pieces.concat().into())
 }

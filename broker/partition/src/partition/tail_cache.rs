@@ -12,8 +12,11 @@ use levada_log::{AbortedTransaction, Batch, ReadChunk};
 use levada_model::{ByteBudget, HeldBytes, Offset};
 use parking_lot::Mutex;
 
-/// The memory that a batch needs besides its bytes: its decoded header and the entries in lists.
-const BATCH_OVERHEAD_BYTES: usize = 192;
+/// The memory that a batch needs besides its bytes: its decoded header, the counter of its shared bytes, what the allocator adds to
+/// both, and a little unused capacity.
+const BATCH_OVERHEAD_BYTES: usize = size_of::<Batch>() + 96;
+/// The same for a group: its entries in two lists, which may be half empty.
+const GROUP_OVERHEAD_BYTES: usize = 2 * (size_of::<Group>() + size_of::<(Weak<TailCache>, u64)>());
 
 /// The order is pruned for the first time when it has so many entries.
 const ORDER_MIN: usize = 1 << 10;
@@ -93,17 +96,21 @@ impl Kept {
         within
     }
 
-    /// Forgets the transactions that ended before the first batch.
-    fn forget_aborted(&mut self) {
-        let Some(first) = self.groups.front() else { return self.aborted.clear() };
+    /// After groups were dropped: forgets the transactions that ended before the first batch, and shrinks the lists. Otherwise each
+    /// partition that once had the whole budget would keep lists for it.
+    fn shrink(&mut self) {
+        let Some(first) = self.groups.front() else { return self.clear() };
         let from = first.batches[0].header().base_offset;
         let ended = self.aborted.partition_point(|aborted| aborted.last_offset < from);
         self.aborted.drain(..ended);
+        if self.groups.capacity() > 3 * self.groups.len() + 1 {
+            self.groups.shrink_to(2 * self.groups.len());
+            self.aborted.shrink_to_fit();
+        }
     }
 
     fn clear(&mut self) {
-        self.aborted.clear();
-        self.groups.clear();
+        *self = Self::default();
     }
 }
 
@@ -111,7 +118,7 @@ impl Kept {
 struct Group {
     /// Higher than that of all earlier groups.
     id: u64,
-    batches: Vec<Batch>,
+    batches: Box<[Batch]>,
     /// Its part of the budget, until it is dropped.
     _memory: HeldBytes,
 }
@@ -132,7 +139,8 @@ impl TailCache {
         if batches.is_empty() {
             return;
         }
-        let size_bytes = batches.iter().map(|batch| batch.bytes().len() + BATCH_OVERHEAD_BYTES).sum();
+        let size_bytes = memory_bytes(&batches);
+        let batches = batches.into_boxed_slice();
         let mut kept = self.kept.lock();
         if size_bytes > self.budget.bytes.bytes_max() {
             // It is not kept, so there would be a gap after the earlier groups.
@@ -180,7 +188,7 @@ impl TailCache {
         let mut kept = self.kept.lock();
         let count = kept.groups.partition_point(|group| group.batches[0].header().base_offset < end);
         kept.groups.drain(..count);
-        kept.forget_aborted();
+        kept.shrink();
     }
 
     /// Removes all entries.
@@ -197,15 +205,20 @@ impl TailCache {
     fn drop_group(&self, id: u64) {
         let mut kept = self.kept.lock();
         if kept.groups.pop_front_if(|oldest| oldest.id == id).is_some() {
-            kept.forget_aborted();
+            kept.shrink();
         }
     }
+}
+
+/// What a group of these batches costs.
+fn memory_bytes(batches: &[Batch]) -> usize {
+    GROUP_OVERHEAD_BYTES + batches.iter().map(|batch| batch.bytes().len() + BATCH_OVERHEAD_BYTES).sum::<usize>()
 }
 
 #[cfg(test)]
 mod tests {
     use levada_log::{BatchBuilder, NewBatch};
-    use levada_model::{LeaderEpoch, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
+    use levada_model::{Compression, LeaderEpoch, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
 
     use super::*;
 
@@ -242,7 +255,7 @@ mod tests {
 
     #[test]
     fn the_oldest_group_of_any_partition_is_dropped() {
-        let size = batch(0, 1).bytes().len() + BATCH_OVERHEAD_BYTES;
+        let size = memory_bytes(&[batch(0, 1)]);
         let budget = Arc::new(TailCacheBudget::new(2 * size));
         let (idle, busy) = (Arc::new(TailCache::new(budget.clone())), Arc::new(TailCache::new(budget.clone())));
         idle.push(vec![batch(0, 1)], Vec::new());
@@ -253,6 +266,30 @@ mod tests {
         assert_eq!(budget.used_bytes(), 2 * size);
         drop(busy);
         assert_eq!(budget.used_bytes(), 0, "a dropped partition gives its bytes back");
+    }
+
+    #[test]
+    fn the_caches_have_no_more_memory_than_they_count_when_the_load_moves() {
+        for (value_bytes, compression) in [(10, Compression::None), (10_000, Compression::Lz4)] {
+            let budget = Arc::new(TailCacheBudget::new(64 << 10));
+            let tails = [(); 8].map(|()| Arc::new(TailCache::new(budget.clone())));
+            let record = Record { value: Some(vec![0; value_bytes].into()), ..Record::default() };
+            let allocated = allocation_counter::measure(|| {
+                for offset in 0..1_600 {
+                    let mut builder =
+                        BatchBuilder::new(NewBatch { compression, ..NewBatch::default() }, value_bytes + 24);
+                    builder.push(Timestamp(1), &record);
+                    // As the owner's list, which grows.
+                    let mut batches = Vec::with_capacity(4);
+                    batches.push(
+                        builder.finish().expect("it is compressed in memory").stamp(Offset(offset), LeaderEpoch(0)),
+                    );
+                    tails[offset as usize / 200].push(batches, Vec::new());
+                }
+            });
+            let (real, counted) = (allocated.bytes_current as usize, budget.used_bytes());
+            assert!((counted / 2..=counted).contains(&real), "{real} for {counted} with {compression:?}");
+        }
     }
 
     #[test]
@@ -281,7 +318,7 @@ mod tests {
 
     #[test]
     fn an_aborted_transaction_is_known_while_one_of_its_batches_may_be_kept() {
-        let one = batch(0, 1).bytes().len() + BATCH_OVERHEAD_BYTES;
+        let one = memory_bytes(&[batch(0, 1)]);
         let tail = Arc::new(TailCache::new(Arc::new(TailCacheBudget::new(4 * one))));
         tail.push(vec![transactional(0)], vec![]);
         tail.push(vec![batch(1, 1)], vec![]);
@@ -311,7 +348,7 @@ mod tests {
 
     #[test]
     fn a_group_that_is_too_large_leaves_no_gap() {
-        let size = batch(0, 1).bytes().len() + BATCH_OVERHEAD_BYTES;
+        let size = memory_bytes(&[batch(0, 1)]);
         let budget = Arc::new(TailCacheBudget::new(2 * size));
         let tail = Arc::new(TailCache::new(budget.clone()));
         tail.push(vec![batch(0, 1)], Vec::new());

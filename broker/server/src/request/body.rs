@@ -80,11 +80,11 @@ pub(super) async fn whole(
     Ok(decompressed.await?)
 }
 
-/// Joins the pieces; a body that comes in one piece is not copied.
+/// Joins the pieces, without unused capacity; a body that comes in one piece is not copied.
 async fn collect(mut body: Body, limits: BodyLimits, input: &mut InputMemory) -> Result<Bytes, Problem> {
     let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     let mut first = next_piece(&mut body, limits, input).await?.unwrap_or_default();
-    let mut whole = BytesMut::new();
+    let mut whole = Vec::new();
     let mut size = first.len();
     if size > limits.bytes_max {
         return Err(too_large(limits));
@@ -95,13 +95,13 @@ async fn collect(mut body: Body, limits: BodyLimits, input: &mut InputMemory) ->
             return Err(too_large(limits));
         }
         size += piece.len();
-        if whole.is_empty() {
-            whole.reserve(declared.min(AHEAD_FACTOR * size).max(size));
-            whole.extend_from_slice(&std::mem::take(&mut first));
+        if whole.capacity() < size && size <= declared {
+            whole.reserve_exact(declared.min(AHEAD_FACTOR * size) - whole.len());
         }
+        whole.extend_from_slice(&std::mem::take(&mut first));
         whole.extend_from_slice(&piece);
     }
-    Ok(if whole.is_empty() { first } else { whole.freeze() })
+    Ok(if whole.is_empty() { first } else { whole.into_boxed_slice().into() })
 }
 
 /// The next bytes of a whole body, which has to arrive fast enough; none at the end.

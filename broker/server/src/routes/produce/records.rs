@@ -168,8 +168,13 @@ async fn produce_batches(
     if bytes.is_empty() {
         return Err(Problem::new(ErrorCode::InvalidBatch, "the body is empty; it needs at least one batch").into());
     }
-    // A body that came in pieces has its own memory, which is not copied here.
-    let bytes = bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+    // A body that came in pieces has its own memory, which is not copied here. Any other is a part of the connection's buffer,
+    // all of which would stay in the tail cache.
+    let bytes = match bytes.try_into_mut() {
+        Ok(own) if own.capacity() == own.len() => own,
+        Ok(part) => BytesMut::from(&part[..]),
+        Err(shared) => BytesMut::from(&shared[..]),
+    };
     let request = BatchesRequest { partition, bytes, acks: query.acks, expected_offset, transaction };
     let produced = target.engine.produce_batches(&target.who, &target.topic, request).await;
     let produced = produced.map_err(|error| produce::problem(error, produce::no_pointer))?;
