@@ -165,7 +165,7 @@ impl ChangeLog {
         let mut writer = ChangeWriter::default();
         for (slot, bounds) in store.changed().filter(|(_, bounds)| bounds.end >= progress.gone_before) {
             let group = store.group(slot);
-            writer.put(slot, &group.key, bounds, group.get(bounds));
+            writer.put(slot, group.key.as_bytes(), bounds, group.get(bounds));
         }
         let begins_sweep = self.sweep.is_none() && self.needs_sweep(store);
         if begins_sweep {
@@ -253,7 +253,7 @@ impl Sweep {
                 return Ok(false);
             }
             for part in copies.read_parts(store, slot)?.iter().filter(|part| part.run <= self.last_old_run) {
-                writer.put(slot, &group.key, part.bounds, Some(part));
+                writer.put(slot, group.key.as_bytes(), part.bounds, Some(part));
             }
         }
         Ok(true)
@@ -262,7 +262,7 @@ impl Sweep {
 
 impl ChangeWriter {
     /// Writes the new value of a part, or its removal.
-    fn put(&mut self, slot: Slot, key: &str, bounds: Bounds, part: Option<&Part>) {
+    fn put(&mut self, slot: Slot, key: &[u8], bounds: Bounds, part: Option<&Part>) {
         let has_key = self.last_slot.replace(slot) != Some(slot);
         put_change(&mut self.bytes, has_key.then_some(key), bounds, part);
     }

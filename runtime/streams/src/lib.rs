@@ -9,6 +9,7 @@
 
 mod calls;
 mod change_log;
+mod inline;
 mod operator;
 mod plan;
 mod planner;
@@ -21,6 +22,7 @@ mod types;
 
 pub use calls::supports_merge;
 pub use change_log::{Changes, CommitReader, RestoreError, StoredCommit};
+pub use inline::GroupKey;
 pub use operator::WindowOperator;
 pub use query::{Recomputation, Search, StateEntry, StateQuery};
 pub use scratch::{Scratch, ScratchError};

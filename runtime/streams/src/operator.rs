@@ -1,7 +1,5 @@
 //! The operator of one task: batches, idle time, commits, restore and migration. Not here: queries (`query`).
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use levada_extension::{Aggregator, ModuleCallError};
 use levada_model::Timestamp;
@@ -183,7 +181,7 @@ impl WindowOperator {
             store: &mut self.store,
             progress: &mut self.progress,
             closing: &mut self.closing,
-            plan: Plan::default(),
+            plan: Plan::with_capacity(records.len().min(self.steps.max).min(self.plan_rows_max)),
             rows_max: self.plan_rows_max,
             deferred: defers.then(DeferredFolds::default),
             outcome: Outcome::default(),
@@ -192,7 +190,9 @@ impl WindowOperator {
         let planned = planner.plan(records, self.steps.max);
         let Planner { mut plan, outcome, steps, .. } = planner;
         let result = planned.and_then(|()| {
-            self.store.planned().for_each(|handle| plan.keep(handle));
+            if plan.skips_values {
+                self.store.planned().for_each(|handle| plan.keep(handle));
+            }
             let failures_max = if steps > 1 { 0 } else { usize::MAX };
             let PlanRows { mut rows, errors } = plan.execute(calls, &records[..outcome.used], failures_max)?;
             self.store.apply(&plan);
@@ -418,11 +418,11 @@ impl WindowOperator {
             0,
             |(slot, part), group| {
                 group.key.push_str(&self.store.group(*slot).key);
-                group.accumulators.extend(part.accumulator.clone().map(Bytes::from_owner));
+                group.accumulators.extend(part.accumulator.as_deref().map(Bytes::copy_from_slice));
             },
             |groups| calls.aggregator.migrate(from_version, groups),
         )?;
-        parts.iter_mut().zip(answers.items).for_each(|((_, part), bytes)| part.accumulator = Some(Arc::from(&*bytes)));
+        parts.iter_mut().zip(answers.items).for_each(|((_, part), bytes)| part.accumulator = Some(bytes[..].into()));
         Ok(())
     }
 }

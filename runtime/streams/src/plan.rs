@@ -5,9 +5,8 @@
 //! Not here: what a window is (`planner`).
 
 use std::collections::BTreeMap;
-use std::mem;
 use std::ops::Range;
-use std::sync::Arc;
+use std::{iter, mem};
 
 use bytes::Bytes;
 use levada_extension::{CallBatch, Group, GroupWindow, ModuleCallError, SectionWriter};
@@ -15,6 +14,7 @@ use levada_model::Timestamp;
 use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
 
 use crate::calls::{CALL_GROUPS_MAX, Caller};
+use crate::inline::{GroupKey, InlineBytes};
 use crate::types::{Calls, KeyedRecord, Row};
 
 /// An accumulator of a plan. It has a value after the execution.
@@ -24,6 +24,10 @@ pub(crate) struct Handle(u32);
 #[derive(Default)]
 pub(crate) struct Plan {
     nodes: Vec<Node>,
+    /// The short accumulators that were loaded, one after the other. They share this buffer in the calls.
+    short_values: Vec<u8>,
+    /// Their nodes, in the same order.
+    short_nodes: Vec<Handle>,
     levels: Vec<Level>,
     /// They start from stored accumulators, and only rows use them.
     range_folds: RangeFolds,
@@ -33,6 +37,8 @@ pub(crate) struct Plan {
     rows: Vec<Row>,
     /// The index of each row that is not a tombstone, and its accumulator.
     row_sources: Vec<(u32, Handle)>,
+    /// Whether the execution may not compute an accumulator in the middle of a chain.
+    pub(crate) skips_values: bool,
     /// An estimate of the bytes that the calls move.
     pub(crate) bytes: usize,
 }
@@ -50,9 +56,13 @@ struct Node {
     /// The size of the stored accumulator from which it is computed.
     size: usize,
     /// The first level that can use the value.
-    ready_at: usize,
-    /// The chain of the previous level that ends with this node.
-    ends_chain: Option<u32>,
+    ready_at: u32,
+    /// If it is the result of a fold: the index of its record.
+    record: u32,
+    /// The result of the next fold of its chain.
+    next: Option<Handle>,
+    /// Whether a chain of the previous level ends with this node.
+    ends_chain: bool,
     /// Whether more than the next fold of its chain uses the value.
     is_needed: bool,
 }
@@ -64,14 +74,14 @@ struct Level {
 }
 
 struct Chain {
-    key: Arc<str>,
+    key: GroupKey,
     from: Option<Handle>,
-    /// The index of each record, and the accumulator after it.
-    folds: Vec<(u32, Handle)>,
+    /// The accumulator after its first record. Each one names the next.
+    first: Handle,
 }
 
 struct Merge {
-    key: Arc<str>,
+    key: GroupKey,
     from: Vec<Handle>,
     into: Handle,
 }
@@ -88,34 +98,50 @@ struct RangeFolds {
 }
 
 impl Plan {
+    /// An empty plan with room for one fold and one row of each record.
+    pub(crate) fn with_capacity(records: usize) -> Self {
+        Self { nodes: Vec::with_capacity(2 * records), rows: Vec::with_capacity(records), ..Self::default() }
+    }
+
     /// Whether it has so many rows or accumulators, or enough bytes.
     pub(crate) fn is_full(&self, rows_max: usize) -> bool {
         self.nodes.len().max(self.rows.len()) >= rows_max || self.bytes >= WINDOW_PLAN_BYTES_MAX
     }
 
     /// A handle for a stored accumulator.
-    pub(crate) fn load(&mut self, accumulator: &Arc<[u8]>) -> Handle {
+    pub(crate) fn load(&mut self, accumulator: &InlineBytes) -> Handle {
         self.bytes += accumulator.len();
-        self.push(Node { value: Bytes::from_owner(accumulator.clone()), size: accumulator.len(), ..Node::default() })
+        let handle = self.push(Node { size: accumulator.len(), ..Node::default() });
+        match accumulator {
+            InlineBytes::Short(..) => {
+                self.short_values.extend_from_slice(accumulator);
+                self.short_nodes.push(handle);
+            }
+            InlineBytes::Shared(bytes) => self.node_mut(handle).value = Bytes::from_owner(bytes.clone()),
+        }
+        handle
     }
 
     /// The accumulator `from` with one more record.
-    pub(crate) fn fold(&mut self, key: &Arc<str>, from: Option<Handle>, record: usize) -> Handle {
-        let (ready_at, size, chain) = from.map_or((0, 0, None), |from| {
+    pub(crate) fn fold(&mut self, key: &GroupKey, from: Option<Handle>, record: usize) -> Handle {
+        let into = self.push(Node { record: index_u32(record), ends_chain: true, ..Node::default() });
+        let (mut ready_at, size, continues) = from.map_or((0, 0, false), |from| {
             let node = self.node_mut(from);
-            node.is_needed |= node.ends_chain.is_none();
-            (node.ready_at, node.size, node.ends_chain.take())
-        });
-        let (level, chain) = match chain {
-            Some(chain) => (ready_at - 1, chain as usize),
-            None => {
-                let chains = &mut self.level(ready_at).chains;
-                chains.push(Chain { key: key.clone(), from, folds: Vec::new() });
-                (ready_at, chains.len() - 1)
+            let continues = mem::take(&mut node.ends_chain);
+            match continues {
+                true => node.next = Some(into),
+                false => node.is_needed = true,
             }
-        };
-        let into = self.push(Node { size, ready_at: level + 1, ends_chain: Some(index_u32(chain)), ..Node::default() });
-        self.levels[level].chains[chain].folds.push((index_u32(record), into));
+            let (is_needed, found) = (node.is_needed, (node.ready_at, node.size, continues));
+            self.skips_values |= !is_needed;
+            found
+        });
+        if !continues {
+            self.level(ready_at).chains.push(Chain { key: key.clone(), from, first: into });
+            ready_at += 1;
+        }
+        let node = self.node_mut(into);
+        (node.ready_at, node.size) = (ready_at, size);
         into
     }
 
@@ -133,7 +159,7 @@ impl Plan {
     }
 
     /// One accumulator for any number of them, in order of time. If the merge fails, the plan fails.
-    pub(crate) fn merge_sessions(&mut self, key: &Arc<str>, from: Vec<Handle>) -> Option<Handle> {
+    pub(crate) fn merge_sessions(&mut self, key: &GroupKey, from: Vec<Handle>) -> Option<Handle> {
         if from.len() < 2 {
             return from.first().copied();
         }
@@ -143,7 +169,7 @@ impl Plan {
     }
 
     /// The same for an accumulator that only a row uses. If the merge fails, this row fails.
-    pub(crate) fn merge_panes(&mut self, key: &Arc<str>, from: Vec<Handle>) -> Option<Handle> {
+    pub(crate) fn merge_panes(&mut self, key: &GroupKey, from: Vec<Handle>) -> Option<Handle> {
         if from.len() < 2 {
             return from.first().copied();
         }
@@ -155,10 +181,10 @@ impl Plan {
     }
 
     /// Adds a row. Without an accumulator, it is a tombstone.
-    pub(crate) fn add_row(&mut self, key: &Arc<str>, window: Option<GroupWindow>, time: i64, source: Option<Handle>) {
+    pub(crate) fn add_row(&mut self, key: &GroupKey, window: Option<GroupWindow>, time: i64, source: Option<Handle>) {
         if let Some(source) = source {
             self.keep(source);
-            self.bytes += key.len() + self.node(source).size;
+            self.bytes += key.as_bytes().len() + self.node(source).size;
             self.row_sources.push((index_u32(self.rows.len()), source));
         }
         self.rows.push(Row {
@@ -187,6 +213,12 @@ impl Plan {
         records: &[KeyedRecord<'_>],
         failures_max: usize,
     ) -> Result<PlanRows, ModuleCallError> {
+        let (short_values, mut start) = (Bytes::from(mem::take(&mut self.short_values)), 0);
+        for handle in mem::take(&mut self.short_nodes) {
+            let node = self.node_mut(handle);
+            node.value = short_values.slice(start..start + node.size);
+            start += node.size;
+        }
         let mut caller = Caller::new(calls.moment);
         for level in mem::take(&mut self.levels) {
             self.execute_folds(&mut caller, calls, &level.chains, records)?;
@@ -205,9 +237,8 @@ impl Plan {
         chains: &[Chain],
         records: &[KeyedRecord<'_>],
     ) -> Result<(), ModuleCallError> {
-        let (stepwise, at_once): (Vec<&Chain>, _) = chains
-            .iter()
-            .partition(|chain| chain.folds.iter().rev().skip(1).any(|(_, into)| self.node(*into).is_needed));
+        let (stepwise, at_once): (Vec<&Chain>, _) =
+            chains.iter().partition(|chain| self.folds(chain).any(|node| node.is_needed && node.next.is_some()));
         // One call at a time, so that the answers need no large buffer.
         let stepwise = stepwise.chunks(CALL_GROUPS_MAX).map(|chains| (chains, true));
         for (all, each_record) in stepwise.chain(at_once.chunks(CALL_GROUPS_MAX).map(|chains| (chains, false))) {
@@ -217,18 +248,30 @@ impl Plan {
                 |chain, group| {
                     group.key.push_str(&chain.key);
                     group.accumulators.extend(chain.from.map(|from| self.node(from).value.clone()));
-                    group.records.extend(chain.folds.iter().map(|(record, _)| record));
+                    group.records.extend(self.folds(chain).map(|node| node.record));
                 },
                 |groups| {
                     let batch = select_records(calls, &mut groups.groups, records);
                     calls.aggregator.fold(groups, &batch, each_record)
                 },
             )?;
-            let folds =
-                all.iter().flat_map(|chain| &chain.folds[if each_record { 0 } else { chain.folds.len() - 1 }..]);
-            folds.zip(answers.items).for_each(|((_, into), value)| self.node_mut(*into).value = value);
+            let mut values = answers.items.into_iter();
+            for chain in all {
+                let mut next = Some(chain.first);
+                while let Some(node) = next.map(|handle| &mut self.nodes[handle.0 as usize]) {
+                    next = node.next;
+                    if each_record || next.is_none() {
+                        node.value = values.next().unwrap_or_default();
+                    }
+                }
+            }
         }
         Ok(())
+    }
+
+    /// The results of a chain's folds, in order.
+    fn folds(&self, chain: &Chain) -> impl Iterator<Item = &Node> {
+        iter::successors(Some(self.node(chain.first)), |node| node.next.map(|next| self.node(next)))
     }
 
     fn execute_range_folds(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> Result<(), ModuleCallError> {
@@ -297,7 +340,7 @@ impl Plan {
     }
 
     /// Returns the level and the result of a merge.
-    fn push_merge(&mut self, from: &[Handle]) -> (usize, Handle) {
+    fn push_merge(&mut self, from: &[Handle]) -> (u32, Handle) {
         from.iter().for_each(|from| self.keep(*from));
         let level = from.iter().map(|from| self.node(*from).ready_at).max().unwrap_or(0);
         (level, self.push(Node { ready_at: level + 1, ..Node::default() }))
@@ -308,7 +351,8 @@ impl Plan {
         Handle(index_u32(self.nodes.len() - 1))
     }
 
-    fn level(&mut self, level: usize) -> &mut Level {
+    fn level(&mut self, level: u32) -> &mut Level {
+        let level = level as usize;
         if level == self.levels.len() {
             self.levels.push(Level::default());
         }

@@ -11,7 +11,7 @@ use levada_model::limits::MODULE_CALL_RECORDS_MAX;
 use crate::plan::Plan;
 use crate::scratch::ScratchError;
 use crate::state::{Arrival, Hops, Progress};
-use crate::store::{Bounds, Origin, Part, Slot, Store};
+use crate::store::{Bounds, KEYS_AHEAD, Origin, Part, Slot, Store};
 use crate::types::{Emit, KeyedRecord, LateRecord, Outcome, WindowOptions, Windows};
 
 pub(crate) use sliding::DeferredFolds;
@@ -48,6 +48,7 @@ impl Planner<'_> {
     /// for one window and on time for another one that shares its pane.
     pub(crate) fn plan(&mut self, records: &[KeyedRecord<'_>], steps_max: usize) -> Result<(), ModuleCallError> {
         let mut offsets = records.chunk_by(|one, next| one.offset == next.offset);
+        let mut slots = [None; KEYS_AHEAD];
         while self.steps < steps_max && !self.is_full() {
             if self.progress.has_backlog() && self.close_next_window()? {
                 self.steps += 1;
@@ -57,7 +58,11 @@ impl Planner<'_> {
             self.steps += 1;
             for record in of_offset {
                 while self.progress.has_backlog() && self.close_next_window()? {}
-                self.add_record(record, records)?;
+                let index = self.outcome.used;
+                if index.is_multiple_of(KEYS_AHEAD) {
+                    slots = self.store.find_ahead(records[index..].iter().map(|record| record.group));
+                }
+                self.add_record(record, slots[index % KEYS_AHEAD], records)?;
                 self.outcome.used += 1;
             }
         }
@@ -69,7 +74,13 @@ impl Planner<'_> {
         self.plan.is_full(self.rows_max.saturating_sub(self.deferred.as_ref().map_or(0, DeferredFolds::size)))
     }
 
-    fn add_record(&mut self, record: &KeyedRecord<'_>, batch: &[KeyedRecord<'_>]) -> Result<(), ModuleCallError> {
+    /// `slot` is that of its group, if that is known.
+    fn add_record(
+        &mut self,
+        record: &KeyedRecord<'_>,
+        slot: Option<Slot>,
+        batch: &[KeyedRecord<'_>],
+    ) -> Result<(), ModuleCallError> {
         if self.options.skip_cause(record).is_some() {
             self.outcome.skipped += 1;
             return Ok(());
@@ -77,7 +88,8 @@ impl Planner<'_> {
         let (index, time) = (self.outcome.used, record.time.0);
         let origin =
             Origin { newest: time, first: record.offset, last: record.offset, input_version: self.input_version };
-        let input = Input { index, slot: self.store.find_or_create(record.group), time, origin };
+        let slot = slot.unwrap_or_else(|| self.store.find_or_create(record.group));
+        let input = Input { index, slot, time, origin };
         if self.store.is_evicted(input.slot) {
             let slots = batch[index..].iter().filter_map(|record| self.store.find(record.group));
             self.plan.bytes += self.store.load(self.store.read_evicted(slots)?);
@@ -214,8 +226,9 @@ impl Planner<'_> {
                 slots.into_iter().map(|slot| (window, slot)).collect()
             }
         };
-        self.closing.retain(|(_, slot)| Some(&*store.group(*slot).key) > progress.emitted_key.as_deref());
-        self.closing.sort_by_cached_key(|(_, slot)| std::cmp::Reverse(&*store.group(*slot).key));
+        let emitted_key = progress.emitted_key.as_deref().map(str::as_bytes);
+        self.closing.retain(|(_, slot)| Some(store.group(*slot).key.as_bytes()) > emitted_key);
+        self.closing.sort_by_cached_key(|(_, slot)| std::cmp::Reverse(store.group(*slot).key.as_bytes()));
     }
 }
 

@@ -10,6 +10,7 @@ use levada_model::limits::WINDOW_PLAN_ROWS_MAX;
 use levada_model::{Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::inline::GroupKey;
 use crate::operator::WindowOperator;
 use crate::plan::{Plan, PlanRows};
 use crate::store::{Bounds, Copies, Part, Slot};
@@ -77,7 +78,7 @@ pub struct Search {
 /// Computes one window again from records, with the same folds and merges as its operator.
 pub struct Recomputation {
     options: WindowOptions,
-    key: Arc<str>,
+    key: GroupKey,
     bounds: Bounds,
     /// Its stream time stays at 0, so no record is late.
     operator: WindowOperator,
@@ -140,7 +141,8 @@ impl Search {
             self.select(operator, slot, &parts, &mut windows);
         }
         if !self.query.largest_first {
-            windows.sort_unstable_by_key(|(slot, bounds)| (&*operator.store.group(*slot).key, bounds.window()));
+            windows
+                .sort_unstable_by_key(|(slot, bounds)| (operator.store.group(*slot).key.as_bytes(), bounds.window()));
             windows.truncate(self.query.limit);
         }
         self.evaluate(operator, calls, &copies, &windows)?;
@@ -216,7 +218,7 @@ impl Search {
         let PlanRows { rows, errors } = plan.execute(calls, &[], FAILED_WINDOWS_MAX)?;
         for (index, (row, Part { bounds, origin, .. })) in rows.into_iter().zip(windows).enumerate() {
             self.entries.push(StateEntry {
-                key: row.key,
+                key: Arc::from(&*row.key),
                 window: row.window,
                 timestamp: row.timestamp,
                 // A copy, so that an entry does not keep the buffer of its whole call.
@@ -240,7 +242,7 @@ impl Recomputation {
         let (windows, offset_ms) = if keeps_windows { (options.windows, options.offset_ms) } else { (all_time, 0) };
         Self {
             options,
-            key: entry.key.clone(),
+            key: GroupKey::from(&*entry.key),
             bounds: entry.window.map_or(Bounds::ENDLESS, |window| Bounds { start: window.start.0, end: window.end.0 }),
             operator: WindowOperator::new(WindowOptions { windows, grace_ms: 0, emit: Emit::Final, offset_ms }, true),
         }

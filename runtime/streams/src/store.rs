@@ -8,16 +8,17 @@ mod end_index;
 mod eviction;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, Hasher, RandomState};
+use std::hint::black_box;
 use std::mem;
 use std::ops::Range;
-use std::sync::Arc;
 
 use hashbrown::HashTable;
 use levada_extension::GroupWindow;
 use levada_model::{Offset, Timestamp};
 use slab::Slab;
 
+use crate::inline::{GroupKey, InlineBytes};
 use crate::plan::{Handle, Plan};
 use end_index::EndIndex;
 use eviction::EvictedGroups;
@@ -31,6 +32,9 @@ const GROUP_BYTES: usize = 112;
 const PART_BYTES: usize = 136;
 /// The same for an old value.
 const OLD_PART_BYTES: usize = 168;
+
+/// The keys that are looked up together.
+pub(crate) const KEYS_AHEAD: usize = 32;
 
 /// The number of a group.
 pub(crate) type Slot = usize;
@@ -49,7 +53,7 @@ pub(crate) struct Part {
     pub(crate) is_window: bool,
     pub(crate) origin: Origin,
     /// None without records.
-    pub(crate) accumulator: Option<Arc<[u8]>>,
+    pub(crate) accumulator: Option<InlineBytes>,
     /// The accumulator that the current plan gives it.
     pub(crate) planned: Option<Handle>,
     /// The last run that changed it.
@@ -68,7 +72,7 @@ pub(crate) struct Origin {
 }
 
 pub(crate) struct Group {
-    pub(crate) key: Arc<str>,
+    pub(crate) key: GroupKey,
     /// In order. Empty while the group is evicted.
     pub(crate) parts: VecDeque<Part>,
 }
@@ -147,7 +151,7 @@ impl Part {
     /// The window that consists of these parts.
     pub(crate) fn merge<'a>(
         plan: &mut Plan,
-        key: &Arc<str>,
+        key: &GroupKey,
         bounds: Bounds,
         parts: impl Iterator<Item = &'a Self>,
     ) -> Self {
@@ -159,7 +163,7 @@ impl Part {
         Self { origin, planned: plan.merge_panes(key, handles), ..Self::empty(bounds) }
     }
 
-    pub(crate) fn add_row(&self, plan: &mut Plan, key: &Arc<str>) {
+    pub(crate) fn add_row(&self, plan: &mut Plan, key: &GroupKey) {
         let source = self.handle(plan);
         plan.add_row(key, self.bounds.window(), self.origin.newest, source);
     }
@@ -191,7 +195,26 @@ impl Group {
 /// Reading.
 impl Store {
     pub(crate) fn find(&self, key: &str) -> Option<Slot> {
-        self.find_hashed(key, self.hasher.hash_one(key))
+        self.find_hashed(key, self.hash(key.as_bytes()))
+    }
+
+    /// The same for the next keys of a batch; it also brings their newest parts into the CPU's cache. A lookup reads three places
+    /// of memory, each after the one before. In stages, the CPU waits for those of many keys at the same time.
+    pub(crate) fn find_ahead<'a>(&self, keys: impl Iterator<Item = &'a str> + Clone) -> [Option<Slot>; KEYS_AHEAD] {
+        let (mut hashes, mut slots) = ([0; KEYS_AHEAD], [None; KEYS_AHEAD]);
+        for (hash, key) in hashes.iter_mut().zip(keys.clone()) {
+            *hash = self.hash(key.as_bytes());
+        }
+        for (slot, hash) in slots.iter_mut().zip(hashes) {
+            *slot = self.slots.find(hash, |(other, _)| *other == hash).map(|(_, slot)| *slot);
+        }
+        for slot in slots.iter().flatten() {
+            black_box(self.groups[*slot].parts.back().map(|part| (part.bounds, part.run, part.size())));
+        }
+        for (slot, key) in slots.iter_mut().zip(keys) {
+            *slot = slot.filter(|slot| self.groups[*slot].key.as_bytes() == key.as_bytes());
+        }
+        slots
     }
 
     pub(crate) fn group(&self, slot: Slot) -> &Group {
@@ -251,8 +274,16 @@ impl Store {
         self.before_commit.range((slot, Bounds::first_with_end(0))..=(slot, Bounds::ENDLESS)).map(|(_, part)| part)
     }
 
+    fn hash(&self, key: &[u8]) -> u64 {
+        let mut hasher = self.hasher.build_hasher();
+        hasher.write(key);
+        hasher.finish()
+    }
+
     fn find_hashed(&self, key: &str, hash: u64) -> Option<Slot> {
-        self.slots.find(hash, |(other, slot)| *other == hash && *self.groups[*slot].key == *key).map(|(_, slot)| *slot)
+        self.slots
+            .find(hash, |(other, slot)| *other == hash && self.groups[*slot].key.as_bytes() == key.as_bytes())
+            .map(|(_, slot)| *slot)
     }
 }
 
@@ -260,7 +291,7 @@ impl Store {
 impl Store {
     /// A slot is valid until the next commit or rollback, and as long as its group has parts.
     pub(crate) fn find_or_create(&mut self, key: &str) -> Slot {
-        let hash = self.hasher.hash_one(key);
+        let hash = self.hash(key.as_bytes());
         self.find_hashed(key, hash).unwrap_or_else(|| {
             let slot = self.groups.insert(Group { key: key.into(), parts: VecDeque::with_capacity(1) });
             self.slots.insert_unique(hash, (hash, slot), |(hash, _)| *hash);
@@ -277,7 +308,7 @@ impl Store {
 
     /// A part for a change in this run, and its key. A missing part is created empty. The caller must not change its bounds
     /// or its stored accumulator.
-    pub(crate) fn edit(&mut self, slot: Slot, bounds: Bounds) -> (&Arc<str>, &mut Part) {
+    pub(crate) fn edit(&mut self, slot: Slot, bounds: Bounds) -> (&GroupKey, &mut Part) {
         let (group, next) = (&self.groups[slot], self.last_edited + 1);
         let is_next = group.parts.get(next).is_some_and(|part| part.bounds == bounds);
         let index = if is_next { Ok(next) } else { group.position(bounds) };
@@ -323,7 +354,7 @@ impl Store {
             let part = &mut group.parts[index];
             if let Some(handle) = part.planned.take() {
                 self.content_bytes -= part.size();
-                part.accumulator = plan.value(handle).map(Arc::from);
+                part.accumulator = plan.value(handle).map(InlineBytes::from);
                 self.content_bytes += part.size();
             }
         }
@@ -391,9 +422,9 @@ impl Store {
     pub(crate) fn remove_if_empty(&mut self, slot: Slot) {
         if self.groups.get(slot).is_some_and(|group| group.parts.is_empty()) && !self.is_evicted(slot) {
             let key = self.groups.remove(slot).key;
-            let entry = self.slots.find_entry(self.hasher.hash_one(&*key), |(_, other)| *other == slot);
+            let entry = self.slots.find_entry(self.hash(key.as_bytes()), |(_, other)| *other == slot);
             entry.expect("each group is in the table").remove();
-            self.content_bytes -= key.len();
+            self.content_bytes -= key.as_bytes().len();
         }
     }
 

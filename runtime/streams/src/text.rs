@@ -2,12 +2,13 @@
 
 use std::borrow::Cow;
 use std::ops::Range;
-use std::sync::Arc;
 
 use bytes::Bytes;
+use levada_extension::GroupWindow;
 use levada_model::Record;
 use serde::Serialize;
 
+use crate::inline::GroupKey;
 use crate::types::Row;
 
 /// The group key for the JSON values at one or more pointers. One string gives its text, another value its JSON text, and
@@ -44,18 +45,20 @@ pub fn sink_records<'a>(
     let rows = rows.into_iter();
     let mut text = Vec::with_capacity(rows.len() * 192);
     let mut ranges = Vec::with_capacity(rows.len());
-    // The last key and its text. A record gives consecutive rows for all its windows.
-    let mut last_key = None::<(&Arc<str>, Range<usize>)>;
+    // The last window and its text. The rows of tumbling windows, and final rows, mostly have the same.
+    let mut last_window = None::<(GroupWindow, Range<usize>)>;
     for row in rows {
         let start = text.len();
-        match last_key.filter(|(key, _)| Arc::ptr_eq(key, &row.key)) {
-            Some((_, same)) => text.extend_from_within(same),
-            None => put_member(&mut text, b"{\"key\":", &*row.key),
-        }
-        last_key = Some((&row.key, start..text.len()));
-        if let Some(window) = row.window {
-            put_member(&mut text, b",\"window_start\":", window.start);
-            put_member(&mut text, b",\"window_end\":", window.end);
+        put_key(&mut text, &row.key);
+        match (row.window, &last_window) {
+            (Some(window), Some((last, same))) if window == *last => text.extend_from_within(same.clone()),
+            (Some(window), _) => {
+                let bounds_start = text.len();
+                put_member(&mut text, b",\"window_start\":", window.start);
+                put_member(&mut text, b",\"window_end\":", window.end);
+                last_window = Some((window, bounds_start..text.len()));
+            }
+            (None, _) => (),
         }
         let shared = start..text.len();
         let value = row.value.as_ref().map(|value| {
@@ -80,6 +83,15 @@ pub fn sink_records<'a>(
         headers: Vec::new(),
     });
     records.collect()
+}
+
+fn put_key(text: &mut Vec<u8>, key: &GroupKey) {
+    if key.as_bytes().iter().any(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
+        return put_member(text, b"{\"key\":", &**key);
+    }
+    text.extend_from_slice(b"{\"key\":\"");
+    text.extend_from_slice(key.as_bytes());
+    text.push(b'"');
 }
 
 fn put_member(text: &mut Vec<u8>, name: &[u8], value: impl Serialize) {

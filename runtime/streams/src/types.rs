@@ -1,12 +1,12 @@
 //! What goes into the window operator, and what comes out.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use levada_extension::{Aggregator, GroupWindow, ModuleCallError, Moment};
 use levada_model::limits::GROUP_KEY_BYTES_MAX;
 use levada_model::{Header, Offset, PartitionIndex, Timestamp, TopicName};
 use thiserror::Error;
+
+use crate::inline::GroupKey;
 
 /// The largest time of a record, and the largest length of a window: 2^53 − 1, which every JSON reader gets exactly.
 pub const TIME_MS_MAX: i64 = (1 << 53) - 1;
@@ -145,7 +145,7 @@ pub struct Outcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     /// The group key.
-    pub key: Arc<str>,
+    pub key: GroupKey,
     /// None for a running aggregate.
     pub window: Option<GroupWindow>,
     /// The latest time of the window's records.

@@ -130,7 +130,7 @@ fn add_outcome(
     outcome: Outcome,
 ) {
     for (record, row) in sink_records(&outcome.rows, spec.sink_key == SinkKey::Group).into_iter().zip(outcome.rows) {
-        report.add_row(RowId::Window(row.key, row.window), (partition, offset, row.timestamp, record));
+        report.add_row(RowId::Window(Arc::from(&*row.key), row.window), (partition, offset, row.timestamp, record));
     }
     for (row, error) in outcome.failed {
         report.add_failure(partition, offset, format!("{} failed: {error}", describe_window(&row)));

@@ -7,7 +7,7 @@ use levada_engine::{ProduceRecord, RecordLocation, Topic, TopicState};
 use levada_extension::{GroupWindow, LogLevel, TopicPartition};
 use levada_metadata::{Guarantee, SinkKey, StateLayout};
 use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter};
-use levada_streams::{Calls, LateRecord, Outcome, Row, sink_records};
+use levada_streams::{Calls, GroupKey, LateRecord, Outcome, Row, sink_records};
 
 use super::Processors;
 use super::aggregation::Aggregation;
@@ -53,7 +53,7 @@ struct SinkRows {
 impl SinkRows {
     fn new(rows: &[Row], sink: &TopicState, key: SinkKey, now: Timestamp) -> Self {
         let mut partitions = Vec::with_capacity(rows.len());
-        for same in rows.chunk_by(|a, b| Arc::ptr_eq(&a.key, &b.key)) {
+        for same in rows.chunk_by(|a, b| sink.active_count == 1 || a.key == b.key) {
             partitions.resize(partitions.len() + same.len(), partition_of(same[0].key.as_bytes(), sink.active_count));
         }
         Self { partitions, latest: latest_time(sink, now), has_plain_key: key == SinkKey::Group }
@@ -72,7 +72,7 @@ impl SinkRows {
 
 /// The windows that have a dead letter. Their later rows are tried once, and get no further one.
 #[derive(Default)]
-pub(super) struct FailedWindows(HashSet<(Arc<str>, Option<GroupWindow>)>);
+pub(super) struct FailedWindows(HashSet<(GroupKey, Option<GroupWindow>)>);
 
 impl FailedWindows {
     pub(super) fn contains(&self, row: &Row) -> bool {
@@ -240,7 +240,7 @@ fn latest_time(topic: &TopicState, now: Timestamp) -> Timestamp {
 
 /// The size of a row's record, without the names and bounds in it.
 fn row_bytes(row: &Row) -> usize {
-    2 * row.key.len() + row.value.as_ref().map_or(0, |value| value.len())
+    2 * row.key.as_bytes().len() + row.value.as_ref().map_or(0, |value| value.len())
 }
 
 /// The place of a record in its source.

@@ -297,7 +297,7 @@ impl WindowTask {
         for (step, module, digest) in task.pipeline.digests(&batch.versions) {
             UsedModule { step: Some(step), module: module.name.clone(), digest, from }.add_to(&mut self.modules);
         }
-        for output in batch.outputs.iter() {
+        for output in batch.outputs.iter().take_while(|output| output.origin.is_some()) {
             for (step, module, digest) in output.step_versions().unwrap_or_default() {
                 UsedModule { step: Some(step), module, digest, from: output.offset }.add_to(&mut self.modules);
             }

@@ -1,7 +1,5 @@
 //! The bytes of a part, which are the same in the change log and in the scratch file.
 
-use std::sync::Arc;
-
 use bytes::{Buf, BufMut, TryGetError};
 use levada_model::Offset;
 
@@ -21,13 +19,13 @@ pub(crate) struct Change<'a> {
     pub(crate) part: Option<Part>,
 }
 
-pub(crate) fn put_change(bytes: &mut Vec<u8>, key: Option<&str>, bounds: Bounds, part: Option<&Part>) {
+pub(crate) fn put_change(bytes: &mut Vec<u8>, key: Option<&[u8]>, bounds: Bounds, part: Option<&Part>) {
     let part_flags = part.map_or(0, |part| {
         HAS_PART | flag(IS_WINDOW, part.is_window) | flag(HAS_ACCUMULATOR, part.accumulator.is_some())
     });
     bytes.put_u8(flag(HAS_KEY, key.is_some()) | part_flags);
     if let Some(key) = key {
-        put_sized(bytes, key.as_bytes());
+        put_sized(bytes, key);
     }
     bytes.put_i64_le(bounds.start);
     bytes.put_i64_le(bounds.end);
@@ -53,7 +51,7 @@ pub(crate) fn take_change<'a>(rest: &mut &'a [u8]) -> Result<Change<'a>, TryGetE
             last: Offset(rest.try_get_u64_le()?),
             input_version: rest.try_get_u32_le()?,
         };
-        part.accumulator = Some(Arc::from(take_sized(rest)?));
+        part.accumulator = Some(take_sized(rest)?.into());
     }
     Ok(Change { key, bounds, part })
 }

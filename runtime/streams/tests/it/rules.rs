@@ -209,7 +209,8 @@ fn the_estimate_of_memory_is_close_to_what_is_allocated() {
         task.log.clear();
     });
     let percent = task.operator.memory_bytes() * 100 / usize::try_from(allocated.bytes_current).expect("a size");
-    assert!((95..130).contains(&percent), "{percent} %");
+    // The estimate must also cover keys and accumulators that are too long to be stored in place.
+    assert!((95..140).contains(&percent), "{percent} %");
 }
 
 #[test]

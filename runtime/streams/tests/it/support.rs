@@ -184,7 +184,7 @@ impl Task {
         let entries = self.search(&Concat(1), query).into_iter();
         entries
             .map(|StateEntry { key, window, timestamp, value, .. }| {
-                show(&Row { key, window, timestamp, value, accumulator: Bytes::new() })
+                show(&Row { key: (*key).into(), window, timestamp, value, accumulator: Bytes::new() })
             })
             .collect()
     }
@@ -227,7 +227,7 @@ pub(crate) fn keyed(events: &[Event]) -> Vec<KeyedRecord<'_>> {
 pub(crate) fn show(row: &Row) -> String {
     let (start, end) = row.window.map(|window| (window.start, window.end)).unwrap_or_default();
     let value = String::from_utf8_lossy(row.value.as_deref().unwrap_or(b"null"));
-    format!("{} {start}..{end} {}@{}", row.key, value.trim_matches('"'), row.timestamp)
+    format!("{} {start}..{end} {}@{}", &*row.key, value.trim_matches('"'), row.timestamp)
 }
 
 fn join(group: &Group, call: &str) -> Result<String, ModuleCallError> {

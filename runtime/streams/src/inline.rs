@@ -1,0 +1,70 @@
+//! Keys and accumulators. Most are short, and are stored in place: a record then needs no allocation for them, and reads fewer
+//! lines of the CPU's cache.
+
+use std::fmt;
+use std::ops::Deref;
+use std::sync::Arc;
+
+/// As many as fit beside the tag and the length, in the size of the shared form.
+const INLINE_BYTES_MAX: usize = 22;
+
+/// The key of a group. A clone does not allocate.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct GroupKey(InlineBytes);
+
+/// Bytes that never change. The length decides the form, so equal bytes have equal fields.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum InlineBytes {
+    Short(u8, [u8; INLINE_BYTES_MAX]),
+    Shared(Arc<[u8]>),
+}
+
+impl GroupKey {
+    /// Its text. Unlike the conversion to `str`, this does not check the encoding again.
+    #[must_use]
+    #[inline]
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl From<&str> for GroupKey {
+    fn from(text: &str) -> Self {
+        Self(text.as_bytes().into())
+    }
+}
+
+impl Deref for GroupKey {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        str::from_utf8(&self.0).expect("it was made from text")
+    }
+}
+
+impl fmt::Debug for GroupKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&**self, f)
+    }
+}
+
+impl From<&[u8]> for InlineBytes {
+    fn from(bytes: &[u8]) -> Self {
+        let mut short = [0; INLINE_BYTES_MAX];
+        let Some(used) = short.get_mut(..bytes.len()) else { return Self::Shared(bytes.into()) };
+        used.copy_from_slice(bytes);
+        Self::Short(u8::try_from(bytes.len()).expect("it is short"), short)
+    }
+}
+
+impl Deref for InlineBytes {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match self {
+            Self::Short(len, bytes) => &bytes[..usize::from(*len)],
+            Self::Shared(bytes) => bytes,
+        }
+    }
+}
