@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub const FIRST_NODE: NodeId = NodeId(1);
 
 /// Says which commands and peer calls this version knows. A version that adds one raises it.
-pub const FEATURE_LEVEL: u32 = 4;
+pub const FEATURE_LEVEL: u32 = 5;
 
 /// From this feature level on, a node may ask a leader to become [final](crate::Leader::is_final).
 pub const EPOCH_START_LEVEL: u32 = 2;
@@ -32,6 +32,9 @@ pub const LARGE_WINDOWS_LEVEL: u32 = 3;
 
 /// From this feature level on, nodes accept the marked ids of producers whose epoch never changes.
 pub const FIXED_EPOCH_LEVEL: u32 = 3;
+
+/// From this feature level on, coordinators know the participants that the transactional id of a processor has reserved.
+pub const RESERVATION_LEVEL: u32 = 5;
 
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -33,6 +33,7 @@ pub struct TransactionCoordinator {
     responses: StoredResponses,
     /// Ids with an open or ending transaction.
     open: usize,
+    allows_reservations: bool,
 }
 
 impl TransactionCoordinator {
@@ -46,7 +47,14 @@ impl TransactionCoordinator {
             due: Timers::default(),
             responses: StoredResponses::default(),
             open: 0,
+            allows_reservations: false,
         }
+    }
+
+    /// From now on, a processor's id reserves the participants that it adds, so that its later transactions add them without a
+    /// record. Every node that may load this coordinator must know such records.
+    pub fn allow_reservations(&mut self) {
+        self.allows_reservations = true;
     }
 
     /// Applies one record of the partition. The caller passes them in order. An unreadable record changes nothing.
@@ -169,7 +177,7 @@ impl TransactionCoordinator {
     }
 
     /// Adds partitions to a transaction. The records of this step must be durable before the first append to the partitions.
-    /// Known partitions cause no record.
+    /// Known and [reserved](Self::allow_reservations) partitions cause no record.
     ///
     /// # Errors
     /// See [`AddError`].
@@ -387,8 +395,9 @@ impl TransactionCoordinator {
     ) -> TransactionStep<T> {
         let entry = self.entries.get_mut(id).expect("the caller has checked");
         let (before, was_open) = (entry.producer_ids(), entry.is_open());
-        let counts = TransactionCounts::default();
-        let mut ctx = Context { now, options: &self.options, markers: Vec::new(), completed: false, counts };
+        let (counts, options, allows_reservations) =
+            (TransactionCounts::default(), &self.options, self.allows_reservations);
+        let mut ctx = Context { now, options, allows_reservations, markers: Vec::new(), completed: false, counts };
         let result = event(entry, &mut ctx);
         let mut step = TransactionStep {
             result,

@@ -1,12 +1,13 @@
 //! One transactional id, from the start of its transactions to their outcome. The meaning of producer epochs is in `epochs`,
-//! the end of a transaction in `ending`.
+//! the end of a transaction in `ending`, and the steps that a processor's id does not store in `reservations`.
 //!
-//! `record` is exactly what is stored, and survives a restart. Everything else is temporary: whether an empty transaction has
-//! begun, which markers are missing, and the timer.
+//! Except for these steps, `record` is exactly what is stored, and survives a restart. Everything else is temporary: whether an
+//! empty transaction has begun, which markers are missing, and the timer.
 
 mod ending;
 mod epochs;
 mod kafka;
+mod reservations;
 
 use std::collections::BTreeSet;
 
@@ -43,6 +44,8 @@ pub(super) struct Entry {
     /// Whether its present epoch may belong to an empty transaction of one request that began before the coordinator was
     /// loaded.
     may_have_begun: bool,
+    /// Whether no outcome was decided since the load. Then the open or next transaction may be older than this coordinator.
+    is_epoch_from_load: bool,
     /// The result of the last start since the coordinator was loaded.
     pub(super) last_start: Option<Producer>,
 }
@@ -71,6 +74,7 @@ struct OpenTransaction {
 pub(super) struct Context<'a> {
     pub(super) now: Now,
     pub(super) options: &'a TransactionOptions,
+    pub(super) allows_reservations: bool,
     pub(super) markers: Vec<WriteMarkers>,
     /// Whether a transaction has ended completely.
     pub(super) completed: bool,
@@ -89,8 +93,9 @@ impl Entry {
             successor: None,
             response: None,
             pairs: None,
+            reserved: Participants::default(),
         };
-        Self { stored: false, may_have_begun: false, ..Self::replayed(id, record) }
+        Self { stored: false, may_have_begun: false, is_epoch_from_load: false, ..Self::replayed(id, record) }
     }
 
     /// An id that was read from the log.
@@ -105,6 +110,7 @@ impl Entry {
             missing_markers: None,
             due: None,
             may_have_begun: true,
+            is_epoch_from_load: true,
             last_start: None,
         }
     }
@@ -112,6 +118,7 @@ impl Entry {
     /// All records are loaded: continues unfinished transactions.
     pub(super) fn loaded(&mut self, ctx: &mut Context<'_>) {
         match &self.record.phase {
+            Phase::Idle if self.has_unknown_participants() => self.become_idle(ctx),
             Phase::Idle => {
                 self.due = Some(after_stored(ctx.now, self.record.written_at, self.retention_ms(ctx.options)))
             }
@@ -128,9 +135,11 @@ impl Entry {
     /// Does the pending work.
     pub(super) fn tick(&mut self, ctx: &mut Context<'_>) {
         match &self.record.phase {
-            Phase::Idle if self.open_transaction.is_none() => self.is_deleted = true,
+            Phase::Idle if self.open_transaction.is_none() && !self.has_unknown_participants() => {
+                self.is_deleted = true
+            }
             Phase::Idle | Phase::Open(_) => {
-                ctx.counts.timed_out += 1;
+                ctx.counts.timed_out += u64::from(self.open_transaction.is_some());
                 self.decide(ctx, TransactionOutcome::Abort, false);
             }
             Phase::Ending { .. } => self.resend_markers(ctx),
@@ -145,12 +154,12 @@ impl Entry {
         spare: Option<ProducerId>,
     ) -> Result<Progress<Producer>, InitError> {
         match &self.record.phase {
-            Phase::Idle => {
+            Phase::Idle if !self.has_unknown_participants() => {
                 self.fence(spare).ok_or(InitError::NeedsProducerId)?;
                 self.record.timeout_ms = timeout_ms;
                 Ok(Progress::Done(self.start(ctx)))
             }
-            Phase::Open(_) => {
+            Phase::Idle | Phase::Open(_) => {
                 self.decide(ctx, TransactionOutcome::Abort, true);
                 Ok(self.wait())
             }
@@ -161,6 +170,7 @@ impl Entry {
     /// Gives the present epoch to a producer that starts.
     pub(super) fn start(&mut self, ctx: &mut Context<'_>) -> Producer {
         self.changed = true;
+        (self.record.reserved, self.is_epoch_from_load) = (Participants::default(), false);
         self.become_idle(ctx);
         self.last_start = Some(self.record.producer);
         self.record.producer
@@ -175,6 +185,7 @@ impl Entry {
     ) -> Result<TransactionHandle, BeginError> {
         match self.epoch_status(producer) {
             EpochStatus::Current => {}
+            EpochStatus::Ended(outcome, next) if self.may_skip_epoch(outcome, next) => {}
             EpochStatus::Ending(_) => return Err(BeginError::ConcurrentTransactions),
             EpochStatus::Ended(..) | EpochStatus::Fenced => return Err(BeginError::ProducerFenced),
             EpochStatus::Unknown => return Err(BeginError::UnknownProducer),
@@ -251,7 +262,7 @@ impl Entry {
             return Err(AddError::TooManyPartitions { limit });
         }
         if !new.is_empty() {
-            self.open_participants(ctx).partitions.extend(new);
+            self.add_participants(ctx, &Participants { partitions: new, groups: BTreeSet::new() });
         }
         Ok(())
     }
@@ -272,7 +283,7 @@ impl Entry {
         if old.map_or(0, BTreeSet::len) == limit {
             return Err(AddError::TooManyGroups { limit });
         }
-        self.open_participants(ctx).groups.insert(group.clone());
+        self.add_participants(ctx, &Participants { partitions: BTreeSet::new(), groups: [group.clone()].into() });
         Ok(())
     }
 
@@ -379,17 +390,18 @@ impl Entry {
             let contents = Contents { started_at, body, participants: Participants::default() };
             self.record.phase = Phase::Open(Box::new(contents));
         }
-        self.changed = true;
         let Phase::Open(contents) = &mut self.record.phase else {
             panic!("participants are only added to open transactions")
         };
         &mut contents.participants
     }
 
-    /// The id has no transaction now: its retention time starts.
+    /// The id has no transaction now: its retention time starts, or the time-out of a transaction that it may have.
     fn become_idle(&mut self, ctx: &Context<'_>) {
         self.open_transaction = None;
-        self.due = Some(after(ctx.now.tick, self.retention_ms(ctx.options)));
+        let wait_ms =
+            if self.has_unknown_participants() { self.record.timeout_ms } else { self.retention_ms(ctx.options) };
+        self.due = Some(after(ctx.now.tick, wait_ms));
     }
 
     fn retention_ms(&self, options: &TransactionOptions) -> u64 {

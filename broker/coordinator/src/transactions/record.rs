@@ -27,6 +27,7 @@ const RESPONSE: u8 = 8;
 const BODY: u8 = 16;
 const CLIENT: u8 = 32;
 const REPLACED: u8 = 64;
+const RESERVED: u8 = 128;
 
 const COMMITTED: u8 = 0;
 const ABORTED: u8 = 1;
@@ -48,6 +49,8 @@ pub(super) struct TransactionRecord {
     pub(super) response: Option<Box<StoredResponse>>,
     /// None unless a Kafka client started the producer.
     pub(super) pairs: Option<Box<ClientPairs>>,
+    /// What its transactions may add without a record.
+    pub(super) reserved: Participants,
 }
 
 /// The pairs of producer id and epoch that a Kafka client knows. At least one is set.
@@ -139,6 +142,7 @@ impl TransactionRecord {
             | (u8::from(self.last.is_some_and(|last| last.next.is_some())) * NEXT)
             | (u8::from(self.successor.is_some()) * SUCCESSOR)
             | (u8::from(self.response.is_some()) * RESPONSE)
+            | (u8::from(!self.reserved.is_empty()) * RESERVED)
             | (u8::from(matches!(&self.phase, Phase::Open(contents) if contents.body.is_some())) * BODY);
         let mut bytes = vec![VERSION, phase, flags];
         put_producer(&mut bytes, self.producer);
@@ -159,6 +163,9 @@ impl TransactionRecord {
         if let Phase::Open(contents) | Phase::Ending { contents, .. } = &self.phase {
             put_contents(&mut bytes, contents);
         }
+        if !self.reserved.is_empty() {
+            put_participants(&mut bytes, &self.reserved);
+        }
         bytes.into()
     }
 
@@ -169,8 +176,7 @@ impl TransactionRecord {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let mut reader = Reader::open(bytes, VERSION)?;
         let (phase, flags) = (reader.u8()?, reader.u8()?);
-        let is_known = flags & !(LAST | NEXT | SUCCESSOR | RESPONSE | BODY | CLIENT | REPLACED) == 0;
-        if !is_known || flags & (LAST | NEXT) == NEXT || (flags & BODY != 0 && phase != OPEN) {
+        if flags & (LAST | NEXT) == NEXT || (flags & BODY != 0 && phase != OPEN) {
             return Err(format!("unknown flags {flags}"));
         }
         let producer = producer(&mut reader)?;
@@ -190,12 +196,13 @@ impl TransactionRecord {
             },
             _ => return Err(format!("unknown phase {phase}")),
         };
+        let reserved = if flags & RESERVED == 0 { Participants::default() } else { participants(&mut reader)? };
         reader.end()?;
         let epoch_max = LAST_EPOCH - i16::from(successor.is_none());
         if phase != Phase::Idle && producer.epoch.0 > epoch_max {
             return Err(format!("no transaction can follow one of epoch {}", producer.epoch));
         }
-        Ok(Self { producer, timeout_ms, written_at, phase, last, successor, response, pairs })
+        Ok(Self { producer, timeout_ms, written_at, phase, last, successor, response, pairs, reserved })
     }
 }
 
@@ -205,9 +212,12 @@ fn put_producer(bytes: &mut Vec<u8>, producer: Producer) {
 }
 
 fn put_contents(bytes: &mut Vec<u8>, contents: &Contents) {
-    let Participants { partitions, groups } = &contents.participants;
     bytes.put_i64(contents.started_at.0);
     contents.body.into_iter().for_each(|body| bytes.put_slice(&body.0));
+    put_participants(bytes, &contents.participants);
+}
+
+fn put_participants(bytes: &mut Vec<u8>, Participants { partitions, groups }: &Participants) {
     bytes.put_u32(u32::try_from(partitions.len()).expect("their number is limited"));
     for partition in partitions {
         bytes.put_slice(partition.topic.0.as_bytes());
@@ -262,6 +272,10 @@ fn body(reader: &mut Reader<'_>) -> Result<BodyDigest, String> {
 fn contents(reader: &mut Reader<'_>, has_body: bool) -> Result<Box<Contents>, String> {
     let started_at = Timestamp(reader.i64()?);
     let body = has_body.then(|| body(reader)).transpose()?;
+    Ok(Box::new(Contents { started_at, body, participants: participants(reader)? }))
+}
+
+fn participants(reader: &mut Reader<'_>) -> Result<Participants, String> {
     let mut participants = Participants::default();
     for _ in 0..reader.u32()? {
         let topic = TopicId(Uuid::from_u128(reader.u128()?));
@@ -271,7 +285,7 @@ fn contents(reader: &mut Reader<'_>, has_body: bool) -> Result<Box<Contents>, St
     for _ in 0..reader.u16()? {
         participants.groups.insert(reader.name(GroupName::new)?);
     }
-    Ok(Box::new(Contents { started_at, body, participants }))
+    Ok(participants)
 }
 
 #[cfg(test)]
@@ -324,8 +338,8 @@ mod tests {
         let response = (any::<[u8; 32]>(), proptest::collection::vec(any::<u8>(), 0..40))
             .prop_map(|(body, bytes)| Box::new(StoredResponse { body: BodyDigest(body), bytes: bytes.into() }));
         let rest = (proptest::option::of(last), proptest::option::of(0..i64::MAX), proptest::option::of(response));
-        (any_producer(), any::<u64>(), any::<i64>(), any_phase(), rest).prop_map(
-            |(mut producer, timeout_ms, written_at, phase, (last, successor, response))| TransactionRecord {
+        (any_producer(), any::<u64>(), any::<i64>(), any_phase(), rest, any_contents()).prop_map(
+            |(mut producer, timeout_ms, written_at, phase, (last, successor, response), other)| TransactionRecord {
                 producer: {
                     if phase != Phase::Idle {
                         producer.epoch.0 = producer.epoch.0.min(LAST_EPOCH - i16::from(successor.is_none()));
@@ -339,6 +353,7 @@ mod tests {
                 successor: successor.map(ProducerId),
                 pairs: last.map(|last| Box::new(ClientPairs { client: last.next, replaced: Some(last.transaction) })),
                 response,
+                reserved: other.participants,
             },
         )
     }
@@ -394,6 +409,7 @@ mod tests {
                 successor,
                 response: None,
                 pairs: None,
+                reserved: Participants::default(),
             };
             assert_eq!(TransactionRecord::decode(&record.encode()).is_ok(), is_valid, "{record:?}");
         }
@@ -427,6 +443,7 @@ mod tests {
             }),
             successor: Some(ProducerId(13)),
             pairs: None,
+            reserved: Participants::default(),
             response: Some(Box::new(StoredResponse { body: BodyDigest([7; 32]), bytes: Bytes::from_static(b"ok") })),
         };
         let head = [&[1, 4, 15, 0, 0, 0, 0, 0, 0, 0, 9, 1, 2][..], &10u64.to_be_bytes(), &11i64.to_be_bytes()].concat();
@@ -439,12 +456,17 @@ mod tests {
 
         // With the body of the request that is the whole transaction.
         let body = Some(BodyDigest([8; 32]));
-        let phase = Phase::Open(Box::new(Contents { started_at: Timestamp(12), body, participants }));
+        let phase =
+            Phase::Open(Box::new(Contents { started_at: Timestamp(12), body, participants: participants.clone() }));
         let open = TransactionRecord { phase, response: None, ..record };
         let head = [&[1, 1, 23][..], &head[3..]].concat();
         let contents = [&contents[..8], &[8; 32], &contents[8..]].concat();
         assert_eq!(open.encode(), [&head[..], &last, &successor, &contents].concat());
         assert_eq!(TransactionRecord::decode(&open.encode()), Ok(open.clone()));
+
+        let reserving = TransactionRecord { reserved: participants, ..open.clone() };
+        let reserved = &contents[40..];
+        assert_eq!(reserving.encode(), [&[1, 1, 151], &head[3..], &last, &successor, &contents, reserved].concat());
 
         let pairs = ClientPairs { client: Some(producer_of(9, 2)), replaced: Some(producer_of(9, 1)) };
         let of_kafka = TransactionRecord { pairs: Some(Box::new(pairs)), ..open };

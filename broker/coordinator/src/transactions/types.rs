@@ -223,6 +223,15 @@ impl Participants {
         self.partitions.len() * size_of::<TopicPartition>() + groups.sum::<usize>()
     }
 
+    pub(super) fn contains_all(&self, others: &Self) -> bool {
+        self.partitions.is_superset(&others.partitions) && self.groups.is_superset(&others.groups)
+    }
+
+    pub(super) fn add_all(&mut self, others: &Self) {
+        self.partitions.extend(&others.partitions);
+        self.groups.extend(others.groups.iter().cloned());
+    }
+
     /// Removes all of `others`.
     pub(super) fn remove_all(&mut self, others: &Self) {
         for partition in &others.partitions {

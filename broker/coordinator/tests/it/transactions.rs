@@ -9,5 +9,6 @@ mod markers;
 mod model;
 mod producers;
 mod properties;
+mod reservations;
 mod restarts;
 mod rules;

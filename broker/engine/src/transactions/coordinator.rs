@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_cluster::RESERVATION_LEVEL;
 use levada_coordinator::{
     AddError, BodyDigest, Executing, InitError, KafkaTransaction, Now, Producer, Progress, ResolveError,
     TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionState, TransactionStep, TransactionUse,
@@ -243,7 +244,11 @@ impl TransactionsCoordinator {
         durability: Durability,
         add: impl Fn(&mut TransactionCoordinator, Now) -> TransactionStep<Result<(), AddError>>,
     ) -> Result<(), TransactionError> {
+        let allows_reservations = self.context().metadata.image().nodes.feature_level() >= RESERVATION_LEVEL;
         self.request(durability, |machine, now, _| {
+            if allows_reservations {
+                machine.allow_reservations();
+            }
             unless_waiting(machine, producer_of(transaction), |machine| {
                 add(machine, now).map(|result| result.map(Reply::Done).map_err(TransactionError::from))
             })

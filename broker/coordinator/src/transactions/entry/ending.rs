@@ -65,6 +65,7 @@ impl Entry {
 
     /// Decides the outcome of the open transaction, or of the next one, which is empty.
     pub(super) fn decide(&mut self, ctx: &mut Context<'_>, outcome: TransactionOutcome, fences: bool) {
+        self.add_unknown_participants(ctx);
         let contents = match std::mem::replace(&mut self.record.phase, Phase::Idle) {
             Phase::Open(contents) => Some(Box::new(Contents { body: None, ..*contents })),
             Phase::Idle => None,
@@ -76,7 +77,10 @@ impl Entry {
         self.record.pairs = None;
         match outcome {
             TransactionOutcome::Commit => ctx.counts.committed += 1,
-            TransactionOutcome::Abort => ctx.counts.aborted += 1,
+            TransactionOutcome::Abort => {
+                ctx.counts.aborted += 1;
+                self.record.reserved = Participants::default();
+            }
         }
         match contents {
             Some(contents) => {
@@ -133,7 +137,8 @@ impl Entry {
         let next = (!fences).then_some(self.record.producer);
         self.record.last = Some(Ended { transaction, outcome, next });
         self.missing_markers = None;
-        self.changed = true;
+        // The end follows from the outcome, and an id with reservations needs no record until its next one.
+        self.changed |= self.record.reserved.is_empty() || self.record.producer.id != id;
         ctx.completed = true;
         self.become_idle(ctx);
     }

@@ -70,7 +70,7 @@ impl Entry {
     }
 
     /// Whether the transaction of this epoch would be the last one, because no further producer id is reserved.
-    fn lacks_successor(&self) -> bool {
+    pub(super) fn lacks_successor(&self) -> bool {
         self.record.producer.epoch.0 >= LAST_EPOCH && self.record.successor.is_none()
     }
 

@@ -1,0 +1,48 @@
+//! Participants that the transactions of a processor's task add without a record, because earlier ones had them.
+//!
+//! The record lists these *reserved* participants. A coordinator that is loaded does not know which of them the present epoch has
+//! written to, so that epoch's markers go to all of them. An abort and the start of a producer end the reservations.
+
+use super::super::record::Phase;
+use super::{Context, Entry};
+use crate::{Participants, Producer, TransactionOutcome};
+
+/// The most reserved partitions of an id. Each commit stores their list.
+const RESERVED_PARTITIONS_MAX: usize = 128;
+
+impl Entry {
+    /// Adds participants that the open transaction lacks.
+    pub(super) fn add_participants(&mut self, ctx: &mut Context<'_>, new: &Participants) {
+        let reserved = &mut self.record.reserved;
+        if !reserved.contains_all(new) {
+            self.changed = true;
+            let fits = reserved.partitions.union(&new.partitions).count() <= RESERVED_PARTITIONS_MAX;
+            if ctx.allows_reservations && self.id.is_internal() && !self.id.is_of_requests() && fits {
+                reserved.add_all(new);
+            }
+        }
+        self.open_participants(ctx).add_all(new);
+    }
+
+    /// Gives the present epoch all participants that it may have added before the load.
+    pub(super) fn add_unknown_participants(&mut self, ctx: &mut Context<'_>) {
+        if self.has_unknown_participants() {
+            let reserved = self.record.reserved.clone();
+            self.open_participants(ctx).add_all(&reserved);
+        }
+        self.is_epoch_from_load = false;
+    }
+
+    /// Whether the present epoch may have records in participants that it does not list.
+    pub(super) fn has_unknown_participants(&self) -> bool {
+        self.is_epoch_from_load && !self.record.reserved.is_empty() && !self.lacks_successor()
+    }
+
+    /// Whether a task may begin in the present epoch instead of its own. A task that was idle since the load does not know that
+    /// its epoch was aborted for its unknown participants. It begins a transaction only when it has none, so it loses nothing.
+    pub(super) fn may_skip_epoch(&self, outcome: TransactionOutcome, next: Producer) -> bool {
+        self.id.is_internal()
+            && (outcome, next) == (TransactionOutcome::Abort, self.record.producer)
+            && !matches!(self.record.phase, Phase::Ending { .. })
+    }
+}

@@ -1,0 +1,97 @@
+//! The transactions of a processor's task add the participants of earlier ones without a record.
+
+use levada_coordinator::TransactionOutcome::{Abort, Commit};
+use levada_coordinator::{BeginError, Producer, TransactionHandle};
+
+use super::kit::{OPTIONS, TIMEOUT_MS, World, handle, off, participants};
+
+const TASK: &str = "__processor.p.0";
+
+/// Commits a transaction with these partitions and a group. Returns the next producer, and the number of records.
+fn commit(world: &mut World, producer: Producer, partitions: &[u32]) -> (Producer, usize) {
+    let (before, transaction) = (world.written, world.begin(producer).expect("it may begin"));
+    world.add(transaction, partitions).expect("it is open");
+    world.add_group(transaction, "g").expect("it is open");
+    (world.ended(transaction, Commit).expect("it is open"), world.written - before)
+}
+
+/// A coordinator that is loaded while a transaction has partition 0 without a record. Partition 1 and a group are reserved, too.
+fn loaded() -> (World, Producer, TransactionHandle) {
+    let mut world = World::new();
+    world.coordinator.allow_reservations();
+    let first = world.started(TASK);
+    let (producer, _) = commit(&mut world, first, &[0, 1]);
+    let transaction = world.begin(producer).expect("it may begin");
+    world.add(transaction, &[0]).expect("it is open");
+    world.restart();
+    world.write_all();
+    (world, producer, transaction)
+}
+
+#[test]
+fn a_task_stores_only_the_outcome_if_earlier_transactions_had_its_participants() {
+    let many = Vec::from_iter(0..129);
+    for (id, is_allowed, partitions, wanted) in [
+        (TASK, true, &[0, 1][..], 1),
+        (TASK, true, &many[..], 2),
+        (TASK, false, &[0, 1][..], 4),
+        ("of-a-user", true, &[0, 1][..], 4),
+    ] {
+        let mut world = World::new();
+        if is_allowed {
+            world.coordinator.allow_reservations();
+        }
+        let producer = world.started(id);
+        let (producer, _) = commit(&mut world, producer, partitions);
+        let (producer, _) = commit(&mut world, producer, &[2]);
+        assert_eq!(world.marked(handle(off(producer, -1))), Some((participants(&[2], &["g"]), Commit)));
+        assert_eq!(commit(&mut world, producer, partitions).1, wanted, "{id} {is_allowed}");
+    }
+}
+
+#[test]
+fn every_end_after_a_load_reaches_all_reserved_participants() {
+    type End = fn(&mut World, TransactionHandle);
+    let ends: [(End, _); 4] = [
+        (|world, transaction| _ = world.ended(transaction, Commit), Commit),
+        (|world, transaction| _ = world.ended(transaction, Abort), Abort),
+        (|world, _| _ = world.started(TASK), Abort),
+        (|world, _| world.pass(TIMEOUT_MS), Abort),
+    ];
+    for (end, outcome) in ends {
+        let (mut world, _, transaction) = loaded();
+        end(&mut world, transaction);
+        world.write_all();
+        assert_eq!(world.marked(transaction), Some((participants(&[0, 1], &["g"]), outcome)));
+    }
+}
+
+#[test]
+fn a_transaction_with_a_record_also_reaches_the_reserved_participants_after_a_load() {
+    let (mut world, _, transaction) = loaded();
+    world.add(transaction, &[2]).expect("it is open");
+    world.add(transaction, &[1]).expect("it is open");
+    world.restart();
+    world.ended(transaction, Commit).expect("it is open");
+    assert_eq!(world.marked(transaction), Some((participants(&[0, 1, 2], &["g"]), Commit)));
+}
+
+#[test]
+fn a_task_that_was_idle_since_a_load_continues_unless_another_one_has_started() {
+    let (mut world, producer, _) = loaded();
+    assert!(world.open().is_empty());
+    world.pass(TIMEOUT_MS);
+    world.write_all();
+    assert_eq!(world.begin(producer), Ok(handle(off(producer, 1))));
+    world.started(TASK);
+    assert_eq!(world.begin(producer), Err(BeginError::ProducerFenced));
+}
+
+#[test]
+fn an_id_with_reservations_expires_after_a_load() {
+    let (mut world, ..) = loaded();
+    world.pass(TIMEOUT_MS);
+    world.write_all();
+    world.pass(OPTIONS.id_expiration_ms);
+    assert!(world.log.is_empty());
+}
