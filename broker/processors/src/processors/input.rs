@@ -1,10 +1,11 @@
 //! The records of a read, in the form for the steps: without control records.
 
 use std::ops::Range;
+use std::sync::Arc;
 
-use levada_engine::{Fetched, Sections};
+use levada_engine::{EngineHandle, FetchError, Fetched, PartitionHandle, Sections, Topic};
 use levada_extension::{CallBatch, CallRecord, Moment};
-use levada_model::{Offset, TopicName};
+use levada_model::{Offset, TopicName, limits};
 use levada_threads::{CpuWork, run_cpu_work};
 
 /// Records of one partition.
@@ -20,6 +21,20 @@ pub(crate) struct Input {
 }
 
 impl Input {
+    /// Reads a batch of a task. The seed for its modules depends only on its location.
+    pub(super) async fn read(
+        engine: &EngineHandle,
+        topic: &Topic,
+        partition: &Arc<PartitionHandle>,
+        from: Offset,
+        until: Option<Offset>,
+        max_bytes: usize,
+    ) -> Result<Self, FetchError> {
+        let fetched = engine.read(topic, partition, from, limits::MODULE_CALL_RECORDS_MAX, max_bytes).await?;
+        let location = format!("{} {} {from}", topic.id().0, partition.index());
+        Ok(Self::new(topic.name(), fetched, until, engine.moment(Some(location.as_bytes()))).await)
+    }
+
     /// The records of a read, up to an offset.
     pub(crate) async fn new(topic: &TopicName, fetched: Fetched, until: Option<Offset>, moment: Moment) -> Self {
         let bytes = fetched.unpacking_bytes();

@@ -17,6 +17,7 @@ use levada_metadata::{AggregationSpec, FieldSource, ProcessorSpec, ProcessorStep
 use levada_model::ModuleRef;
 use levada_threads::{CpuWork, run_cpu_work};
 
+use super::input::Input;
 use super::outcome::{BatchOutcome, Output, Rejection, StepError};
 use super::scan::Scan;
 
@@ -50,6 +51,13 @@ pub(crate) struct StepResult {
     /// The number of these records.
     pub(crate) records: usize,
     pub(crate) judged: Result<BatchOutcome, StepError>,
+}
+
+/// The records of a read that have passed the steps.
+pub(super) struct SteppedInput {
+    pub(super) input: Input,
+    pub(super) judged: Result<BatchOutcome, StepError>,
+    pub(super) versions: Arc<Versions>,
 }
 
 impl Pipeline {
@@ -122,6 +130,16 @@ impl Pipeline {
         let result =
             versions.user.run(&versions.steps, ModuleWork::Process, move || this.judge_slice(&all, batch)).await;
         result.unwrap_or_else(|busy| StepResult { records, judged: Err(StepError::Busy(busy.reason)) })
+    }
+
+    /// The same for a read, which then ends after these records.
+    pub(super) async fn run_input(self: &Arc<Self>, versions: Arc<Versions>, mut input: Input) -> SteppedInput {
+        if input.batch.sections.is_empty() {
+            return SteppedInput { input, judged: Ok(BatchOutcome::default()), versions };
+        }
+        let StepResult { records, judged } = self.run(&versions, input.batch.clone()).await;
+        input.keep_first(records);
+        SteppedInput { input, judged, versions }
     }
 
     fn judge_slice(&self, versions: &Versions, batch: CallBatch) -> StepResult {

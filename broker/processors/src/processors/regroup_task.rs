@@ -3,7 +3,8 @@
 //!
 //! It always takes the record with the earliest time among the next records of all partitions, so that reading history makes no
 //! record late. All positions are in its one transaction, so an abort repeats all partitions together. No record waits for an empty
-//! partition; one that cannot be read stops the task. Not here: when new records advance stream time (`time_hold`).
+//! partition; one that cannot be read stops the task. The steps of the partitions run at the same time (`read_ahead`). Not here: when
+//! new records advance stream time (`time_hold`).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -123,8 +124,9 @@ impl RegroupTask {
         loop {
             // Also after the last read: a source then shows all records that were stored before those of the batches.
             task.refresh_sources().await?;
-            let filled = self.batches.len();
+            let (filled, mut ahead) = (self.batches.len(), 0);
             for source in 0..task.sources.len() {
+                ahead = self.read_ahead(task, processors, ahead.max(source));
                 if !self.batches.contains_key(&source) && task.sources[source].has_news() {
                     match task.next_batch(processors, source).await? {
                         Continue(batch) => drop(self.batches.insert(source, batch)),
@@ -136,6 +138,16 @@ impl RegroupTask {
                 return Ok(None);
             }
         }
+    }
+
+    /// Starts the jobs for the next batches of the sources from `first` on. Returns the first source that must wait for its job.
+    fn read_ahead(&self, task: &mut Task, processors: &Processors, first: usize) -> usize {
+        let count = task.sources.len();
+        let waiting = (first..count).find(|source| {
+            let next = self.batches.get(source).map_or(task.sources[*source].position.next, |batch| batch.input.next);
+            !task.read_ahead(processors, *source, next)
+        });
+        waiting.unwrap_or(count)
     }
 
     /// Writes the earliest records of the batches, and moves the positions.

@@ -16,6 +16,7 @@ use super::outcome::{BatchOutcome, Output};
 use super::pipeline::Versions;
 use super::positions::Position;
 use super::progress::{Counts, Progress, Report, within};
+use super::read_ahead::ReadAhead;
 
 /// A partition that a task reads.
 pub(super) struct Source {
@@ -28,6 +29,7 @@ pub(super) struct Source {
     /// Whether it may be committed: no record after the position has had an effect.
     pub(super) is_whole: bool,
     pub(super) bisection: Bisection,
+    pub(super) ahead: Option<ReadAhead>,
 }
 
 /// Records of a source that have passed the steps.
@@ -44,7 +46,17 @@ pub(super) struct Batch {
 impl Source {
     pub(super) fn new(topic: Arc<Topic>, partition: Arc<PartitionHandle>, progress: Arc<Progress>) -> Self {
         let (position, counts, bisection) = (Position::at(Offset(0)), Counts::default(), Bisection::default());
-        Self { topic, partition, progress, position, committed: position, counts, is_whole: true, bisection }
+        Self {
+            topic,
+            partition,
+            progress,
+            position,
+            committed: position,
+            counts,
+            is_whole: true,
+            bisection,
+            ahead: None,
+        }
     }
 
     /// Forgets the uncommitted work, and begins at the committed position.

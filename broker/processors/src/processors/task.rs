@@ -25,6 +25,7 @@ use super::control::Control;
 use super::definition::Definition;
 use super::findings::{Findings, Warning, WarningRule};
 use super::halt::{Halt, TaskEnd};
+use super::pace::CommitPace;
 use super::permissions::source_topics;
 use super::pipeline::Pipeline;
 use super::positions::Position;
@@ -36,13 +37,6 @@ use super::types::ProcessorWaiting;
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The waits before a retry.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), RETRY_WAIT_MAX);
-/// The time between two commits is at least this many times the duration of the first one, so that commits use a small part of
-/// a busy machine.
-const COMMIT_PAUSE_FACTOR: u32 = 20;
-/// The limit of that time.
-const COMMIT_PAUSE_MAX: Duration = Duration::from_secs(5);
-/// While fewer commits run, a task that has nothing else to do does not wait for the end of that time.
-const FEW_COMMITS: usize = 4;
 
 /// A processor's document, prepared for its tasks.
 pub(super) struct Plan {
@@ -103,25 +97,13 @@ pub(super) struct Task {
     /// Only a regroup task has more than one.
     pub(super) sources: Vec<Source>,
     pub(super) session: CommitSession,
-    /// When the work must be committed; none without any.
-    due: Option<Instant>,
-    /// The end of the pause after the last commit.
-    pause_end: Instant,
-    /// Whether a commit that is due waits for the end of the pause.
-    is_commit_delayed: bool,
+    pace: CommitPace,
 }
 
 impl Task {
     pub(super) fn new(plan: Arc<Plan>, pipeline: Arc<Pipeline>, sources: Vec<Source>) -> Self {
-        Self {
-            plan,
-            pipeline,
-            sources,
-            session: CommitSession::default(),
-            due: None,
-            pause_end: Instant::now(),
-            is_commit_delayed: false,
-        }
+        let pace = CommitPace::new(Duration::from_millis(plan.spec.commit_interval_ms));
+        Self { plan, pipeline, sources, session: CommitSession::default(), pace }
     }
 
     /// Runs until it is stopped or cannot continue.
@@ -130,6 +112,7 @@ impl Task {
         let end = loop {
             let began = Instant::now();
             let result = self.run_from_committed(&mut work).await;
+            self.sources.iter_mut().for_each(|source| source.ahead = None);
             if let Some(processors) = self.plan.processors.upgrade() {
                 std::mem::take(&mut self.session).abort(&processors).await;
             }
@@ -176,8 +159,7 @@ impl Task {
 
     /// Notes that there is something to commit.
     pub(super) fn note_change(&mut self) {
-        let interval = Duration::from_millis(self.plan.spec.commit_interval_ms);
-        self.due.get_or_insert_with(|| Instant::now() + interval);
+        self.pace.note_change();
     }
 
     /// Gets the ends of the sources from their leaders. Only after this, a source without news has no further records.
@@ -222,13 +204,13 @@ impl Task {
             biased;
             () = self.plan.stopped() => None,
             permits = permits => Some(permits),
-            () = reached(self.next_commit()) => None,
+            () = reached(self.pace.next_commit()) => None,
         }
     }
 
     /// Runs from the committed positions. Returns when it is stopped.
     async fn run_from_committed(&mut self, work: &mut impl Work) -> Result<(), Halt> {
-        self.due = None;
+        self.pace.take_change();
         self.check_topics()?;
         let processors = self.plan.processors.upgrade().ok_or(Halt::Shutdown)?;
         work.open(self, &processors).await?;
@@ -278,12 +260,8 @@ impl Task {
         let commits = match &turn {
             Ok(turn @ (Turn::Done | Turn::Nothing(_) | Turn::Pause(_) | Turn::Commit)) => {
                 self.set_waiting(None);
-                let (now, running) =
-                    (Instant::now(), limits::PROCESSOR_COMMITS_AT_ONCE_MAX - processors.commits.available_permits());
-                let is_due = self.due.is_some_and(|due| due <= now);
-                let is_quiet = matches!(turn, Turn::Nothing(_)) && running < FEW_COMMITS;
-                self.is_commit_delayed = is_due && now < self.pause_end && !is_quiet;
-                matches!(turn, Turn::Commit) || (is_due && !self.is_commit_delayed)
+                let running = limits::PROCESSOR_COMMITS_AT_ONCE_MAX - processors.commits.available_permits();
+                self.pace.decide(matches!(turn, Turn::Nothing(_)), running) || matches!(turn, Turn::Commit)
             }
             // Before a long wait, so that readers get what is done.
             Ok(Turn::Retry(..)) | Err(Halt::Backoff(_) | Halt::Failed(_) | Halt::Finished | Halt::Regroup) => {
@@ -301,7 +279,7 @@ impl Task {
     /// Commits the work, if there is any.
     async fn commit(&mut self, work: &mut impl Work, processors: &Processors) -> Result<(), Halt> {
         assert!(self.is_whole(), "stored outputs are never committed without the position after their inputs");
-        if self.due.take().is_none() {
+        if !self.pace.take_change() {
             return Ok(());
         }
         let began = Instant::now();
@@ -311,9 +289,8 @@ impl Task {
             Halt::Backoff(reason) => Halt::Restart(reason),
             halt => halt,
         })?;
-        let duration = began.elapsed();
-        processors.counters.commits.observe(duration);
-        self.pause_end = began + (duration * COMMIT_PAUSE_FACTOR).min(COMMIT_PAUSE_MAX);
+        processors.counters.commits.observe(began.elapsed());
+        self.pace.note_commit(began);
         if has_findings {
             self.log_findings(processors);
         }
@@ -346,10 +323,6 @@ impl Task {
                 }
             }
         }
-    }
-
-    fn next_commit(&self) -> Option<Instant> {
-        self.due.map(|due| if self.is_commit_delayed { self.pause_end } else { due })
     }
 
     fn is_whole(&self) -> bool {
@@ -399,7 +372,7 @@ impl Task {
             biased;
             () = woken.notified() => {}
             () = self.plan.stopped() => {}
-            () = reached(self.next_commit()) => {}
+            () = reached(self.pace.next_commit()) => {}
             () = reached(wait_max.map(|wait| Instant::now() + wait)) => {}
         }
     }

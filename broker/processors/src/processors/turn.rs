@@ -21,7 +21,7 @@ use super::findings::{WarningRule, excerpt};
 use super::halt::Halt;
 use super::input::Input;
 use super::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
-use super::pipeline::StepResult;
+use super::pipeline::SteppedInput;
 use super::session::Stored;
 use super::source::Batch;
 use super::task::{Task, Turn};
@@ -29,7 +29,7 @@ use super::types::{FailedRecord, ProcessorWaiting};
 
 /// How long a task that must stop waits for the modules of its sink.
 const STORE_WAIT_MAX: Duration = Duration::from_secs(1);
-/// The batches of all sources of a task together have about this size.
+/// The batches of all sources of a task together have about this size, and so have those that it reads ahead.
 const BATCHES_BYTES: usize = 16 << 20;
 
 /// Records that failed together, or one that failed alone.
@@ -47,20 +47,8 @@ impl Task {
         processors: &Processors,
         source: usize,
     ) -> Result<ControlFlow<Turn, Batch>, Halt> {
-        let engine = &processors.engine;
-        let Some(mut input) = self.read(engine, source).await? else { return Ok(Break(Turn::Done)) };
-        let versions = self.pipeline.versions(engine, &self.plan.user).await.map_err(Halt::Backoff)?;
-        let judged = if input.batch.sections.is_empty() {
-            Ok(BatchOutcome::default())
-        } else {
-            let StepResult { records, judged } = tokio::select! {
-                biased;
-                // Nothing is lost: the steps have no effects, and the next task runs them again.
-                () = self.plan.stopped() => return Ok(Break(Turn::Done)),
-                result = self.pipeline.run(&versions, input.batch.clone()) => result,
-            };
-            input.keep_first(records);
-            judged
+        let Some(SteppedInput { input, judged, versions }) = self.run_steps(&processors.engine, source).await? else {
+            return Ok(Break(Turn::Done));
         };
         let mut batch = Batch { source, input, judged: BatchOutcome::default(), outputs: Arc::default(), versions };
         match judged {
@@ -201,16 +189,34 @@ impl Task {
         }
     }
 
+    /// The most bytes of one batch.
+    pub(super) fn batch_bytes(&self) -> usize {
+        limits::READ_BYTES_DEFAULT.min(BATCHES_BYTES / self.sources.len())
+    }
+
+    /// The next records of a source, after the steps; none if the position has moved instead, or the task must stop.
+    async fn run_steps(&mut self, engine: &EngineHandle, source: usize) -> Result<Option<SteppedInput>, Halt> {
+        if let Some(stepped) = self.take_read_ahead(source).await? {
+            return Ok(Some(stepped));
+        }
+        let Some(input) = self.read(engine, source).await? else { return Ok(None) };
+        let versions = self.pipeline.versions(engine, &self.plan.user).await.map_err(Halt::Backoff)?;
+        tokio::select! {
+            biased;
+            // Nothing is lost: the steps have no effects, and the next task runs them again.
+            () = self.plan.stopped() => Ok(None),
+            stepped = self.pipeline.run_input(versions, input) => Ok(Some(stepped)),
+        }
+    }
+
     /// Reads a batch; none if the records were removed or cannot be read. Then the position moves.
     async fn read(&mut self, engine: &EngineHandle, index: usize) -> Result<Option<Input>, Halt> {
-        let bytes = limits::READ_BYTES_DEFAULT.min(BATCHES_BYTES / self.sources.len());
-        let source = &mut self.sources[index];
-        let read = engine
-            .read(&source.topic, &source.partition, source.position.next, limits::MODULE_CALL_RECORDS_MAX, bytes)
-            .await;
+        let (bytes, source) = (self.batch_bytes(), &mut self.sources[index]);
+        let (from, until) = (source.position.next, source.bisection.end());
+        let read = Input::read(engine, &source.topic, &source.partition, from, until, bytes).await;
         source.follow_epoch()?;
-        let (topic, partition, from) = (source.topic.name(), source.partition.index(), source.position.next);
-        let fetched = match read {
+        let (topic, partition) = (source.topic.name(), source.partition.index());
+        let input = match read {
             Err(
                 FetchError::BelowStart { log_start_offset: next, .. }
                 | FetchError::BeyondEnd { high_watermark: next, .. },
@@ -227,9 +233,6 @@ impl Task {
             }
             read => read?,
         };
-        let location = format!("{} {partition} {from}", source.topic.id().0);
-        let moment = engine.moment(Some(location.as_bytes()));
-        let input = Input::new(topic, fetched, source.bisection.end(), moment).await;
         match input.broken.clone().filter(|_| input.next == from) {
             Some(broken) => self.pass_broken(index, broken).map(|()| None),
             None => Ok(Some(input)),

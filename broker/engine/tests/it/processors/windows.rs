@@ -3,6 +3,7 @@
 //! `k@t` is a record with key `k` and time `t`. `k[0,10)=2` is a row.
 
 mod cluster;
+mod commits;
 mod crashes;
 mod errors;
 mod failover;

@@ -121,3 +121,20 @@ async fn regrouped_records_are_deleted_after_they_are_processed() {
     assert!(groups.log_start_offset > Offset(0), "{groups:?}");
     assert_eq!(broker.state().await, ["a[0,10)=60"]);
 }
+
+#[tokio::test]
+async fn the_steps_of_several_partitions_run_at_once_and_their_records_stay_in_the_order_of_time() {
+    let broker = Broker::new(3).await;
+    modules::put(&broker, "f", module(&["transform"], json!({ "gated": true }))).await;
+    for partition in 0..3 {
+        let times = (0..10).map(|n| (n * 3 + i64::from(partition)) * 10);
+        produce(&broker, "in", in_partition(partition, times.map(|time| event("a", time)))).await;
+    }
+    broker.host.hold(true);
+    put(&broker, ProcessorSpec { steps: vec![transform("f")], ..aggregating(by_pointer(count())) }).await;
+    until("the module has a call for each partition", async || broker.host.0.calls.lock().len() == 3).await;
+    broker.host.hold(false);
+    broker.catch_up().await;
+    assert_eq!(broker.rows().await, Vec::from_iter((0..30).map(|n| format!("a[{},{})=1", n * 10, n * 10 + 10))));
+    assert_eq!(broker.host.0.calls.lock().len(), 3, "no batch passes the steps twice");
+}

@@ -1,0 +1,78 @@
+//! When tasks commit, and how many writes a commit needs one after the other. All in simulated time.
+
+use levada_cluster::RESERVATION_LEVEL;
+use tokio::time::Instant;
+
+use super::cluster::{catch_up, start};
+use super::*;
+use crate::cluster::{Cluster, pass, simulate};
+
+/// Each append waits this long for its sync, and nothing else takes time. So a duration is a number of rounds of syncs.
+const ROUND: Duration = Duration::from_millis(20);
+
+#[test]
+fn a_single_record_passes_a_regrouped_count_in_three_rounds_of_syncs_for_each_task() {
+    // Without reservations, a task first adds its partitions, and then its group.
+    for (level, wanted) in [(RESERVATION_LEVEL, 6), (RESERVATION_LEVEL - 1, 10)] {
+        simulate(1, async move {
+            let cluster = Cluster::start_with(1, move |_, options| {
+                (options.linger, options.cluster.feature_level) = (ROUND, level);
+            });
+            let cluster = cluster.await;
+            let engine = cluster.node(1);
+            create(&engine, "in", 2, &[("retention.ms", json!(-1))]).await;
+            create(&engine, "out", 1, &[("retention.ms", json!(-1))]).await;
+            put(&engine, ProcessorSpec { commit_interval_ms: 1_000, ..aggregating(by_pointer(count())) }).await;
+            let mut rounds = Vec::new();
+            for count in 1..=3 {
+                pass(Duration::from_secs(10)).await;
+                offsets(&produce(&engine, "in", records("a@1")).await);
+                let stored_at = Instant::now();
+                while rows(&engine).await.len() < count {
+                    pass(Duration::from_millis(1)).await;
+                }
+                rounds.push(stored_at.elapsed().as_millis() / ROUND.as_millis());
+            }
+            assert_eq!(rounds[1..], [wanted; 2], "level {level}");
+        });
+    }
+}
+
+#[test]
+fn a_steady_load_has_one_commit_for_each_interval() {
+    simulate(2, async {
+        let cluster = start(1, 1).await;
+        let engine = cluster.node(1);
+        put(&engine, ProcessorSpec { commit_interval_ms: 100, ..aggregating(count()) }).await;
+        pass(Duration::from_secs(60)).await;
+        for _ in 0..200 {
+            offsets(&produce(&engine, "in", records("a@1")).await);
+            pass(Duration::from_millis(10)).await;
+        }
+        catch_up(&engine).await;
+        let commits = engine.stats().transactions_committed;
+        assert!((20..=26).contains(&commits), "{commits} commits for 20 intervals and a few saved ones");
+        assert_eq!(rows(&engine).await.len(), 200);
+    });
+}
+
+#[test]
+fn rows_of_a_transaction_that_its_coordinator_has_not_stored_are_aborted_after_a_kill() {
+    simulate(3, async {
+        let cluster = start(1, 1).await;
+        let engine = cluster.node(1);
+        put(&engine, ProcessorSpec { commit_interval_ms: 5_000, ..aggregating(count()) }).await;
+        pass(Duration::from_secs(6)).await;
+        for _ in 0..2 {
+            offsets(&produce(&engine, "in", records("a@1")).await);
+            pass(Duration::from_millis(100)).await;
+        }
+        let sink = engine.describe_topic(&me(), &name("out")).expect("there").partitions.remove(0);
+        assert_eq!((sink.last_stable_offset, sink.high_watermark), (Offset(2), Offset(3)), "the second row is open");
+        drop(engine);
+        cluster.kill(1);
+        cluster.restart(1).await;
+        catch_up(&cluster.node(1)).await;
+        assert_eq!(rows(&cluster.node(1)).await, ["a[0,10)=1", "a[0,10)=2"]);
+    });
+}
