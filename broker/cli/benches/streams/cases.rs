@@ -69,6 +69,43 @@ pub(crate) fn hopping(setting: &Setting<'_>) {
     fewer.count("hopping 5 min / 5 s, every change (60 rows a record)", HOPPING);
 }
 
+/// A count whose records change their partition. Wall time shows how many cores it uses.
+pub(crate) fn regroup(setting: &Setting<'_>) {
+    Loaded::keyed(setting.dir, setting, 4).count("tumbling count, regrouped from 4 partitions", TUMBLING);
+}
+
+/// One record at a time through an idle count that regroups: from its request until its row can be read.
+#[expect(clippy::disallowed_methods, reason = "the processor must be idle before each record")]
+pub(crate) fn single(setting: &Setting<'_>) {
+    /// Longer than stream time is held, and than the commits of its release take.
+    const SILENCE: Duration = Duration::from_millis(2_500);
+    let broker = start(setting.dir);
+    create(&broker, "in", 2);
+    create(&broker, "out", 1);
+    put(&broker, counting(TUMBLING));
+    let (mut next, mut measured) = (0, [const { Vec::new() }; 3]);
+    for round in 0..=3 * setting.turns {
+        let (before, begun) = (syncs(&broker), Instant::now());
+        store(&broker, &orders::values(2 * round..2 * round + 1));
+        loop {
+            let read = broker.get(&format!("/v1/topics/out/partitions/0/records?offset={next}&wait_ms=10000"));
+            next = read["next_offset"].as_u64().expect("an offset");
+            if !read["records"].as_array().expect("records").is_empty() {
+                break;
+            }
+        }
+        measured[0].push(begun.elapsed().as_secs_f64() * 1e3);
+        measured[1].push(syncs(&broker) - before);
+        thread::sleep(SILENCE);
+        measured[2].push(syncs(&broker) - before);
+    }
+    // The first record also waits for the start of the tasks.
+    let [ms, until_row, all] = measured.map(|mut values| median(values.split_off(1)));
+    let figure =
+        format!("its row after {ms:.1} ms and {until_row} syncs, its own included; {all} with the release of its time");
+    table::figure("a single record through a regrouped count", &figure);
+}
+
 /// The duration of commits, from the broker's own histogram.
 pub(crate) fn commit(setting: &Setting<'_>) {
     let broker = start(setting.dir);
@@ -127,15 +164,11 @@ pub(crate) fn restore(setting: &Setting<'_>) {
 /// The same count in more and more partitions.
 pub(crate) fn tasks(setting: &Setting<'_>) {
     for partitions in [1, 100, 1000] {
-        let (broker, values) = (start(&setting.dir.join(partitions.to_string())), orders::values(0..setting.records));
-        create(&broker, "in", partitions);
-        for values in values.chunks(REQUEST_RECORDS) {
-            broker.ask(Method::POST, "/v1/topics/in/records", "application/json", orders::keyed(values));
-        }
+        let loaded = Loaded::keyed(&setting.dir.join(partitions.to_string()), setting, partitions);
         let mut document = counting(TUMBLING);
         document["group_by"] = json!("key");
         let what = format!("tumbling count by key, number of tasks {partitions}, with their creation");
-        Loaded { broker, values, partitions, turns: 1 }.rate(&what, &document, |values| TUMBLING.fold(values));
+        Loaded { turns: 1, ..loaded }.rate(&what, &document, |values| TUMBLING.fold(values));
     }
 }
 
@@ -145,6 +178,16 @@ impl Loaded {
         create(&broker, "in", 1);
         store(&broker, &values);
         Self { broker, values, partitions: 1, turns: setting.turns }
+    }
+
+    /// With each order in the partition of its customer.
+    fn keyed(dir: &Path, setting: &Setting<'_>, partitions: u32) -> Self {
+        let (broker, values) = (start(dir), orders::values(0..setting.records));
+        create(&broker, "in", partitions);
+        for values in values.chunks(REQUEST_RECORDS) {
+            broker.ask(Method::POST, "/v1/topics/in/records", "application/json", orders::keyed(values));
+        }
+        Self { broker, values, partitions, turns: setting.turns }
     }
 
     fn count(&self, what: &str, count: Count) -> f64 {
@@ -163,7 +206,8 @@ impl Loaded {
             create(broker, "out", self.partitions);
             let (begun, cpu_before) = (Instant::now(), broker.server.cpu_seconds());
             put(broker, document.clone());
-            let processor = wait_for(broker, "records_in", values.len() as u64);
+            wait_for(broker, "records_in", values.len() as u64);
+            let processor = wait_for(broker, "records_out", rows);
             cpu.push(broker.server.cpu_seconds() - cpu_before);
             wall.push(begun.elapsed().as_secs_f64());
             assert_eq!(total(&processor, "records_out"), rows, "{what}: the loop and the processor agree");
@@ -225,6 +269,11 @@ fn wait_for(broker: &Broker, field: &str, expected: u64) -> Value {
         let tasks = processor["tasks"].as_array().map_or(0, Vec::len) as u64;
         thread::sleep(Duration::from_millis(10 + tasks / 4));
     }
+}
+
+fn syncs(broker: &Broker) -> f64 {
+    let metrics = broker.text(Method::GET, "/metrics", "", Vec::new());
+    metrics.lines().find_map(|line| line.strip_prefix("levada_syncs_total ")?.parse().ok()).expect("the metric")
 }
 
 fn total(processor: &Value, field: &str) -> u64 {

@@ -1,8 +1,8 @@
 //! Processors in the whole program, from log to sink with exactly-once and `fsync`: `cargo bench --bench streams`.
 //!
-//! `-- NAME…` runs only the named ones of: filter, tumbling, hopping, commit, restore, restore-large (it needs 4 GiB of memory),
-//! tasks. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales all of them, `LEVADA_BENCH_TURNS` (default 3) says how often a rate is
-//! measured, and `LEVADA_BENCH_IN` is a folder on the disk under test (default: the target folder).
+//! `-- NAME…` runs only the named ones of: filter, tumbling, hopping, regroup, commit, single, restore, restore-large (it needs 4 GiB
+//! of memory), tasks. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales them, `LEVADA_BENCH_TURNS` (default 3) says how often a
+//! rate is measured, and `LEVADA_BENCH_IN` is a folder on the disk under test (default: the target folder).
 
 #[path = "../modules/broker.rs"]
 mod broker;
@@ -23,11 +23,13 @@ type Case = fn(&Setting<'_>);
 
 fn main() {
     let (turns, records) = (number("LEVADA_BENCH_TURNS", 3), number("LEVADA_BENCH_RECORDS", 1_000_000));
-    let all: [(&str, Case); 7] = [
+    let all: [(&str, Case); 9] = [
         ("filter", cases::filter),
         ("tumbling", cases::tumbling),
         ("hopping", cases::hopping),
+        ("regroup", cases::regroup),
         ("commit", cases::commit),
+        ("single", cases::single),
         ("restore", cases::restore),
         ("restore-large", |setting| cases::restore(&Setting { records: 10 * setting.records, turns: 1, ..*setting })),
         ("tasks", cases::tasks),
