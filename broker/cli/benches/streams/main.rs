@@ -1,7 +1,7 @@
 //! Processors in the whole program, from log to sink with exactly-once and `fsync`: `cargo bench --bench streams`.
 //!
-//! `-- NAME…` runs only the named ones of: filter, tumbling, hopping, regroup, commit, single, restore, restore-large (it needs 4 GiB
-//! of memory), tasks. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales them, `LEVADA_BENCH_TURNS` (default 3) says how often a
+//! `-- NAME…` runs only the named ones of: filter, tumbling, hopping, regroup, commit, single, restore, restore-large (it needs
+//! 4 GiB of memory), tasks. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales them, `LEVADA_BENCH_TURNS` (default 3) says how often a
 //! rate is measured, and `LEVADA_BENCH_IN` is a folder on the disk under test (default: the target folder).
 
 #[path = "../modules/broker.rs"]

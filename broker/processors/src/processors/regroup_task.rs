@@ -3,8 +3,8 @@
 //!
 //! It always takes the record with the earliest time among the next records of all partitions, so that reading history makes no
 //! record late. All positions are in its one transaction, so an abort repeats all partitions together. No record waits for an empty
-//! partition; one that cannot be read stops the task. The steps of the partitions run at the same time (`read_ahead`). Not here: when
-//! new records advance stream time (`time_hold`).
+//! partition; one that cannot be read stops the task. The steps of the partitions run at the same time (`read_ahead`). Not here:
+//! when new records advance stream time (`time_hold`).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
