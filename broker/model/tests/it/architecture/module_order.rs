@@ -68,6 +68,7 @@ const ORDERS: &[Order] = &[
         folder: "runtime/streams/src",
         parent: &[],
         modules: &[
+            "inline",
             "types",
             "text",
             "calls",
