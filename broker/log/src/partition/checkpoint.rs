@@ -92,6 +92,8 @@ pub(super) struct CheckpointFile {
     next_slot: u64,
     /// Whether the newest slot's log start may be on the disk in no slot yet.
     is_start_unsure: bool,
+    /// Whether the newest slot that was read may be in the page cache alone, as after a kill.
+    is_newest_unsure: bool,
     /// Whether the newest slot that was read has all epochs of the log.
     has_all_epochs: bool,
 }
@@ -105,6 +107,7 @@ impl CheckpointFile {
             sequence: 0,
             next_slot: 0,
             is_start_unsure: false,
+            is_newest_unsure: false,
             has_all_epochs: false,
         }
     }
@@ -136,6 +139,7 @@ impl CheckpointFile {
         }
         // After a kill, the newest slot may be in the page cache alone. The other one was synced.
         this.is_start_unsure = starts.len() < 2 || starts[0] != starts[1];
+        this.is_newest_unsure = newest.as_ref().is_some_and(|newest| !newest.clean);
         this.has_all_epochs = newest.is_some() && damaged_slots == 0;
         Ok((this, newest))
     }
@@ -153,6 +157,9 @@ impl CheckpointFile {
 
     /// Writes the checkpoint without a sync. A power cut may take it back to the last one that was synced.
     pub(super) fn note(&mut self, storage: &dyn Storage, checkpoint: &Checkpoint) -> Result<(), StorageError> {
+        if self.is_newest_unsure {
+            self.sync(storage)?;
+        }
         self.sequence += 1;
         let bytes = encode(checkpoint, self.sequence);
         let file = self.file(storage)?;
@@ -163,8 +170,15 @@ impl CheckpointFile {
     /// Writes the checkpoint and syncs it. The name in the directory is the caller's duty.
     pub(super) fn save(&mut self, storage: &dyn Storage, checkpoint: &Checkpoint) -> Result<(), StorageError> {
         self.note(storage, checkpoint)?;
-        self.file(storage)?.sync_data().map_err(StorageError::at("sync", &self.path))?;
+        self.sync(storage)?;
         self.next_slot = 1 - self.next_slot;
+        Ok(())
+    }
+
+    /// Makes both slots durable as they are.
+    pub(super) fn sync(&mut self, storage: &dyn Storage) -> Result<(), StorageError> {
+        self.file(storage)?.sync_data().map_err(StorageError::at("sync", &self.path))?;
+        self.is_newest_unsure = false;
         Ok(())
     }
 

@@ -48,7 +48,7 @@ pub(super) fn open(
     trust_clean_marker: bool,
 ) -> Result<(Found, Recovery), OpenError> {
     let listing = list_or_create(state)?;
-    let (file, checkpoint) = if listing.has_checkpoint {
+    let (mut file, checkpoint) = if listing.has_checkpoint {
         CheckpointFile::open(&*state.storage, &state.dir)?
     } else {
         (CheckpointFile::new(&state.dir), None)
@@ -72,7 +72,7 @@ pub(super) fn open(
     let unknown = identity::check(state, &listing, checkpoint.as_ref())?;
     let has_all_epochs = file.has_all_epochs();
     let mut opening = Opening { state, listing, checkpoint, has_all_epochs, now, recovery: Recovery::default() };
-    opening.remove_leftovers()?;
+    opening.remove_leftovers(&mut file)?;
     let found = opening.open(file, trust_clean_marker)?;
     let segments = state.segments();
     let sealed = &segments[..segments.len() - 1];
@@ -150,7 +150,7 @@ struct Tail {
 impl Opening<'_> {
     /// Finishes or removes what a crash left: swaps of a compaction, files being written, segments below the log start,
     /// indexes without a segment.
-    fn remove_leftovers(&mut self) -> Result<(), StorageError> {
+    fn remove_leftovers(&mut self, file: &mut CheckpointFile) -> Result<(), StorageError> {
         let dir = &self.state.dir;
         let storage = &*self.state.storage;
         let epochs = self.checkpoint.as_ref().map(|checkpoint| checkpoint.epochs.clone()).unwrap_or_default();
@@ -160,6 +160,10 @@ impl Opening<'_> {
         }
         let log_start = self.log_start();
         let below = self.listing.segments.windows(2).take_while(|pair| pair[1] <= log_start).count();
+        if below > 0 {
+            // After a kill, the log start may not be durable yet.
+            file.sync(storage)?;
+        }
         for base in self.listing.segments.drain(..below) {
             remove(storage, &Kind::Log.path(dir, base))?;
         }

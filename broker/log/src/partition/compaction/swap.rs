@@ -96,6 +96,8 @@ pub(in crate::partition) fn finish_all(
     }
     for base in std::mem::take(&mut listing.swap_indexes) {
         if listing.segments.binary_search(&base).is_ok() {
+            // After a kill, the segment's name may not be durable yet.
+            sync_dir(storage, dir)?;
             finish_index(storage, dir, base)?;
         } else {
             recovery::remove(storage, &Kind::SwapIndex.path(dir, base))?;
