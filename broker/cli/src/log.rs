@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use levada_log::{Batch, RecordRef, SegmentFile, SegmentScan, Stretch, segment_files};
+use levada_log::{Batch, JOURNAL_FILE, JournalContents, RecordRef, SegmentFile, SegmentScan, Stretch, segment_files};
 use levada_model::{Compression, Offset, TimestampType};
 use serde::Serialize;
 
@@ -51,10 +51,32 @@ pub(crate) fn run(command: LogCommand, printer: Printer) -> anyhow::Result<ExitC
     if segments.is_empty() {
         anyhow::bail!("no segments in {}: expected files named with 20 digits and .log", path.display());
     }
+    let journal = journal_of(path)?;
+    if let Some((path, contents)) = journal.as_ref().filter(|(_, contents)| !contents.entries.is_empty()) {
+        let (path, count) = (path.display(), contents.entries.len());
+        note(format!(
+            "{path} has {count} appends that the segments may lack after a power failure; they are not listed here: \
+             start the broker and stop it, which writes them to the segments"
+        ));
+    }
     match command {
         LogCommand::Dump(Dump { records, .. }) => dump(&segments, records, printer),
-        LogCommand::Verify(_) => verify(&segments, printer),
+        LogCommand::Verify(_) => verify(&segments, journal.as_ref(), printer),
     }
+}
+
+/// The journal of the data directory that a path is in, if it has one.
+fn journal_of(path: &Path) -> anyhow::Result<Option<(PathBuf, JournalContents)>> {
+    let path = fs::canonicalize(path).with_context(|| path.display().to_string())?;
+    let data_dir = path.ancestors().find(|dir| dir.join("metadata.redb").is_file());
+    let Some(path) = data_dir.map(|dir| dir.join(JOURNAL_FILE)).filter(|path| path.is_file()) else { return Ok(None) };
+    let mut contents = JournalContents::read(&path)?;
+    if !contents.damage.is_empty() {
+        // What a running broker wrote during the read looks damaged, but not twice.
+        let again = JournalContents::read(&path)?;
+        contents.damage.retain(|damage| again.damage.contains(damage));
+    }
+    Ok(Some((path, contents)))
 }
 
 /// The segment at a path, or all segments below a directory in the order of directory and offset.
@@ -336,8 +358,18 @@ struct DamageLine<'a> {
     detail: String,
 }
 
-fn verify(segments: &[SegmentFile], mut printer: Printer) -> anyhow::Result<ExitCode> {
+fn verify(
+    segments: &[SegmentFile],
+    journal: Option<&(PathBuf, JournalContents)>,
+    mut printer: Printer,
+) -> anyhow::Result<ExitCode> {
     let mut report = Report::default();
+    if let Some((path, contents)) = journal {
+        for range in &contents.damage {
+            let detail = "the journal is damaged, so the broker does not start".to_owned();
+            report.damage.push(damage(path, range.start, range.end - range.start, None, None, detail));
+        }
+    }
     for segment in segments {
         verify_segment(segment, &mut report).with_context(|| segment.path.display().to_string())?;
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use levada_extension::ModuleHost;
 use levada_log::Storage;
-use levada_membership::{ClusterOptions, Membership, NodeFailure};
+use levada_membership::{ClusterOptions, Membership, NodeFailure, ReplicatedMetadata};
 use levada_model::{Clock, ClusterId, NodeId};
 use levada_partition::{DirectoryOptions, LogThreads, StopReason};
 use levada_replicas::Replicas;
@@ -64,6 +64,9 @@ pub struct EngineOptions {
     pub log_files_max: usize,
     /// The largest file that the process may write, if that is limited: no segment grows beyond it.
     pub file_bytes_max: Option<u64>,
+    /// The size at which the journal of small appends is emptied, at most [`JOURNAL_BYTES_MAX`](levada_log::JOURNAL_BYTES_MAX);
+    /// zero: each partition syncs its own segment.
+    pub journal_bytes: u64,
     /// How long a partition waits for more appends before it writes and syncs them together; zero: not at all.
     pub linger: Duration,
     /// The settings of consumer groups.
@@ -94,6 +97,7 @@ impl EngineOptions {
             log_files_max: usize::MAX,
             cluster: Default::default(),
             file_bytes_max: None,
+            journal_bytes: 32 << 10,
             linger: Duration::ZERO,
             groups: GroupOptions::default(),
             modules: None,
@@ -233,8 +237,8 @@ impl Engine {
         self.parts.compaction.run();
     }
 
-    /// Hands over, refuses new appends, writes and syncs the accepted ones, wakes waiting readers, closes every log and creates the
-    /// marker of a clean shutdown.
+    /// Hands over, refuses new appends, writes and syncs the accepted ones, wakes waiting readers, closes every log and the journal,
+    /// and creates the marker of a clean shutdown.
     ///
     /// # Errors
     /// When a log could not be closed; the next start recovers.
@@ -304,12 +308,18 @@ impl Parts {
         if let Some(error) = results.into_iter().find_map(Result::err) {
             return Err(CloseError(error.to_string()));
         }
+        let (storage, data_dir) = (&**context.directory.storage(), &context.data_dir);
+        if let Some(journal) = context.directory.journal() {
+            let closed = journal.close(&|| {
+                ReplicatedMetadata::lower_journal_format(storage, data_dir).map_err(|error| error.to_string())
+            });
+            closed.map_err(CloseError)?;
+        }
         if !self.are_logs_sound.load(Ordering::Acquire) {
             return Ok(());
         }
         context.save_time(true);
-        start::leave_clean_marker(&**context.directory.storage(), &context.data_dir)
-            .map_err(|error| CloseError(error.to_string()))
+        start::leave_clean_marker(storage, data_dir).map_err(|error| CloseError(error.to_string()))
     }
 }
 

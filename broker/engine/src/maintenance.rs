@@ -1,9 +1,11 @@
 //! Maintenance at every interval: segments roll by age, retention removes segments, `page-cache` topics are synced so
-//! that recovery stays short, empty retiring partitions are dropped, and copies that were kept aside are removed.
+//! that recovery stays short, the journal is emptied, empty retiring partitions are dropped, and copies
+//! that were kept aside are removed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_log::Journal;
 use levada_partition::LogDirectory;
 use levada_threads::run_blocking;
 use tokio::time::{self, Instant, MissedTickBehavior, sleep_until};
@@ -86,4 +88,6 @@ fn maintain_logs(context: &Context) {
             Ok(_) => (),
         }
     }
+    // Its segments have just been synced.
+    context.directory.empty_journal(Journal::empty);
 }

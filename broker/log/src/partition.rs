@@ -13,6 +13,7 @@ mod epochs;
 mod error;
 mod identity;
 mod index;
+mod journal;
 mod last_records;
 mod listing;
 mod reader;
@@ -32,6 +33,7 @@ pub use compaction::{
 };
 pub use error::{AppendError, OpenError, ReadError};
 pub use identity::LogIdentity;
+pub use journal::{JOURNAL_BYTES_MAX, JOURNAL_FILE, Journal, JournalContents, JournalEntry, JournalHost};
 pub use last_records::AbortedBatches;
 pub use reader::LogReader;
 pub use scan::{SegmentFile, SegmentScan, Stretch, segment_files};

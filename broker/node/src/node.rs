@@ -296,6 +296,7 @@ fn engine_options(
         compaction_memory_bytes: settings.compaction_memory_bytes,
         log_files_max,
         file_bytes_max: raise_file_size_limit(),
+        journal_bytes: levada_log::JOURNAL_BYTES_MAX,
         linger: settings.linger,
         groups: GroupOptions {
             initial_rebalance_delay: settings.group_initial_rebalance_delay,

@@ -41,7 +41,7 @@ pub struct PartitionCounters {
     pub append_latencies: LatencyCounters,
     /// Groups of appends written, with one write call each.
     pub groups_written: Counter,
-    /// Syncs of segment files.
+    /// Syncs of records: of a segment file, or of the journal for many partitions.
     pub syncs: Counter,
     /// Appends that were recognised as duplicates.
     pub duplicates: Counter,

@@ -2,13 +2,13 @@
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use levada_cluster::ClusterTiming;
 use levada_log::{
-    CompactionOptions, LogIdentity, LogOptions, OpenError, PartitionLog, Recovery, Storage, StorageError,
+    CompactionOptions, Journal, LogIdentity, LogOptions, OpenError, PartitionLog, Recovery, Storage, StorageError,
 };
 use levada_model::{
     ByteBudget, Clock, Durability, PartitionIndex, Tick, TimeRange, Timestamp, TopicConfig, TopicId, limits,
@@ -20,6 +20,7 @@ use crate::PartitionCounters;
 use crate::clock_guard::ClockGuard;
 use crate::counted_storage::CountedStorage;
 use crate::hang::HangDetector;
+use crate::journal::{DirectoryHost, partition_dir};
 use crate::log_threads::{LogThreads, RunQueue};
 use crate::open_files::OpenFiles;
 use crate::partition::TailCacheBudget;
@@ -62,6 +63,7 @@ pub struct LogDirectory {
     producer_expiration: Duration,
     compaction_memory_bytes: usize,
     file_bytes_max: u64,
+    journal: OnceLock<Arc<Journal>>,
     producer_memory: ByteBudget,
     #[cfg(feature = "sim")]
     faults: levada_log::PlantedFaults,
@@ -125,6 +127,7 @@ impl LogDirectory {
             producer_expiration: options.producer_expiration,
             compaction_memory_bytes: options.compaction_memory_bytes,
             file_bytes_max: options.file_bytes_max.unwrap_or(u64::MAX),
+            journal: OnceLock::new(),
             producer_memory: ByteBudget::new(limits::PRODUCER_MEMORY_BYTES_MAX, 0),
             #[cfg(feature = "sim")]
             faults: levada_log::PlantedFaults::default(),
@@ -165,12 +168,43 @@ impl LogDirectory {
         PartitionLog::open(storage, path, identity, options, now, trust_clean_marker)
     }
 
-    /// The files that its logs hold open.
+    /// Replays the journal, before any log is opened. From then on small appends share it, until it has `bytes_max`; zero: none do.
+    /// `is_expected` and `raise_format` are those of [`Journal::open`] and its host. Blocks.
+    ///
+    /// # Errors
+    /// As [`Journal::open`].
+    pub fn open_journal(
+        &self,
+        bytes_max: u64,
+        is_expected: bool,
+        raise_format: Box<dyn Fn() -> bool + Send + Sync>,
+    ) -> Result<(), OpenError> {
+        let host = Box::new(DirectoryHost { logs_dir: self.logs_dir(), raise_format });
+        let journal = Journal::open(self.storage.clone(), &self.data_dir, bytes_max, is_expected, host)?;
+        assert!(self.journal.set(Arc::new(journal)).is_ok(), "the journal is opened once");
+        Ok(())
+    }
+
+    /// The journal, once it is open.
+    pub fn journal(&self) -> Option<&Arc<Journal>> {
+        self.journal.get()
+    }
+
+    /// Empties the journal in one of its ways, such as [`Journal::empty`]. A failure fences the directory. Blocks.
+    pub fn empty_journal(&self, empty: fn(&Journal) -> Result<(), Arc<StorageError>>) {
+        match self.journal().map(|journal| empty(journal)) {
+            Some(Err(error)) if error.is_out_of_files() => tracing::warn!(%error, "the journal is emptied later"),
+            Some(Err(error)) => drop(self.fence(&error)),
+            Some(Ok(())) | None => (),
+        }
+    }
+
     /// One permit for each read of a log file that may run.
     pub(crate) fn file_reads(&self) -> &Semaphore {
         &self.file_reads
     }
 
+    /// The files that its logs hold open.
     pub(crate) fn open_files(&self) -> &OpenFiles {
         &self.open_files
     }
@@ -248,7 +282,7 @@ impl LogDirectory {
 
     /// Where one partition's log is.
     pub fn partition_dir(&self, topic: TopicId, partition: PartitionIndex) -> PathBuf {
-        self.topic_dir(topic).join(partition.to_string())
+        partition_dir(&self.logs_dir(), topic, partition)
     }
 
     /// A log's options. A retiring partition rolls at every maintenance, so that retention can remove all of it.

@@ -10,6 +10,7 @@ mod directory;
 mod error;
 mod hang;
 mod isolation;
+mod journal;
 mod latency;
 mod log_threads;
 mod open_files;

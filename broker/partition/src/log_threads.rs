@@ -2,6 +2,7 @@
 //!
 //! A sync waits for the device and not for a core, so there are more threads than cores
 //! (`broker/docs/design/log.md#one-writer-for-each-partition`).
+//! Small appends are stored in rounds, which share a sync; those that arrive during one form the next.
 //! In a [simulation](levada_threads::Simulation) no thread runs: each job has a task, and a caller that waits for a job runs it itself.
 
 mod fair_queue;
@@ -12,17 +13,22 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use levada_log::Journal;
 use levada_model::{TopicId, Vital};
 use levada_threads::is_simulated;
 use parking_lot::{Condvar, Mutex};
 use tokio::time;
 
 use crate::hang::HangChecks;
-use crate::partition::ReceivedReply;
+use crate::partition::{ReceivedReply, store_round};
 use crate::{LogDirectory, Partition};
 use fair_queue::FairQueue;
 
 const LOG_THREADS: usize = 16;
+/// Most jobs of a round. It limits how long the first one waits, and how far the journal exceeds its size.
+const ROUND_JOBS_MAX: usize = 128;
+/// Most rounds at once that have one job and sync its segment. So two clients do not wait for each other.
+const LONE_ROUNDS_MAX: usize = 2;
 
 /// What a log thread does for a partition.
 pub(crate) enum Job {
@@ -45,14 +51,25 @@ pub(crate) struct RunQueue {
 
 #[derive(Default)]
 struct State {
-    /// Jobs with the end of their linger, in order.
-    lingering: VecDeque<(Instant, Arc<Partition>, Job)>,
+    /// Jobs with the end of their linger, in order, and whether they are for a round.
+    lingering: VecDeque<(Instant, Arc<Partition>, Job, bool)>,
     /// Jobs that wait only for a thread. One request can schedule thousands, and other topics must not wait for them all.
     ready: FairQueue<TopicId, (Arc<Partition>, Job)>,
+    /// Jobs that wait for the next round.
+    small: FairQueue<TopicId, (Arc<Partition>, Job)>,
+    lone_rounds: usize,
+    /// Whether a round runs that syncs the journal.
+    has_shared_round: bool,
     /// Jobs wait no longer than for a thread.
     skips_linger: bool,
     /// The threads end when no job is left.
     is_stopping: bool,
+}
+
+/// What a log thread does next.
+enum Turn {
+    Alone(Arc<Partition>, Job),
+    Round { jobs: Vec<(Arc<Partition>, Job)>, is_shared: bool },
 }
 
 /// The running log threads. They end when this is dropped, after all scheduled jobs.
@@ -66,9 +83,33 @@ pub struct LogThreads {
 impl State {
     /// Makes the first lingering job ready, if its linger ends at a time that `is_due`. Returns whether it did.
     fn end_linger(&mut self, is_due: impl Fn(Instant) -> bool) -> bool {
-        let Some((_, partition, job)) = self.lingering.pop_front_if(|(at, ..)| is_due(*at)) else { return false };
-        self.ready.push(partition.key().0, (partition, job));
-        true
+        let due = self.lingering.pop_front_if(|(at, ..)| is_due(*at));
+        due.map(|(_, partition, job, is_for_round)| self.add(partition, job, is_for_round)).is_some()
+    }
+
+    fn add(&mut self, partition: Arc<Partition>, job: Job, is_for_round: bool) {
+        let queue = if is_for_round { &mut self.small } else { &mut self.ready };
+        queue.push(partition.key().0, (partition, job));
+    }
+
+    fn is_round_due(&self) -> bool {
+        !self.small.is_empty() && !self.has_shared_round && self.lone_rounds < LONE_ROUNDS_MAX
+    }
+
+    /// Whether one more thread has something to do, or a linger to wait for.
+    fn needs_thread(&self) -> bool {
+        self.is_round_due() || !self.ready.is_empty() || !self.lingering.is_empty()
+    }
+
+    fn take_turn(&mut self) -> Option<Turn> {
+        if !self.is_round_due() {
+            return self.ready.pop().map(|(partition, job)| Turn::Alone(partition, job));
+        }
+        let jobs: Vec<_> = std::iter::from_fn(|| self.small.pop()).take(ROUND_JOBS_MAX).collect();
+        let is_shared = jobs.len() > 1 || jobs[0].0.is_dirty();
+        self.has_shared_round = is_shared;
+        self.lone_rounds += usize::from(!is_shared);
+        Some(Turn::Round { jobs, is_shared })
     }
 }
 
@@ -84,44 +125,81 @@ impl RunQueue {
 
     /// Schedules a job. The caller has set the partition's mark that this job is scheduled.
     pub(crate) fn schedule(&self, partition: Arc<Partition>, job: Job) {
-        self.push(partition, job);
+        if self.push(partition, job) {
+            self.scheduled.notify_one();
+        }
+    }
+
+    /// Schedules a job that a round has returned, for a thread of its own.
+    pub(crate) fn schedule_alone(&self, partition: Arc<Partition>, job: Job) {
+        self.push_as(partition, job, Duration::ZERO, false);
         self.scheduled.notify_one();
     }
 
-    fn push(&self, partition: Arc<Partition>, job: Job) {
+    /// As [`schedule`](Self::schedule), but wakes no thread. Returns whether one is needed.
+    pub(crate) fn push(&self, partition: Arc<Partition>, job: Job) -> bool {
         // The leader has lingered already, and no more batches come until these are stored.
         let linger = if matches!(job, Job::StoreReply(_)) { Duration::ZERO } else { self.linger };
+        let is_for_round = partition.is_for_round(&job);
+        self.push_as(partition, job, linger, is_for_round)
+    }
+
+    fn push_as(&self, partition: Arc<Partition>, job: Job, linger: Duration, is_for_round: bool) -> bool {
         if is_simulated() {
             tokio::spawn(run_simulated(partition.directory().clone(), linger));
         }
         let mut state = self.state.lock();
         if linger.is_zero() {
-            state.ready.push(partition.key().0, (partition, job));
+            state.add(partition, job, is_for_round);
         } else {
-            state.lingering.push_back((Instant::now() + linger, partition, job));
+            state.lingering.push_back((Instant::now() + linger, partition, job, is_for_round));
         }
+        state.needs_thread()
     }
 
     /// Runs the next job when its linger has passed. Returns false when the thread must end.
     fn run_next(&self) -> bool {
-        let Some((partition, job)) = self.next() else { return false };
-        self.run(partition, job);
+        let Some(turn) = self.next() else { return false };
+        self.run(turn);
         true
     }
 
     /// Runs the next job now. Returns false if none is scheduled.
     pub(crate) fn run_now(&self) -> bool {
         let mut state = self.state.lock();
-        if state.ready.is_empty() {
+        if state.ready.is_empty() && state.small.is_empty() {
             state.end_linger(|_| true);
         }
-        let Some((partition, job)) = state.ready.pop() else { return false };
+        let Some(turn) = state.take_turn() else { return false };
         drop(state);
-        self.run(partition, job);
+        self.run(turn);
         true
     }
 
-    fn run(&self, partition: Arc<Partition>, job: Job) {
+    fn run(&self, turn: Turn) {
+        match turn {
+            Turn::Alone(partition, job) => self.run_alone(partition, job),
+            Turn::Round { jobs, is_shared } => self.run_round(jobs, is_shared),
+        }
+    }
+
+    fn run_round(&self, jobs: Vec<(Arc<Partition>, Job)>, is_shared: bool) {
+        let directory = jobs[0].0.directory().clone();
+        // As in `run_alone`.
+        drop(panic::catch_unwind(AssertUnwindSafe(|| store_round(&directory, jobs, is_shared))));
+        if !is_shared {
+            self.state.lock().lone_rounds -= 1;
+            return;
+        }
+        self.state.lock().has_shared_round = false;
+        if directory.journal().is_some_and(|journal| !journal.is_ready()) {
+            // Meanwhile the other threads store all appends, each with its own sync.
+            self.scheduled.notify_one();
+            directory.empty_journal(Journal::empty_if_full);
+        }
+    }
+
+    fn run_alone(&self, partition: Arc<Partition>, job: Job) {
         // After a panic, which is a bug, the partition has fenced the directory. The other partitions still need this thread.
         let has_more = panic::catch_unwind(AssertUnwindSafe(|| match job {
             Job::Append => partition.store_group(),
@@ -140,14 +218,14 @@ impl RunQueue {
         }
     }
 
-    fn next(&self) -> Option<(Arc<Partition>, Job)> {
+    fn next(&self) -> Option<Turn> {
         let mut state = self.state.lock();
         loop {
             let skips_linger = state.skips_linger;
             while state.end_linger(|at| skips_linger || at <= Instant::now()) {}
-            if let Some(next) = state.ready.pop() {
+            if let Some(next) = state.take_turn() {
                 // This thread was woken for the job. Another one must wait for the next job meanwhile.
-                if !state.ready.is_empty() || !state.lingering.is_empty() {
+                if state.needs_thread() {
                     self.scheduled.notify_one();
                 }
                 return Some(next);

@@ -14,6 +14,7 @@ mod queue;
 mod repeats;
 mod retention;
 mod role;
+mod round;
 mod tail_cache;
 mod waiters;
 
@@ -37,6 +38,7 @@ pub use misplaced::PartitionUnavailable;
 pub use queue::{Acks, AppendResult, AppendResults, NewAppend, PendingAppend, StopReason};
 pub use repeats::Repeat;
 pub use role::Assignment;
+pub(crate) use round::store_round;
 pub(crate) use tail_cache::TailCacheBudget;
 pub use waiters::{WaitingReader, WaitingReaders};
 
@@ -76,7 +78,7 @@ pub struct Partition {
     /// Notified when the role has changed, or a leader may have settled. Never while `replica` is locked.
     role_changes: WatchedValue<()>,
     committing: Committing,
-    /// Whether records were written and not synced.
+    /// Whether records were written and their segment was not synced. They may be in the journal.
     dirty: AtomicBool,
     /// Whether a log thread is scheduled to move the recovery point.
     moves_recovery_point: AtomicBool,
@@ -433,9 +435,13 @@ impl Partition {
         log.close()
     }
 
-    /// Drops the log as it is, because its directory is deleted next.
+    /// Drops the log as it is, because its directory is deleted next. Blocks.
     pub fn abandon(&self) {
-        drop(self.log.lock().take());
+        let log = self.log.lock().take();
+        if let Some(Err(error)) = log.map(|mut log| log.leave_journal()) {
+            // Also on a full disk: no new log in this directory may be written before a replay has dropped the entries.
+            self.directory.fence_as(&error, false);
+        }
         self.replica.lock().role = Role::Idle;
         self.announce_role();
         self.waiters.wake_all();

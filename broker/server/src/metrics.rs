@@ -305,7 +305,7 @@ fn backend_registry(Backend { engine, processors }: &Backend) -> Registry {
         ("appended_records", "Records appended", stats.appended_records),
         ("appended_bytes", "Bytes of batches appended", stats.appended_bytes),
         ("groups_written", "Groups of batches written", stats.groups_written),
-        ("syncs", "Syncs of segment files", stats.syncs),
+        ("syncs", "Syncs of records, in a segment or in the journal", stats.syncs),
         ("duplicates", "Appends recognised as duplicates", stats.duplicates),
         ("read_bytes", "Bytes of batches read", stats.read_bytes),
         ("tail_cache_hits", "Reads from memory", stats.tail_cache_hits),

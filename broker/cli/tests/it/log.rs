@@ -99,6 +99,26 @@ fn an_undamaged_directory_has_no_damage() {
 }
 
 #[test]
+fn entries_and_damage_of_the_journal_are_reported_until_a_clean_stop() {
+    let server = Server::new(&[]);
+    server.levada(&["topic", "create", "quakes", "--partitions", "30"]).ok();
+    let journal = server.dir.join("journal");
+    // Appends go there only if several wait at the same time.
+    let has_entries = (0..100).any(|_| {
+        server.pipe(&["produce", "quakes", "--key-pointer", "/id", "--batch", "200"], FEED).ok();
+        log("verify", &server.dir.join("log"), &[]).err.contains("appends that the segments may lack")
+    });
+    assert!(has_entries);
+    // The length of the first entry.
+    write_at(&journal, 8192 + 8, &[0xff]);
+    let found = damage(&server.dir);
+    assert_eq!((found.len(), &found[0]["position"]), (1, &8192.into()), "{found:?}");
+    let (status, dir) = server.terminate();
+    assert!(status.success() && !journal.exists());
+    assert_eq!(log("verify", dir.expect("it is its own").path(), &[]).err, "");
+}
+
+#[test]
 fn a_flipped_bit_damages_one_batch() {
     let dir = stored();
     let segment = &segments(dir.path())[1];

@@ -126,9 +126,16 @@ impl Engine {
         if options.access.mode == LoginMode::Off && metadata.image().access.has_principals() {
             return Err(OpenError::LoginOff);
         }
+        let metadata = Arc::new(metadata);
+        let to_raise = Arc::downgrade(&metadata);
+        directory.open_journal(
+            options.journal_bytes,
+            metadata.has_journal_format(),
+            Box::new(move || to_raise.upgrade().is_some_and(|metadata| metadata.raise_journal_format())),
+        )?;
         let is_registered =
             metadata.start_alone(data_dir, start.clean, &|image, node| resignation_of_lost(&directory, image, node))?;
-        let parts = Arc::new(Parts::new(options, directory, Arc::new(metadata), reserve, new_service));
+        let parts = Arc::new(Parts::new(options, directory, metadata, reserve, new_service));
         parts.are_logs_sound.store(start.clean, Ordering::Release);
         if is_registered {
             parts.start(&start, options.maintenance_interval)?;

@@ -71,7 +71,7 @@ fn unpack() -> (Bench, SimStorage) {
         }
         disk.sync_dir(path.parent().expect("it is in a directory")).expect("synced");
     }
-    (Bench { clock, storage: Arc::new(disk.clone()), data_dir: "data-directory".into() }, disk)
+    (Bench { clock, storage: Arc::new(disk.clone()), data_dir: "data-directory".into(), is_gated: false }, disk)
 }
 
 fn open(bench: &Bench) -> Node {

@@ -13,6 +13,7 @@ mod gate;
 mod group_commit;
 mod groups;
 mod history;
+mod journal;
 mod misplaced;
 mod modules;
 mod once;

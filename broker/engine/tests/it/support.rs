@@ -1,5 +1,6 @@
 //! Shared by the tests: an engine on any disk, and short forms of its calls.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::ops::Deref;
@@ -19,6 +20,8 @@ use levada_model::{ManualClock, Offset, PartitionIndex, Principal, Record, Times
 use levada_processors::ProcessorService;
 use serde_json::Value;
 
+use crate::gate::Gate;
+
 /// The time at which tests begin.
 pub(crate) const START: Timestamp = Timestamp(1_700_000_000_000);
 /// Longest wait before a test fails.
@@ -29,6 +32,8 @@ pub(crate) struct Bench {
     pub(crate) clock: Arc<ManualClock>,
     pub(crate) storage: Arc<dyn Storage>,
     pub(crate) data_dir: PathBuf,
+    /// A gate blocks the syncs of single logs, so these must not share a journal.
+    pub(crate) is_gated: bool,
 }
 
 impl Bench {
@@ -36,25 +41,33 @@ impl Bench {
     pub(crate) fn sim() -> (Self, SimStorage) {
         let clock = Arc::new(ManualClock::at(START));
         let disk = SimStorage::new(clock.clone());
-        (Self { clock, storage: Arc::new(disk.clone()), data_dir: "data".into() }, disk)
+        (Self { clock, storage: Arc::new(disk.clone()), data_dir: "data".into(), is_gated: false }, disk)
     }
 
     /// On any disk.
     pub(crate) fn on(storage: impl Storage, data_dir: impl Into<PathBuf>) -> Self {
-        Self { clock: Arc::new(ManualClock::at(START)), storage: Arc::new(storage), data_dir: data_dir.into() }
+        Self {
+            clock: Arc::new(ManualClock::at(START)),
+            storage: Arc::new(storage),
+            data_dir: data_dir.into(),
+            is_gated: false,
+        }
     }
 
     /// The same clock, another disk.
     pub(crate) fn with(&self, storage: impl Storage) -> Self {
-        Self { clock: self.clock.clone(), storage: Arc::new(storage), data_dir: self.data_dir.clone() }
+        let is_gated = (&storage as &dyn Any).is::<Gate>();
+        Self { clock: self.clock.clone(), storage: Arc::new(storage), data_dir: self.data_dir.clone(), is_gated }
     }
 
     pub(crate) fn options(&self) -> EngineOptions {
+        let options = EngineOptions::for_tests(self.storage.clone(), self.clock.clone());
         EngineOptions {
+            journal_bytes: if self.is_gated { 0 } else { options.journal_bytes },
             data_dir: self.data_dir.clone(),
             producer_expiration: Duration::from_secs(24 * 60 * 60),
             maintenance_interval: Duration::from_secs(60 * 60),
-            ..EngineOptions::for_tests(self.storage.clone(), self.clock.clone())
+            ..options
         }
     }
 

@@ -59,6 +59,7 @@ impl Broker {
             transaction_timeout_max: Duration::from_mins(15),
             producer_expiration: Duration::from_hours(24),
             maintenance_interval: Duration::from_hours(1),
+            journal_bytes: 32 << 10,
             linger: Duration::ZERO,
             compaction_memory_bytes: 1 << 20,
             log_files_max: usize::MAX,

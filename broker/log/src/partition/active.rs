@@ -76,8 +76,7 @@ impl Active {
     }
 
     pub(super) fn sync(&self, state: &State) -> Result<(), StorageError> {
-        let file = self.segment.file(state)?;
-        file.sync_data().map_err(StorageError::at("sync", self.segment.log_path()))
+        state.sync_segment(&self.segment)
     }
 
     /// Cuts the zeros, so that the file is exactly its batches; true if there were some, and a sync is due.
@@ -116,7 +115,7 @@ impl Active {
             self.is_ahead_off = true;
             return Ok(());
         }
-        file.sync_data().map_err(StorageError::at("sync", self.segment.log_path()))
+        self.sync(state)
     }
 
     /// From where to where zeros should be written now.

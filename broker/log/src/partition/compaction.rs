@@ -237,7 +237,7 @@ impl LogReader {
     pub fn compaction_state(&self, now: Timestamp, bound: Offset) -> Result<Option<CompactionState>, StorageError> {
         let state = self.state();
         let Some(options) = state.compaction().options else { return Ok(None) };
-        Ok(Some(Cleanable::now(state, &options, now, bound.min(state.synced_stable()))?.summary(state)))
+        Ok(Some(Cleanable::now(state, &options, now, bound.min(state.durable_stable()))?.summary(state)))
     }
 
     /// The offset after the last tombstone or marker that compaction has removed because its time was over, here or in the log

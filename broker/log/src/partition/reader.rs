@@ -216,7 +216,7 @@ impl LogReader {
         // Fast producers write much during a sync. They would have to wait while the writer syncs that.
         for _ in 0..ROUNDS_MAX {
             let synced_bytes = newest.bytes(&self.state)?;
-            newest.file(&self.state)?.sync_data().map_err(StorageError::at("sync", newest.log_path()))?;
+            self.state.sync_segment(newest)?;
             if newest.bytes(&self.state)? < synced_bytes + SHORT_SYNC_BYTES {
                 break;
             }

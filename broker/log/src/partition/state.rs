@@ -1,6 +1,7 @@
 //! What the writer and the readers of one partition share: segments, marks, epochs and the damage that was found.
 
 use std::collections::VecDeque;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +15,7 @@ use super::identity::LogIdentity;
 use super::segment::Segment;
 use super::stable::Undecided;
 use super::types::{Damage, PlantedFaults};
-use crate::Storage;
+use crate::{Storage, StorageError};
 
 /// Most sealed segments of a partition whose file and index stay open.
 pub(super) const OPEN_SEGMENTS_MAX: usize = 4;
@@ -37,6 +38,12 @@ pub(super) struct State {
     log_start: AtomicU64,
     log_end: AtomicU64,
     synced_end: AtomicU64,
+    /// The end of the last entry in the journal, or of an earlier one.
+    journaled_end: AtomicU64,
+    /// The journal's generation in which the log last had an entry.
+    journal_generation: AtomicU64,
+    /// Locked during a sync of the newest segment.
+    has_sync_failed: Mutex<bool>,
     high_watermark: AtomicU64,
     undecided: Mutex<Undecided>,
     index_interval_bytes: AtomicU64,
@@ -64,6 +71,9 @@ impl State {
             log_start: AtomicU64::new(0),
             log_end: AtomicU64::new(0),
             synced_end: AtomicU64::new(0),
+            journaled_end: AtomicU64::new(0),
+            journal_generation: AtomicU64::new(0),
+            has_sync_failed: Mutex::new(false),
             high_watermark: AtomicU64::new(0),
             undecided: Mutex::default(),
             index_interval_bytes: AtomicU64::new(INDEX_INTERVAL_BYTES_MAX),
@@ -170,6 +180,38 @@ impl State {
         self.synced_end.store(end.0, Ordering::Release);
     }
 
+    /// All before this is synced, or in the journal.
+    pub(super) fn durable_end(&self) -> Offset {
+        self.synced_end().max(Offset(self.journaled_end.load(Ordering::Acquire)))
+    }
+
+    pub(super) fn set_journaled_end(&self, end: Offset) {
+        self.journaled_end.store(end.0, Ordering::Release);
+    }
+
+    /// Notes that the log gets an entry in this generation of the journal. Returns whether it is the first.
+    pub(super) fn set_journal_generation(&self, generation: u64) -> bool {
+        self.journal_generation.swap(generation, Ordering::AcqRel) != generation
+    }
+
+    /// Syncs the newest segment, unless the writer has synced all of it. The writer may append meanwhile.
+    pub(super) fn sync_journaled(&self) -> Result<(), StorageError> {
+        if self.synced_end() >= self.log_end() {
+            return Ok(());
+        }
+        self.sync_segment(self.segments().last().expect("a log has a segment"))
+    }
+
+    /// Syncs a segment that is or was written to. The kernel reports a failure to only one of the threads that sync a file, so they
+    /// take turns, and all fail after the first failure.
+    pub(super) fn sync_segment(&self, segment: &Segment) -> Result<(), StorageError> {
+        let file = segment.file(self)?;
+        let mut has_failed = self.has_sync_failed.lock();
+        let synced = if *has_failed { Err(io::Error::other("an earlier sync has failed")) } else { file.sync_data() };
+        *has_failed = synced.is_err();
+        synced.map_err(StorageError::at("sync", segment.log_path()))
+    }
+
     /// The last one that the log was given.
     pub(super) fn high_watermark(&self) -> Offset {
         Offset(self.high_watermark.load(Ordering::Acquire))
@@ -197,9 +239,9 @@ impl State {
         self.stable_at(self.log_end()).unwrap_or_else(|| self.log_start())
     }
 
-    /// The last stable offset of all that is synced.
-    pub(super) fn synced_stable(&self) -> Offset {
-        self.stable_at(self.synced_end().min(self.log_end())).unwrap_or_else(|| self.log_start())
+    /// The last stable offset of all that is durable.
+    pub(super) fn durable_stable(&self) -> Offset {
+        self.stable_at(self.durable_end().min(self.log_end())).unwrap_or_else(|| self.log_start())
     }
 
     pub(super) fn index_interval_bytes(&self) -> u64 {

@@ -38,17 +38,19 @@ pub struct Marks {
     pub log_start: Offset,
     /// The offset after the last one written.
     pub log_end: Offset,
-    /// All before this is known to be synced.
+    /// All before this is known to be synced in the segments.
     pub synced_end: Offset,
+    /// All before this is synced, or in the journal: a power cut loses nothing of it.
+    pub durable_end: Offset,
     /// The last one that the log was given ([`PartitionLog::raise_high_watermark`](crate::PartitionLog::raise_high_watermark)),
     /// also before a restart. It may be lower than the one in force.
     pub high_watermark: Offset,
     /// The last stable offset of what is written: the first offset of the earliest transaction that is open, else
     /// `log_end`; never below `log_start`. For a high watermark of `log_end` (`page-cache` topics).
     pub last_stable: Offset,
-    /// The same of what is synced: a marker that a power cut could take back ends nothing. At most `synced_end`; for a
-    /// high watermark of `synced_end` (`fsync` topics).
-    pub synced_stable: Offset,
+    /// The same of what is durable: a marker that a power cut could take back ends nothing. At most `durable_end`; for a
+    /// high watermark of `durable_end` (`fsync` topics).
+    pub durable_stable: Offset,
 }
 
 /// A transaction of which a partition holds records and not yet the end.
@@ -225,7 +227,7 @@ pub struct PlantedFaults {
     pub zeros_are_a_batch: bool,
     /// The recovery point is noted before the sync.
     pub recovery_point_ahead: bool,
-    /// A sync returns Ok and does nothing.
+    /// A sync returns Ok and does nothing, and no batch goes to the journal.
     pub skip_sync: bool,
     /// After a restart no transaction is known to have been aborted before.
     pub forget_aborted: bool,

@@ -1,6 +1,6 @@
 //! The writer of a partition's log: its state, its marks, syncs and rolls. In files of their own: how a log is opened (`opening`),
 //! appends (`append`), snapshots and checkpoints (`settle`), retention and other maintenance (`maintenance`), compaction
-//! (`compact`), what a follower removes (`cut`), and which files are open (`files`).
+//! (`compact`), what a follower removes (`cut`), its part in the journal (`journaling`), and which files are open (`files`).
 //!
 //! Order is what makes it safe. Data is synced before anything states that it is (recovery point, snapshot, a newer
 //! segment's name); a log start that has moved is durable before the segments below it go; a leader epoch is durable
@@ -10,6 +10,7 @@ mod append;
 mod compact;
 mod cut;
 mod files;
+mod journaling;
 mod maintenance;
 mod opening;
 mod settle;
@@ -24,6 +25,7 @@ use super::active::Active;
 use super::checkpoint::{CheckpointFile, SnapshotAt};
 use super::error::OpenError;
 use super::identity::LogIdentity;
+use super::journal::Journal;
 use super::reader::LogReader;
 use super::recovery;
 use super::segment::{Extent, Segment};
@@ -59,6 +61,8 @@ pub struct PartitionLog {
     /// Whether anything changed since the clean checkpoint.
     is_dirty: bool,
     poison: Option<Arc<StorageError>>,
+    /// The journal, if it may have entries of this log.
+    journal: Option<Arc<Journal>>,
     spares: Spares,
     /// The end at the last maintenance.
     maintained_end: Offset,
@@ -123,6 +127,7 @@ impl PartitionLog {
         self.state.set_log_start(start);
         self.state.set_log_end(start);
         self.state.set_synced_end(start);
+        self.state.set_journaled_end(start);
         self.state.set_high_watermark(start);
         self.state.with_undecided(|undecided| *undecided = Undecided::at_end(start, None));
         self.staged_end = self.active.end;
@@ -151,18 +156,19 @@ impl PartitionLog {
             log_start: self.state.log_start(),
             log_end,
             synced_end: self.state.synced_end().min(log_end),
+            durable_end: self.state.durable_end().min(log_end),
             high_watermark: self.state.high_watermark(),
             last_stable: self.state.last_stable(),
-            synced_stable: self.state.synced_stable(),
+            durable_stable: self.state.durable_stable(),
         }
     }
 
     /// Sets how far the batches are committed, that is, on as many replicas as the topic promises. At most the log end counts.
-    /// The next checkpoint has it. Markers below it, once they are synced, end their transactions for good.
+    /// The next checkpoint has it. Markers below it, once they are durable, end their transactions for good.
     pub fn raise_high_watermark(&mut self, high_watermark: Offset) {
         let high_watermark = high_watermark.min(self.state.log_end()).max(self.state.high_watermark());
         self.state.set_high_watermark(high_watermark);
-        let decided = high_watermark.min(self.state.synced_end());
+        let decided = high_watermark.min(self.state.durable_end());
         self.state.with_undecided(|undecided| undecided.forget_below(decided));
     }
 
@@ -184,13 +190,13 @@ impl PartitionLog {
         self.producers.open_since(producer_id)
     }
 
-    /// Makes all that was written durable; `synced_end` becomes `log_end` and the recovery point is noted.
+    /// Syncs all that was written; `synced_end` becomes `log_end` and the recovery point is noted.
     ///
     /// # Errors
     /// When the file system fails: never retried, the log accepts no more writes, `synced_end` stays.
     pub fn sync(&mut self) -> Result<(), Arc<StorageError>> {
         self.unless_poisoned(|log| {
-            if log.state.synced_end() == log.active.end.offset {
+            if log.is_synced() {
                 return Ok(());
             }
             log.sync_active()?;
@@ -216,6 +222,7 @@ impl PartitionLog {
             log.write_snapshot()?;
             log.save_checkpoint(true)
         })?;
+        self.leave_journal()?;
         // Readers share the segments, and would keep their files open.
         self.close_files();
         Ok(())

@@ -3,6 +3,7 @@
 mod batch;
 mod compaction;
 mod identity;
+mod journal;
 mod partition;
 mod recovery;
 mod replication;

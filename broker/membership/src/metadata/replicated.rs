@@ -147,6 +147,23 @@ impl ReplicatedMetadata {
         Ok(RecoveredCluster { id: cluster, incomplete })
     }
 
+    /// Whether the directory has the format of one with a journal, which earlier versions reject.
+    pub fn has_journal_format(&self) -> bool {
+        self.host.store.lock().has_journal()
+    }
+
+    /// Durably gives the directory that format. Returns whether it has it. Blocks.
+    pub fn raise_journal_format(&self) -> bool {
+        let mut store = self.host.store.lock();
+        !store.is_closed() && store.set_has_journal(true).inspect_err(&self.host.on_write_error).unwrap_or(false)
+    }
+
+    /// Durably gives closed metadata the format of a directory without a journal. Blocks.
+    pub fn lower_journal_format(storage: &dyn Storage, data_dir: &Path) -> Result<(), OpenError> {
+        let (mut store, _) = Store::open(storage, data_dir, false)?;
+        store.set_has_journal(false).map(drop).map_err(|error| open_error(data_dir, &error.reason))
+    }
+
     /// This node's end of the calls between nodes. The metadata keep its identity and addresses current.
     pub fn peers(&self) -> &Arc<PeerClient> {
         &self.host.peers

@@ -23,6 +23,8 @@ const TOPIC_FORMAT: u32 = 2;
 const CLUSTER_FORMAT: u32 = 2;
 /// The format of that row in a file with principals. Earlier versions reject it, so they never serve the data without a login.
 const SECURED_CLUSTER_FORMAT: u32 = 3;
+/// The format of the identity while the directory has a journal. Earlier versions reject it: they would not replay the journal.
+const JOURNAL_IDENTITY_FORMAT: u32 = 2;
 /// The format of partitions with the start of an epoch. The others keep format 1, which older nodes read in a snapshot.
 const PARTITION_FORMAT: u32 = 2;
 
@@ -94,13 +96,13 @@ impl ClusterRow {
 }
 
 /// The identity of the data directory.
-pub(crate) fn encode_identity(identity: &Identity) -> Vec<u8> {
-    encode(FORMAT, identity)
+pub(crate) fn encode_identity(identity: &Identity, has_journal: bool) -> Vec<u8> {
+    encode(if has_journal { JOURNAL_IDENTITY_FORMAT } else { FORMAT }, identity)
 }
 
-/// Reads the identity's row.
-pub(crate) fn decode_identity(value: &[u8]) -> Result<Identity, String> {
-    decode(FORMAT, value)
+/// Reads the identity's row, and whether the directory has a journal.
+pub(crate) fn decode_identity(value: &[u8]) -> Result<(Identity, bool), String> {
+    Ok((decode(JOURNAL_IDENTITY_FORMAT, value)?, format_of(value)? == JOURNAL_IDENTITY_FORMAT))
 }
 
 /// A topic: name → identity, version, settings. Its partitions are not in this row.

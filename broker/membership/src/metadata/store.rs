@@ -40,6 +40,9 @@ pub(super) struct Store {
     file: Option<Arc<dyn File>>,
     /// With the image whose rows need no writing. None after a failed write.
     database: Option<(Database, Arc<Image>)>,
+    /// The identity that was stored last.
+    identity: Option<Identity>,
+    has_journal: bool,
 }
 
 /// What the file has. A new file, and one from before there were clusters, has only the image.
@@ -47,6 +50,7 @@ pub(super) struct Contents {
     /// Its cluster id is nil until the node has founded a cluster or received a snapshot.
     pub(super) image: Arc<Image>,
     pub(super) identity: Option<Identity>,
+    has_journal: bool,
     pub(super) head: Option<Vec<u8>>,
     pub(super) applied: Option<Vec<u8>>,
     pub(super) entries: Vec<Vec<u8>>,
@@ -80,7 +84,8 @@ impl Store {
         }
         let database = database(FileBackend(file.clone())).map_err(|error| unreadable(data_dir, &error.to_string()))?;
         let contents = load(&database).map_err(|detail| unreadable(data_dir, &detail))?;
-        Ok((Self { file: Some(file), database: Some((database, contents.up_to_date.clone())) }, contents))
+        let (database, identity) = (Some((database, contents.up_to_date.clone())), contents.identity.clone());
+        Ok((Self { file: Some(file), database, identity, has_journal: contents.has_journal }, contents))
     }
 
     /// Stores a write of the quorum, whose state is `state`, and the identity.
@@ -90,13 +95,10 @@ impl Store {
         write: &Write,
         state: Option<(&[u8], &Arc<Image>)>,
     ) -> Result<(), WriteError> {
-        let Some(file) = &self.file else {
-            return Err(WriteError { reason: "the metadata are closed".to_owned(), is_full: false });
-        };
-        let (database, stored) = self.database.take().map_or_else(|| reopen(file), Ok).map_err(write_error)?;
+        let (database, stored) = self.take_database()?;
         let committed = commit(&database, |transaction| {
             let mut node = transaction.open_table(NODE)?;
-            node.insert(IDENTITY_KEY, &*rows::encode_identity(identity))?;
+            node.insert(IDENTITY_KEY, &*rows::encode_identity(identity, self.has_journal))?;
             node.insert(HEAD_KEY, &*write.head)?;
             if let Some((applied, image)) = state {
                 node.insert(APPLIED_KEY, applied)?;
@@ -106,7 +108,32 @@ impl Store {
         });
         committed.map_err(write_error)?;
         self.database = Some((database, state.map_or(stored, |(_, image)| image.clone())));
+        self.identity = Some(identity.clone());
         Ok(())
+    }
+
+    /// Whether the file has the format of a directory with a journal.
+    pub(super) fn has_journal(&self) -> bool {
+        self.has_journal
+    }
+
+    /// Gives the file the format of a directory with a journal, or without. Returns false if it has no identity yet, whose row
+    /// has that format.
+    pub(super) fn set_has_journal(&mut self, has_journal: bool) -> Result<bool, WriteError> {
+        if has_journal == self.has_journal {
+            return Ok(true);
+        }
+        let Some(row) = self.identity.as_ref().map(|it| rows::encode_identity(it, has_journal)) else {
+            return Ok(false);
+        };
+        let (database, stored) = self.take_database()?;
+        let committed = commit(&database, |transaction| {
+            transaction.open_table(NODE)?.insert(IDENTITY_KEY, &*row)?;
+            Ok(())
+        });
+        committed.map_err(write_error)?;
+        (self.database, self.has_journal) = (Some((database, stored)), has_journal);
+        Ok(true)
     }
 
     pub(super) fn close(&mut self) {
@@ -115,6 +142,14 @@ impl Store {
 
     pub(super) fn is_closed(&self) -> bool {
         self.file.is_none()
+    }
+
+    /// The database for one write, after whose success the caller puts it back.
+    fn take_database(&mut self) -> Result<(Database, Arc<Image>), WriteError> {
+        let Some(file) = &self.file else {
+            return Err(WriteError { reason: "the metadata are closed".to_owned(), is_full: false });
+        };
+        self.database.take().map_or_else(|| reopen(file), Ok).map_err(write_error)
     }
 }
 
@@ -151,8 +186,10 @@ fn load(database: &Database) -> Result<Contents, String> {
     let (image, is_old) = tables::load(&read)?;
     let image = Arc::new(image);
     let mut node: BTreeMap<_, _> = tables::later_rows_of(&read, NODE)?.into_iter().collect();
+    let (identity, has_journal) = node.get(IDENTITY_KEY).map(|row| rows::decode_identity(row)).transpose()?.unzip();
     Ok(Contents {
-        identity: node.get(IDENTITY_KEY).map(|row| rows::decode_identity(row)).transpose()?,
+        identity,
+        has_journal: has_journal.unwrap_or(false),
         head: node.remove(HEAD_KEY),
         applied: node.remove(APPLIED_KEY),
         entries: tables::later_rows_of(&read, LOG)?.into_iter().map(|(_, entry)| entry).collect(),

@@ -54,6 +54,34 @@ fn started(disk: &SimStorage) -> Image {
     Image { nodes: Arc::default(), ..Image::clone(&open(disk).image()) }
 }
 
+#[test]
+fn the_format_of_a_journal_outlives_writes_and_power_cuts_until_it_is_lowered() {
+    let _simulation = Simulation::begin(0);
+    let disk = disk();
+    assert!(!load(&disk).expect("new").raise_journal_format(), "no row can have the format yet");
+    let identity_format = |disk: &SimStorage| {
+        let file = disk.crash(&CrashPlan::all_lost()).open_existing(FILE.as_ref()).expect("it is there");
+        let database = redb::Builder::new().create_with_backend(FileBackend(file)).expect("it opens");
+        let read = redb::ReadableDatabase::begin_read(&database).expect("it is read");
+        let rows = super::tables::later_rows_of(&read, TableDefinition::new("node")).expect("it is read");
+        let (_, row) = rows.into_iter().find(|(key, _)| key == b"identity").expect("it is stored");
+        serde_json::from_slice::<serde_json::Value>(&row).expect("JSON")["format"].clone()
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+    let _entered = runtime.enter();
+    let metadata = open(&disk);
+    assert_eq!(identity_format(&disk), 1, "the only one that earlier versions read");
+    assert!(metadata.raise_journal_format());
+    assert_eq!(identity_format(&disk), 2);
+    let disk = disk.crash(&CrashPlan::all_lost());
+    let metadata = open(&disk);
+    assert!(metadata.has_journal_format());
+    assert_eq!(identity_format(&disk), 2, "after the write of the registration");
+    metadata.close();
+    ReplicatedMetadata::lower_journal_format(&disk, "data".as_ref()).expect("written");
+    assert_eq!(identity_format(&disk), 1);
+}
+
 fn disk() -> SimStorage {
     let disk = SimStorage::new(Arc::new(ManualClock::at(Timestamp(0))));
     disk.create_dir("data".as_ref()).expect("created");

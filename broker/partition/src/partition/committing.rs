@@ -38,7 +38,7 @@ impl Committing {
     /// Notes how far the own log is safe.
     fn report(&self, marks: &Marks, page_cache: bool) {
         let (safe_end, safe_stable) =
-            if page_cache { (marks.log_end, marks.last_stable) } else { (marks.synced_end, marks.synced_stable) };
+            if page_cache { (marks.log_end, marks.last_stable) } else { (marks.durable_end, marks.durable_stable) };
         // In this order: see `last_stable_at`.
         self.safe_end.fetch_max(safe_end.0, Ordering::AcqRel);
         self.safe_stable.fetch_max(safe_stable.0, Ordering::AcqRel);

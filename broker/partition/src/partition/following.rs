@@ -35,6 +35,39 @@ pub(crate) struct ReceivedReply {
     done: oneshot::Sender<bool>,
 }
 
+/// A reply between its write and its sync.
+pub(super) struct WrittenReply {
+    /// None if nothing is left to do.
+    copied: Result<Option<Copied>, CopyError>,
+    done: oneshot::Sender<bool>,
+}
+
+/// The batches of a reply that were written.
+struct Copied {
+    leader: LeaderMarks,
+    size_bytes: u64,
+    staged: Staged,
+    /// Whether the reply reaches the leader's high watermark.
+    is_recent: bool,
+    /// Why its further batches were rejected.
+    mismatch: Option<AppendError>,
+}
+
+impl ReceivedReply {
+    /// The size of its batches, if it has some and needs nothing else stored: no new log start, and no note of a compaction.
+    pub(super) fn plain_bytes(&self) -> Option<usize> {
+        let FetchReply::Batches(leader) = &self.reply else { return None };
+        let is_plain = leader.log_start <= self.position.log_start && leader.dropped_end <= self.position.from;
+        Some(self.bytes.len()).filter(|bytes| is_plain && *bytes > 0)
+    }
+}
+
+impl WrittenReply {
+    pub(super) fn batches(&self) -> &[Batch] {
+        if let Ok(Some(copied)) = &self.copied { &copied.staged.batches } else { &[] }
+    }
+}
+
 /// Why a reply was not stored.
 #[derive(Debug, Error)]
 enum CopyError {
@@ -79,21 +112,45 @@ impl Partition {
     /// Stores a reply on a log thread.
     pub(crate) fn store_received(self: &Arc<Self>, received: ReceivedReply) {
         let _guard = PanicGuard(self);
+        if let Some(log) = &mut *self.log.lock()
+            && let Some(written) = self.write_reply(log, received)
+        {
+            self.complete_reply(log, written);
+        }
+    }
+
+    /// Writes the batches of a reply, or cuts the log. Returns none if the directory rejects writes. The caller holds the log until
+    /// it completes the reply.
+    pub(super) fn write_reply(
+        self: &Arc<Self>,
+        log: &mut PartitionLog,
+        received: ReceivedReply,
+    ) -> Option<WrittenReply> {
         let ReceivedReply { serial, position, reply, bytes, done } = received;
-        let mut log = self.log.lock();
-        let Some(log) = log.as_mut().filter(|_| self.directory.fenced().is_none()) else { return };
-        let stored = match (self.accept_reply(serial, &position), reply) {
-            (None, _) => Ok(()),
-            (Some(_), FetchReply::Batches(marks)) => self.copy(log, marks, bytes),
-            (Some(rules), FetchReply::Diverged(divergence)) => self.cut(log, rules, divergence, position.last_epoch),
+        if self.directory.fenced().is_some() {
+            return None;
+        }
+        let copied = match (self.accept_reply(serial, &position), reply) {
+            (None, _) => Ok(None),
+            (Some(_), FetchReply::Batches(marks)) => self.write_copies(log, marks, bytes).map(Some),
+            (Some(rules), FetchReply::Diverged(divergence)) => {
+                self.cut(log, rules, divergence, position.last_epoch).map(|()| None)
+            }
             (Some(_), FetchReply::Restart) => match LogSnapshot::decode(&bytes) {
-                Some(snapshot) => self.restart(log, &snapshot),
+                Some(snapshot) => self.restart(log, &snapshot).map(|()| None),
                 None => Err(CopyError::BadReply),
             },
         };
+        Some(WrittenReply { copied, done })
+    }
+
+    /// Syncs the batches of a reply where that is promised and the journal has not, and reports the result.
+    pub(super) fn complete_reply(self: &Arc<Self>, log: &mut PartitionLog, written: WrittenReply) {
+        let WrittenReply { copied, done } = written;
+        let stored = copied.and_then(|copied| copied.map_or(Ok(()), |copied| self.complete_copies(log, copied)));
         // The fetch may have been cancelled.
         let _ = done.send(stored.inspect_err(|error| self.handle_copy_error(error)).is_ok());
-        log.prepare_ahead();
+        self.prepare_ahead(log);
         self.move_recovery_point_if_due(log);
     }
 
@@ -124,20 +181,54 @@ impl Partition {
         (counts && following.end == (position.from, position.last_epoch)).then_some(following.rules)
     }
 
-    fn copy(self: &Arc<Self>, log: &mut PartitionLog, leader: LeaderMarks, mut bytes: Bytes) -> Result<(), CopyError> {
+    fn write_copies(
+        self: &Arc<Self>,
+        log: &mut PartitionLog,
+        leader: LeaderMarks,
+        mut bytes: Bytes,
+    ) -> Result<Copied, CopyError> {
         let (size_bytes, mut batches) = (bytes.len() as u64, Vec::new());
         while !bytes.is_empty() {
             batches.push(Batch::parse(&mut bytes).map_err(|_| CopyError::BadReply)?);
         }
-        if let (Some(first), Some(last)) = (batches.first(), batches.last()) {
-            let (from, end) = (log.marks().log_end, last.header().next_offset());
-            self.open_log_files(log, size_bytes, end.0.saturating_sub(from.0), first.header().leader_epoch)?;
-            if leader.dropped_end > from {
-                log.inherit_dropped(leader.dropped_end.min(end))?;
-            }
-            self.append_copies(log, batches, end >= leader.high_watermark)?;
-            self.directory.counters().copied_bytes.add(size_bytes);
+        let mut copied = Copied { leader, size_bytes, staged: Staged::default(), is_recent: false, mismatch: None };
+        let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Ok(copied) };
+        let (from, end) = (log.marks().log_end, last.header().next_offset());
+        self.open_log_files(log, size_bytes, end.0.saturating_sub(from.0), first.header().leader_epoch)?;
+        if leader.dropped_end > from {
+            log.inherit_dropped(leader.dropped_end.min(end))?;
         }
+        let (now, staged) = (self.directory.time_range().latest, &mut copied.staged);
+        let appended = batches.into_iter().try_for_each(|batch| {
+            let aborted = aborted_by(log, batch.control(), batch.header());
+            staged.has_end |= batch.header().is_control();
+            log.append_stored(batch, now).map(|batch| staged.push(batch, aborted))
+        });
+        if !staged.batches.is_empty() {
+            log.write(now)?;
+        }
+        Ok(Copied { is_recent: end >= leader.high_watermark, mismatch: appended.err(), ..copied })
+    }
+
+    fn complete_copies(self: &Arc<Self>, log: &mut PartitionLog, copied: Copied) -> Result<(), CopyError> {
+        let Copied { leader, size_bytes, staged, is_recent, mismatch } = copied;
+        if let Some(last) = staged.batches.last().map(|batch| *batch.header()) {
+            self.sync_as_promised(log, staged.has_end)?;
+            // Old batches would displace what readers need. Readers get no batches without records, and the tail cache has no gaps.
+            if is_recent && staged.batches.iter().all(|batch| batch.header().record_count > 0) {
+                self.tail.push(staged.batches, staged.aborted);
+            } else {
+                self.tail.clear();
+            }
+            self.report_safe_end(&log.marks());
+            if let Role::Following(following) = &mut self.replica.lock().role {
+                (following.end, following.bad_replies) = ((last.next_offset(), Some(last.leader_epoch)), 0);
+            }
+        }
+        if let Some(mismatch) = mismatch {
+            return Err(CopyError::Mismatch(mismatch));
+        }
+        self.directory.counters().copied_bytes.add(size_bytes);
         let high_watermark =
             Follower::high_watermark(self.high_watermark(), leader.high_watermark, self.committing.safe_end());
         self.advance_high_watermark(self.replica.lock(), high_watermark);
@@ -148,31 +239,6 @@ impl Partition {
             self.report_safe_end(&log.marks());
         }
         Ok(())
-    }
-
-    /// Appends batches of the leader. Only recent ones go to the tail cache, where old ones would displace what readers need.
-    fn append_copies(&self, log: &mut PartitionLog, batches: Vec<Batch>, are_recent: bool) -> Result<(), CopyError> {
-        let (now, mut staged) = (self.directory.time_range().latest, Staged::default());
-        let appended = batches.into_iter().try_for_each(|batch| {
-            let aborted = aborted_by(log, batch.control(), batch.header());
-            staged.has_end |= batch.header().is_control();
-            log.append_stored(batch, now).map(|batch| staged.push(batch, aborted))
-        });
-        if let Some(last) = staged.batches.last().map(|batch| *batch.header()) {
-            log.write(now)?;
-            self.sync_as_promised(log, staged.has_end)?;
-            // Readers get no batches without records, and the tail cache has no gaps.
-            if are_recent && staged.batches.iter().all(|batch| batch.header().record_count > 0) {
-                self.tail.push(staged.batches, staged.aborted);
-            } else {
-                self.tail.clear();
-            }
-            self.report_safe_end(&log.marks());
-            if let Role::Following(following) = &mut self.replica.lock().role {
-                (following.end, following.bad_replies) = ((last.next_offset(), Some(last.leader_epoch)), 0);
-            }
-        }
-        appended.map_err(CopyError::Mismatch)
     }
 
     fn cut(

@@ -5,7 +5,7 @@
 //!
 //! In `page-cache` topics the producer that finds the queue idle stores the waiting appends on its own thread, for a few groups
 //! at most and never if that may need a sync. Everywhere else a log thread of the directory does it. While one group is
-//! written, the next one forms.
+//! written, the next one forms. Not here: how small groups of several partitions share a sync (`round`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use levada_log::{
 };
 use levada_model::{ClusterCause, ClusterError, LeaderEpoch, Offset, TimeRange, Timestamp};
 use parking_lot::MutexGuard;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::queue::{Pending, Queue};
@@ -87,13 +88,18 @@ impl Partition {
         let mut log = self.log.lock();
         let Some(group) = self.take_group() else { return false };
         self.store(log.as_mut(), group);
-        if !self.page_cache.load(Ordering::Acquire)
-            && let Some(log) = &mut *log
-        {
-            log.prepare_ahead();
+        if let Some(log) = &mut *log {
+            self.prepare_ahead(log);
         }
         drop(log);
         self.has_more()
+    }
+
+    /// Makes the next sync of the segment cheaper, if the last group needed one.
+    pub(super) fn prepare_ahead(&self, log: &mut PartitionLog) {
+        if !self.page_cache.load(Ordering::Acquire) && log.is_synced() {
+            log.prepare_ahead();
+        }
     }
 
     fn is_inline(&self) -> bool {
@@ -125,8 +131,12 @@ impl Partition {
     /// Whether storing the waiting appends may need a sync.
     fn may_sync(&self, log: &PartitionLog, queue: &Queue) -> bool {
         let (size_bytes, offsets) = queue.extent();
-        queue.has_end()
-            || (!log.is_open() && self.directory.open_files().is_full())
+        queue.has_end() || self.may_sync_to_write(log, size_bytes, offsets)
+    }
+
+    /// Whether already the write of so many bytes and offsets may need a sync.
+    pub(super) fn may_sync_to_write(&self, log: &PartitionLog, size_bytes: usize, offsets: u64) -> bool {
+        (!log.is_open() && self.directory.open_files().is_full())
             || log.may_sync(size_bytes as u64, offsets, self.leader_epoch())
     }
 
@@ -134,7 +144,7 @@ impl Partition {
         self.take_from(&mut self.queue.lock())
     }
 
-    fn take_from(&self, queue: &mut Queue) -> Option<VecDeque<Pending>> {
+    pub(super) fn take_from(&self, queue: &mut Queue) -> Option<VecDeque<Pending>> {
         let group = queue.take_group();
         if group.is_none() {
             self.idle.notify_all();
@@ -143,7 +153,7 @@ impl Partition {
     }
 
     /// Whether more appends wait. If not, the queue has no owner from now on.
-    fn has_more(&self) -> bool {
+    pub(super) fn has_more(&self) -> bool {
         let mut queue = self.queue.lock();
         let has_more = queue.has_more();
         if !has_more {
@@ -152,18 +162,32 @@ impl Partition {
         has_more
     }
 
-    fn store(self: &Arc<Self>, log: Option<&mut PartitionLog>, group: VecDeque<Pending>) {
+    fn store(self: &Arc<Self>, mut log: Option<&mut PartitionLog>, group: VecDeque<Pending>) {
+        if let (Some(written), Some(log)) = (self.write_group(log.as_deref_mut(), group), log) {
+            self.complete_group(log, written);
+        }
+    }
+
+    /// Stages and writes a group. Returns none if it has rejected all of it. The caller holds the log until it completes the group.
+    pub(super) fn write_group(
+        self: &Arc<Self>,
+        log: Option<&mut PartitionLog>,
+        group: VecDeque<Pending>,
+    ) -> Option<WrittenGroup> {
         if let Some(reason) = self.directory.fenced() {
-            return reject(group, &self.fenced_error(reason, false));
+            reject(group, &self.fenced_error(reason, false));
+            return None;
         }
         // Roles change only while the log is held.
         let (Some(log), Some(epoch)) = (log, self.appends_in()) else {
             let error = self.check_in_sync().err().unwrap_or_else(|| ClusterError::leader_moved(self.index));
-            return reject(group, &error.into());
+            reject(group, &error.into());
+            return None;
         };
         let in_sync = self.check_in_sync();
         if let Err(error) = self.open_files_for(log, &group) {
-            return reject(group, &error);
+            reject(group, &error);
+            return None;
         }
         let now = self.directory.time_range();
         let mut staged = Staged::default();
@@ -179,8 +203,14 @@ impl Partition {
                 results.push((reply, accepted_at, acks, self.stage(log, append, now, &mut staged)));
             }
         }
-        let written =
-            self.write(log, now.latest, staged).map_err(|error| self.fenced_error(self.directory.fence(&error), true));
+        Some(WrittenGroup { results, written: self.write(log, now.latest, staged) })
+    }
+
+    /// Syncs a group where that is promised and the journal has not, and sends its results or lets them wait.
+    pub(super) fn complete_group(self: &Arc<Self>, log: &mut PartitionLog, group: WrittenGroup) {
+        let WrittenGroup { results, written } = group;
+        let written = written.and_then(|written| self.report_written(log, &written));
+        let written = written.map_err(|error| self.fenced_error(self.directory.fence(&error), true));
         let stored_at = Instant::now();
         for (reply, accepted_at, acks, mut results) in results {
             self.directory.counters().append_latencies.add(stored_at.saturating_duration_since(accepted_at));
@@ -305,24 +335,30 @@ impl Partition {
         }
     }
 
-    /// Writes the staged batches, syncs them where the topic promises that, and reports it.
-    fn write(&self, log: &mut PartitionLog, now: Timestamp, staged: Staged) -> Result<(), Arc<StorageError>> {
-        let counters = self.directory.counters();
+    fn write(&self, log: &mut PartitionLog, now: Timestamp, staged: Staged) -> Result<Written, Arc<StorageError>> {
+        let batches = if self.is_safe_unsynced() { Vec::new() } else { staged.batches.clone() };
         let data = staged.batches.iter().map(Batch::header).filter(|header| !header.is_control());
         let records = data.map(|header| u64::from(header.record_count)).sum();
         let bytes = staged.batches.iter().map(|batch| batch.bytes().len() as u64).sum();
         if bytes > 0 {
             log.write(now)?;
-            counters.groups_written.add(1);
+            self.directory.counters().groups_written.add(1);
             // Before the marks move: a reader that may read a batch finds there whether it was aborted.
             self.tail.push(staged.batches, staged.aborted);
             // Before the sync, so that the followers' disks work at the same time.
             self.wake_followers(&self.replica.lock());
         }
+        Ok(Written { batches, records, bytes, has_end: staged.has_end, duplicates_end: staged.duplicates_end })
+    }
+
+    /// Syncs what was written where the topic promises that, and reports it.
+    fn report_written(&self, log: &mut PartitionLog, written: &Written) -> Result<(), Arc<StorageError>> {
+        let Written { records, bytes, has_end, duplicates_end, .. } = *written;
         // The result of a retry promises as much as that of the first try.
-        if bytes > 0 || staged.duplicates_end > log.marks().synced_end {
-            self.sync_as_promised(log, staged.has_end)?;
+        if bytes > 0 || duplicates_end > log.marks().durable_end {
+            self.sync_as_promised(log, has_end)?;
         }
+        let counters = self.directory.counters();
         counters.appended_records.add(records);
         counters.appended_bytes.add(bytes);
         self.appended.records.add(records);
@@ -344,16 +380,15 @@ impl Partition {
         ClusterError::new(ClusterCause::LeaderMoved, message).or_possible(possible).into()
     }
 
-    /// Syncs what was written, if the topic promises that or it ends a transaction.
+    /// Syncs what was written and is not in the journal, if the topic promises that or it ends a transaction.
     pub(super) fn sync_as_promised(&self, log: &mut PartitionLog, has_end: bool) -> Result<(), Arc<StorageError>> {
         // The coordinator forgets a transaction when its marker is stored. If the marker were lost, the transaction would stay
         // open for ever.
-        let syncs = has_end || !self.is_safe_unsynced();
-        if syncs {
+        if (has_end || !self.is_safe_unsynced()) && !log.is_durable() {
             log.sync()?;
             self.directory.counters().syncs.add(1);
         }
-        self.dirty.store(!syncs, Ordering::Release);
+        self.dirty.store(!log.is_synced(), Ordering::Release);
         Ok(())
     }
 }
@@ -368,6 +403,28 @@ pub(super) fn aborted_by(
     let producer_id = header.producer_id?;
     let first_offset = log.open_since(producer_id)?;
     Some(AbortedTransaction { first_offset, last_offset: first_offset, producer_id })
+}
+
+/// A group between its write and its sync.
+pub(super) struct WrittenGroup {
+    results: Vec<(oneshot::Sender<AppendResults>, Instant, Acks, AppendResults)>,
+    written: Result<Written, Arc<StorageError>>,
+}
+
+struct Written {
+    /// Empty if the topic does not promise a sync.
+    batches: Vec<Batch>,
+    records: u64,
+    bytes: u64,
+    has_end: bool,
+    duplicates_end: Offset,
+}
+
+impl WrittenGroup {
+    /// The batches that need a sync.
+    pub(super) fn batches(&self) -> &[Batch] {
+        self.written.as_ref().map_or(&[], |written| &written.batches)
+    }
 }
 
 /// What a group has added to the log, before it is written.

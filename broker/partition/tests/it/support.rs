@@ -185,6 +185,7 @@ impl Node {
             disk.sync_dir(dir.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new(".")))
                 .expect("the disk works");
         }
+        directory.open_journal(1 << 20, false, Box::new(|| true)).expect("it opens");
         let spec = PartitionSpec {
             topic,
             index,

@@ -43,7 +43,7 @@ impl PartitionLog {
                 log.roll_here()
             })?;
         }
-        let bound = bound.min(self.state.synced_stable());
+        let bound = bound.min(self.state.durable_stable());
         let cleanable = match Cleanable::now(&self.state, &options, now.earliest, bound) {
             Ok(cleanable) => cleanable,
             // An old file that cannot be read is no reason to reject new records.

@@ -31,6 +31,7 @@ impl PartitionLog {
     /// When the file system fails; the log then accepts no more writes, and the next open finds a log that ends at the new end
     /// or later. When no file descriptor is free ([`StorageError::is_out_of_files`]), nothing was changed.
     pub fn truncate_back(&mut self, end: Offset) -> Result<Offset, Arc<StorageError>> {
+        self.leave_journal()?;
         self.ready_to_roll()?;
         self.unless_poisoned(|log| {
             log.write_staged(log.active.last_append)?;

@@ -57,6 +57,8 @@ impl PartitionLog {
         if !self.is_out_of_space() {
             return Ok(());
         }
+        // The recovery may cut the log.
+        self.leave_journal()?;
         let (state, found, recovery) = self.read_files(now)?;
         let (log_start, log_end) = (self.state.log_start(), self.state.log_end());
         if found.is_on_disk && found.active.end.offset < log_end {
@@ -111,6 +113,7 @@ impl PartitionLog {
         let end = found.active.end;
         state.set_log_end(end.offset);
         state.set_synced_end(end.offset);
+        state.set_journaled_end(end.offset);
         state.set_high_watermark(found.high_watermark.max(state.high_watermark()).min(end.offset));
         let first_open = found.producers.first_open();
         state.with_undecided(|undecided| *undecided = Undecided::at_end(end.offset, first_open));
@@ -132,6 +135,7 @@ impl PartitionLog {
             is_epoch_new: false,
             is_dirty: !found.is_clean,
             poison: None,
+            journal: None,
             spares: Spares::default(),
             maintained_end: end.offset,
         };

@@ -174,7 +174,7 @@ impl History {
         ensure!(marks.log_end == self.end(), "ends at {}, not {}", marks.log_end, self.end());
         let stable = self.last_stable(marks.log_start);
         ensure!(marks.last_stable == stable, "last stable {}, not {stable}", marks.last_stable);
-        ensure!(marks.synced_stable <= stable, "synced stable {} beyond {stable}", marks.synced_stable);
+        ensure!(marks.durable_stable <= stable, "synced stable {} beyond {stable}", marks.durable_stable);
         let reader = log.reader();
         let starts = [marks.log_start, Offset(marks.log_start.0.midpoint(stable.0))];
         for from in starts {

@@ -97,7 +97,7 @@ impl Scenario {
                 self.log.write(Timestamp(self.now)).expect("writes");
                 self.log.sync().expect("syncs");
                 let marks = self.log.marks();
-                if marks.synced_stable != marks.last_stable {
+                if marks.durable_stable != marks.last_stable {
                     return Err(format!("all is synced: {marks:?}"));
                 }
             }

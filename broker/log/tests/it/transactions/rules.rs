@@ -31,7 +31,7 @@ fn a_position_moves_past_markers_and_aborted_records() {
         put(&mut log, end(1, 1, how, 0), 0).expect("is accepted");
         for log in [&log, &open(&disk.restart())] {
             let (marks, chunk) = (log.marks(), committed(log, 0));
-            assert_eq!((marks.log_end, marks.last_stable, marks.synced_stable), (Offset(2), Offset(2), Offset(2)));
+            assert_eq!((marks.log_end, marks.last_stable, marks.durable_stable), (Offset(2), Offset(2), Offset(2)));
             assert_eq!((counting(&chunk), chunk.next_offset), (records, Offset(2)));
             let behind = committed(log, 1);
             assert_eq!((counting(&behind), behind.next_offset), (0, Offset(2)), "only the marker is left");
@@ -104,7 +104,7 @@ fn a_marker_ends_nothing_before_it_is_written_and_nothing_for_good_before_it_is_
 }
 
 fn stable_offsets(log: &PartitionLog) -> (u64, u64) {
-    (log.marks().last_stable.0, log.marks().synced_stable.0)
+    (log.marks().last_stable.0, log.marks().durable_stable.0)
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_roll_in_the_middle_of_a_group_syncs_what_is_stable_there() {
         log.write(Timestamp(0)).expect("writes");
         let marks = log.marks();
         assert_eq!((marks.synced_end, marks.last_stable), (Offset(2), Offset(4)));
-        assert_eq!(marks.synced_stable, Offset(if is_open { 0 } else { 2 }));
+        assert_eq!(marks.durable_stable, Offset(if is_open { 0 } else { 2 }));
     }
 }
 

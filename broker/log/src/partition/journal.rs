@@ -1,0 +1,304 @@
+//! The journal: one file in which the logs of a data directory make small appends durable with one sync.
+//!
+//! An entry is a copy of bytes that were written to a segment and not synced. A log only appends while it has entries. Before it
+//! does anything else with these bytes, the journal is emptied: all its segments are synced, and then its entries are void. So a
+//! replay writes only bytes that belong where it writes them (`broker/docs/design/log.md#the-journal`).
+//!
+//! Not here: its bytes (`format`), the replay (`replay`), a log's part (`writer::journaling`), and which appends share a sync.
+
+mod format;
+mod replay;
+
+use std::io::{ErrorKind, IoSlice};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use self::format::{END_MARK_BYTES, ENTRIES_AT, SLOTS_AT};
+pub use self::format::{JournalContents, JournalEntry};
+use super::error::OpenError;
+use super::identity::LogIdentity;
+use super::recovery;
+use super::state::State;
+use crate::{Batch, File, Storage, StorageError, replace_file};
+
+/// The journal's name in the data directory.
+pub const JOURNAL_FILE: &str = "journal";
+/// The largest size at which a journal is full. The append that fills it may end beyond that.
+pub const JOURNAL_BYTES_MAX: u64 = 64 << 20;
+
+/// The file while it is created.
+const NEW_FILE: &str = "journal.new";
+/// The file grows by zeros, in steps between these, so that most syncs carry no metadata.
+const GROWTH_BYTES_MIN: u64 = 16 << 10;
+const GROWTH_BYTES_MAX: u64 = 1 << 20;
+
+/// What a journal needs of the program around it.
+pub trait JournalHost: Send + Sync {
+    /// Durably gives the data directory a format that programs without a journal reject. Returns false if that failed. It is
+    /// called when the file exists, and before its first entry.
+    fn raise_format(&self) -> bool;
+    /// A number that no client can guess.
+    fn random(&self) -> u64;
+    /// The directory of a log.
+    fn log_dir(&self, log: LogIdentity) -> PathBuf;
+    /// Calls `work` with each number below `count`, if possible on several threads, and waits for all calls.
+    fn run_each(&self, count: usize, work: &(dyn Fn(usize) + Sync));
+}
+
+/// The journal of a data directory. Its file is created by the first append.
+pub struct Journal {
+    storage: Arc<dyn Storage>,
+    path: PathBuf,
+    bytes_max: u64,
+    host: Box<dyn JournalHost>,
+    /// False while it is full, failed or being emptied.
+    is_ready: AtomicBool,
+    writer: Mutex<Writer>,
+}
+
+#[derive(Default)]
+struct Writer {
+    file: Option<Arc<dyn File>>,
+    file_bytes: u64,
+    /// Only entries with this number count. It is random, so the bytes of a record cannot pass as an entry.
+    generation: u64,
+    /// Where the next entry goes. All before it is synced.
+    end: u64,
+    /// The logs that may have entries.
+    logs: Vec<Arc<State>>,
+    is_format_raised: bool,
+    /// Whether it takes no entries until it is emptied.
+    is_full: bool,
+    failure: Option<Arc<StorageError>>,
+}
+
+/// Batches that a log has written after all that is durable, and where they lie.
+pub(super) struct NewEntry<'a> {
+    pub(super) state: &'a Arc<State>,
+    pub(super) identity: LogIdentity,
+    pub(super) base_offset: levada_model::Offset,
+    pub(super) position: u64,
+    pub(super) batches: &'a [Batch],
+}
+
+impl Journal {
+    /// Writes the entries that a crash has left to their segments, and empties the journal. No log may be open. `is_expected` is
+    /// whether the directory has the format of one with a journal. The journal is full at `bytes_max`; at zero it is never ready.
+    ///
+    /// # Errors
+    /// When the file system fails, when the journal is missing or damaged, or when it has entries for a log that cannot be opened.
+    /// All other entries are then written to their segments, and the journal stays as it is.
+    pub fn open(
+        storage: Arc<dyn Storage>,
+        data_dir: &Path,
+        bytes_max: u64,
+        is_expected: bool,
+        host: Box<dyn JournalHost>,
+    ) -> Result<Self, OpenError> {
+        let (path, bytes_max) = (data_dir.join(JOURNAL_FILE), bytes_max.min(JOURNAL_BYTES_MAX));
+        let is_ready = AtomicBool::new(bytes_max > 0);
+        let journal = Self { storage, path, bytes_max, host, is_ready, writer: Mutex::default() };
+        match journal.storage.open_existing(&journal.path) {
+            Ok(file) => journal.recover(file)?,
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::at("open", &journal.path)(error))?,
+            Err(_) if is_expected => return Err(journal.loss_error("the file is missing")),
+            Err(_) => (),
+        }
+        Ok(journal)
+    }
+
+    /// Whether an append would probably be accepted without waiting for more than one sync. Else logs sync their own segments.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        self.is_ready.load(Ordering::Acquire)
+    }
+
+    /// Syncs the segments that have entries, and then makes all entries void. Takes no lock of a log, and needs no space. Blocks.
+    ///
+    /// # Errors
+    /// When the file system fails, or a sync of one of the segments has ever failed. The entries then stay. It may be tried again
+    /// only if space or a file descriptor was missing.
+    pub fn empty(&self) -> Result<(), Arc<StorageError>> {
+        self.empty_if(&|writer| writer.is_full || !writer.logs.is_empty())
+    }
+
+    /// As [`empty`](Self::empty), if it takes no more entries.
+    ///
+    /// # Errors
+    /// As [`empty`](Self::empty).
+    pub fn empty_if_full(&self) -> Result<(), Arc<StorageError>> {
+        self.empty_if(&|writer| writer.is_full)
+    }
+
+    /// Empties the journal for good and removes its file, if it has one. In between, `lower_format` must durably give the
+    /// directory the format of one without a journal.
+    ///
+    /// # Errors
+    /// The text of what failed. The next open does the rest.
+    pub fn close(&self, lower_format: &dyn Fn() -> Result<(), String>) -> Result<(), String> {
+        self.empty().map_err(|error| error.to_string())?;
+        let mut writer = self.writer.lock();
+        assert!(writer.logs.is_empty(), "the logs are closed before the journal");
+        writer.is_format_raised = false;
+        if writer.file.take().is_some() {
+            lower_format()?;
+            recovery::remove(&*self.storage, &self.path).map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// As [`empty`](Self::empty), if this log may have entries.
+    pub(super) fn release(&self, log: &Arc<State>) -> Result<(), Arc<StorageError>> {
+        self.empty_if(&|writer| writer.logs.iter().any(|other| Arc::ptr_eq(other, log)))
+    }
+
+    /// Makes the entries durable with one sync. Returns false if it cannot take them now; some may be in the file all the same.
+    pub(super) fn append(&self, entries: &[NewEntry<'_>]) -> Result<bool, Arc<StorageError>> {
+        let writer = &mut *self.writer.lock();
+        if let Some(failure) = &writer.failure {
+            return Err(failure.clone());
+        }
+        if writer.is_full {
+            return Ok(false);
+        }
+        let appended = self.write(writer, entries).map_err(|error| writer.note_failure(error));
+        writer.is_full = !matches!(appended, Ok(true)) || writer.end >= self.bytes_max;
+        self.is_ready.store(!writer.is_full, Ordering::Release);
+        if writer.failure.is_some() { appended } else { Ok(matches!(appended, Ok(true))) }
+    }
+
+    fn write(&self, writer: &mut Writer, entries: &[NewEntry<'_>]) -> Result<bool, StorageError> {
+        let file = match &writer.file {
+            Some(file) => file.clone(),
+            None => self.create(writer)?,
+        };
+        writer.is_format_raised = writer.is_format_raised || self.host.raise_format();
+        if !writer.is_format_raised {
+            return Ok(false);
+        }
+        let mut bytes = Vec::new();
+        for entry in entries {
+            if entry.state.set_journal_generation(writer.generation) {
+                writer.logs.push(entry.state.clone());
+            }
+            format::put_entry(&mut bytes, writer.generation, writer.end, entry);
+        }
+        let end = writer.end + bytes.len() as u64;
+        let mut file_bytes = writer.file_bytes;
+        if end + END_MARK_BYTES > file_bytes {
+            let step = end.next_power_of_two().clamp(GROWTH_BYTES_MIN, GROWTH_BYTES_MAX);
+            file_bytes = (end + END_MARK_BYTES).next_multiple_of(step);
+            bytes.resize(usize::try_from(file_bytes - writer.end).expect("the entries and one step"), 0);
+        }
+        self.write_at(&*file, &bytes, writer.end)?;
+        file.sync_data().map_err(StorageError::at("sync", &self.path))?;
+        (writer.end, writer.file_bytes) = (end, file_bytes);
+        // Without a sync, as a recovery point. It tells damage in the last entries from a torn write.
+        self.write_at(&*file, &format::end_mark(writer.generation, end), end)?;
+        Ok(true)
+    }
+
+    fn create(&self, writer: &mut Writer) -> Result<Arc<dyn File>, StorageError> {
+        let generation = self.new_generation();
+        replace_file(&*self.storage, &self.path, &self.path.with_file_name(NEW_FILE), &format::new_file(generation))?;
+        let file = self.storage.open_existing(&self.path).map_err(StorageError::at("open", &self.path))?;
+        (writer.generation, writer.end, writer.file_bytes) = (generation, ENTRIES_AT, ENTRIES_AT);
+        Ok(writer.file.insert(file).clone())
+    }
+
+    fn empty_if(&self, is_due: &dyn Fn(&Writer) -> bool) -> Result<(), Arc<StorageError>> {
+        let writer = &mut *self.writer.lock();
+        if !is_due(writer) {
+            return Ok(());
+        }
+        if let Some(failure) = &writer.failure {
+            return Err(failure.clone());
+        }
+        writer.is_full = true;
+        self.is_ready.store(false, Ordering::Release);
+        let logs = &writer.logs;
+        let synced = try_each(&*self.host, logs.len(), &|index| logs[index].sync_journaled());
+        synced.and_then(|()| self.begin_generation(writer, 0)).map_err(|error| writer.note_failure(error))?;
+        writer.logs.clear();
+        writer.is_full = false;
+        self.is_ready.store(self.bytes_max > 0, Ordering::Release);
+        Ok(())
+    }
+
+    /// Makes all entries void. The slot that counts is written last, so that a power cut leaves one of them whole.
+    fn begin_generation(&self, writer: &mut Writer, valid_slot: usize) -> Result<(), StorageError> {
+        let Some(file) = &writer.file else { return Ok(()) };
+        let generation = self.new_generation();
+        for slot in [1 - valid_slot, valid_slot] {
+            self.write_at(&**file, &format::slot(generation), SLOTS_AT[slot])?;
+            file.sync_data().map_err(StorageError::at("sync", &self.path))?;
+        }
+        (writer.generation, writer.end) = (generation, ENTRIES_AT);
+        Ok(())
+    }
+
+    fn recover(&self, file: Arc<dyn File>) -> Result<(), OpenError> {
+        let file_bytes = file.len().map_err(StorageError::at("measure", &self.path))?;
+        let writer = &mut *self.writer.lock();
+        if file_bytes == 0 {
+            tracing::warn!(path = %self.path.display(), "the journal was emptied by hand: the newest records may be lost");
+            self.create(writer)?;
+            return Ok(());
+        }
+        // After a kill, a slot may be in the page cache alone.
+        file.sync_data().map_err(StorageError::at("sync", &self.path))?;
+        let contents = JournalContents::of(&*file, &self.path)?;
+        replay::restore_all(&self.storage, &*self.host, &contents.entries)?;
+        if let Some(damage) = contents.damage.first() {
+            return Err(self.loss_error(&format!("the bytes from {} to {} are damaged", damage.start, damage.end)));
+        }
+        (writer.file, writer.file_bytes) = (Some(file), file_bytes);
+        Ok(self.begin_generation(writer, contents.valid_slot)?)
+    }
+
+    /// Never zero, which unused bytes are.
+    fn new_generation(&self) -> u64 {
+        self.host.random().max(1)
+    }
+
+    fn write_at(&self, file: &dyn File, bytes: &[u8], position: u64) -> Result<(), StorageError> {
+        file.write_at(&[IoSlice::new(bytes)], position).map_err(StorageError::at("write", &self.path))
+    }
+
+    fn loss_error(&self, what: &str) -> OpenError {
+        let detail = format!(
+            "{what}, so acknowledged records may be lost; in a cluster replace the node; on a single node restore a backup, or \
+             put an empty file in its place to start without these records"
+        );
+        OpenError::Inconsistent { path: self.path.display().to_string(), detail }
+    }
+}
+
+impl Writer {
+    /// Keeps an error after which nothing may be tried again.
+    fn note_failure(&mut self, error: StorageError) -> Arc<StorageError> {
+        let error = Arc::new(error);
+        if !error.is_out_of_space() && !error.is_out_of_files() {
+            self.failure = Some(error.clone());
+        }
+        error
+    }
+}
+
+/// Does all the work, and returns the first error.
+fn try_each<E: Send>(
+    host: &dyn JournalHost,
+    count: usize,
+    work: &(dyn Fn(usize) -> Result<(), E> + Sync),
+) -> Result<(), E> {
+    let first = Mutex::new(None);
+    host.run_each(count, &|index| {
+        if let Err(error) = work(index) {
+            first.lock().get_or_insert(error);
+        }
+    });
+    first.into_inner().map_or(Ok(()), Err)
+}

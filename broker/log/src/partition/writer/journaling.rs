@@ -1,0 +1,76 @@
+//! A log's part in the journal: which batches may go there, and that it leaves the journal before it does anything but append.
+//!
+//! Batches in the journal are durable, and not synced. Recovery points, snapshots and rolls count only what is synced.
+
+use std::sync::Arc;
+
+use super::PartitionLog;
+use crate::partition::journal::{Journal, NewEntry};
+use crate::{Batch, StorageError};
+
+impl PartitionLog {
+    /// Makes the batches that these logs have just written durable with one sync of the journal. Returns whether it synced.
+    ///
+    /// A log stays as it is if the batches are not all that it lacks, or if the journal cannot take them. So afterwards the caller
+    /// [syncs](Self::sync) each log that is not [durable](Self::is_durable). If the journal has failed, that returns the error.
+    pub fn sync_together(journal: &Arc<Journal>, mut logs: Vec<(&mut Self, &[Batch])>) -> bool {
+        logs.retain(|(log, batches)| log.new_entry(batches).is_some());
+        let entries: Vec<_> = logs.iter().filter_map(|(log, batches)| log.new_entry(batches)).collect();
+        if entries.is_empty() {
+            return false;
+        }
+        let appended = journal.append(&entries);
+        for (log, _) in logs {
+            // Also without a success: the entry may be in the file.
+            log.journal.get_or_insert_with(|| journal.clone());
+            match &appended {
+                Ok(true) => log.state.set_journaled_end(log.active.end.offset),
+                Ok(false) => (),
+                Err(error) => log.poison = Some(error.clone()),
+            }
+        }
+        matches!(appended, Ok(true))
+    }
+
+    /// Whether a power cut loses nothing that was written.
+    #[must_use]
+    pub fn is_durable(&self) -> bool {
+        self.state.durable_end() == self.active.end.offset
+    }
+
+    /// Whether all that was written is synced in the log's own files.
+    #[must_use]
+    pub fn is_synced(&self) -> bool {
+        self.state.synced_end() == self.active.end.offset
+    }
+
+    /// Makes sure that the journal has no entry of this log, by emptying it if it may have one. Call this before the log's
+    /// directory is removed or moved: a replay would write the entries into the next log there. Blocks.
+    ///
+    /// # Errors
+    /// As [`Journal::empty`]. The log is as it was.
+    pub fn leave_journal(&mut self) -> Result<(), Arc<StorageError>> {
+        if let Some(journal) = &self.journal {
+            journal.release(&self.state)?;
+        }
+        self.journal = None;
+        Ok(())
+    }
+
+    /// The entry for the last batches of the log, if they begin where it is durable. A roll among them has synced the first ones.
+    fn new_entry<'a>(&'a self, batches: &'a [Batch]) -> Option<NewEntry<'a>> {
+        let (durable_end, end) = (self.state.durable_end(), self.active.end);
+        let batches = &batches[batches.iter().position(|batch| batch.header().base_offset == durable_end)?..];
+        if self.poison.is_some() || self.state.plants.skip_sync || batches.last()?.header().next_offset() != end.offset
+        {
+            return None;
+        }
+        Some(NewEntry {
+            state: &self.state,
+            identity: self.state.identity?,
+            base_offset: self.active.segment.base_offset(),
+            position: end.position - batches.iter().map(|batch| batch.bytes().len() as u64).sum::<u64>(),
+            batches,
+        })
+    }
+}

@@ -1,0 +1,279 @@
+//! The journal: what shares a sync, what a replay restores and what not, and its faults.
+
+mod crash;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use levada_log::{
+    Appended, Batch, CompactionOptions, CrashPlan, Damage, Journal, JournalHost, LogIdentity, LogOptions, OpenError,
+    PartitionLog, Recovery, SimStorage, Storage, StorageError,
+};
+use levada_model::{ManualClock, Offset, PartitionIndex, Timestamp};
+
+use crate::IDENTITY;
+use crate::partition::{batch_at, options, read_all, stage};
+
+const FILE: &str = "/journal";
+const LOGS: usize = 3;
+/// Where the first entry begins.
+const ENTRIES_AT: u64 = 8192;
+
+struct Host {
+    /// Whether the format can be raised.
+    accepts: Arc<AtomicBool>,
+}
+
+impl JournalHost for Host {
+    fn raise_format(&self) -> bool {
+        self.accepts.load(Ordering::Relaxed)
+    }
+
+    fn random(&self) -> u64 {
+        thread_local!(static NEXT: AtomicU64 = const { AtomicU64::new(0x0123_4567_89ab_cdef) });
+        NEXT.with(|next| next.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed))
+    }
+
+    fn log_dir(&self, log: LogIdentity) -> PathBuf {
+        dir(log.partition.0 as usize)
+    }
+
+    fn run_each(&self, count: usize, work: &(dyn Fn(usize) + Sync)) {
+        (0..count).for_each(work);
+    }
+}
+
+/// Some logs and their journal.
+struct Node {
+    disk: SimStorage,
+    journal: Arc<Journal>,
+    logs: Vec<PartitionLog>,
+    recoveries: Vec<Recovery>,
+    accepts_format: Arc<AtomicBool>,
+}
+
+impl Node {
+    fn open(disk: SimStorage, journal_bytes: u64) -> Result<Self, OpenError> {
+        let accepts_format = Arc::new(AtomicBool::new(true));
+        let host = Box::new(Host { accepts: accepts_format.clone() });
+        let journal = Arc::new(Journal::open(Arc::new(disk.clone()), Path::new("/"), journal_bytes, false, host)?);
+        let opened: Result<Vec<_>, _> = (0..LOGS).map(|log| open_log(&disk, log)).collect();
+        let (logs, recoveries) = opened?.into_iter().unzip();
+        Ok(Self { disk, journal, logs, recoveries, accepts_format })
+    }
+
+    /// Each log has two batches in the journal, `a` and `b`.
+    fn with_entries() -> Self {
+        let mut node = Self::open(disk(), 1 << 20).expect("it is new");
+        node.append_to_all("a").expect("stored");
+        node.append_to_all("b").expect("stored");
+        node
+    }
+
+    fn after_power_cut(&self) -> Self {
+        Self::open(self.disk.crash(&CrashPlan::all_lost()), 1 << 20).expect("it opens")
+    }
+
+    fn append_to_all(&mut self, value: &str) -> Result<(), Arc<StorageError>> {
+        let batches: Vec<_> = self.logs.iter_mut().map(|log| vec![staged(log, value)]).collect();
+        self.store(&batches)
+    }
+
+    /// Writes the batches that are staged in each log, and makes them durable.
+    fn store(&mut self, batches: &[Vec<Batch>]) -> Result<(), Arc<StorageError>> {
+        self.logs.iter_mut().try_for_each(|log| log.write(Timestamp(0)))?;
+        PartitionLog::sync_together(
+            &self.journal,
+            self.logs.iter_mut().zip(batches.iter().map(Vec::as_slice)).collect(),
+        );
+        self.logs.iter_mut().filter(|log| !log.is_durable()).try_for_each(PartitionLog::sync)
+    }
+
+    fn ends(&self) -> Vec<u64> {
+        self.logs.iter().map(|log| log.marks().log_end.0).collect()
+    }
+}
+
+fn disk() -> SimStorage {
+    SimStorage::with_block_bytes(Arc::new(ManualClock::at(Timestamp(0))), 512)
+}
+
+fn dir(log: usize) -> PathBuf {
+    format!("/{log}").into()
+}
+
+fn open_log(disk: &SimStorage, log: usize) -> Result<(PartitionLog, Recovery), OpenError> {
+    let identity = LogIdentity { partition: PartitionIndex(log as u32), ..IDENTITY };
+    let compaction = CompactionOptions {
+        memory_bytes: 1 << 12,
+        min_cleanable_dirty_ratio: 0.0,
+        min_compaction_lag_ms: 0,
+        max_compaction_lag_ms: i64::MAX,
+        delete_retention_ms: 0,
+    };
+    let options =
+        LogOptions { segment_bytes: 1024, write_ahead_zeros: true, compaction: Some(compaction), ..options() };
+    PartitionLog::open(Arc::new(disk.clone()), &dir(log), identity, options, Timestamp(0), false)
+}
+
+fn staged(log: &mut PartitionLog, value: &str) -> Batch {
+    let Appended::Stored(batch) = stage(log, batch_at(0, &[value]), 0) else { panic!("a duplicate") };
+    batch
+}
+
+fn open_error(disk: &SimStorage) -> String {
+    Node::open(disk.clone(), 1 << 20).err().expect("it does not open").to_string()
+}
+
+#[test]
+fn appends_to_many_logs_cost_one_sync_and_outlive_a_power_cut() {
+    let mut node = Node::with_entries();
+    let syncs = node.disk.file_syncs() + node.disk.dir_syncs();
+    node.append_to_all("c").expect("stored");
+    assert_eq!(node.disk.file_syncs() + node.disk.dir_syncs() - syncs, 1);
+    let marks = node.logs[0].marks();
+    assert_eq!((marks.synced_end.0, marks.durable_end.0, marks.durable_stable.0), (0, 3, 3));
+    let after = node.after_power_cut();
+    for log in 0..LOGS {
+        assert_eq!(read_all(&after.logs[log], 0, 1), read_all(&node.logs[log], 0, 1));
+    }
+    let without = node.disk.crash(&CrashPlan::all_lost());
+    without.remove(FILE);
+    assert_eq!(Node::open(without, 0).expect("it opens").ends(), [0; LOGS], "the segments had nothing");
+}
+
+#[test]
+fn batches_after_unsynced_ones_are_not_taken() {
+    let mut node = Node::with_entries();
+    staged(&mut node.logs[0], "unsynced");
+    node.logs[0].write(Timestamp(0)).expect("written");
+    node.append_to_all("c").expect("stored");
+    assert_eq!(node.logs.iter().map(PartitionLog::is_synced).collect::<Vec<_>>(), [true, false, false]);
+    assert_eq!(node.after_power_cut().ends(), [4, 3, 3]);
+}
+
+#[test]
+fn a_full_journal_takes_nothing_until_it_is_emptied_and_keeps_its_size() {
+    let mut node = Node::open(disk(), ENTRIES_AT + 1000).expect("it is new");
+    for round in 0..100 {
+        let was_ready = node.journal.is_ready();
+        node.append_to_all("x").expect("stored");
+        assert_eq!(node.logs[0].is_synced(), !was_ready);
+        if round % 5 == 0 {
+            node.journal.empty_if_full().expect("emptied");
+            assert!(node.journal.is_ready());
+        }
+    }
+    assert_eq!(node.disk.contents(FILE).len(), 16 << 10);
+    assert_eq!(node.after_power_cut().ends(), [100; LOGS]);
+}
+
+#[test]
+fn no_entry_is_written_before_the_format_is_raised() {
+    let mut node = Node::open(disk(), 1 << 20).expect("it is new");
+    node.accepts_format.store(false, Ordering::Relaxed);
+    node.append_to_all("a").expect("stored");
+    assert!(node.logs.iter().all(PartitionLog::is_synced));
+    assert_eq!(node.disk.contents(FILE).len() as u64, ENTRIES_AT);
+}
+
+#[test]
+fn the_format_is_lowered_when_the_segments_have_all_and_the_file_is_still_there() {
+    let node = Node::with_entries();
+    let closed = node.journal.close(&|| {
+        let disk = node.disk.crash(&CrashPlan::all_lost());
+        disk.remove(FILE);
+        assert_eq!(Node::open(disk, 0).expect("it opens").ends(), [2; LOGS]);
+        Ok(())
+    });
+    assert_eq!((closed, node.disk.paths().iter().any(|path| path.ends_with("journal"))), (Ok(()), false));
+}
+
+#[test]
+fn after_a_failed_sync_of_the_journal_nothing_is_synced_again() {
+    let mut node = Node::with_entries();
+    node.disk.fail_sync(true);
+    node.append_to_all("c").expect_err("the sync fails");
+    node.disk.heal();
+    let syncs = node.disk.file_syncs();
+    assert!(node.logs.iter_mut().all(|log| !log.is_durable() && log.sync().is_err()));
+    assert!(node.journal.empty().is_err() && !node.journal.is_ready());
+    assert_eq!(node.disk.file_syncs(), syncs);
+    assert_eq!(node.after_power_cut().ends(), [2; LOGS]);
+}
+
+#[test]
+fn after_a_failed_sync_of_a_segment_its_entries_stay() {
+    let mut node = Node::with_entries();
+    node.disk.fail_sync(true);
+    node.logs[1].sync().expect_err("the sync fails");
+    node.disk.heal();
+    node.journal.empty().expect_err("a second sync would write nothing");
+    assert_eq!(node.after_power_cut().ends(), [2; LOGS]);
+    let restarted = Node::open(node.disk.restart(), 1 << 20).expect("it opens");
+    assert_eq!(restarted.after_power_cut().ends(), [2; LOGS]);
+}
+
+#[test]
+fn a_journal_without_space_leaves_the_sync_to_the_logs_and_is_emptied_without_space() {
+    let mut node = Node::with_entries();
+    let batches: Vec<_> = node.logs.iter_mut().map(|log| vec![staged(log, &"x".repeat(5000))]).collect();
+    node.logs.iter_mut().for_each(|log| log.write(Timestamp(0)).expect("written"));
+    node.disk.set_free_bytes(0);
+    node.store(&batches).expect("the segments have their space");
+    assert!(node.logs.iter().all(PartitionLog::is_synced) && !node.journal.is_ready());
+    // The first entry has fitted.
+    node.logs[0].truncate_back(Offset(2)).expect("a cut needs no space");
+    assert!(node.journal.is_ready());
+    assert_eq!(node.after_power_cut().ends(), [2, 3, 3]);
+}
+
+#[test]
+fn a_flipped_bit_in_any_entry_is_reported_and_the_others_are_restored() {
+    let node = Node::with_entries();
+    let bytes = node.disk.contents(FILE);
+    let generation = &bytes[ENTRIES_AT as usize..][..8];
+    let end_mark = bytes.windows(8).rposition(|word| word == generation).expect("it is written") as u64;
+    for position in (ENTRIES_AT..end_mark).step_by(7) {
+        let disk = node.disk.restart();
+        disk.corrupt(FILE, position, 4);
+        assert!(open_error(&disk).contains("are damaged, so acknowledged records may be lost"), "{position}");
+    }
+    // The first batch of the first log.
+    let disk = node.disk.crash(&CrashPlan::all_lost());
+    disk.corrupt(FILE, ENTRIES_AT + 100, 4);
+    assert_eq!(open_error(&disk), open_error(&disk), "until an operator acts");
+    disk.overwrite(FILE, &[]);
+    let after = Node::open(disk, 1 << 20).expect("the loss is accepted");
+    assert_eq!(after.ends(), [2; LOGS]);
+    let damage: Vec<_> = after.recoveries.iter().flat_map(|recovery| recovery.damage.clone()).collect();
+    assert_eq!(damage, [Damage { from: Offset(0), to: Offset(1) }]);
+}
+
+#[test]
+fn one_damaged_slot_costs_nothing_and_two_are_reported() {
+    let node = Node::with_entries();
+    for slots in [&[0][..], &[4096], &[0, 4096]] {
+        let disk = node.disk.crash(&CrashPlan::all_lost());
+        slots.iter().for_each(|slot| disk.corrupt(FILE, slot + 10, 1));
+        let ends = Node::open(disk, 1 << 20).ok().map(|node| node.ends());
+        assert_eq!(ends, (slots.len() == 1).then_some(vec![2; LOGS]));
+    }
+}
+
+#[test]
+fn a_replay_creates_no_log_and_changes_none_of_another_partition() {
+    let disk = Node::with_entries().disk.crash(&CrashPlan::all_lost());
+    let swap = || {
+        for (from, to) in [("/0", "/x"), ("/1", "/0"), ("/x", "/1")] {
+            disk.rename(from.as_ref(), to.as_ref()).expect("moved");
+        }
+    };
+    swap();
+    assert!(open_error(&disk).contains("move the files back"));
+    assert!(disk.contents("/0/00000000000000000000.log").is_empty());
+    swap();
+    disk.remove_dir_all(&dir(2)).expect("removed");
+    assert_eq!(Node::open(disk, 1 << 20).expect("it opens").ends(), [2, 2, 0]);
+}
