@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use levada_log::{
-    Appended, Batch, CompactionOptions, CrashPlan, Damage, Journal, JournalHost, LogIdentity, LogOptions, OpenError,
-    PartitionLog, Recovery, SimStorage, Storage, StorageError,
+    Appended, Batch, CompactionOptions, CrashPlan, Damage, Fate, Journal, JournalHost, LogIdentity, LogOptions,
+    OpenError, PartitionLog, Recovery, SimStorage, Storage, StorageError,
 };
 use levada_model::{ManualClock, Offset, PartitionIndex, Timestamp};
 
@@ -259,6 +259,24 @@ fn one_damaged_slot_costs_nothing_and_two_are_reported() {
         slots.iter().for_each(|slot| disk.corrupt(FILE, slot + 10, 1));
         let ends = Node::open(disk, 1 << 20).ok().map(|node| node.ends());
         assert_eq!(ends, (slots.len() == 1).then_some(vec![2; LOGS]));
+    }
+}
+
+#[test]
+fn the_only_valid_slot_is_not_written_before_the_other_one_is_whole() {
+    let node = Node::with_entries();
+    for slot in [0, 4096] {
+        for changes in 0.. {
+            let disk = node.disk.crash(&CrashPlan::all_lost());
+            disk.corrupt(FILE, slot + 10, 1);
+            disk.fail_after(changes);
+            let is_done = Node::open(disk.clone(), 1 << 20).is_ok();
+            let torn = disk.crash(&CrashPlan::fates(vec![Fate::Torn { bytes: 12 }; disk.pending_count()]));
+            assert_eq!(Node::open(torn, 1 << 20).expect("it opens").ends(), [2; LOGS], "{slot}, {changes}");
+            if is_done {
+                break;
+            }
+        }
     }
 }
 
