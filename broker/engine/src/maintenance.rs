@@ -1,6 +1,5 @@
-//! Maintenance at every interval: segments roll by age, retention removes segments, `page-cache` topics are synced so
-//! that recovery stays short, the journal is emptied, empty retiring partitions are dropped, and copies
-//! that were kept aside are removed.
+//! Maintenance at every interval: segments roll by age, retention removes segments, and segments are synced so that recovery stays
+//! short. The journal is emptied, empty retiring partitions are dropped, and copies that were kept aside are removed.
 
 use std::sync::Arc;
 use std::time::Duration;

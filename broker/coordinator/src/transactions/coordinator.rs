@@ -345,6 +345,7 @@ impl TransactionCoordinator {
     }
 
     /// Records with the whole state: what compaction leaves of the records of all steps.
+    /// An id with reserved participants can be ahead of its last record.
     #[must_use]
     pub fn records(&self) -> Vec<CoordinatorRecord> {
         self.entries.values().filter_map(Entry::stored_record).collect()

@@ -365,7 +365,7 @@ impl Entry {
         self.stored_record()
     }
 
-    /// Its record as it is in the log.
+    /// Its record as it is in the log, except for the steps that reservations do not store.
     pub(super) fn stored_record(&self) -> Option<CoordinatorRecord> {
         self.stored.then(|| CoordinatorRecord { key: encode_key(&self.id), value: Some(self.record.encode()) })
     }

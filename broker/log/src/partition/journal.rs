@@ -1,8 +1,8 @@
 //! The journal: one file in which the logs of a data directory make small appends durable with one sync.
 //!
-//! An entry is a copy of bytes that were written to a segment and not synced. A log only appends while it has entries. Before it
-//! does anything else with these bytes, the journal is emptied: all its segments are synced, and then its entries are void. So a
-//! replay writes only bytes that belong where it writes them (`broker/docs/design/log.md#the-journal`).
+//! An entry is a copy of bytes that were written to a segment and not synced. Before a log with entries is cut, recovered or
+//! removed, the journal is emptied: all its segments are synced, and then its entries are void. So a replay writes only bytes that
+//! belong where it writes them (`broker/docs/design/log.md#the-journal`).
 //!
 //! Not here: its bytes (`format`), the replay (`replay`), a log's part (`writer::journaling`), and which appends share a sync.
 

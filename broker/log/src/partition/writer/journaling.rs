@@ -1,4 +1,4 @@
-//! A log's part in the journal: which batches may go there, and that it leaves the journal before it does anything but append.
+//! A log's part in the journal: which batches may go there, and how it leaves the journal before it is cut or removed.
 //!
 //! Batches in the journal are durable, and not synced. Recovery points, snapshots and rolls count only what is synced.
 
