@@ -46,6 +46,8 @@ pub(super) struct Entry {
     may_have_begun: bool,
     /// Whether no outcome was decided since the load. Then the open or next transaction may be older than this coordinator.
     is_epoch_from_load: bool,
+    /// The reserved participants that commits have used since unused ones were last dropped.
+    used_reservations: Participants,
     /// The result of the last start since the coordinator was loaded.
     pub(super) last_start: Option<Producer>,
 }
@@ -111,6 +113,7 @@ impl Entry {
             due: None,
             may_have_begun: true,
             is_epoch_from_load: true,
+            used_reservations: Participants::default(),
             last_start: None,
         }
     }
@@ -170,7 +173,8 @@ impl Entry {
     /// Gives the present epoch to a producer that starts.
     pub(super) fn start(&mut self, ctx: &mut Context<'_>) -> Producer {
         self.changed = true;
-        (self.record.reserved, self.is_epoch_from_load) = (Participants::default(), false);
+        self.is_epoch_from_load = false;
+        self.end_reservations();
         self.become_idle(ctx);
         self.last_start = Some(self.record.producer);
         self.record.producer

@@ -76,10 +76,13 @@ impl Entry {
         // An older Kafka client would not notice this end, and would commit the rest of its transaction alone.
         self.record.pairs = None;
         match outcome {
-            TransactionOutcome::Commit => ctx.counts.committed += 1,
+            TransactionOutcome::Commit => {
+                ctx.counts.committed += 1;
+                self.renew_reservations(contents.as_ref().map(|contents| &contents.participants));
+            }
             TransactionOutcome::Abort => {
                 ctx.counts.aborted += 1;
-                self.record.reserved = Participants::default();
+                self.end_reservations();
             }
         }
         match contents {

@@ -1,11 +1,11 @@
 //! The transactions of a processor's task add the participants of earlier ones without a record.
 
 use levada_coordinator::TransactionOutcome::{Abort, Commit};
-use levada_coordinator::{BeginError, Producer, TransactionHandle};
+use levada_coordinator::{BeginError, Participants, Producer, TransactionHandle};
 
 use super::kit::{OPTIONS, TIMEOUT_MS, World, handle, off, participants};
 
-const TASK: &str = "__processor.p.0";
+pub(super) const TASK: &str = "__processor.p.0";
 
 /// Commits a transaction with these partitions and a group. Returns the next producer, and the number of records.
 fn commit(world: &mut World, producer: Producer, partitions: &[u32]) -> (Producer, usize) {
@@ -28,6 +28,14 @@ fn loaded() -> (World, Producer, TransactionHandle) {
     (world, producer, transaction)
 }
 
+/// Loads the coordinator and commits an empty transaction. Returns the participants that get its markers.
+fn marked_after_a_load(world: &mut World, producer: Producer) -> Participants {
+    world.restart();
+    world.write_all();
+    world.ended(handle(producer), Commit).expect("it is open");
+    world.marked(handle(producer)).expect("there are reservations").0
+}
+
 #[test]
 fn a_task_stores_only_the_outcome_if_earlier_transactions_had_its_participants() {
     let many = Vec::from_iter(0..129);
@@ -46,6 +54,49 @@ fn a_task_stores_only_the_outcome_if_earlier_transactions_had_its_participants()
         let (producer, _) = commit(&mut world, producer, &[2]);
         assert_eq!(world.marked(handle(off(producer, -1))), Some((participants(&[2], &["g"]), Commit)));
         assert_eq!(commit(&mut world, producer, partitions).1, wanted, "{id} {is_allowed}");
+    }
+}
+
+#[test]
+fn a_commit_drops_the_reservations_that_recent_commits_did_not_use() {
+    // The epoch that writes to partition 1, the last epoch that commits, and the partitions that are reserved then.
+    for (rare, last, reserved) in [(1, 127, &[0, 1][..]), (1, 128, &[0]), (64, 64, &[0, 1]), (64, 128, &[0])] {
+        let mut world = World::new();
+        world.coordinator.allow_reservations();
+        let mut producer = world.started(TASK);
+        for epoch in 0..=last {
+            let records;
+            (producer, records) = commit(&mut world, producer, if epoch == rare { &[0, 1] } else { &[0] });
+            assert!(records == 1 || epoch == 0 || epoch == rare, "{records} records in epoch {epoch}");
+        }
+        assert_eq!(marked_after_a_load(&mut world, producer), participants(reserved, &["g"]), "{rare} {last}");
+    }
+}
+
+#[test]
+fn the_first_commit_after_a_load_drops_no_reservation() {
+    let (mut world, mut producer, _) = loaded();
+    while producer.epoch.0 < 64 {
+        (producer, _) = commit(&mut world, producer, &[0]);
+    }
+    assert_eq!(marked_after_a_load(&mut world, producer), participants(&[0, 1], &["g"]));
+    assert_eq!(marked_after_a_load(&mut world, off(producer, 1)), participants(&[0, 1], &["g"]));
+}
+
+#[test]
+fn reservations_that_have_ended_do_not_return_as_used_ones() {
+    type End = fn(&mut World, Producer) -> Producer;
+    let ends: [End; 2] =
+        [|world, producer| world.ended(handle(producer), Abort).expect("it is open"), |world, _| world.started(TASK)];
+    for end in ends {
+        let (mut world, producer, _) = loaded();
+        world.coordinator.allow_reservations();
+        let (producer, _) = commit(&mut world, producer, &[1]);
+        let mut producer = end(&mut world, producer);
+        while producer.epoch.0 <= 64 {
+            (producer, _) = commit(&mut world, producer, &[0]);
+        }
+        assert_eq!(marked_after_a_load(&mut world, producer), participants(&[0], &["g"]));
     }
 }
 
