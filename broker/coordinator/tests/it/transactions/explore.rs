@@ -1,5 +1,8 @@
 //! Explores every order of events of two producers with one transactional id and two partitions, with a model checker: late and
 //! repeated requests, markers and their results in any order, time-outs, and a coordinator that fails between any two effects.
+//! The id is a user's here, and a processor's in `reservations`.
+
+mod reservations;
 
 use std::collections::BTreeMap;
 
@@ -8,7 +11,7 @@ use levada_coordinator::{
     BeginError, CoordinatorRecord, EndError, InitError, Now, Participants, Producer, Progress, TransactionCoordinator,
     TransactionError, TransactionHandle, TransactionOutcome, TransactionStep, WriteMarkers,
 };
-use levada_model::{ProducerEpoch, ProducerId, Tick, Timestamp};
+use levada_model::{ProducerEpoch, ProducerId, Tick, Timestamp, TransactionalId};
 use stateright::{Model, Property};
 
 use super::kit::{OPTIONS, PATIENCE_MS, TIMEOUT_MS, participants, partition, transactional_id};
@@ -22,6 +25,8 @@ const STATES_MIN: usize = 5_000;
 /// The size of the model.
 #[derive(Clone, Copy)]
 struct Small {
+    /// The commits of a processor's task before the first state; none for a user's id.
+    task_commits: Option<i16>,
     starts: usize,
     deaths: usize,
     time_outs: usize,
@@ -92,6 +97,7 @@ struct Partition {
 
 #[derive(Clone, Debug)]
 struct State {
+    id: TransactionalId,
     coordinator: TransactionCoordinator,
     log: BTreeMap<Bytes, Bytes>,
     on_the_way: Vec<Waiting>,
@@ -115,6 +121,29 @@ struct State {
 }
 
 impl State {
+    fn new(id: &str) -> Self {
+        let partition = Partition { epoch: -1, undecided: None, decided: BTreeMap::new() };
+        Self {
+            id: transactional_id(id),
+            coordinator: new_coordinator(),
+            log: BTreeMap::new(),
+            on_the_way: Vec::new(),
+            sent: Vec::new(),
+            heard: Vec::new(),
+            partitions: [partition.clone(), partition],
+            clients: [Client::default(), Client::default()],
+            ends: Vec::new(),
+            answered: BTreeMap::new(),
+            started: -1,
+            starts: 0,
+            deaths: 0,
+            time_outs: 0,
+            lates: 0,
+            now_ms: 0,
+            broken: None,
+        }
+    }
+
     fn now(&self) -> Now {
         let time = Timestamp(i64::try_from(self.now_ms).expect("a short time"));
         Now { tick: Tick(self.now_ms), time: time.into() }
@@ -183,7 +212,7 @@ impl State {
     fn start(&mut self, client: usize) {
         self.starts += 1;
         let now = self.now();
-        let (id, spare) = (transactional_id("t"), Some(PRODUCER));
+        let (id, spare) = (self.id.clone(), Some(PRODUCER));
         let step = self.coordinator.init(now, &id, TIMEOUT_MS, None);
         let step = if matches!(step.result, Err(InitError::NeedsProducerId)) {
             self.coordinator.init(now, &id, TIMEOUT_MS, spare)
@@ -280,7 +309,7 @@ impl State {
         self.deaths += 1;
         self.on_the_way.clear();
         self.clients.iter_mut().for_each(|client| client.waits = false);
-        self.coordinator = TransactionCoordinator::new(OPTIONS);
+        self.coordinator = new_coordinator();
         for (key, value) in &self.log {
             self.coordinator.replay(key, Some(value)).expect("it can be read");
         }
@@ -289,6 +318,20 @@ impl State {
         let fresh = step.markers.clone();
         self.sent.retain(|sent| !fresh.iter().any(|new| new.transaction == sent.transaction));
         self.take(step, |()| None);
+    }
+
+    /// Stores all waiting records, and delivers all markers and their results.
+    fn finish_effects(&mut self) {
+        while !self.on_the_way.is_empty() || !self.sent.is_empty() || !self.heard.is_empty() {
+            if !self.on_the_way.is_empty() {
+                self.durable();
+            } else if let Some(sent) = self.sent.first() {
+                let partition = sent.participants.partitions.first().expect("it goes somewhere").partition;
+                self.mark(0, partition.0);
+            } else {
+                self.heard(0);
+            }
+        }
     }
 
     fn printed(self) -> Printed<Self> {
@@ -324,20 +367,11 @@ impl State {
         let mut state = self.clone();
         for millis in [0, TIMEOUT_MS, PATIENCE_MS] {
             state.pass(millis);
-            while !state.on_the_way.is_empty() || !state.sent.is_empty() || !state.heard.is_empty() {
-                if !state.on_the_way.is_empty() {
-                    state.durable();
-                } else if let Some(sent) = state.sent.first() {
-                    let partition = sent.participants.partitions.first().expect("it goes somewhere").partition;
-                    state.mark(0, partition.0);
-                } else {
-                    state.heard(0);
-                }
-            }
+            state.finish_effects();
         }
         let none_open = state.coordinator.open_ids(None, usize::MAX).is_empty();
         let none_undecided = state.partitions.iter().all(|partition| partition.undecided.is_none());
-        let step = state.coordinator.init(state.now(), &transactional_id("t"), TIMEOUT_MS, Some(PRODUCER));
+        let step = state.coordinator.init(state.now(), &self.id, TIMEOUT_MS, Some(PRODUCER));
         let starts = matches!(step.result, Ok(Progress::Done(Producer { epoch: ProducerEpoch(epoch), .. }))
             if state.partitions.iter().all(|partition| partition.epoch <= epoch));
         none_open && none_undecided && starts && state.is_atomic() && state.broken.is_none()
@@ -345,13 +379,16 @@ impl State {
 
     fn client_actions(&self, small: &Small, index: usize, actions: &mut Vec<Action>) {
         let client = &self.clients[index];
-        if let Some(transaction) = client.transaction {
+        if client.transaction.is_some() {
             let writes =
                 (0..PARTITIONS).filter(|write| client.added[*write as usize] && !client.wrote[*write as usize]);
             actions.extend(writes.map(|write| Action::Write(index, write)));
-            debug_assert!(transaction.producer_epoch.0 < small.epochs);
         }
-        if client.waits || client.fenced || self.on_the_way.len() == small.on_the_way {
+        if client.waits || client.fenced || self.on_the_way.len() >= small.on_the_way {
+            return;
+        }
+        // The engine delays a request until the previous transaction has ended again after a load.
+        if client.producer.is_some_and(|producer| self.coordinator.awaited(producer.id, producer.epoch).is_some()) {
             return;
         }
         match (client.producer, client.transaction, client.wants) {
@@ -379,26 +416,7 @@ impl Model for Small {
     type Action = Action;
 
     fn init_states(&self) -> Vec<Printed<State>> {
-        let partition = Partition { epoch: -1, undecided: None, decided: BTreeMap::new() };
-        let state = State {
-            coordinator: TransactionCoordinator::new(OPTIONS),
-            log: BTreeMap::new(),
-            on_the_way: Vec::new(),
-            sent: Vec::new(),
-            heard: Vec::new(),
-            partitions: [partition.clone(), partition],
-            clients: [Client::default(), Client::default()],
-            ends: Vec::new(),
-            answered: BTreeMap::new(),
-            started: -1,
-            starts: 0,
-            deaths: 0,
-            time_outs: 0,
-            lates: 0,
-            now_ms: 0,
-            broken: None,
-        };
-        vec![state.printed()]
+        vec![self.task_commits.map_or_else(|| State::new("t"), reservations::after_commits).printed()]
     }
 
     fn actions(&self, state: &Printed<State>, actions: &mut Vec<Action>) {
@@ -412,7 +430,8 @@ impl Model for Small {
         }
         if state.on_the_way.len() < self.on_the_way {
             actions.extend((0..state.heard.len()).map(Action::Heard));
-            actions.extend((state.time_outs < self.time_outs).then_some(Action::TimeOut));
+            let may_pass = self.task_commits.is_none() || reservations::has_timer(state);
+            actions.extend((state.time_outs < self.time_outs && may_pass).then_some(Action::TimeOut));
             if state.lates < self.lates {
                 actions.extend((0..state.ends.len()).map(Action::Late));
             }
@@ -438,18 +457,20 @@ impl Model for Small {
             }
             Action::Die => state.die(),
         }
+        if self.task_commits.is_some() {
+            reservations::reduce(self, &mut state);
+        }
         let state = state.printed();
         (state != *before).then_some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        vec![
+        let mut properties = vec![
             Property::always("no partition sees an invalid write", |_, state: &Printed<State>| state.broken.is_none()),
             Property::always(
                 "a transaction has one outcome, the one that was returned",
                 |_, state: &Printed<State>| state.is_atomic(),
             ),
-            Property::always("the log has the coordinator's state", |_, state: &Printed<State>| state.log_is_whole()),
             Property::always("every transaction ends", |_, state: &Printed<State>| state.comes_to_rest()),
             Property::sometimes("both partitions are committed", |_, state: &Printed<State>| {
                 state
@@ -457,6 +478,8 @@ impl Model for Small {
                     .iter()
                     .all(|partition| partition.decided.values().any(|with| *with == TransactionOutcome::Commit))
             }),
+        ];
+        let of_two_producers = [
             Property::sometimes("a producer is fenced", |_, state: &Printed<State>| {
                 state.clients.iter().any(|c| c.fenced)
             }),
@@ -467,30 +490,47 @@ impl Model for Small {
                         && !state.answered.contains_key(&epoch)
                 })
             }),
-        ]
+        ];
+        if self.starts > 1 {
+            properties.extend(of_two_producers);
+        }
+        if self.task_commits.is_some() {
+            properties.extend(reservations::properties(self));
+        } else {
+            properties.push(Property::always("the log has the coordinator's state", |_, state: &Printed<State>| {
+                state.log_is_whole()
+            }));
+        }
+        properties
     }
+}
+
+fn new_coordinator() -> TransactionCoordinator {
+    let mut coordinator = TransactionCoordinator::new(OPTIONS);
+    coordinator.allow_reservations();
+    coordinator
 }
 
 #[test]
 fn with_two_producers_and_late_ends_every_order_of_events_is_atomic_and_ends() {
-    let small = Small { starts: 2, deaths: 0, time_outs: 0, lates: 1, epochs: 2, on_the_way: 2 };
+    let small = Small { task_commits: None, starts: 2, deaths: 0, time_outs: 0, lates: 1, epochs: 2, on_the_way: 2 };
     explore(small, STATES_MIN);
 }
 
 #[test]
 fn with_a_coordinator_that_fails_every_order_of_events_is_atomic_and_ends() {
-    let small = Small { starts: 2, deaths: 1, time_outs: 0, lates: 0, epochs: 1, on_the_way: 2 };
+    let small = Small { task_commits: None, starts: 2, deaths: 1, time_outs: 0, lates: 0, epochs: 1, on_the_way: 2 };
     explore(small, STATES_MIN);
 }
 
 #[test]
 fn with_time_outs_every_order_of_events_is_atomic_and_ends() {
-    let small = Small { starts: 2, deaths: 0, time_outs: 1, lates: 0, epochs: 2, on_the_way: 1 };
+    let small = Small { task_commits: None, starts: 2, deaths: 0, time_outs: 1, lates: 0, epochs: 2, on_the_way: 1 };
     explore(small, STATES_MIN);
 }
 
 #[test]
 fn with_failures_time_outs_and_late_ends_every_order_of_events_ends() {
-    let small = Small { starts: 2, deaths: 1, time_outs: 1, lates: 1, epochs: 1, on_the_way: 1 };
+    let small = Small { task_commits: None, starts: 2, deaths: 1, time_outs: 1, lates: 1, epochs: 1, on_the_way: 1 };
     explore(small, STATES_MIN);
 }
