@@ -309,11 +309,12 @@ impl Parts {
             return Err(CloseError(error.to_string()));
         }
         let (storage, data_dir) = (&**context.directory.storage(), &context.data_dir);
-        if let Some(journal) = context.directory.journal() {
-            let closed = journal.close(&|| {
-                ReplicatedMetadata::lower_journal_format(storage, data_dir).map_err(|error| error.to_string())
-            });
-            closed.map_err(CloseError)?;
+        if let Some(journal) = context.directory.journal()
+            && journal.close().map_err(|error| CloseError(error.to_string()))?
+        {
+            ReplicatedMetadata::lower_journal_format(storage, data_dir)
+                .map_err(|error| CloseError(error.to_string()))?;
+            journal.remove_file().map_err(|error| CloseError(error.to_string()))?;
         }
         if !self.are_logs_sound.load(Ordering::Acquire) {
             return Ok(());

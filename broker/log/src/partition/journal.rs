@@ -133,21 +133,25 @@ impl Journal {
         self.empty_if(&|writer| writer.is_full)
     }
 
-    /// Empties the journal for good and removes its file, if it has one. In between, `lower_format` must durably give the
-    /// directory the format of one without a journal.
+    /// Empties the journal for good. Returns whether it has a file to remove. The caller then durably gives the directory the format
+    /// of one without a journal, and calls [`remove_file`](Self::remove_file).
     ///
     /// # Errors
-    /// The text of what failed. The next open does the rest.
-    pub fn close(&self, lower_format: &dyn Fn() -> Result<(), String>) -> Result<(), String> {
-        self.empty().map_err(|error| error.to_string())?;
+    /// As [`empty`](Self::empty). The next open does the rest.
+    pub fn close(&self) -> Result<bool, Arc<StorageError>> {
+        self.empty()?;
         let mut writer = self.writer.lock();
         assert!(writer.logs.is_empty(), "the logs are closed before the journal");
         writer.is_format_raised = false;
-        if writer.file.take().is_some() {
-            lower_format()?;
-            recovery::remove(&*self.storage, &self.path).map_err(|error| error.to_string())?;
-        }
-        Ok(())
+        Ok(writer.file.take().is_some())
+    }
+
+    /// Removes the file after [`close`](Self::close).
+    ///
+    /// # Errors
+    /// When the file system fails.
+    pub fn remove_file(&self) -> Result<(), StorageError> {
+        recovery::remove(&*self.storage, &self.path)
     }
 
     /// As [`empty`](Self::empty), if this log may have entries.
@@ -164,10 +168,10 @@ impl Journal {
         if writer.is_full {
             return Ok(false);
         }
-        let appended = self.write(writer, entries).map_err(|error| writer.note_failure(error));
-        writer.is_full = !matches!(appended, Ok(true)) || writer.end >= self.bytes_max;
+        let is_appended = self.write(writer, entries).map_err(|error| writer.note_failure(error)).unwrap_or(false);
+        writer.is_full = !is_appended || writer.end >= self.bytes_max;
         self.is_ready.store(!writer.is_full, Ordering::Release);
-        if writer.failure.is_some() { appended } else { Ok(matches!(appended, Ok(true))) }
+        writer.failure.clone().map_or(Ok(is_appended), Err)
     }
 
     fn write(&self, writer: &mut Writer, entries: &[NewEntry<'_>]) -> Result<bool, StorageError> {

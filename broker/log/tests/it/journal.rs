@@ -179,15 +179,14 @@ fn no_entry_is_written_before_the_format_is_raised() {
 }
 
 #[test]
-fn the_format_is_lowered_when_the_segments_have_all_and_the_file_is_still_there() {
+fn after_a_close_the_segments_have_all_and_the_file_can_be_removed() {
     let node = Node::with_entries();
-    let closed = node.journal.close(&|| {
-        let disk = node.disk.crash(&CrashPlan::all_lost());
-        disk.remove(FILE);
-        assert_eq!(Node::open(disk, 0).expect("it opens").ends(), [2; LOGS]);
-        Ok(())
-    });
-    assert_eq!((closed, node.disk.paths().iter().any(|path| path.ends_with("journal"))), (Ok(()), false));
+    assert!(node.journal.close().expect("closed"));
+    let disk = node.disk.crash(&CrashPlan::all_lost());
+    disk.remove(FILE);
+    assert_eq!(Node::open(disk, 0).expect("it opens").ends(), [2; LOGS]);
+    node.journal.remove_file().expect("removed");
+    assert!(!node.disk.paths().iter().any(|path| path.ends_with("journal")));
 }
 
 #[test]

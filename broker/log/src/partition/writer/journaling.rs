@@ -14,13 +14,17 @@ impl PartitionLog {
     /// A log stays as it is if the batches are not all that it lacks, or if the journal cannot take them. So afterwards the caller
     /// [syncs](Self::sync) each log that is not [durable](Self::is_durable). If the journal has failed, that returns the error.
     pub fn sync_together(journal: &Arc<Journal>, mut logs: Vec<(&mut Self, &[Batch])>) -> bool {
-        logs.retain(|(log, batches)| log.new_entry(batches).is_some());
-        let entries: Vec<_> = logs.iter().filter_map(|(log, batches)| log.new_entry(batches)).collect();
+        let (places, entries): (Vec<_>, Vec<_>) = logs
+            .iter()
+            .enumerate()
+            .filter_map(|(place, (log, batches))| Some((place, log.new_entry(batches)?)))
+            .unzip();
         if entries.is_empty() {
             return false;
         }
         let appended = journal.append(&entries);
-        for (log, _) in logs {
+        for place in places {
+            let log = &mut *logs[place].0;
             // Also without a success: the entry may be in the file.
             log.journal.get_or_insert_with(|| journal.clone());
             match &appended {
