@@ -11,7 +11,7 @@ use levada_membership::{
     ClusterOptions, Membership, Metadata, NodeFailure, RecoveredCluster, ReplicatedMetadata, follow_image,
     follow_image_async, resignation_of_lost,
 };
-use levada_partition::LogDirectory;
+use levada_partition::{LogDirectory, WriteFailure};
 use levada_replicas::Replicas;
 use levada_threads::{WatchedValue, run_blocking};
 use parking_lot::Mutex;
@@ -108,13 +108,8 @@ impl Engine {
         let (storage, data_dir) = (&*counted, &options.data_dir);
         let start = start::prepare(storage, data_dir, &directory)?;
         directory.clock().load(storage, data_dir, || start.newest_change(storage, &directory))?;
-        // Before the reserve, which may need their space.
+        // Before the replay and the reserve, which may need their space.
         start::remove_scratch_files(storage, data_dir);
-        let reserve = Reserve::new(counted.clone(), data_dir);
-        match reserve.take() {
-            Err(error) if error.is_out_of_space() => drop(directory.fence(&error)),
-            other => other?,
-        }
         let to_fence = Arc::downgrade(&directory);
         let metadata = ReplicatedMetadata::load(
             storage,
@@ -127,12 +122,19 @@ impl Engine {
             return Err(OpenError::LoginOff);
         }
         let metadata = Arc::new(metadata);
-        let to_raise = Arc::downgrade(&metadata);
-        directory.open_journal(
-            options.journal_bytes,
-            metadata.has_journal_format(),
-            Box::new(move || to_raise.upgrade().is_some_and(|metadata| metadata.raise_journal_format())),
-        )?;
+        let reserve = Reserve::new(counted.clone(), data_dir);
+        match open_journal(options, &directory, &metadata) {
+            // The replay may need blocks that a power cut has left unallocated, and no topic can be deleted without it.
+            Err(error) if error.is_out_of_space() => {
+                reserve.release()?;
+                open_journal(options, &directory, &metadata)?;
+            }
+            other => other?,
+        }
+        match reserve.take() {
+            Err(error) if error.is_out_of_space() => drop(directory.fence(&error)),
+            other => other?,
+        }
         let is_registered =
             metadata.start_alone(data_dir, start.clean, &|image, node| resignation_of_lost(&directory, image, node))?;
         let parts = Arc::new(Parts::new(options, directory, metadata, reserve, new_service));
@@ -146,6 +148,19 @@ impl Engine {
         parts.membership.start();
         Ok(Self { parts })
     }
+}
+
+fn open_journal(
+    options: &EngineOptions,
+    directory: &LogDirectory,
+    metadata: &Arc<ReplicatedMetadata>,
+) -> Result<(), levada_log::OpenError> {
+    let to_raise = Arc::downgrade(metadata);
+    directory.open_journal(
+        options.journal_bytes,
+        metadata.has_journal_format(),
+        Box::new(move || to_raise.upgrade().is_some_and(|metadata| metadata.raise_journal_format())),
+    )
 }
 
 async fn register_and_start(parts: Weak<Parts>, membership: Arc<Membership>, start: Start, maintenance: Duration) {

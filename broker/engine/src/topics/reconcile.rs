@@ -9,6 +9,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use levada_cluster::{Nodes, RowView, TopicRules};
+use levada_log::StorageError;
 use levada_membership::Metadata;
 use levada_metadata::{Image, PartitionImage, Stage, TopicImage};
 use levada_model::{Incarnation, NodeId, PartitionIndex, TopicConfig, TopicId, TopicName};
@@ -266,12 +267,23 @@ impl Reconciler {
         let opened = run_in_parallel(specs, |spec| Partition::open(&self.directory, &spec));
         let mut opened = opened.into_iter().collect::<Result<Vec<_>, _>>()?;
         reject_moved(&mut opened);
+        self.drop_waiting_entries(&opened, opening)?;
         let mut opened = opened.into_iter();
         for (difference, handles) in missing {
             handles.iter().for_each(|handle| handle.set_replica(opened.next()));
             self.register(difference, handles);
         }
         Ok(())
+    }
+
+    /// Drops the journal's entries that still wait for a partition that is available: its log is new, and must never get them. A
+    /// start also drops those of partitions that this node does not have any more.
+    fn drop_waiting_entries(&self, opened: &[Arc<Partition>], opening: Opening) -> Result<(), StorageError> {
+        let Some(journal) = self.directory.journal() else { return Ok(()) };
+        journal.drop_waiting(&|log| {
+            let partition = opened.iter().find(|partition| partition.key() == (log.topic, log.partition));
+            partition.map_or(opening != Opening::Later, |partition| partition.is_available())
+        })
     }
 
     /// Lets the replicas of these partitions fetch, or be fetched from, in their new roles.

@@ -1,10 +1,10 @@
 //! Partitions that share the journal: the syncs that they need, and a directory with a journal at its stop and start.
 
-use levada_engine::{Engine, EngineOptions};
-use levada_log::{CrashPlan, SimStorage};
+use levada_engine::{Engine, EngineOptions, FetchError};
+use levada_log::{CrashPlan, SimStorage, Storage as _};
 
-use crate::cluster::{Cluster, simulate};
-use crate::support::{Bench, all, create, me, name, produce, to};
+use crate::cluster::{Cluster, eventually, simulate};
+use crate::support::{Bench, all, create, me, name, produce, to, try_all};
 
 const PARTITIONS: u32 = 20;
 const FILE: &str = "data/journal";
@@ -28,6 +28,21 @@ async fn with_entries() -> (Bench, SimStorage, Engine) {
 
 fn has_journal(disk: &SimStorage) -> bool {
     disk.paths().iter().any(|path| path.ends_with(FILE))
+}
+
+fn waiting_files(disk: &SimStorage) -> usize {
+    disk.paths().iter().filter(|path| path.contains("journal-")).count()
+}
+
+/// The directory of a partition of `t`.
+fn dir_of(engine: &Engine, partition: u32) -> String {
+    format!("data/log/{}/{partition}", engine.describe_topic(&me(), &name("t")).expect("it is there").id)
+}
+
+fn move_files(disk: &SimStorage, from: &str, to: &str) {
+    for file in disk.list(from.as_ref()).expect("listed") {
+        disk.rename(format!("{from}/{file}").as_ref(), format!("{to}/{file}").as_ref()).expect("moved");
+    }
 }
 
 async fn assert_records(engine: &Engine, count: usize) {
@@ -128,4 +143,97 @@ fn followers_share_syncs_and_have_what_was_acknowledged_after_a_power_cut() {
             assert_eq!(replicas.map(|(_, replica)| replica.log_end().0).collect::<Vec<_>>(), [2; PARTITIONS as usize]);
         }
     });
+}
+
+#[test]
+fn logs_that_are_misplaced_or_cannot_be_opened_stop_no_start_and_get_their_records_after_a_repair() {
+    simulate(0, async {
+        let (bench, disk, engine) = with_entries().await;
+        let [emptied, misplaced, denied] = [0, 1, 2].map(|partition| dir_of(&engine, partition));
+        let disk = disk.crash(&CrashPlan::all_lost());
+        let bench = bench.with(disk.clone());
+        disk.create_dir("elsewhere".as_ref()).expect("created");
+        move_files(&disk, &misplaced, "elsewhere");
+        move_files(&disk, &emptied, &misplaced);
+        disk.deny(format!("{denied}/checkpoint"));
+        for _ in 0..2 {
+            let engine = bench.open();
+            for partition in 0..3 {
+                assert!(matches!(try_all(&engine, "t", partition, 0).await, Err(FetchError::Unavailable(_))));
+            }
+            assert_eq!(all(&engine, "t", 3, 0).await.len(), 2);
+            engine.close().await.expect("closed");
+            assert_eq!((waiting_files(&disk), has_journal(&disk)), (3, true));
+        }
+        disk.heal();
+        move_files(&disk, &misplaced, &emptied);
+        move_files(&disk, "elsewhere", &misplaced);
+        let engine = bench.open();
+        assert_records(&engine, 2).await;
+        engine.close().await.expect("closed");
+        assert_eq!((waiting_files(&disk), has_journal(&disk)), (0, false));
+    });
+}
+
+#[test]
+fn the_waiting_entries_of_a_deleted_topic_go_at_the_next_start() {
+    simulate(0, async {
+        let (bench, disk, engine) = with_entries().await;
+        let [own, other] = [0, 1].map(|partition| format!("{}/checkpoint", dir_of(&engine, partition)));
+        let disk = disk.crash(&CrashPlan::all_lost());
+        disk.overwrite(own, &disk.contents(other));
+        let engine = bench.with(disk.clone()).open();
+        assert_eq!(waiting_files(&disk), 1);
+        engine.delete_topic(&me(), &name("t")).await.expect("deleted");
+        let disk = disk.crash(&CrashPlan::all_lost());
+        let _engine = bench.with(disk.clone()).open();
+        assert_eq!(waiting_files(&disk), 0);
+    });
+}
+
+#[test]
+fn a_misplaced_replica_with_entries_is_copied_again_without_them() {
+    simulate(0, async {
+        let cluster = Cluster::start(3).await;
+        create(&cluster.node(1), "t", PARTITIONS, &[]).await;
+        produce_to_all(&cluster.node(1), "first").await;
+        cluster.in_sync().await;
+        produce_to_all(&cluster.node(1), "second").await;
+        let paths: Vec<_> =
+            (0..PARTITIONS).map(|partition| format!("{}/checkpoint", dir_of(&cluster.node(1), partition))).collect();
+        cluster.power_cut(2);
+        let disk = cluster.disk(2);
+        let other = disk.contents(&paths[0]);
+        paths[1..].iter().for_each(|path| disk.overwrite(path, &other));
+        assert!(disk.contents(FILE).windows(6).filter(|bytes| bytes == b"second").count() > 1);
+        cluster.restart(2).await;
+        eventually("the replicas are copied again", async || {
+            let replicas = cluster.node(2).local_replicas().into_iter();
+            replicas.filter(|(topic, replica)| *topic == name("t") && replica.log_end().0 == 2).count() == paths.len()
+        })
+        .await;
+        assert_eq!(waiting_files(&cluster.disk(2).crash(&CrashPlan::all_lost())), 0);
+    });
+}
+
+#[test]
+fn a_replay_on_a_full_disk_uses_the_reserve_and_a_topic_can_be_deleted() {
+    for has_reserve in [true, false] {
+        simulate(0, async {
+            let (bench, disk, engine) = with_entries().await;
+            // More than the zeros that were written ahead, and less than fills the journal.
+            let large = "x".repeat(17_000);
+            produce(&engine, "t", vec![to(0, &large), to(1, "small")]).await;
+            let disk = disk.crash(&CrashPlan::all_lost());
+            disk.set_free_bytes(0);
+            if !has_reserve {
+                // Its space is free, and a new one would take all of it.
+                disk.remove_file("data/reserve".as_ref()).expect("removed");
+            }
+            let engine = bench.with(disk.clone()).open();
+            assert_eq!(all(&engine, "t", 0, 2).await, [(2, large)]);
+            assert!(!disk.paths().iter().any(|path| path.ends_with("data/reserve")), "the replay has needed space");
+            engine.delete_topic(&me(), &name("t")).await.expect("deleted");
+        });
+    }
 }

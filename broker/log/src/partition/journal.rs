@@ -4,10 +4,12 @@
 //! removed, the journal is emptied: all its segments are synced, and then its entries are void. So a replay writes only bytes that
 //! belong where it writes them (`broker/docs/design/log.md#the-journal`).
 //!
-//! Not here: its bytes (`format`), the replay (`replay`), a log's part (`writer::journaling`), and which appends share a sync.
+//! Not here: its bytes (`format`), the replay (`replay`), entries whose log cannot be opened (`waiting`), a log's part
+//! (`writer::journaling`), and which appends share a sync.
 
 mod format;
 mod replay;
+mod waiting;
 
 use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
@@ -57,6 +59,8 @@ pub struct Journal {
     /// False while it is full, failed or being emptied.
     is_ready: AtomicBool,
     writer: Mutex<Writer>,
+    /// The logs that may have a file of waiting entries.
+    waiting: Mutex<Vec<LogIdentity>>,
 }
 
 #[derive(Default)]
@@ -87,10 +91,10 @@ pub(super) struct NewEntry<'a> {
 impl Journal {
     /// Writes the entries that a crash has left to their segments, and empties the journal. No log may be open. `is_expected` is
     /// whether the directory has the format of one with a journal. The journal is full at `bytes_max`; at zero it is never ready.
+    /// The names in `data_dir` must be durable. Entries of a log that cannot be opened or found [wait](Self::restore_waiting).
     ///
     /// # Errors
-    /// When the file system fails, when the journal is missing or damaged, or when it has entries for a log that cannot be opened.
-    /// All other entries are then written to their segments, and the journal stays as it is.
+    /// When the file system fails, or the journal is missing or damaged. It then stays as it is, and the call can be repeated.
     pub fn open(
         storage: Arc<dyn Storage>,
         data_dir: &Path,
@@ -100,7 +104,9 @@ impl Journal {
     ) -> Result<Self, OpenError> {
         let (path, bytes_max) = (data_dir.join(JOURNAL_FILE), bytes_max.min(JOURNAL_BYTES_MAX));
         let is_ready = AtomicBool::new(bytes_max > 0);
-        let journal = Self { storage, path, bytes_max, host, is_ready, writer: Mutex::default() };
+        let journal =
+            Self { storage, path, bytes_max, host, is_ready, writer: Mutex::default(), waiting: Mutex::default() };
+        journal.recover_waiting()?;
         match journal.storage.open_existing(&journal.path) {
             Ok(file) => journal.recover(file)?,
             Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::at("open", &journal.path)(error))?,
@@ -143,7 +149,8 @@ impl Journal {
         let mut writer = self.writer.lock();
         assert!(writer.logs.is_empty(), "the logs are closed before the journal");
         writer.is_format_raised = false;
-        Ok(writer.file.take().is_some())
+        // The format stays while entries wait: an older program would open their log without them.
+        Ok(writer.file.take().is_some() && self.waiting.lock().is_empty())
     }
 
     /// Removes the file after [`close`](Self::close).
@@ -255,7 +262,9 @@ impl Journal {
         // After a kill, a slot may be in the page cache alone.
         file.sync_data().map_err(StorageError::at("sync", &self.path))?;
         let contents = JournalContents::of(&*file, &self.path)?;
-        replay::restore_all(&self.storage, &*self.host, &contents.entries)?;
+        for entries in replay::restore_all(&self.storage, &*self.host, &contents.entries)? {
+            self.store_waiting(&entries)?;
+        }
         if let Some(damage) = contents.damage.first() {
             return Err(self.loss_error(&format!("the bytes from {} to {} are damaged", damage.start, damage.end)));
         }

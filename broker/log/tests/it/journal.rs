@@ -1,6 +1,7 @@
 //! The journal: what shares a sync, what a replay restores and what not, and its faults.
 
 mod crash;
+mod waiting;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -56,10 +57,11 @@ struct Node {
 impl Node {
     fn open(disk: SimStorage, journal_bytes: u64) -> Result<Self, OpenError> {
         let accepts_format = Arc::new(AtomicBool::new(true));
-        let host = Box::new(Host { accepts: accepts_format.clone() });
-        let journal = Arc::new(Journal::open(Arc::new(disk.clone()), Path::new("/"), journal_bytes, false, host)?);
+        let journal = Arc::new(open_journal(&disk, journal_bytes, accepts_format.clone())?);
+        (0..LOGS).try_for_each(|log| journal.restore_waiting(identity(log)))?;
         let opened: Result<Vec<_>, _> = (0..LOGS).map(|log| open_log(&disk, log)).collect();
         let (logs, recoveries) = opened?.into_iter().unzip();
+        journal.drop_waiting(&|_| true)?;
         Ok(Self { disk, journal, logs, recoveries, accepts_format })
     }
 
@@ -103,8 +105,15 @@ fn dir(log: usize) -> PathBuf {
     format!("/{log}").into()
 }
 
+fn identity(log: usize) -> LogIdentity {
+    LogIdentity { partition: PartitionIndex(log as u32), ..IDENTITY }
+}
+
+fn open_journal(disk: &SimStorage, bytes_max: u64, accepts: Arc<AtomicBool>) -> Result<Journal, OpenError> {
+    Journal::open(Arc::new(disk.clone()), Path::new("/"), bytes_max, false, Box::new(Host { accepts }))
+}
+
 fn open_log(disk: &SimStorage, log: usize) -> Result<(PartitionLog, Recovery), OpenError> {
-    let identity = LogIdentity { partition: PartitionIndex(log as u32), ..IDENTITY };
     let compaction = CompactionOptions {
         memory_bytes: 1 << 12,
         min_cleanable_dirty_ratio: 0.0,
@@ -114,7 +123,7 @@ fn open_log(disk: &SimStorage, log: usize) -> Result<(PartitionLog, Recovery), O
     };
     let options =
         LogOptions { segment_bytes: 1024, write_ahead_zeros: true, compaction: Some(compaction), ..options() };
-    PartitionLog::open(Arc::new(disk.clone()), &dir(log), identity, options, Timestamp(0), false)
+    PartitionLog::open(Arc::new(disk.clone()), &dir(log), identity(log), options, Timestamp(0), false)
 }
 
 fn staged(log: &mut PartitionLog, value: &str) -> Batch {

@@ -49,6 +49,8 @@ pub struct JournalEntry {
     pub next_offset: Offset,
     /// The batches.
     pub bytes: Bytes,
+    /// The whole entry, as it is in the file.
+    stored: Bytes,
 }
 
 /// An entry or an end mark.
@@ -94,6 +96,15 @@ pub(super) fn new_file(generation: u64) -> Vec<u8> {
         bytes.extend(slot(generation));
     }
     bytes.resize(ENTRIES_AT as usize, 0);
+    bytes
+}
+
+/// A journal with only these entries, which are of one generation.
+pub(super) fn file_with(entries: &[&JournalEntry]) -> Vec<u8> {
+    let generation = (&entries[0].stored[..]).get_u64();
+    let mut bytes = new_file(generation);
+    entries.iter().for_each(|entry| bytes.put_slice(&entry.stored));
+    bytes.extend(end_mark(generation, bytes.len() as u64));
     bytes
 }
 
@@ -170,6 +181,7 @@ fn parse_entry(file: &Bytes, at: usize) -> Option<Parsed> {
         position: head.get_u64(),
         next_offset: Offset(head.get_u64()),
         bytes: file.slice(at + HEAD_BYTES..at + HEAD_BYTES + length),
+        stored: file.slice(at..at + size_bytes),
     });
     Some(Parsed { entry, synced_end, size_bytes })
 }

@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::io::{ErrorKind, IoSlice};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{JournalEntry, JournalHost, try_each};
 use crate::partition::checkpoint::{Checkpoint, CheckpointFile};
@@ -12,14 +13,14 @@ use crate::partition::identity;
 use crate::partition::listing::{Kind, Listing};
 use crate::partition::state::State;
 use crate::partition::types::PlantedFaults;
-use crate::{OpenError, Storage, StorageError};
+use crate::{LogIdentity, OpenError, Storage, StorageError};
 
-/// Makes all entries durable in their segments.
-pub(super) fn restore_all(
+/// Makes the entries durable in their segments. Returns those of each log that cannot be opened or found.
+pub(super) fn restore_all<'a>(
     storage: &Arc<dyn Storage>,
     host: &dyn JournalHost,
-    entries: &[JournalEntry],
-) -> Result<(), OpenError> {
+    entries: &'a [JournalEntry],
+) -> Result<Vec<Vec<&'a JournalEntry>>, OpenError> {
     // In the order of their first entries, so that a simulation repeats itself.
     let (mut logs, mut places) = (Vec::<Vec<&JournalEntry>>::new(), HashMap::new());
     for entry in entries {
@@ -27,28 +28,50 @@ pub(super) fn restore_all(
         logs.resize_with(places.len(), Vec::new);
         logs[place].push(entry);
     }
+    let is_restored: Vec<_> = logs.iter().map(|_| AtomicBool::new(false)).collect();
     try_each(host, logs.len(), &|index| {
-        let log = logs[index][0].log;
-        restore(&State::new(storage.clone(), host.log_dir(log), Some(log), PlantedFaults::default()), &logs[index])
-    })
+        match restore_if_found(storage, host, &logs[index]) {
+            Ok(is_found) => is_restored[index].store(is_found, Ordering::Relaxed),
+            Err(error) if concerns_one_log(&error) => (),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    })?;
+    Ok(logs.into_iter().zip(is_restored).filter_map(|(log, done)| (!done.into_inner()).then_some(log)).collect())
 }
 
-fn restore(state: &State, entries: &[&JournalEntry]) -> Result<(), OpenError> {
-    let (storage, dir) = (&*state.storage, &state.dir);
-    let listing = match storage.list(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Listing::default(),
-        names => Listing::of(names.map_err(StorageError::at("list", dir))?),
-    };
-    if listing.segments.is_empty() && !listing.has_checkpoint {
-        // A part of a log would hide from the cluster that this replica is lost.
-        tracing::warn!(dir = %dir.display(), "the journal has entries of a log that is gone; they are dropped");
-        return Ok(());
+/// Whether an error says nothing about the disk or other logs. The open of that log reports it.
+pub(super) fn concerns_one_log(error: &OpenError) -> bool {
+    match error {
+        OpenError::Storage(cause) => cause.is_inaccessible(),
+        OpenError::Inconsistent { .. } | OpenError::Misplaced { .. } => true,
     }
+}
+
+/// The files in a log's directory, if it has a log. A replay creates none: a part of a log would hide from the cluster that this
+/// replica is lost.
+pub(super) fn find_log(
+    storage: &Arc<dyn Storage>,
+    host: &dyn JournalHost,
+    log: LogIdentity,
+) -> Result<Option<(State, Listing)>, StorageError> {
+    let dir = host.log_dir(log);
+    let listing = match storage.list(&dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Listing::default(),
+        names => Listing::of(names.map_err(StorageError::at("list", &dir))?),
+    };
+    let has_log = !listing.segments.is_empty() || listing.has_checkpoint;
+    Ok(has_log.then(|| (State::new(storage.clone(), dir, Some(log), PlantedFaults::default()), listing)))
+}
+
+/// Makes the entries of one log durable in its newest segment.
+pub(super) fn restore(state: &State, listing: &Listing, entries: &[&JournalEntry]) -> Result<(), OpenError> {
+    let (storage, dir) = (&*state.storage, &state.dir);
     let (mut checkpoint_file, checkpoint) =
         if listing.has_checkpoint { CheckpointFile::open(storage, dir)? } else { (CheckpointFile::new(dir), None) };
-    identity::check(state, &listing, checkpoint.as_ref())?;
+    identity::check(state, listing, checkpoint.as_ref())?;
     // A segment before the newest one was synced by its roll. Retention may have removed it, and compaction replaced it.
-    let last = entries.last().expect("only logs with entries are restored");
+    let Some(last) = entries.last() else { return Ok(()) };
     let recovery_point = checkpoint.as_ref().map(|checkpoint| checkpoint.recovery_point).unwrap_or_default();
     if listing.segments.last().is_some_and(|newest| *newest > last.base_offset) || last.next_offset <= recovery_point {
         return Ok(());
@@ -67,4 +90,14 @@ fn restore(state: &State, entries: &[&JournalEntry]) -> Result<(), OpenError> {
         checkpoint_file.note(storage, &Checkpoint { recovery_point: last.next_offset, clean: false, ..checkpoint })?;
     }
     Ok(())
+}
+
+/// Returns whether the log of these entries was found.
+fn restore_if_found(
+    storage: &Arc<dyn Storage>,
+    host: &dyn JournalHost,
+    entries: &[&JournalEntry],
+) -> Result<bool, OpenError> {
+    let Some((state, listing)) = find_log(storage, host, entries[0].log)? else { return Ok(false) };
+    restore(&state, &listing, entries).map(|()| true)
 }
