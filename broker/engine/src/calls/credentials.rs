@@ -259,8 +259,7 @@ impl Engine {
     /// A principal can renew its token, but not make one that lives longer than the operator has allowed.
     fn lifetime_ms_max(&self, who: &Principal) -> Option<u64> {
         let (image, id) = (self.parts.context.access.image(), self.token_of(&who.read_login(Login::clone))?);
-        let token = image.credentials.get(&id).filter(|_| !self.may_manage(who))?;
-        Some(token.expires?.0.abs_diff(token.created_at.0))
+        image.credentials.get(&id).filter(|_| !self.may_manage(who))?.lifetime_ms()
     }
 
     /// The token of a login, or that with which its session was made.
