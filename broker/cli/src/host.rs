@@ -18,18 +18,24 @@ const FOLDER: &str = "compiled-modules";
 /// On Linux this leads to the running program, also after an upgrade has replaced its file.
 const RUNNING_PROGRAM: &str = "/proc/self/exe";
 
-/// How much memory modules may use.
+/// The limits of modules.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// Most memory for all instances, in bytes.
     pub(crate) memory_bytes: usize,
     /// Most memory for one instance, in bytes.
     pub(crate) instance_memory_bytes: usize,
+    /// Whether all calls have the limits of a dry run.
+    pub(crate) is_for_dry_runs: bool,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { memory_bytes: MODULES_MEMORY_BYTES_MAX, instance_memory_bytes: MODULE_MEMORY_BYTES_MAX }
+        Self {
+            memory_bytes: MODULES_MEMORY_BYTES_MAX,
+            instance_memory_bytes: MODULE_MEMORY_BYTES_MAX,
+            is_for_dry_runs: false,
+        }
     }
 }
 
@@ -58,6 +64,7 @@ pub(crate) fn open(data_dir: &Path, limits: &Limits) -> Result<Arc<dyn ModuleHos
     let options = HostOptions {
         memory_bytes_max: limits.memory_bytes,
         instance_memory_bytes_max: limits.instance_memory_bytes,
+        is_for_dry_runs: limits.is_for_dry_runs,
         ..options
     };
     let host =

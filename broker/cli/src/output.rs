@@ -169,6 +169,11 @@ pub(crate) fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator
     lines.collect::<Vec<_>>().join("\n")
 }
 
+/// A number with its noun, such as `1 record` or `2 records`.
+pub(crate) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// Ids of nodes for a table, such as `1,2`, or `-` for none.
 pub(crate) fn node_list(nodes: &[u32]) -> String {
     if nodes.is_empty() { "-".to_owned() } else { nodes.iter().map(u32::to_string).collect::<Vec<_>>().join(",") }

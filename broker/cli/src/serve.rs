@@ -71,8 +71,11 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     }
     let _log = Log::start(&config.log_level, config.log_format)?;
     let mut signals = Signals::new().context("cannot listen for signals")?;
-    let limits =
-        Limits { memory_bytes: config.modules_memory_bytes, instance_memory_bytes: config.module_memory_bytes };
+    let limits = Limits {
+        memory_bytes: config.modules_memory_bytes,
+        instance_memory_bytes: config.module_memory_bytes,
+        ..Limits::default()
+    };
     limits.check()?;
     let modules = config.modules.then_some(limits);
     let mut options = NodeOptions { store, ..config.options() };

@@ -94,13 +94,14 @@ impl Artifacts {
         &self,
         description: &ModuleDescription,
         component: &[u8],
+        meter: Meter,
         code: &[u8],
         engine: &Engine,
     ) -> io::Result<()> {
         let digest = description.digest;
         self.delete(digest)?;
         DirBuilder::new().mode(0o700).create(self.folder(digest))?;
-        let name = code_name(Meter::Time, engine);
+        let name = code_name(meter, engine);
         self.write(digest, COMPONENT, component)?;
         self.write(digest, &name, code)?;
         let files = [(COMPONENT.to_owned(), sum(component)), (name, sum(code))].into();

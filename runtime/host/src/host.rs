@@ -56,6 +56,8 @@ pub struct HostOptions {
     pub instance_memory_bytes_max: usize,
     /// Most instances.
     pub instances_max: usize,
+    /// Whether all calls have the limits of a dry run. Then a module with a dry run is compiled once, and not twice.
+    pub is_for_dry_runs: bool,
 }
 
 /// Runs modules with wasmtime.
@@ -85,6 +87,8 @@ pub(crate) struct Inner {
     pub(crate) clock: Arc<dyn Clock>,
     /// Most memory of one instance.
     instance_memory_bytes_max: usize,
+    /// How calls outside of dry runs are limited.
+    meter: Meter,
     artifacts: Artifacts,
     compiler: Compiler,
     /// Locked during a compilation.
@@ -104,6 +108,7 @@ impl HostOptions {
             memory_bytes_max: MODULES_MEMORY_BYTES_MAX,
             instance_memory_bytes_max: MODULE_MEMORY_BYTES_MAX,
             instances_max: MODULES_INSTANCES_MAX,
+            is_for_dry_runs: false,
         }
     }
 }
@@ -125,6 +130,7 @@ impl Host {
             threads,
             budget: Arc::new(Budget::new(options.memory_bytes_max, instances_max)),
             instance_memory_bytes_max: options.instance_memory_bytes_max.clamp(least, most),
+            meter: if options.is_for_dry_runs { Meter::Instructions } else { Meter::Time },
             idle: Arc::default(),
             clock: options.clock,
             artifacts,
@@ -254,9 +260,9 @@ impl Inner {
 
     /// Loads a version from its compiled files. This does not wait for a compilation: incomplete files are not loaded.
     fn load_stored(self: &Arc<Self>, digest: ModuleDigest) -> Result<Option<Arc<Version>>, ModuleLoadError> {
-        let engine = self.engines.get(Meter::Time);
+        let engine = self.engines.get(self.meter);
         let Some(description) = self.artifacts.description(digest) else { return Ok(None) };
-        let Some(component) = self.artifacts.code(digest, Meter::Time, engine) else { return Ok(None) };
+        let Some(component) = self.artifacts.code(digest, self.meter, engine) else { return Ok(None) };
         Ok(Some(self.add_version(description, link(&component)?)))
     }
 
@@ -266,18 +272,20 @@ impl Inner {
         if let Some(version) = self.loaded_and_stored(digest) {
             return Ok(version);
         }
-        let engine = self.engines.get(Meter::Time);
+        let engine = self.engines.get(self.meter);
         let (description, pre) = with_large_stack(|| {
             let encoded = self.encode_component(wasm)?;
             let component = encoded.as_deref().unwrap_or(wasm);
-            let code = self.run_compiler(Task::Compile(Meter::Time), &[component])?;
+            let code = self.run_compiler(Task::Compile(self.meter), &[component])?;
             let pre = link(&load_compiled(&code, engine).map_err(|error| host_error(&io::Error::other(error)))?)?;
-            let template = self.template(pre.clone(), Meter::Time);
+            let template = self.template(pre.clone(), self.meter);
             let description = describe(&template, digest, wasm.len())?;
             if let Some(schema) = &description.config_schema {
                 check_uploaded(self, schema)?;
             }
-            self.artifacts.store(&description, component, &code, engine).map_err(|error| host_error(&error))?;
+            self.artifacts
+                .store(&description, component, self.meter, &code, engine)
+                .map_err(|error| host_error(&error))?;
             Ok((description, pre))
         })?;
         Ok(self.add_version(description, pre))
@@ -302,7 +310,7 @@ impl Inner {
         if let Some(version) = versions.get(&digest).and_then(Weak::upgrade) {
             return version;
         }
-        let template = self.template(pre, Meter::Time);
+        let template = self.template(pre, self.meter);
         let queues = Arc::new(self.threads.add_queues());
         let version = Version::new(Arc::clone(self), description, Arc::new(schema), template, queues);
         versions.insert(digest, Arc::downgrade(&version));

@@ -18,7 +18,7 @@ use super::read;
 use crate::failure::Usage;
 use crate::host;
 use crate::input::{Item, RecordArgs, json_argument, parse_json, position, read_text};
-use crate::output::{Printer, note, one_line};
+use crate::output::{Printer, counted, note, one_line};
 
 /// The name of the module in the temporary broker.
 const NAME: &str = "module";
@@ -100,7 +100,7 @@ pub(super) async fn test(command: Test, printer: &mut Printer) -> anyhow::Result
     let mut options = NodeOptions { data_dir: dir.path().to_owned(), server, ..NodeOptions::default() };
     // This broker stores only the samples, and has no flags with which its user could lower a watermark.
     options.engine.watermarks = levada_node::Watermarks::OFF;
-    let limits = host::Limits::default();
+    let limits = host::Limits { is_for_dry_runs: true, ..host::Limits::default() };
     let mut server = levada_node::start_with_modules(options, move |data_dir| host::open(data_dir, &limits)).await?;
     let report = async {
         server.opened().await?;
@@ -201,10 +201,10 @@ fn print(report: &ModuleDryRun, printer: &mut Printer) -> anyhow::Result<ExitCod
     for line in &report.logs {
         note(format!("{}: {}", line.level.as_str(), one_line(line.message.as_bytes())));
     }
-    let inputs = if report.world == WorldWord::Assignor { "members" } else { "records" };
+    let inputs = if report.world == WorldWord::Assignor { "member" } else { "record" };
     note(format!(
-        "{} {inputs} in, {} out, {} instructions, {} bytes of memory, {} us",
-        report.inputs,
+        "{} in, {} out, {} instructions, {} bytes of memory, {} us",
+        counted(report.inputs, inputs),
         report.outputs.len(),
         report.instructions,
         report.memory_peak_bytes,

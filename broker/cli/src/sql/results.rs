@@ -5,7 +5,7 @@ use std::io;
 use levada_api::{SqlDone, SqlKind, SqlLine};
 
 use super::grid::{Grid, Style};
-use crate::output::{Format, Output, Printer, is_interactive, note};
+use crate::output::{Format, Output, Printer, counted, is_interactive, note};
 
 /// Prints one result after the other.
 pub(super) struct Results {
@@ -126,8 +126,4 @@ fn describe(SqlDone { statement, name, topic, processors, rows }: &SqlDone) -> S
     let details: Vec<_> = topic.chain(processors).chain(rows.map(|rows| counted(rows, "row"))).collect();
     let details = (!details.is_empty()).then(|| format!("({})", details.join(", ")));
     [Some(statement), name.as_ref(), details.as_ref()].into_iter().flatten().cloned().collect::<Vec<_>>().join(" ")
-}
-
-fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

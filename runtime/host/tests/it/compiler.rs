@@ -40,6 +40,23 @@ fn its_modules_run_and_count_instructions_like_those_of_the_compiler_in_process(
 }
 
 #[test]
+fn a_host_for_dry_runs_compiles_a_module_once_and_counts_the_same_instructions() {
+    let wasm = Guest::new().build();
+    let [usual, for_dry_runs] = [false, true].map(|is_for_dry_runs| {
+        let bench = Bench::with(|options| options.is_for_dry_runs = is_for_dry_runs);
+        let module = bench.module(&wasm);
+        let dry_run = module.dry_run().expect("a dry run");
+        let transform = dry_run.transform("{}").expect("a transform");
+        assert_eq!(transform.transform(&batch(&["a", "b"])), Ok(Verdicts::Keep(vec![0])));
+        let folder = bench.directory.path().join("compiled").join(module.describe().digest.hex());
+        let files = fs::read_dir(folder).expect("the module has a folder").map(|file| file.expect("a file").path());
+        let codes = files.filter(|path| path.extension().is_some_and(|extension| extension == "code")).count();
+        (codes, dry_run.stats().instructions.expect("they are counted"))
+    });
+    assert_eq!((usual.0, for_dry_runs), (2, (1, usual.1)));
+}
+
+#[test]
 fn an_invalid_module_is_rejected_with_the_reason() {
     let text = r#"(component
         (core module (func (result i32) (i32.const 7)))
