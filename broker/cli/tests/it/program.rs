@@ -249,7 +249,8 @@ impl Server {
 
 /// A client for requests that `levada_client` does not have.
 pub(crate) fn http_client() -> reqwest::Client {
-    reqwest::Client::builder().no_proxy().build().expect("a client")
+    // Reading the certificates of the system would take longer than most tests.
+    reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("a client")
 }
 
 /// A terminal: the side of the user, and the side of the command.

@@ -191,8 +191,15 @@ impl State {
                 state.fetch(client, false);
             }
             state.pass(topics);
+            if state.is_at_rest() {
+                return true;
+            }
         }
-        let Some(view) = state.coordinator.group(&group()) else { return true };
+        false
+    }
+
+    fn is_at_rest(&self) -> bool {
+        let Some(view) = self.coordinator.group(&group()) else { return true };
         let held: usize = view.members.iter().map(|member| member.view.owned_partitions.len()).sum();
         view.state == GroupState::Empty || (view.state == GroupState::Stable && held == PARTITIONS as usize)
     }

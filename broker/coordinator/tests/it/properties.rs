@@ -413,8 +413,13 @@ impl Both {
     }
 }
 
+/// By how much `LEVADA_SOAK` multiplies the cases.
+fn soak() -> u32 {
+    std::env::var("LEVADA_SOAK").map_or(1, |factor| factor.parse().expect("LEVADA_SOAK is a number"))
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 150, max_shrink_iters: 4_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 50 * soak(), max_shrink_iters: 4_000, ..ProptestConfig::default() })]
 
     #[test]
     fn the_coordinator_matches_the_simple_model(events in proptest::collection::vec(events(), 1..90)) {

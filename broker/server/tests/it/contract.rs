@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use http::{HeaderMap, Method, StatusCode, header};
 use serde_json::{Value, json};
@@ -11,11 +11,20 @@ use serde_json::{Value, json};
 use crate::harness::{Harness, read_json};
 use crate::scenarios;
 
+/// The committed document, with schemas that allow no further properties.
+static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
+    let text = std::fs::read(document_path()).expect("openapi/v1.json is committed");
+    let mut document: Value = serde_json::from_slice(&text).expect("JSON");
+    close_schemas(&mut document);
+    document
+});
+/// By the text of their schema. All tests share them, because each takes long to build.
+static VALIDATORS: Mutex<BTreeMap<String, Arc<jsonschema::Validator>>> = Mutex::new(BTreeMap::new());
+
 /// The committed document, and the responses that have occurred.
 pub(crate) struct Contract {
-    document: Value,
+    document: &'static Value,
     hits: Mutex<BTreeSet<Hit>>,
-    validators: Mutex<BTreeMap<String, Arc<jsonschema::Validator>>>,
 }
 
 /// Path template, method in lower case, status.
@@ -33,15 +42,12 @@ fn document_path() -> PathBuf {
 impl Contract {
     /// Reads the committed document.
     pub(crate) fn load() -> Self {
-        let text = std::fs::read(document_path()).expect("openapi/v1.json is committed");
-        let mut document: Value = serde_json::from_slice(&text).expect("JSON");
-        close_schemas(&mut document);
-        Self { document, hits: Mutex::default(), validators: Mutex::default() }
+        Self { document: &DOCUMENT, hits: Mutex::default() }
     }
 
     /// The committed document, with schemas that allow no further properties.
     pub(crate) fn document(&self) -> &Value {
-        &self.document
+        self.document
     }
 
     /// Panics if a response differs from the document. Requests that the document does not list must get a problem.
@@ -69,7 +75,7 @@ impl Contract {
                 };
                 assert_eq!(media, expected, "{}", what());
                 let schema = json!({ "$ref": format!("#/components/schemas/{name}") });
-                self.validate(name, &schema, body.unwrap_or(b"{}"), body.is_some(), &what);
+                self.validate(&schema, body.unwrap_or(b"{}"), body.is_some(), &what);
             }
             return;
         };
@@ -82,33 +88,32 @@ impl Contract {
                 let others = &listed["x-other-content"];
                 let content = contents.get(&media).or(others.get(&media)).or(others.get("*/*"));
                 let content = content.unwrap_or_else(|| panic!("media type {media:?} is not listed: {}", what()));
-                let key = format!("{template} {name} {} {media}", status.as_str());
-                self.check_body(&key, &media, &content["schema"], body, &what);
+                self.check_body(&media, &content["schema"], body, &what);
             }
         }
     }
 
-    fn check_body(&self, key: &str, media: &str, schema: &Value, body: Option<&[u8]>, what: &dyn Fn() -> String) {
+    fn check_body(&self, media: &str, schema: &Value, body: Option<&[u8]>, what: &dyn Fn() -> String) {
         let Some(body) = body else { return };
         match media {
             "application/x-ndjson" => {
                 for line in body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
-                    self.validate(key, schema, line, true, what);
+                    self.validate(schema, line, true, what);
                 }
             }
-            _ if media.ends_with("json") => self.validate(key, schema, body, true, what),
+            _ if media.ends_with("json") => self.validate(schema, body, true, what),
             _ => {}
         }
     }
 
-    fn validate(&self, key: &str, schema: &Value, body: &[u8], there: bool, what: &dyn Fn() -> String) {
+    fn validate(&self, schema: &Value, body: &[u8], there: bool, what: &dyn Fn() -> String) {
         if !there {
             return;
         }
         let value = read_json(body).unwrap_or_else(|error| panic!("{error}: {}", what()));
         let validator = {
-            let mut validators = self.validators.lock().expect("no panic");
-            let made = validators.entry(key.to_owned()).or_insert_with(|| {
+            let mut validators = VALIDATORS.lock().expect("no panic");
+            let made = validators.entry(schema.to_string()).or_insert_with(|| {
                 let mut whole = schema.clone();
                 whole["components"] = self.document["components"].clone();
                 Arc::new(jsonschema::draft202012::new(&whole).expect("a valid schema"))

@@ -115,7 +115,8 @@ impl Harness {
         let mut options = options(dir.path().to_owned());
         change(&mut options);
         let node = levada_node::start_with(options, prepare).await.expect("the node starts");
-        let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
+        let client =
+            reqwest::Client::builder().no_proxy().tls_certs_only([]).redirect(reqwest::redirect::Policy::none());
         let (client, modules) = (client.build().expect("a client"), HostHandle::default());
         Self { node, contract, modules, token: None, client, dir: Arc::new(dir) }
     }

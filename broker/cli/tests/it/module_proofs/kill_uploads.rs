@@ -18,7 +18,10 @@ use super::broker::Broker;
 use super::report;
 use crate::program::{PATIENCE, Server, pause_between_checks, seed, soak};
 
-const KILLS: u64 = 12;
+/// One for each kind of moment.
+const KILLS: u64 = 6;
+/// Much shorter than the write of a module's file.
+const FOLDER_PAUSE: Duration = Duration::from_micros(250);
 
 /// An upload.
 #[derive(Clone, Debug)]
@@ -119,7 +122,8 @@ async fn killed(server: &Server, upload: &Upload, moment: Moment) -> bool {
             let before = names(&server.dir.join(folder));
             let put = tokio::spawn(async move { client.put_module(&name, wasm.into(), activate).await });
             while !put.is_finished() && names(&server.dir.join(folder)) == before {
-                tokio::task::yield_now().await;
+                #[expect(clippy::disallowed_methods, reason = "the broker does not report its files")]
+                std::thread::sleep(FOLDER_PAUSE);
             }
             server.running.signal(Signal::KILL);
             // The response may have arrived before the kill.

@@ -191,7 +191,7 @@ async fn a_reset_that_is_interrupted_at_any_write_has_happened_as_a_whole_or_not
     paused.process("a@1 a@2 a@3").await;
     pause(&paused, true).await;
     let mut outcomes = Vec::new();
-    for writes in (0..).step_by(if soak() > 1 { 1 } else { 7 }) {
+    for writes in (0..).step_by(if soak() > 1 { 1 } else { 13 }) {
         let mut broker = paused.start_on(paused.disk.restart(), u64::MAX);
         broker.state().await;
         broker.disk.fail_after(writes);
