@@ -11,7 +11,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use levada_engine::Engine;
-use levada_threads::boxed;
+use levada_threads::{absorb_own_wakes, boxed};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -135,8 +135,13 @@ impl Connections {
             if shared.wait_for_start(&stream).await {
                 let endpoint = &shared.options.endpoints[endpoint];
                 // Boxed, so that a silent connection needs neither this state nor a buffer.
-                Box::pin(connection::serve(&shared, stream, peer, endpoint, &|| drop(silent.lock().remove(&number))))
-                    .await;
+                absorb_own_wakes(
+                    Box::pin(connection::serve(&shared, stream, peer, endpoint, &|| {
+                        drop(silent.lock().remove(&number))
+                    }))
+                    .as_mut(),
+                )
+                .await;
             }
             silent.lock().remove(&number);
         });

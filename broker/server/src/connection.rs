@@ -32,6 +32,7 @@ use levada_access::Fingerprint;
 use levada_engine::PeerRejection;
 use levada_model::Vital;
 use levada_model::limits::CURSOR_CHARS_MAX;
+use levada_threads::absorb_own_wakes;
 use levada_tls::{NodeTls, Protocol, Stream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -160,7 +161,7 @@ impl Acceptor {
     }
 
     async fn serve(&self, stream: TcpStream, permit: ConnectionPermit) {
-        if let Err(error) = self.serve_http(stream, Arc::new(permit)).await {
+        if let Err(error) = absorb_own_wakes(pin!(self.serve_http(stream, Arc::new(permit)))).await {
             tracing::debug!(%error, "a connection broke");
         }
     }

@@ -6,11 +6,13 @@
 
 mod blocking;
 mod cpu_work;
+mod own_wakes;
 mod simulation;
 mod watched;
 
 pub use blocking::{run_blocking, run_in_parallel, run_to_completion, spawn_task};
 pub use cpu_work::{CpuWork, run_cpu_work};
 pub use levada_boxed::boxed;
+pub use own_wakes::absorb_own_wakes;
 pub use simulation::{Simulation, is_simulated, random_id};
 pub use watched::WatchedValue;
