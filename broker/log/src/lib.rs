@@ -4,6 +4,7 @@
 //! commit, waiting readers (the engine's), and anything that knows HTTP.
 
 mod batch;
+mod checksum;
 mod partition;
 mod producers;
 mod storage;
@@ -12,6 +13,7 @@ pub use batch::{
     Batch, BatchBuf, BatchBuilder, BatchError, BatchHeader, CompressionError, CoordinatorEpoch, HEADER_BYTES, Marker,
     NewBatch, RecordRef, RecordSection, RecordView, Records, RecordsError, TransactionEnd,
 };
+pub use checksum::crc32c;
 #[cfg(feature = "sim")]
 pub use partition::PlantedFaults;
 pub use partition::{

@@ -148,6 +148,11 @@ fn write_new(storage: &dyn Storage, path: &Path, bytes: &[u8]) -> Result<(), Sto
 pub trait File: Send + Sync + 'static {
     /// Fills `buf` from `position` on; fewer bytes only where the file ends.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
+    /// Fills all of `buf` from `position` on, if that needs no wait for the disk. Returns whether it has.
+    fn read_cached_at(&self, _buf: &mut [u8], _position: u64) -> bool {
+        false
+    }
+
     /// Writes all of `parts` one after another from `position` on.
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()>;
     /// Bytes in the file.

@@ -97,6 +97,10 @@ impl File for CountedFile {
         self.file.read_at(buf, position)
     }
 
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> bool {
+        self.file.read_cached_at(buf, position)
+    }
+
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
         let _call = self.hangs.begin_call();
         self.file.write_at(parts, position)

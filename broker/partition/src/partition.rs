@@ -277,7 +277,7 @@ impl Partition {
         !self.committing.is_full() && self.queue.lock().has_room()
     }
 
-    /// Reads from the tail cache, else from the files on a thread that may block. All reads of records use this. `from` must be
+    /// Reads from the tail cache, else from the files. All reads of records use this. `from` must be
     /// below `bound`, and `bound` at most what [`bound`](Self::bound) returns for the isolation. With
     /// [`Isolation::ReadCommitted`] the chunk names the aborted transactions, whose records the caller skips.
     ///
@@ -302,17 +302,7 @@ impl Partition {
             }
             None => {
                 counters.file_reads.add(1);
-                let (partition, directory) = (self.clone(), self.directory.clone());
-                // A task, because the future of a stream whose client does not read would keep its permit.
-                let read = run_to_completion(async move {
-                    let _permit = directory.file_reads().acquire().await.expect("it is never closed");
-                    let read = run_blocking(move || match isolation {
-                        Isolation::ReadCommitted => partition.reader().read_committed(from, max_bytes, bound),
-                        Isolation::ReadUncommitted => partition.reader().read(from, max_bytes, bound),
-                    });
-                    read.await
-                });
-                read.await?
+                self.read_files(from, max_bytes, bound, isolation).await?
             }
         };
         if isolation == Isolation::ReadUncommitted {
@@ -321,6 +311,33 @@ impl Partition {
         let size_bytes: usize = chunk.batches.iter().map(|batch| batch.bytes().len()).sum();
         counters.read_bytes.add(size_bytes as u64);
         Ok(chunk)
+    }
+
+    /// Reads on this thread if the page cache has the bytes, so that the core that sends them has them in its cache. Else it reads on
+    /// a thread that may block.
+    async fn read_files(
+        self: &Arc<Self>,
+        from: Offset,
+        max_bytes: usize,
+        bound: Offset,
+        isolation: Isolation,
+    ) -> Result<ReadChunk, ReadError> {
+        if let Some(chunk) = self.reader.read_cached(from, max_bytes, bound) {
+            // Otherwise a reader of a long log would keep its thread.
+            tokio::task::yield_now().await;
+            return Ok(chunk);
+        }
+        let (partition, directory) = (self.clone(), self.directory.clone());
+        // A task, because the future of a stream whose client does not read would keep its permit.
+        let read = run_to_completion(async move {
+            let _permit = directory.file_reads().acquire().await.expect("it is never closed");
+            let read = run_blocking(move || match isolation {
+                Isolation::ReadCommitted => partition.reader().read_committed(from, max_bytes, bound),
+                Isolation::ReadUncommitted => partition.reader().read(from, max_bytes, bound),
+            });
+            read.await
+        });
+        read.await
     }
 
     /// Changes settings and whether appends are accepted. If the topic begins to promise `fsync`, earlier records

@@ -6,8 +6,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use crc_fast::{CrcAlgorithm, Digest};
-use levada_log::{AbortedTransaction, Batch, BatchHeader};
+use levada_log::{AbortedTransaction, Batch, BatchHeader, crc32c};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use serde::{Deserialize, Serialize};
 
@@ -159,10 +158,7 @@ impl ObjectBuilder {
 
     fn close_block(&mut self) {
         let Some(OpenBlock { base, position, largest_timestamp, bytes }) = self.open.take() else { return };
-        let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
-        digest.update(&bytes);
-        let crc = u32::try_from(digest.finalize()).expect("a CRC-32 has 32 bits");
-        self.blocks.push(Block { base, position, largest_timestamp, crc });
+        self.blocks.push(Block { base, position, largest_timestamp, crc: crc32c(&bytes) });
         self.pieces.push(bytes.into());
     }
 }

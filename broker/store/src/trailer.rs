@@ -1,7 +1,7 @@
 //! The end of every file of a tier: JSON, its length, its CRC-32C and `LVOB`. Format: `broker/docs/formats/store.md`.
 
 use bytes::{BufMut, Bytes};
-use crc_fast::crc32_iscsi;
+use levada_log::crc32c;
 use levada_model::{PartitionIndex, TopicId};
 
 /// The number of the format of footers and manifests.
@@ -10,7 +10,7 @@ const MAGIC: [u8; 4] = *b"LVOB";
 
 /// Appends the trailer to a JSON text.
 pub(crate) fn seal(mut json: Vec<u8>) -> Bytes {
-    let (length, crc) = (u32::try_from(json.len()).expect("far below 4 GiB"), crc32_iscsi(&json));
+    let (length, crc) = (u32::try_from(json.len()).expect("far below 4 GiB"), crc32c(&json));
     json.put_u32(length);
     json.put_u32(crc);
     json.put_slice(&MAGIC);
@@ -30,7 +30,7 @@ pub(crate) fn open(sealed: &[u8]) -> Result<&[u8], String> {
 }
 
 pub(crate) fn check_crc(bytes: &[u8], declared: u32) -> Result<(), String> {
-    let found = crc32_iscsi(bytes);
+    let found = crc32c(bytes);
     if found == declared { Ok(()) } else { Err(format!("a CRC-32C is {found:08x}, but {declared:08x} was written")) }
 }
 

@@ -442,7 +442,7 @@ fn parse_checked(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
 
 /// CRC-32C (Castagnoli) of everything from the attributes on.
 fn crc_of(batch: &[u8]) -> u32 {
-    crc_fast::crc32_iscsi(&batch[ATTRIBUTES_AT..])
+    crate::crc32c(&batch[ATTRIBUTES_AT..])
 }
 
 fn size_of_batch(length: i32) -> Result<usize, BatchError> {

@@ -7,12 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 
 use bytes::{Buf, BufMut};
-use crc_fast::crc32_iscsi;
 use levada_model::{Offset, ProducerEpoch, ProducerId};
 
 use super::types::AbortedTransaction;
 use super::walk::BatchBoundary;
-use crate::{Batch, OpenTransaction, TransactionEnd};
+use crate::{Batch, OpenTransaction, TransactionEnd, crc32c};
 
 /// What the chunks of this kind begin with.
 pub(super) const MAGIC: u32 = u32::from_be_bytes(*b"LVTX");
@@ -193,7 +192,7 @@ impl AbortedIndex {
             bytes.put_i16(epoch.0);
             bytes.put_u64(first_offset.0);
         }
-        bytes.put_u32(crc32_iscsi(&bytes));
+        bytes.put_u32(crc32c(&bytes));
         Some(bytes)
     }
 
@@ -299,7 +298,7 @@ impl Chunk {
         let entries_end = CHUNK_HEAD_BYTES.checked_add(entry_count.checked_mul(ENTRY_BYTES)?)?;
         let end = entries_end.checked_add(open_count.checked_mul(OPEN_BYTES)?)?;
         let mut stored = bytes.get(end..end.checked_add(CRC_BYTES)?)?;
-        if stored.get_u32() != crc32_iscsi(&bytes[..end]) {
+        if stored.get_u32() != crc32c(&bytes[..end]) {
             return None;
         }
         let mut left = &bytes[CHUNK_HEAD_BYTES..entries_end];

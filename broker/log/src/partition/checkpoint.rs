@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
-use crc_fast::crc32_iscsi;
 use levada_model::{LeaderEpoch, Offset, Timestamp};
 
 use super::epochs::{EPOCHS_MAX, EpochStart, Epochs};
 use super::identity::LogIdentity;
-use crate::{File, OpenError, Storage, StorageError};
+use crate::{File, OpenError, Storage, StorageError, crc32c};
 
 /// The file's name in the partition's directory.
 pub(super) const CHECKPOINT: &str = "checkpoint";
@@ -252,14 +251,14 @@ fn encode(checkpoint: &Checkpoint, sequence: u64) -> Vec<u8> {
     LogIdentity::put(checkpoint.identity, &mut bytes);
     bytes.put_u64(checkpoint.first_dirty.0);
     bytes.put_i64(checkpoint.latest_horizon.map_or(NO_HORIZON, |horizon| horizon.0));
-    bytes.put_u32(crc32_iscsi(&bytes));
+    bytes.put_u32(crc32c(&bytes));
     bytes
 }
 
 /// Decodes one slot; none if it is not valid.
 fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenError> {
     let (body, mut stored) = slot.split_at(CRC_AT);
-    if stored.get_u32() != crc32_iscsi(body) {
+    if stored.get_u32() != crc32c(body) {
         return Ok(None);
     }
     let (body, mut compaction) = body.split_at(COMPACTION_AT);
@@ -351,7 +350,7 @@ mod tests {
 
     fn read(mut slot: Vec<u8>) -> Checkpoint {
         slot.truncate(CRC_AT);
-        slot.put_u32(crc32_iscsi(&slot));
+        slot.put_u32(crc32c(&slot));
         decode(&slot, Path::new("")).expect("is of this version").expect("is valid").1
     }
 

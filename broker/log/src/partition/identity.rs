@@ -7,7 +7,6 @@ use std::fmt;
 use std::io::{self, ErrorKind, IoSlice};
 
 use bytes::{Buf, BufMut, Bytes};
-use crc_fast::crc32_iscsi;
 use levada_model::{Offset, PartitionIndex, TopicId};
 use uuid::Uuid;
 
@@ -16,7 +15,7 @@ use super::error::OpenError;
 use super::listing::{Kind, Listing};
 use super::segment::Segment;
 use super::state::State;
-use crate::{Batch, BatchHeader, File, HEADER_BYTES, StorageError};
+use crate::{Batch, BatchHeader, File, HEADER_BYTES, StorageError, crc32c};
 
 const MAGIC: u32 = u32::from_be_bytes(*b"LVID");
 const VERSION: u16 = 1;
@@ -78,7 +77,7 @@ impl Origin {
         LogIdentity::put(Some(self.identity), &mut bytes);
         bytes.put_u64(base_offset.0);
         bytes.put_u32(self.first_crc);
-        bytes.put_u32(crc32_iscsi(&bytes));
+        bytes.put_u32(crc32c(&bytes));
         bytes
     }
 
@@ -87,7 +86,7 @@ impl Origin {
     pub(super) fn parse(bytes: &[u8], base_offset: Offset) -> Option<(Self, &[u8])> {
         let (chunk, rest) = bytes.split_at_checked(ORIGIN_BYTES)?;
         let (mut body, mut stored) = chunk.split_at(ORIGIN_BYTES - CRC_BYTES);
-        if stored.get_u32() != crc32_iscsi(body) {
+        if stored.get_u32() != crc32c(body) {
             return None;
         }
         let (magic, version, _flags) = (body.get_u32(), body.get_u16(), body.get_u16());

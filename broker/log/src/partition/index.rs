@@ -7,13 +7,12 @@
 use std::io::IoSlice;
 
 use bytes::{Buf, BufMut};
-use crc_fast::crc32_iscsi;
 use levada_model::{Offset, Timestamp};
 
 use super::aborted::{self, AbortedIndex, OpenSet};
 use super::identity::{LogIdentity, Origin};
 use super::walk::BatchBoundary;
-use crate::{BatchHeader, File};
+use crate::{BatchHeader, File, crc32c};
 
 const MAGIC: u32 = u32::from_be_bytes(*b"LVIX");
 const VERSION: u16 = 1;
@@ -204,7 +203,7 @@ impl Index {
         let body_bytes = CHUNK_HEAD_BYTES.checked_add(count.checked_mul(ENTRY_BYTES)?)?;
         let body = bytes.get(..body_bytes)?;
         let mut stored = bytes.get(body_bytes..body_bytes + CRC_BYTES)?;
-        if stored.get_u32() != crc32_iscsi(body) {
+        if stored.get_u32() != crc32c(body) {
             return None;
         }
         let mut entries = &body[CHUNK_HEAD_BYTES..];
@@ -253,6 +252,6 @@ fn encode_chunk(stretches: &[Stretch], base_offset: Offset, span: AppendSpan) ->
         bytes.put_u32(u32::try_from(stretch.start.position).expect("a roll keeps positions below 2^32"));
         bytes.put_i64(stretch.max_timestamp.0);
     }
-    bytes.put_u32(crc32_iscsi(&bytes));
+    bytes.put_u32(crc32c(&bytes));
     bytes
 }

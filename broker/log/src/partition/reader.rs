@@ -17,6 +17,8 @@ use crate::{Batch, BatchHeader, DiskStorage, StorageError};
 
 /// Least and most bytes of one read of a file.
 const READ_WINDOW_BYTES: std::ops::RangeInclusive<usize> = (4 << 10)..=(8 << 20);
+/// Most bytes of a read that must not block. It keeps its thread for about a tenth of a millisecond.
+const CACHED_READ_BYTES_MAX: usize = 1 << 20;
 
 /// A reader of one partition's log; cheap to clone. Calls read files and so may block.
 #[derive(Clone)]
@@ -66,6 +68,33 @@ impl LogReader {
             }
             Ok(chunk)
         })
+    }
+
+    /// What [`read`](Self::read) and [`read_committed`](Self::read_committed) return, if the page cache has it. It never waits for
+    /// the disk. None for all that needs more than one short read: damage, transactions, a second segment, or an error.
+    #[must_use]
+    pub fn read_cached(&self, from: Offset, max_bytes: usize, bound: Offset) -> Option<ReadChunk> {
+        let (segments, end) = (self.state.segments(), bound.min(self.state.log_end()));
+        if max_bytes > CACHED_READ_BYTES_MAX || !(self.state.log_start()..end).contains(&from) {
+            return None;
+        }
+        let (segment, _) = from_offset(&segments, from).next().filter(|(_, first)| *first == from)?;
+        let mut walk = segment.cached_walk(&self.state, from)?;
+        let mut gathering = Gathering { chunk: ReadChunk::from(from), bytes: 0, max_bytes, end, is_wanted: |_| true };
+        while !gathering.is_complete() {
+            let header = walk.next_header().ok()??;
+            if !gathering.chunk.batches.is_empty() && header.size_bytes > gathering.bytes_left() {
+                break;
+            }
+            if header.record_count == 0 || header.is_transactional() || header.size_bytes > CACHED_READ_BYTES_MAX {
+                return None;
+            }
+            walk.set_window_bytes(self.window_for(&gathering));
+            gathering.take(walk.next_intact().ok()??);
+            // The next batch may not fit.
+            walk.set_window_bytes(0);
+        }
+        Some(gathering.chunk)
     }
 
     /// Reads batches as they are stored, for the log of a follower
@@ -293,6 +322,12 @@ impl LogReader {
         }
     }
 
+    /// The bytes to read from a boundary that the index has returned.
+    fn window_for(&self, gathering: &Gathering) -> usize {
+        let interval = usize::try_from(self.state.index_interval_bytes()).unwrap_or(usize::MAX);
+        window(gathering.bytes_left().saturating_add(interval))
+    }
+
     /// Adds the batches of one segment; false once the chunk is complete.
     fn gather(&self, segment: &Arc<Segment>, gathering: &mut Gathering) -> Result<bool, ReadError> {
         if gathering.is_complete() {
@@ -300,16 +335,15 @@ impl LogReader {
         }
         let boundary = segment.locate(&self.state, gathering.chunk.next_offset)?;
         self.state.note_used(segment);
-        let interval = usize::try_from(self.state.index_interval_bytes()).unwrap_or(usize::MAX);
-        let mut walk = segment.walk(&self.state, boundary, window(gathering.bytes_left().saturating_add(interval)))?;
+        let mut walk = segment.walk(&self.state, boundary, self.window_for(gathering))?;
         loop {
             // A batch that does not fit is not fetched.
             if !gathering.chunk.batches.is_empty() {
                 walk.set_window_bytes(window(gathering.bytes_left()));
                 if walk
-                    .next_size_bytes()
+                    .next_header()
                     .map_err(StorageError::at("read", segment.log_path()))?
-                    .is_some_and(|size| size > gathering.bytes_left())
+                    .is_some_and(|header| header.size_bytes > gathering.bytes_left())
                 {
                     return Ok(false);
                 }

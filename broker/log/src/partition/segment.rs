@@ -204,6 +204,16 @@ impl Segment {
         Ok(Walk::new(file, boundary, limit, extent.next_offset, window_bytes).with_epochs(state.epochs()))
     }
 
+    /// A walk that never waits for the disk, from a boundary at or before `offset`. It reads only one header at first. None unless
+    /// the file is open and the index is loaded.
+    pub(super) fn cached_walk(&self, state: &State, offset: Offset) -> Option<Walk> {
+        let file = self.file.try_lock()?.clone()?;
+        let boundary = self.index.try_lock()?.as_ref()?.holding(offset);
+        let boundary = boundary.unwrap_or(BatchBoundary { position: 0, offset: self.base_offset });
+        let extent = *self.extent.read();
+        Some(Walk::new(file, boundary, extent.bytes?, extent.next_offset, 0).with_epochs(state.epochs()).only_cached())
+    }
+
     /// A batch boundary at or before `offset`, proven in the log. A wrong index is built again.
     pub(super) fn locate(&self, state: &State, offset: Offset) -> Result<BatchBoundary, StorageError> {
         let start = BatchBoundary { position: 0, offset: self.base_offset };

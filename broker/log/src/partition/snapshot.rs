@@ -8,14 +8,13 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use bytes::{Buf, BufMut};
-use crc_fast::crc32_iscsi;
 use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use super::identity::LogIdentity;
 use super::listing::{Kind, UNFINISHED};
 use super::state::State;
 use crate::producers::{KeyedAppend, LastRecord, Producer, Producers, Remembered, RememberedMarker};
-use crate::{CoordinatorEpoch, Storage, StorageError, TransactionEnd, replace_file};
+use crate::{CoordinatorEpoch, Storage, StorageError, TransactionEnd, crc32c, replace_file};
 
 const MAGIC: u32 = u32::from_be_bytes(*b"LVPS");
 /// Version 2 added transactions, version 3 the partition, version 4 the last record of an earlier epoch.
@@ -56,7 +55,7 @@ impl LogSnapshot {
         let mut bytes = Vec::new();
         bytes.put_u64(self.dropped_end.0);
         bytes.extend(encode(&self.producers, None, self.start));
-        bytes.put_u32(crc32_iscsi(&bytes));
+        bytes.put_u32(crc32c(&bytes));
         bytes
     }
 
@@ -64,7 +63,7 @@ impl LogSnapshot {
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut body, mut stored) = bytes.split_at_checked(bytes.len().checked_sub(CRC_BYTES)?)?;
-        if stored.get_u32() != crc32_iscsi(body) {
+        if stored.get_u32() != crc32c(body) {
             return None;
         }
         let dropped_end = Offset(body.try_get_u64().ok()?);
@@ -110,7 +109,7 @@ pub(super) fn encode(producers: &Producers, identity: Option<LogIdentity>, offse
         bytes.put_i64(key.timestamp.0);
         bytes.put_i64(key.last_append.0);
     }
-    bytes.put_u32(crc32_iscsi(&bytes));
+    bytes.put_u32(crc32c(&bytes));
     bytes
 }
 
@@ -143,7 +142,7 @@ pub(super) fn read(state: &State, offset: Offset) -> Result<Option<Producers>, S
 /// The offset of a snapshot and what it holds; none if it is damaged or of another partition.
 fn decode(bytes: &[u8], identity: Option<LogIdentity>) -> Option<(Offset, Producers)> {
     let (mut body, mut stored) = bytes.split_at_checked(bytes.len().checked_sub(CRC_BYTES)?)?;
-    if stored.get_u32() != crc32_iscsi(body) {
+    if stored.get_u32() != crc32c(body) {
         return None;
     }
     // After a CRC that matches, the getters can only fail for a program that wrote something else: still no panic.

@@ -50,6 +50,7 @@ pub(super) struct Walk {
     window: Window,
     window_position: u64,
     window_bytes: usize,
+    only_cached: bool,
 }
 
 impl Walk {
@@ -66,12 +67,19 @@ impl Walk {
             window: Window::default(),
             window_position: 0,
             window_bytes: window_bytes.max(HEADER_BYTES),
+            only_cached: false,
         }
     }
 
     /// Treats a batch whose leader epoch contradicts `epochs` as damaged.
     pub(super) fn with_epochs(mut self, epochs: Epochs) -> Self {
         self.epochs = epochs;
+        self
+    }
+
+    /// Fails instead of waiting for the disk.
+    pub(super) fn only_cached(mut self) -> Self {
+        self.only_cached = true;
         self
     }
 
@@ -86,9 +94,9 @@ impl Walk {
         self.window_bytes = window_bytes.max(HEADER_BYTES);
     }
 
-    /// The size in the next batch's header, if there is one; nothing is checked.
-    pub(super) fn next_size_bytes(&mut self) -> io::Result<Option<usize>> {
-        Ok(self.header_at(self.at.position)?.map(|header| header.size_bytes))
+    /// The next batch's header, if there is one; nothing is checked.
+    pub(super) fn next_header(&mut self) -> io::Result<Option<BatchHeader>> {
+        self.header_at(self.at.position)
     }
 
     /// The end of what the walk has returned.
@@ -120,6 +128,14 @@ impl Walk {
         let resume = resume.unwrap_or(BatchBoundary { position, offset: self.end });
         self.at = BatchBoundary { offset: resume.offset.min(self.end), ..resume };
         Ok(Some(Step::Gap(Damage { from: expected, to: self.at.offset })))
+    }
+
+    /// As [`next`](Self::next), but none at damage too: the search for its end can take long.
+    pub(super) fn next_intact(&mut self) -> io::Result<Option<Batch>> {
+        let BatchBoundary { position, offset: expected } = self.at;
+        let found =
+            self.batch_at(position)?.filter(|batch| expected < self.end && self.belongs(batch.header(), expected));
+        Ok(found.inspect(|batch| self.step_over(batch)))
     }
 
     /// The next batch if it has the next offset and a possible epoch; none at the first byte that is no such batch. The
@@ -279,8 +295,12 @@ impl Walk {
         let window_end = self.window_position + self.window.bytes().len() as u64;
         if position < self.window_position || position + need as u64 > window_end {
             let mut buf = BytesMut::zeroed(left.min(self.window_bytes.max(need)));
-            let have = self.file.read_at(&mut buf, position)?;
-            buf.truncate(have);
+            if !self.only_cached {
+                let have = self.file.read_at(&mut buf, position)?;
+                buf.truncate(have);
+            } else if !self.file.read_cached_at(&mut buf, position) {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
             self.window = Window::new(buf.freeze());
             self.window_position = position;
         }

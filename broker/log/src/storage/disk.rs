@@ -88,6 +88,12 @@ impl File for DiskFile {
         Ok(done)
     }
 
+    #[cfg(target_os = "linux")]
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> bool {
+        let (bytes, flags) = (buf.len(), rustix::io::ReadWriteFlags::NOWAIT);
+        rustix::io::preadv2(&self.0, &mut [io::IoSliceMut::new(buf)], position, flags) == Ok(bytes)
+    }
+
     fn write_at(&self, parts: &[IoSlice<'_>], mut position: u64) -> io::Result<()> {
         if let [part] = parts {
             return self.0.write_all_at(part, position);
@@ -125,7 +131,11 @@ impl File for DiskFile {
 
 /// Opens a file for reading and writing. A relative path begins at `base`.
 pub(super) fn open_in(base: BorrowedFd<'_>, path: &Path, flags: OFlags) -> io::Result<Arc<dyn File>> {
-    Ok(Arc::new(DiskFile(open_descriptor(base, path, flags | OFlags::RDWR)?.into())))
+    let descriptor = open_descriptor(base, path, flags | OFlags::RDWR)?;
+    // To store its time, a read could wait for the file system's journal. Only the file's owner may turn that off.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fcntl_setfl(&descriptor, OFlags::NOATIME);
+    Ok(Arc::new(DiskFile(descriptor.into())))
 }
 
 /// The names in a directory. A relative path begins at `base`.

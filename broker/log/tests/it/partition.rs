@@ -1,5 +1,6 @@
 //! A partition's log on the real file system.
 
+mod cached;
 mod failing;
 mod housekeeping;
 mod producers;

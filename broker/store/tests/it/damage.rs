@@ -1,7 +1,7 @@
 //! Damaged, missing and misplaced files: a reader gets an error that names the file, and never other records.
 
 use bytes::{BufMut, Bytes};
-use crc_fast::crc32_iscsi;
+use levada_log::crc32c;
 use levada_model::{Offset, PartitionIndex};
 use levada_store::{SimStore, StoreError, names};
 
@@ -63,7 +63,7 @@ async fn impossible_json_with_a_right_checksum_is_reported() {
         let json = str::from_utf8(&stored[start..stored.len() - 12]).expect("JSON").replace(old, new);
         let mut changed = [&stored[..start], json.as_bytes()].concat();
         changed.put_u32(json.len() as u32);
-        changed.put_u32(crc32_iscsi(json.as_bytes()));
+        changed.put_u32(crc32c(json.as_bytes()));
         changed.put_slice(b"LVOB");
         copy.root().store(STORE).put(&key_of(name), Bytes::from(changed)).await.expect("it works");
         let error = first_error(&copy, &manifest).await;

@@ -4,12 +4,11 @@ use std::ops::Range;
 use std::path::Path;
 
 use bytes::{Buf, BufMut, Bytes};
-use crc_fast::crc32_iscsi;
 use levada_model::Offset;
 
 use super::{JOURNAL_BYTES_MAX, NewEntry};
 use crate::storage::open_for_reading;
-use crate::{File, LogIdentity, OpenError, StorageError};
+use crate::{File, LogIdentity, OpenError, StorageError, crc32c};
 
 /// The two slots with the generation, in blocks of their own.
 pub(super) const SLOTS_AT: [u64; 2] = [0, 4096];
@@ -114,7 +113,7 @@ pub(super) fn slot(generation: u64) -> Vec<u8> {
     bytes.put_u16(VERSION);
     bytes.put_u16(0);
     bytes.put_u64(generation);
-    bytes.put_u32(crc32_iscsi(&bytes));
+    bytes.put_u32(crc32c(&bytes));
     bytes
 }
 
@@ -153,13 +152,13 @@ fn begin_entry(bytes: &mut Vec<u8>, generation: u64, length: usize, synced_end: 
 
 fn end_entry(bytes: &mut Vec<u8>, start: usize, length: usize) {
     bytes.resize(start + entry_bytes(length) - CRC_BYTES, 0);
-    bytes.put_u32(crc32_iscsi(&bytes[start..]));
+    bytes.put_u32(crc32c(&bytes[start..]));
 }
 
 /// The first `size_bytes` without the CRC at their end, if that is right.
 fn checked(bytes: &[u8], size_bytes: usize) -> Option<&[u8]> {
     let (body, mut stored) = bytes.get(..size_bytes)?.split_at(size_bytes - CRC_BYTES);
-    (stored.get_u32() == crc32_iscsi(body)).then_some(body)
+    (stored.get_u32() == crc32c(body)).then_some(body)
 }
 
 /// The version and the generation.

@@ -37,6 +37,17 @@ fn names(storage: &dyn Storage, dir: &Path) -> Vec<String> {
 }
 
 #[test]
+fn a_cached_read_has_all_bytes_or_fails() {
+    each(|storage, dir| {
+        let file = storage.open(&dir.join("f")).expect("created");
+        write(&*file, b"hello", 0);
+        let mut bytes = [0; 3];
+        assert!(!file.read_cached_at(&mut bytes, 2) || bytes == *b"llo");
+        assert!(!file.read_cached_at(&mut bytes, 3), "the file ends before");
+    });
+}
+
+#[test]
 fn a_file_holds_what_was_written_wherever_it_was_written() {
     each(|storage, dir| {
         let file = storage.open(&dir.join("f")).expect("created");

@@ -1,0 +1,91 @@
+//! Reads that must not wait for the disk return what other reads return, or nothing.
+
+use std::io::IoSlice;
+use std::path::Path;
+use std::sync::Arc;
+
+use levada_log::{BatchBuf, DiskStorage, File, LogOptions, NewBatch, PartitionLog, Storage, segment_files};
+use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence};
+
+use super::{append, batch_at, build, open, options};
+
+const END: Offset = Offset(200);
+
+/// Two records in each batch, and about 40 batches in each segment.
+fn filled(path: &Path) -> PartitionLog {
+    let (mut log, _) = open(path, LogOptions { segment_bytes: 20_000, ..options() });
+    for number in 0..END.0 / 2 {
+        append(&mut log, batch_at(0, &["a", &"b".repeat(number as usize * 37 % 800)]), 0);
+    }
+    log
+}
+
+fn first_segment(path: &Path) -> Arc<dyn File> {
+    DiskStorage.open_existing(&segment_files(path).expect("they are listed")[0].path).expect("it exists")
+}
+
+/// Not every file system can read without waiting.
+fn has_cached_reads(path: &Path) -> bool {
+    first_segment(path).read_cached_at(&mut [0], 0)
+}
+
+/// Compares reads from each offset, and returns the offsets from which one batch was cached.
+fn compare_reads(log: &PartitionLog) -> Vec<u64> {
+    let (reader, mut cached) = (log.reader(), Vec::new());
+    for from in 0..END.0 {
+        for (max_bytes, bound) in [(1, END), (700, END), (9_000, END), (1 << 20, END), (9_000, Offset(from + 5))] {
+            let expected = reader.read_committed(Offset(from), max_bytes, bound).expect("it is readable");
+            if let Some(chunk) = reader.read_cached(Offset(from), max_bytes, bound) {
+                assert_eq!(chunk, expected, "{max_bytes} bytes from {from} below {bound}");
+                cached.extend((max_bytes == 1).then_some(from));
+            }
+        }
+    }
+    cached
+}
+
+#[test]
+fn a_cached_read_equals_another_read() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let log = filled(dir.path());
+    let cached = compare_reads(&log);
+    // Only the last batch of a segment needs the next one.
+    assert_eq!(cached.len() > 180, has_cached_reads(dir.path()), "{cached:?}");
+    assert_eq!(log.reader().read_cached(END, 1, END), None);
+    assert_eq!(
+        log.reader().read_cached(Offset(190), (1 << 20) + 1, END),
+        None,
+        "it would keep its thread for too long"
+    );
+}
+
+#[test]
+fn a_bit_that_flips_after_a_cached_read_is_never_served() {
+    // In the base offset, the length, the leader epoch, the CRC and the records of the first batch.
+    for position in [7, 11, 15, 18, 66] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let log = filled(dir.path());
+        assert_eq!(compare_reads(&log).contains(&0), has_cached_reads(dir.path()));
+        let (file, mut byte) = (first_segment(dir.path()), [0]);
+        file.read_at(&mut byte, position).expect("it is read");
+        file.write_at(&[IoSlice::new(&[byte[0] ^ 1])], position).expect("it is written");
+        assert_eq!(log.reader().read_cached(Offset(0), 9_000, END), None, "{position}");
+        assert!(!compare_reads(&log).contains(&0), "{position}");
+        assert_eq!(log.reader().damage_count(), 1, "{position}");
+    }
+}
+
+#[test]
+fn a_transaction_is_left_to_a_read_that_knows_its_outcome() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut log = filled(dir.path());
+    append(&mut log, transactional(), 0);
+    let reader = log.reader();
+    assert_eq!(reader.read_cached(Offset(198), 9_000, END).is_some(), has_cached_reads(dir.path()));
+    assert_eq!(reader.read_cached(Offset(198), 9_000, END.advance(1)), None);
+}
+
+fn transactional() -> BatchBuf {
+    let producer = Some((ProducerId(1 << 52), ProducerEpoch(0), Sequence(0)));
+    build(NewBatch { producer, transactional: true, ..NewBatch::default() }, [(0, "c")])
+}
