@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use super::activity::Busy;
@@ -17,6 +19,8 @@ use super::activity::Busy;
 const LINGERING: (Duration, usize) = (Duration::from_secs(2), 64 << 20);
 /// Largest piece of a response that hyper gets at once, so that the rest stays here, where it is counted.
 const PIECE_BYTES: usize = 64 << 10;
+/// After so many bytes, a response lets other tasks run. While a thread sends, often no other one polls the sockets.
+const TURN_BYTES: usize = 2 * PIECE_BYTES;
 
 /// A response's body, which keeps the connection busy until it is sent. It is sent in small pieces, so that its memory stays
 /// counted until the client has read most of it.
@@ -24,12 +28,15 @@ pub(super) struct ResponseBody {
     body: Body,
     /// The rest of a large piece.
     rest: Bytes,
+    /// The bytes since the last pause.
+    turn_bytes: usize,
+    pause: Option<BoxFuture<'static, ()>>,
     _busy: Busy,
 }
 
 impl ResponseBody {
     pub(super) fn new(body: Body, busy: Busy) -> Self {
-        Self { body, rest: Bytes::new(), _busy: busy }
+        Self { body, rest: Bytes::new(), turn_bytes: 0, pause: None, _busy: busy }
     }
 }
 
@@ -38,6 +45,10 @@ impl HttpBody for ResponseBody {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        if self.turn_bytes >= TURN_BYTES {
+            ready!(self.pause.get_or_insert_with(|| Box::pin(yield_now())).as_mut().poll(cx));
+            (self.turn_bytes, self.pause) = (0, None);
+        }
         if self.rest.is_empty() {
             match ready!(Pin::new(&mut self.body).poll_frame(cx)).transpose()?.map(Frame::into_data) {
                 Some(Ok(data)) => self.rest = data,
@@ -46,6 +57,7 @@ impl HttpBody for ResponseBody {
             }
         }
         let piece_bytes = self.rest.len().min(PIECE_BYTES);
+        self.turn_bytes += piece_bytes;
         Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(piece_bytes)))))
     }
 
