@@ -14,6 +14,7 @@ mod manifest;
 pub mod names;
 mod object;
 mod options;
+mod signing;
 #[cfg(feature = "sim")]
 mod sim;
 mod staging;

@@ -21,6 +21,7 @@ use object_store::{
 use crate::backend::{Answer, Backend, Failure, Listed};
 use crate::error::OptionsError;
 use crate::options::{AccessKeys, Environment, StoreOptions, variable};
+use crate::signing::Hashes;
 use crate::transfers::Transfers;
 use crate::url::Location;
 
@@ -80,7 +81,7 @@ impl Library {
             Location::Bucket { name, prefix } => {
                 let (builder, http) = configure_s3(options, environment)?;
                 let builder = builder.with_bucket_name(name);
-                let uploads = build_s3(builder.clone(), http.clone())?;
+                let uploads = build_s3(builder.clone().with_crypto_provider(Arc::new(Hashes)), http.clone())?;
                 let reads = build_s3(builder, http.with_read_timeout(SILENCE_TIMEOUT))?;
                 Ok(Self { uploads, reads, prefix: prefix.into(), transfers })
             }
