@@ -11,7 +11,7 @@ use crate::process::Server;
 use crate::{bare, disk, sockets, table};
 
 pub(crate) const JSON: (&str, &str) = ("Content-Type", "application/json");
-const BATCH: (&str, &str) = ("Content-Type", "application/vnd.levada.record-batch");
+pub(crate) const BATCH: (&str, &str) = ("Content-Type", "application/vnd.levada.record-batch");
 /// Bytes of one record's value.
 const VALUE_BYTES: usize = 1024;
 
@@ -46,7 +46,7 @@ pub(crate) fn records_json(count: usize) -> Vec<u8> {
 }
 
 /// A batch of `count` records of 1 KiB, as it goes over the wire.
-fn batch(count: usize) -> Vec<u8> {
+pub(crate) fn batch(count: usize) -> Vec<u8> {
     let mut builder = levada_log::BatchBuilder::new(levada_log::NewBatch::default(), 0);
     let value = bytes::Bytes::from(vec![b'x'; VALUE_BYTES]);
     for _ in 0..count {

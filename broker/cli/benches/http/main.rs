@@ -1,7 +1,7 @@
 //! Levada against bare servers and the bare disk, in one run, as ratios: `cargo bench --bench http`.
 //!
 //! `-- NAME…` runs only the named ones of: json-one, json-hundred, batches, fsync-one,
-//! footprint, readers, ws-push, ws-latency, ws-idle, txn-produce, txn-commit, txn-execute, token, tls. `LEVADA_BENCH_SECONDS`
+//! footprint, memory, readers, ws-push, ws-latency, ws-idle, txn-produce, txn-commit, txn-execute, token, tls. `LEVADA_BENCH_SECONDS`
 //! (default 3) is the length of each load, `LEVADA_BENCH_TURNS` (default 3) how often the two sides take turns, `LEVADA_BENCH_IN` a
 //! folder on the disk under test (default: the target folder), and `LEVADA_PROGRAM` another build of the program.
 
@@ -9,6 +9,7 @@ mod bare;
 mod cases;
 mod disk;
 mod load;
+mod memory;
 mod process;
 mod security;
 mod sockets;
@@ -36,12 +37,13 @@ fn main() {
         duration: Duration::from_secs(number("LEVADA_BENCH_SECONDS", 3)),
         turns: usize::try_from(number("LEVADA_BENCH_TURNS", 3)).expect("a small number"),
     };
-    let all: [(&str, Case); 14] = [
+    let all: [(&str, Case); 15] = [
         ("json-one", cases::json_one),
         ("json-hundred", cases::json_hundred),
         ("batches", cases::batches),
         ("fsync-one", cases::fsync_one),
         ("footprint", cases::footprint),
+        ("memory", memory::bursts),
         ("readers", cases::readers),
         ("ws-push", cases::ws_push),
         ("ws-latency", cases::ws_latency),

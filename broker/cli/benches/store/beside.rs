@@ -10,6 +10,7 @@ use levada_model::limits::TIER_OBJECT_BYTES_MAX;
 use serde_json::json;
 
 use crate::cases::COLD_RECORDS;
+use crate::cores::{use_idle_cores, without_halts};
 use crate::latency::{Percentiles, connect, produce, to_ms};
 use crate::node::{BATCH_RECORDS, BATCHES, Node, Site, pause, random_batches};
 use crate::reader::Reader;
@@ -37,7 +38,7 @@ pub(crate) fn produce_latency(durability: &str, turns: u64) {
     let mut subjects = sites.each_ref().map(|site| Subject::start(site, durability));
     let before = sites[0].traffic();
     for _ in 0..turns {
-        subjects.iter_mut().for_each(Subject::take_turn);
+        without_halts(|| subjects.iter_mut().for_each(Subject::take_turn));
     }
     let (after, seconds) = (sites[0].traffic(), turns as f64 * TURN.as_secs_f64());
     let [uploads, replay] = [0, 1].map(|way| (after[way] - before[way]) as f64 / 1e6 / seconds);
@@ -65,7 +66,10 @@ impl Subject {
         let requests = thread::scope(|scope| {
             scope.spawn(|| repeat(BULK_PERIOD, || node.append("bulk", 0, batch.clone())));
             if let Some(reader) = replay {
-                scope.spawn(|| repeat(READ_PERIOD, || _ = reader.read()));
+                scope.spawn(|| {
+                    use_idle_cores();
+                    repeat(READ_PERIOD, || _ = reader.read());
+                });
             }
             runtime.block_on(produce(&client, "single", steps(RECORD_PERIOD).into(), RECORD_PERIOD))
         });

@@ -9,6 +9,7 @@ mod beside;
 #[expect(dead_code, reason = "the other benches use the rest")]
 mod broker;
 mod cases;
+mod cores;
 #[path = "../streams/latency.rs"]
 mod latency;
 #[path = "../modules/measuring.rs"]

@@ -19,6 +19,8 @@ use futures_util::StreamExt as _;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
+use crate::cores::use_idle_cores;
+
 pub(crate) const URL: &str = "s3://bench/levada";
 const DELAY: Duration = Duration::from_millis(30);
 
@@ -39,8 +41,12 @@ struct Bucket {
 
 impl S3 {
     pub(crate) fn start() -> Self {
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .on_thread_start(use_idle_cores)
+            .enable_all()
+            .build()
+            .expect("a runtime");
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).expect("a free port");
         let (endpoint, bucket) = (format!("http://{}", listener.local_addr().expect("it is bound")), Arc::default());
         let router = Router::new().route("/bench", get(list)).route("/bench/{*key}", get(read).put(write));
