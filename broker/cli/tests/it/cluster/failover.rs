@@ -93,7 +93,7 @@ async fn partition_of_group(nodes: &Nodes) -> Partition {
     found.expect("it was found")
 }
 
-/// The steps of "Kill a node under load" in `broker/docs/operations.md`.
+/// The steps of "Kill a node under load" in `broker/docs/cluster.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_9_under_load_loses_and_doubles_nothing_and_the_node_returns_to_the_in_sync_set() {
     let mut nodes = Nodes::new().with_three().await;

@@ -1,4 +1,4 @@
-//! The commands of `levada cluster`, as `broker/docs/operations.md` uses them.
+//! The commands of `levada cluster`, as `broker/docs/cluster.md` uses them.
 
 use levada_api::{Effect, ErrorCode};
 use rustix::process::Signal;
