@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 
 use crate::failure::Usage;
 use crate::input::{parse_json, position, read_text};
-use crate::output::{Printer, note, one_line, table, time_text};
+use crate::output::{Printer, counted, note, one_line, table, time_text};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProcessorCommand {
@@ -160,7 +160,7 @@ async fn dry_run(command: &DryRun, client: &Client, printer: &mut Printer) -> an
     let definition = definition.map_err(|error| Usage(format!("{}: {error}", command.file.display())))?;
     let name = command.compare_with.as_deref().unwrap_or("dry-run");
     let report: ProcessorDryRun = client.dry_run_processor(name, definition).await?;
-    let (rows, counted): (Vec<_>, _) = match &report.differences {
+    let (rows, outputs): (Vec<_>, _) = match &report.differences {
         Some(differences) => {
             (differences.iter().flat_map(difference_lines).collect(), format!("{} rows differ", differences.len()))
         }
@@ -171,7 +171,7 @@ async fn dry_run(command: &DryRun, client: &Client, printer: &mut Printer) -> an
         let reason = one_line(failed.reason.as_bytes());
         note(format!("partition {} offset {}: {reason}", failed.partition, failed.offset));
     }
-    note(format!("{} records in, {counted}, {} failed", report.records_in, report.failed.len()));
+    note(format!("{} in, {outputs}, {} failed", counted(report.records_in, "record"), report.failed.len()));
     if report.dropped_late + report.skipped > 0 {
         note(format!("{} late, {} skipped", report.dropped_late, report.skipped));
     }

@@ -323,6 +323,7 @@ impl Partition {
         isolation: Isolation,
     ) -> Result<ReadChunk, ReadError> {
         if let Some(chunk) = self.reader.read_cached(from, max_bytes, bound) {
+            self.directory.open_files().note_use(self);
             // Otherwise a reader of a long log would keep its thread.
             tokio::task::yield_now().await;
             return Ok(chunk);

@@ -1,5 +1,5 @@
 //! `levada module test` runs a local module file on local records. It starts a broker in a temporary directory, so that the module
-//! runs as in production. `levada module dry-run` does the same with an uploaded version on a broker.
+//! runs in the real host. `levada module dry-run` does the same with an uploaded version on a broker.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -182,20 +182,20 @@ impl State {
         cursors.count().max(explicit)
     }
 
-    /// Whether the group becomes stable if all members fetch and assignors return.
+    /// Whether the group becomes stable, and stays so for a round, if all members fetch and assignors return.
     fn comes_to_rest(&self, topics: &Topics) -> bool {
-        let mut state = self.clone();
+        let (mut state, mut was_at_rest) = (self.clone(), false);
         for _ in 0..ROUNDS_TO_REST {
             while state.answer() {}
             for client in 0..state.clients.len() {
                 state.fetch(client, false);
             }
             state.pass(topics);
-            if state.is_at_rest() {
-                return true;
+            if std::mem::replace(&mut was_at_rest, state.is_at_rest()) && was_at_rest {
+                break;
             }
         }
-        false
+        was_at_rest
     }
 
     fn is_at_rest(&self) -> bool {

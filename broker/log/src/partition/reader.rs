@@ -79,6 +79,7 @@ impl LogReader {
             return None;
         }
         let (segment, _) = from_offset(&segments, from).next().filter(|(_, first)| *first == from)?;
+        // The use of the segment is not noted, because that may close another one.
         let mut walk = segment.cached_walk(&self.state, from)?;
         let mut gathering = Gathering { chunk: ReadChunk::from(from), bytes: 0, max_bytes, end, is_wanted: |_| true };
         while !gathering.is_complete() {

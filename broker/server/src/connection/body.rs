@@ -19,7 +19,8 @@ use super::activity::Busy;
 const LINGERING: (Duration, usize) = (Duration::from_secs(2), 64 << 20);
 /// Largest piece of a response that hyper gets at once, so that the rest stays here, where it is counted.
 const PIECE_BYTES: usize = 64 << 10;
-/// After so many bytes, a response lets other tasks run. While a thread sends, often no other one polls the sockets.
+/// After so many bytes, a response offers its thread to other tasks, because often no other thread polls the sockets meanwhile.
+/// hyper polls twice in a row, so only every second offer has an effect.
 const TURN_BYTES: usize = 2 * PIECE_BYTES;
 
 /// A response's body, which keeps the connection busy until it is sent. It is sent in small pieces, so that its memory stays

@@ -71,6 +71,7 @@ const ORDERS: &[Order] = &[
             "options",
             "backend",
             "transfers",
+            "signing",
             "library",
             "staging",
             "client",
