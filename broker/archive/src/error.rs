@@ -90,7 +90,7 @@ pub enum RestoreError {
     #[error("nothing was restored: {0}")]
     Claim(#[from] ClaimError),
     /// The data directory is in use.
-    #[error("the data directory {} has {name:?}; a restore needs an empty directory", data_dir.display())]
+    #[error("{} already has files, such as {name:?}; a restore needs an empty directory", data_dir.display())]
     NotEmpty {
         /// The directory.
         data_dir: PathBuf,
@@ -145,7 +145,9 @@ fn explain_choice(url: &str, requested: Option<StoreId>, found: &[StoreId]) -> S
     let ids = found.iter().map(StoreId::to_string).collect::<Vec<_>>().join(", ");
     match requested {
         _ if found.is_empty() => {
-            format!("there is no store at {url}; use the --store-url of `levada serve`, without an id")
+            format!(
+                "there is no store at {url}; check that it is spelled as for `levada serve`, without the store's id"
+            )
         }
         Some(id) => format!("there is no store {id} at {url}; it has {ids}"),
         None => format!("there are several stores at {url}; select one with --store-id: {ids}"),

@@ -66,7 +66,7 @@ pub(super) async fn run(command: &LocalCommand, mut printer: Printer) -> anyhow:
     let serving = async {
         command.start(&mut nodes).await?;
         print(&nodes, &mut printer)?;
-        std::future::pending().await
+        report_ends(&mut nodes).await
     };
     tokio::select! {
         failed = serving => return failed,
@@ -166,6 +166,19 @@ fn print(nodes: &[NodeProcess], printer: &mut Printer) -> std::io::Result<()> {
     }
     note("the cluster is ready; Ctrl-C stops it");
     Ok(())
+}
+
+/// Says when a node has ended, and how to start it again. It returns only an error.
+async fn report_ends(nodes: &mut Vec<NodeProcess>) -> anyhow::Result<()> {
+    let mut child_ended = signal(SignalKind::child())?;
+    loop {
+        nodes.retain_mut(|NodeProcess { child, url, command, .. }| {
+            let Ok(Some(status)) = child.try_wait() else { return true };
+            note(format_args!("the node at {url} has ended ({status}); to start it again: {command}"));
+            false
+        });
+        child_ended.recv().await;
+    }
 }
 
 /// Shuts all nodes down, and waits for them.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use levada_archive::{RestoreOptions, RestoreProgress, RestoreStep};
 use levada_log::{DiskStorage, Storage};
@@ -22,6 +22,7 @@ use crate::output::{Printer, is_interactive, note};
 
 Afterwards start `levada serve` with this directory and the same store, and let the other nodes join it. If the old cluster still \
 runs, it stops its uploads and backups. To practise, use --dry-run or a copy of the bucket.")]
+#[command(group = ArgGroup::new("intent").required(true).multiple(true))]
 pub(crate) struct RestoreCommand {
     #[command(flatten)]
     store: StoreArgs,
@@ -32,10 +33,10 @@ pub(crate) struct RestoreCommand {
     #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
     data_dir: Option<PathBuf>,
     /// Confirm that everything after the backup is lost, and that the old cluster loses the store.
-    #[arg(long, required_unless_present = "dry_run")]
+    #[arg(long, group = "intent")]
     accept_loss: bool,
     /// Only check that the store has all objects of the backup, and print what a restore would lose.
-    #[arg(long)]
+    #[arg(long, group = "intent")]
     dry_run: bool,
 }
 
@@ -70,6 +71,9 @@ pub(super) async fn run(command: RestoreCommand, mut printer: Printer) -> anyhow
     progress.bar.finish_and_clear();
     let report = restored?;
     printer.result(&report, report.to_string().trim_end())?;
+    if !command.dry_run {
+        note("next, run `levada serve` with the same --data-dir and --store-url");
+    }
     Ok(ExitCode::SUCCESS)
 }
 

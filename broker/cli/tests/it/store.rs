@@ -47,14 +47,14 @@ fn records_leave_the_disk_and_come_back_with_a_restore_that_takes_the_store_over
     assert_eq!(levada(&["store", "backups", &url]).ok(), old.levada(&["store", "backups"]).ok());
 
     let restore = ["store", "restore", &url, "--data-dir", path_text(&restored)];
-    assert!(levada(&restore).failed(2).contains("--accept-loss"));
+    assert!(levada(&restore).failed(2).contains("<--accept-loss|--dry-run>"));
     let report = levada(&[&restore[..], &["--dry-run", "--output=json"]].concat()).json();
     assert_eq!((&report["backup"], &report["empty_topics"]), (&json!(backup), &json!(["clicks"])));
     assert!(!restored.exists());
     let in_use = levada(&["store", "restore", &url, "--accept-loss", "--data-dir", path_text(&old.dir)]).failed(1);
     assert!(in_use.contains("is in use"), "{in_use}");
     let printed = levada(&[&restore[..], &["--accept-loss"]].concat());
-    assert!(printed.err.contains("checked 1 of 1 "), "{printed:?}");
+    assert!(printed.err.contains("checked 1 of 1 ") && printed.err.contains("next, run `levada serve`"), "{printed:?}");
     assert!(printed.ok().contains("clicks"));
 
     let new = Server::on(&restored, &[&url]);

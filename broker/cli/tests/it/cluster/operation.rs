@@ -1,11 +1,13 @@
 //! The commands of `levada cluster`, as `broker/docs/cluster.md` uses them.
 
+use std::fs;
+
 use levada_api::{Effect, ErrorCode};
-use rustix::process::Signal;
-use serde_json::json;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
 
 use super::nodes::{Nodes, until};
-use crate::program::{Running, levada, program, run};
+use crate::program::{Running, levada, program, run, wait_for};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_grows_to_a_cluster_and_is_then_replaced_and_cannot_return() {
@@ -200,9 +202,11 @@ async fn one_command_starts_three_nodes_and_starts_them_again_with_their_records
         let mut command = program();
         command.args(["cluster", "local", "--output=ndjson", "--listen", &addresses.join(",")]);
         command.arg("--data-dir").arg(nodes.path("all")).env("LEVADA_LOG_LEVEL", "error");
+        let notes = tempfile::NamedTempFile::new().expect("a file");
+        command.stderr(notes.reopen().expect("it exists"));
         let cluster = LocalCluster(Running::start(&mut command));
-        for address in &addresses {
-            let line = cluster.0.line();
+        let lines = addresses.each_ref().map(|_| cluster.0.line());
+        for (address, line) in addresses.iter().zip(&lines) {
             assert!(line.contains(&format!("http://{address}")) && line.contains("--join"), "{line}");
         }
         run(program().args(["produce", "t", &urls[1]]), b"1\n").ok();
@@ -210,5 +214,10 @@ async fn one_command_starts_three_nodes_and_starts_them_again_with_their_records
         assert_eq!(levada(&["store", "backup", &urls[1], "--output=json"]).json()["behind"], serde_json::json!([]));
         let totals = &levada(&["store", "describe", &urls[2], "--output=json"]).json()["totals"];
         assert!(totals["store_bytes"] != 0 && totals["store_bytes"] == totals["local_bytes"], "{totals}");
+
+        let pid = serde_json::from_str::<Value>(&lines[2]).expect("JSON")["pid"].to_string().parse().expect("a number");
+        kill_process(Pid::from_raw(pid).expect("it is positive"), Signal::TERM).expect("the node runs");
+        let ended = format!("the node at http://{} has ended (exit status: 0); to start it again", addresses[2]);
+        wait_for(|| fs::read_to_string(&notes).expect("it is read").contains(&ended));
     }
 }
