@@ -35,7 +35,7 @@ fn compaction() -> CompactionOptions {
 }
 
 /// A compacted log with segments of 1 KiB, of which nothing goes by itself.
-fn options() -> LogOptions {
+pub(crate) fn options() -> LogOptions {
     LogOptions {
         segment_bytes: 1024,
         segment_ms: i64::MAX,

@@ -3,11 +3,13 @@
 use std::io::IoSlice;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use levada_log::{BatchBuf, DiskStorage, File, LogOptions, NewBatch, PartitionLog, Storage, segment_files};
-use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence};
+use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use super::{append, batch_at, build, open, options};
+use super::{append, batch_at, build, open, options, read_all};
+use crate::compaction;
 
 const END: Offset = Offset(200);
 
@@ -27,6 +29,12 @@ fn first_segment(path: &Path) -> Arc<dyn File> {
 /// Not every file system can read without waiting.
 fn has_cached_reads(path: &Path) -> bool {
     first_segment(path).read_cached_at(&mut [0], 0)
+}
+
+fn flip_bit(path: &Path, position: u64) {
+    let (file, mut byte) = (first_segment(path), [0]);
+    file.read_at(&mut byte, position).expect("it is read");
+    file.write_at(&[IoSlice::new(&[byte[0] ^ 1])], position).expect("it is written");
 }
 
 /// Compares reads from each offset, and returns the offsets from which one batch was cached.
@@ -66,13 +74,35 @@ fn a_bit_that_flips_after_a_cached_read_is_never_served() {
         let dir = tempfile::tempdir().expect("a directory");
         let log = filled(dir.path());
         assert_eq!(compare_reads(&log).contains(&0), has_cached_reads(dir.path()));
-        let (file, mut byte) = (first_segment(dir.path()), [0]);
-        file.read_at(&mut byte, position).expect("it is read");
-        file.write_at(&[IoSlice::new(&[byte[0] ^ 1])], position).expect("it is written");
+        flip_bit(dir.path(), position);
         assert_eq!(log.reader().read_cached(Offset(0), 9_000, END), None, "{position}");
         assert!(!compare_reads(&log).contains(&0), "{position}");
         assert_eq!(log.reader().damage_count(), 1, "{position}");
     }
+}
+
+#[test]
+fn a_cached_read_of_a_compacted_log_equals_another_read_also_at_empty_and_lost_batches() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut log, _) = open(dir.path(), LogOptions { segment_bytes: 4_000, ..compaction::options() });
+    for number in 0..END.0 / 2 {
+        // The last batch of a producer stays, even without records.
+        let producer = (number == 10).then_some((ProducerId(1 << 52), ProducerEpoch(0), Sequence(0)));
+        let key = if number % 3 == 0 { number.to_string() } else { "replaced".to_owned() };
+        let records = [(key.as_str(), Some("a")), ("replaced", Some("b"))];
+        append(&mut log, compaction::batch(NewBatch { producer, ..NewBatch::default() }, 0, &records), 0);
+    }
+    let before_damage: usize = read_all(&log, 0, 1 << 20)[..4].iter().map(|batch| batch.bytes().len()).sum();
+    flip_bit(dir.path(), before_damage as u64 + 66);
+    let plan = log.plan_compaction(Timestamp(0), END, true).expect("it plans").expect("there is something");
+    let compacted = plan.accept_loss().run(&AtomicBool::new(false)).expect("it runs");
+    log.install_compacted(compacted).expect("it is installed").expect("nothing has changed");
+
+    let whole = log.reader().read(Offset(0), 1 << 20, END).expect("it is readable");
+    assert_eq!(whole.gaps.iter().map(|gap| gap.from).collect::<Vec<_>>(), [Offset(8)]);
+    let cached = compare_reads(&log);
+    // Only the first batch is found without passing an empty one. Its second record is gone.
+    assert_eq!(cached, if has_cached_reads(dir.path()) { vec![0, 1] } else { Vec::new() });
 }
 
 #[test]
