@@ -69,7 +69,9 @@ impl Parts {
     #[inline]
     pub(super) fn find_after(&self, place: Place, bounds: Bounds) -> Result<Place, Place> {
         let next = Place { chunk: place.chunk.min(self.earlier().len()), index: place.index + 1 };
-        let is_next = self.chunk(next.chunk).get(next.index).is_some_and(|part| part.bounds == bounds);
+        // The last part comes first, because only it is likely to be in the CPU's cache.
+        let is_next = self.last().is_some_and(|last| last.bounds > bounds)
+            && self.chunk(next.chunk).get(next.index).is_some_and(|part| part.bounds == bounds);
         if is_next { Ok(next) } else { self.find(bounds) }
     }
 
