@@ -42,7 +42,15 @@ pub(crate) struct TextRead {
     position: Offset,
     next_offset: Offset,
     /// The texts count as memory for reads, because the cache may drop them.
-    _memory: Option<HeldBytes>,
+    memory: Option<Arc<HeldBytes>>,
+}
+
+/// The objects of some records of a batch, with commas between them.
+pub(crate) struct RecordsText {
+    batch: Arc<BatchText>,
+    range: Range<usize>,
+    /// That of its read.
+    _memory: Option<Arc<HeldBytes>>,
 }
 
 /// The subscriptions that get the same text: their topic, and the number of their form.
@@ -59,7 +67,7 @@ struct Cache {
     bytes: usize,
 }
 
-/// The objects of all records of a batch, one after the other.
+/// The objects of all records of a batch, each with a comma after it.
 struct BatchText {
     /// A compaction or an unclean election can put another batch at the same offset.
     header: BatchHeader,
@@ -104,7 +112,9 @@ impl TopicTexts {
             let wanted = text.count_below(from)..text.count_below(next_offset);
             (!wanted.is_empty()).then_some((text, wanted))
         });
-        Some(TextRead { partition, texts: texts.collect(), position: from, next_offset, _memory: memory })
+        let texts: VecDeque<_> = texts.collect();
+        let position = if texts.is_empty() { next_offset } else { from };
+        Some(TextRead { partition, texts, position, next_offset, memory: memory.map(Arc::new) })
     }
 
     fn find(&self, partition: PartitionIndex, batch: &Batch) -> Option<Arc<BatchText>> {
@@ -143,6 +153,7 @@ impl TopicTexts {
             };
             record.write_json(Rendering { form: self.form, one_line: false }, &mut text);
             records.push((stored.offset, text.len()));
+            text.push(b',');
         }
         let text = Arc::new(BatchText { header, text: text.into(), records: records.into() });
         (text.memory_bytes() <= bytes_max).then(|| {
@@ -167,23 +178,36 @@ impl Drop for TopicTexts {
 }
 
 impl TextRead {
-    /// The object of the next record, without moving past it.
-    pub(crate) fn peek(&self) -> Option<&[u8]> {
-        let (BatchText { text, records, .. }, index) = self.texts.front().map(|(text, left)| (&**text, left.start))?;
-        let start = index.checked_sub(1).map_or(0, |before| records[before].1);
-        Some(&text[start..records[index].1])
+    /// The size of the next record's object.
+    pub(crate) fn next_bytes(&self) -> Option<usize> {
+        self.texts.front().map(|(text, left)| text.range_of(left.start).len())
     }
 
-    /// Moves past the next record, or to the end if there is none.
-    pub(crate) fn pass(&mut self) {
-        self.position = self.texts.front_mut().map_or(self.next_offset, |(text, left)| {
+    /// Takes the next record. Until they have `enough_bytes`, also takes those after it in its batch whose size `is_allowed`.
+    /// Returns their number and text.
+    ///
+    /// # Panics
+    /// If no record is left.
+    pub(crate) fn take(
+        &mut self,
+        enough_bytes: usize,
+        mut is_allowed: impl FnMut(usize) -> bool,
+    ) -> (usize, RecordsText) {
+        let (text, left) = &mut self.texts[0];
+        let (first, mut range) = (left.start, text.range_of(left.start));
+        left.start += 1;
+        while left.start < left.end && range.len() < enough_bytes && is_allowed(text.range_of(left.start).len()) {
+            range.end = text.range_of(left.start).end;
             left.start += 1;
-            text.records[left.start - 1].0.advance(1)
-        });
+        }
+        let taken = (left.start - first, RecordsText { batch: Arc::clone(text), range, _memory: self.memory.clone() });
+        let after = text.records[left.start - 1].0.advance(1);
         self.texts.pop_front_if(|(_, left)| left.start == left.end);
+        self.position = if self.texts.is_empty() { self.next_offset } else { after };
+        taken
     }
 
-    /// The offset after everything that was passed.
+    /// The offset after everything that was taken.
     pub(crate) fn position(&self) -> Offset {
         self.position
     }
@@ -191,6 +215,12 @@ impl TextRead {
     /// How many offsets are left.
     pub(crate) fn left(&self) -> u64 {
         self.next_offset.0.saturating_sub(self.position.0)
+    }
+}
+
+impl AsRef<[u8]> for RecordsText {
+    fn as_ref(&self) -> &[u8] {
+        &self.batch.text[self.range.clone()]
     }
 }
 
@@ -213,6 +243,11 @@ impl Cache {
 impl BatchText {
     fn memory_bytes(&self) -> usize {
         self.text.len() + size_of_val(&*self.records) + TEXT_OVERHEAD_BYTES
+    }
+
+    /// Where the object of a record is.
+    fn range_of(&self, index: usize) -> Range<usize> {
+        index.checked_sub(1).map_or(0, |before| self.records[before].1 + 1)..self.records[index].1
     }
 
     fn count_below(&self, end: Offset) -> usize {

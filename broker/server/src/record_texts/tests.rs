@@ -77,7 +77,7 @@ async fn texts_stay_within_the_cache_and_the_memory_for_reads() {
 
     let reads = ByteBudget::new(2 << 20, 0);
     let fetched = Fetched { held: Some(Arc::new(reads.join())), ..one_record(19, &value, Compression::None) };
-    let stalled = texts.read(&fetched).await.expect("it fits");
+    let stalled = texts.read(&fetched).await.expect("it fits").take(1, |_| true);
     assert!(reads.used_bytes() > value.len() && texts.read(&fetched).await.is_none());
     drop(stalled);
     assert_eq!(reads.used_bytes(), 0);

@@ -11,6 +11,7 @@ mod frame_queue;
 mod handshake;
 mod login;
 mod member;
+mod pieces;
 mod produce;
 mod query;
 mod session;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use levada_api::{FrameId, Gap, GapCause, Rendering, ServerFrame, SkipCause, StreamForm, StreamGap, ValueForm};
 use levada_engine::Fetched;
 use levada_log::{Batch, RecordsError};
@@ -10,6 +10,7 @@ use levada_model::{Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use super::credit::CreditBalance;
+use super::pieces::{APART_BYTES_MIN, Pieces};
 use super::socket::Outgoing;
 use crate::record_texts::TextRead;
 use crate::routes::read::{NextItem, PIECE_BYTES, PartitionRead, gaps, new_piece, write_record};
@@ -71,7 +72,7 @@ impl Rest {
 /// A frame without its cursor and lag.
 enum Frame {
     Gap(StreamGap),
-    Records(Vec<u8>),
+    Records(Pieces),
     Batches { topic: usize, partition: PartitionIndex, next_offset: Offset, batches: Vec<Batch> },
 }
 
@@ -145,6 +146,11 @@ impl Backlog {
         }
     }
 
+    /// Whether the next records have a text that other subscriptions share.
+    pub(super) fn begins_with_shared_text(&self) -> bool {
+        matches!(self.parts.front(), Some((_, Rest::Text(_))))
+    }
+
     /// The next frame: a gap, or as many records as fit and as the credit allows. It is none if nothing is left, or if the credit
     /// does not suffice. `lag` is the number of offsets after everything that was read.
     ///
@@ -174,7 +180,8 @@ impl Backlog {
         let lag = lag + self.left();
         Ok(Some(match frame {
             Frame::Gap(gap) => ServerFrame::Gap(gap).to_json().into(),
-            Frame::Records(mut out) => {
+            Frame::Records(mut pieces) => {
+                let out = pieces.last();
                 out.extend_from_slice(b"],\"cursor\":\"");
                 out.extend_from_slice(positions.cursor().as_bytes());
                 out.extend_from_slice(format!("\",\"lag\":{lag}").as_bytes());
@@ -182,7 +189,7 @@ impl Backlog {
                     out.extend_from_slice(format!(",\"dropped\":{dropped}").as_bytes());
                 }
                 out.push(b'}');
-                out.into()
+                Outgoing::Text(pieces)
             }
             Frame::Batches { topic, partition, next_offset, batches } => {
                 let header = BatchesHeader {
@@ -194,7 +201,7 @@ impl Backlog {
                     cursor: positions.cursor(),
                     lag,
                 };
-                Outgoing::Binary(header.before(&batches))
+                Outgoing::Binary(header.before(&batches).into())
             }
         }))
     }
@@ -247,9 +254,12 @@ impl Backlog {
                 }
                 NextItem::Record(_) if !credit.has_credit() => break,
                 NextItem::Record(record) => {
+                    if frame.is_empty() {
+                        frame.out = new_piece().into();
+                    }
                     let start = frame.begin(&self.id);
-                    write_record(&mut frame.out, Some(&self.topics[topic]), partition, record, rendering);
-                    if !credit.spend(1, (frame.out.len() - start) as u64, frame.count == 0) {
+                    write_record(frame.out.last(), Some(&self.topics[topic]), partition, record, rendering);
+                    if !credit.spend(1, (frame.out.last().len() - start) as u64, frame.count == 0) {
                         frame.remove_last(start);
                         break;
                     }
@@ -309,7 +319,7 @@ impl Backlog {
 /// A `records` frame that is being written.
 #[derive(Default)]
 struct RecordsFrame {
-    out: Vec<u8>,
+    out: Pieces,
     count: usize,
 }
 
@@ -318,40 +328,41 @@ impl RecordsFrame {
         self.count == 0
     }
 
-    /// Writes the text before the next record, and returns where the record begins.
+    /// Writes the text before the next record, and returns where the record begins in the last piece.
     fn begin(&mut self, id: &FrameId) -> usize {
+        let out = self.out.last();
         if self.count == 0 {
-            self.out = new_piece();
-            self.out.extend_from_slice(b"{\"type\":\"records\",\"id\":");
-            serde_json::to_writer(&mut self.out, id).expect("an id is plain data");
-            self.out.extend_from_slice(b",\"records\":[");
+            out.extend_from_slice(b"{\"type\":\"records\",\"id\":");
+            serde_json::to_writer(&mut *out, id).expect("an id is plain data");
+            out.extend_from_slice(b",\"records\":[");
         } else {
-            self.out.push(b',');
+            out.push(b',');
         }
-        self.out.len()
+        out.len()
     }
 
     /// Adds as many records as fit and as the credit allows. Returns whether the read has ended.
-    fn add_text(&mut self, id: &FrameId, text: &mut TextRead, credit: &mut CreditBalance) -> bool {
-        while let Some(record) = text.peek() {
-            if !credit.spend(1, record.len() as u64, self.is_empty()) {
+    fn add_text(&mut self, id: &FrameId, read: &mut TextRead, credit: &mut CreditBalance) -> bool {
+        while let Some(first) = read.next_bytes() {
+            if self.out.len() >= PIECE_BYTES || !credit.spend(1, first as u64, self.is_empty()) {
                 return false;
             }
             self.begin(id);
-            self.out.extend_from_slice(record);
-            self.count += 1;
-            text.pass();
-            if self.out.len() >= PIECE_BYTES && text.peek().is_some() {
-                return false;
+            let (count, text) =
+                read.take(PIECE_BYTES.saturating_sub(self.out.len()), |bytes| credit.spend(1, bytes as u64, false));
+            self.count += count;
+            if text.as_ref().len() < APART_BYTES_MIN {
+                self.out.last().extend_from_slice(text.as_ref());
+            } else {
+                self.out.push(Bytes::from_owner(text));
             }
         }
-        text.pass();
         true
     }
 
     /// Removes the record that begins at `start`, and the comma before it.
     fn remove_last(&mut self, start: usize) {
-        self.out.truncate(start - usize::from(self.count > 0));
+        self.out.last().truncate(start - usize::from(self.count > 0));
     }
 }
 
@@ -370,14 +381,13 @@ struct BatchesHeader<'b> {
 
 impl BatchesHeader<'_> {
     /// The whole frame: the header's length (32 bits, big-endian), the header, the batches.
-    fn before(&self, batches: &[Batch]) -> Bytes {
+    fn before(&self, batches: &[Batch]) -> Vec<u8> {
         let header = serde_json::to_vec(self).expect("a header is plain data");
-        let mut out =
-            BytesMut::with_capacity(4 + header.len() + batches.iter().map(|it| it.bytes().len()).sum::<usize>());
+        let mut out = Vec::with_capacity(4 + header.len() + batches.iter().map(|it| it.bytes().len()).sum::<usize>());
         out.put_u32(u32::try_from(header.len()).expect("a header is short"));
         out.put_slice(&header);
         batches.iter().for_each(|batch| out.put_slice(batch.bytes()));
-        out.freeze()
+        out
     }
 }
 

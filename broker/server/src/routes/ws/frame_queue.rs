@@ -5,7 +5,7 @@ use levada_log::RecordsError;
 
 use super::backlog::{Backlog, ClientPositions, Read};
 use super::credit::CreditBalance;
-use super::socket::Outgoing;
+use super::socket::{Outgoing, WRITE_BYTES};
 
 /// The frames of a subscription.
 pub(super) struct FrameQueue {
@@ -83,11 +83,19 @@ impl FrameQueue {
     }
 
     /// Adds the next frame of the records that were read, if one may be sent. `lag` is the number of offsets after these records.
+    /// Of shared text it adds the frames for a whole write, because that text counts as memory for reads until it is sent.
     ///
     /// # Errors
     /// When a stored batch cannot be decoded.
     pub(super) fn add_next(&mut self, positions: &mut impl ClientPositions, lag: u64) -> Result<(), RecordsError> {
-        self.ready.extend(self.backlog.next(&mut self.credit, positions, lag)?);
+        let mut bytes = 0;
+        while let Some(frame) = self.backlog.next(&mut self.credit, positions, lag)? {
+            bytes += frame.len();
+            self.ready.push(frame);
+            if bytes >= WRITE_BYTES || !self.backlog.begins_with_shared_text() {
+                break;
+            }
+        }
         Ok(())
     }
 

@@ -168,7 +168,7 @@ impl Session {
                 return End::Close(GOING_AWAY);
             }
             let reads = !is_draining && self.can_read();
-            let accepts_deliveries = self.socket.can_send() && self.responses.is_empty();
+            let accepts_deliveries = self.socket.needs_more() && self.responses.is_empty();
             tokio::select! {
                 event = self.socket.event(reads) => if let Some(end) = self.on_event(event).await {
                     return end;

@@ -3,7 +3,7 @@
 //! Outgoing messages are cut into frames of [`FRAME_BYTES`], so that a large message fills no buffer, the peer gets pongs
 //! meanwhile, and the socket can detect a peer that reads nothing. Not here: what the messages contain.
 
-mod counted;
+mod transport;
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -16,26 +16,27 @@ use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use levada_model::ByteBudget;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::error::{CapacityError, ProtocolError};
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
-use tokio_tungstenite::tungstenite::protocol::frame::{CloseFrame, Frame};
+use tokio_tungstenite::tungstenite::protocol::frame::{CloseFrame, FrameHeader};
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
 
+use super::pieces::Pieces;
 use crate::request::{InputMemory, running_now};
 use crate::routes::read::PIECE_BYTES;
-use counted::Counted;
+use transport::Transport;
 
 /// Bytes that are read at a time, and kept for an idle socket.
 const READ_BUFFER_BYTES: usize = 8 << 10;
 /// Largest frame that is sent: usually one piece of records, which ends with the record that fills it.
 const FRAME_BYTES: usize = PIECE_BYTES + PIECE_BYTES / 4;
+/// Messages that are ready are written together, up to about so many bytes.
+pub(super) const WRITE_BYTES: usize = 4 * PIECE_BYTES;
 /// If more bytes than these wait for the peer, including pongs, nothing more is read from it.
-const PENDING_BYTES_MAX: usize = 2 * FRAME_BYTES;
-/// Bytes of a pong before its payload.
-const PONG_HEAD_BYTES: usize = 2;
+const PENDING_BYTES_MAX: usize = WRITE_BYTES + 2 * FRAME_BYTES;
 /// How long a close waits until the peer closes too, and how many bytes it reads meanwhile: closing a connection with unread bytes
 /// would take the reason away from the peer.
 const LINGERING: (Duration, usize) = (Duration::from_secs(2), 64 << 20);
@@ -46,9 +47,9 @@ const FULL: Close = Close { code: 1013, reason: "the messages of all clients tog
 #[derive(Clone, Debug)]
 pub(super) enum Outgoing {
     /// JSON.
-    Text(Bytes),
+    Text(Pieces),
     /// A header and record batches.
-    Binary(Bytes),
+    Binary(Pieces),
 }
 
 impl Outgoing {
@@ -90,46 +91,49 @@ pub(super) struct Close {
 
 /// A message that is being sent.
 struct Sending {
-    rest: Bytes,
+    rest: Pieces,
     opcode: OpCode,
 }
 
 /// A WebSocket.
 pub(super) struct Socket {
-    inner: WebSocketStream<Counted<TokioIo<Upgraded>>>,
+    inner: WebSocketStream<Transport<TokioIo<Upgraded>>>,
     receiving: InputMemory,
     sending: Option<Sending>,
-    /// Bytes since the peer has last accepted all data.
-    pending_bytes: usize,
-    /// When the peer has last accepted data, or when there was none.
-    accepted_at: Instant,
+    /// Whether the peer has sent its close. The response to it is the last frame.
+    is_closed: bool,
 }
 
 impl Socket {
     pub(super) async fn new(upgraded: Upgraded, message_bytes_max: usize, all: &ByteBudget) -> Self {
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BUFFER_BYTES)
-            .write_buffer_size(FRAME_BYTES)
+            .write_buffer_size(0)
             .max_message_size(Some(message_bytes_max))
             .max_frame_size(Some(message_bytes_max));
-        let io = Counted::new(TokioIo::new(upgraded));
+        let io = Transport::new(TokioIo::new(upgraded));
         let inner = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
-        Self { inner, receiving: InputMemory::new(all), sending: None, pending_bytes: 0, accepted_at: running_now() }
+        Self { inner, receiving: InputMemory::new(all), sending: None, is_closed: false }
     }
 
     /// Whether [`send`](Self::send) may be called.
     pub(super) fn can_send(&self) -> bool {
-        self.sending.is_none() && self.pending_bytes < PIECE_BYTES
+        self.sending.is_none() && self.inner.get_ref().queued_bytes() < WRITE_BYTES
+    }
+
+    /// Whether so little waits for the peer that further messages should be prepared.
+    pub(super) fn needs_more(&self) -> bool {
+        self.sending.is_none() && self.inner.get_ref().queued_bytes() < PIECE_BYTES
     }
 
     /// Whether the peer has accepted all data.
     pub(super) fn is_empty(&self) -> bool {
-        self.pending_bytes == 0
+        self.inner.get_ref().waiting_since().is_none()
     }
 
     /// How long the peer has accepted nothing although there is data for it.
     pub(super) fn stalled(&self) -> Duration {
-        if self.is_empty() { Duration::ZERO } else { running_now() - self.accepted_at }
+        self.inner.get_ref().waiting_since().map_or(Duration::ZERO, |since| running_now() - since)
     }
 
     /// The age of the message that is being received.
@@ -152,13 +156,13 @@ impl Socket {
             Outgoing::Text(text) => (text, Data::Text),
             Outgoing::Binary(bytes) => (bytes, Data::Binary),
         };
-        self.sending = Some(Sending { rest, opcode: OpCode::Data(data) });
+        self.sending = (!self.is_closed).then_some(Sending { rest, opcode: OpCode::Data(data) });
         self.send_frame();
     }
 
     /// Sends a ping.
     pub(super) fn ping(&mut self) {
-        self.send_raw(Message::Ping(Bytes::new()), 2);
+        self.send_control(Message::Ping(Bytes::new()));
     }
 
     /// Waits for the next event; reads only if `reads`. The future may be dropped, and the function called again, at any time.
@@ -170,90 +174,79 @@ impl Socket {
     pub(super) async fn close(mut self, close: Close, patience: Duration) {
         self.sending = None;
         let frame = CloseFrame { code: CloseCode::from(close.code), reason: Utf8Bytes::from_static(close.reason) };
-        self.send_raw(Message::Close(Some(frame)), close.reason.len());
-        let flushed = timeout(patience, poll_fn(|cx| Pin::new(&mut self.inner).poll_flush(cx))).await;
+        self.send_control(Message::Close(Some(frame)));
+        let flushed = timeout(patience, poll_fn(|cx| self.inner.get_mut().poll_send(cx))).await;
         if !matches!(flushed, Ok(Ok(()))) {
             return;
         }
         let (time, bytes) = LINGERING;
-        let _ = timeout(time, linger(self.inner.get_mut(), bytes)).await;
+        let _ = timeout(time, linger(&mut self.inner.get_mut().inner, bytes)).await;
     }
 
     /// Sends the next frame of the current message.
     fn send_frame(&mut self) {
         let Some(sending) = &mut self.sending else { return };
-        let frame = sending.rest.split_to(sending.rest.len().min(FRAME_BYTES));
-        let (opcode, is_last) = (sending.opcode, sending.rest.is_empty());
-        sending.opcode = OpCode::Data(Data::Continue);
-        if is_last {
-            self.sending = None;
-        }
-        let bytes = frame.len().max(1);
-        self.send_raw(Message::Frame(Frame::message(frame, opcode, is_last)), bytes);
+        let bytes = sending.rest.len().min(FRAME_BYTES);
+        let opcode = std::mem::replace(&mut sending.opcode, OpCode::Data(Data::Continue));
+        let header = FrameHeader { is_final: bytes == sending.rest.len(), opcode, ..FrameHeader::default() };
+        let queue = self.inner.get_mut().queue();
+        header.format(bytes as u64, queue.last()).expect("it is written to memory");
+        sending.rest.remove_first(bytes, |piece| queue.push(piece));
+        self.sending.take_if(|_| header.is_final);
     }
 
-    /// Counts bytes that the peer has to accept.
-    fn add_pending(&mut self, bytes: usize) {
-        if self.is_empty() {
-            self.accepted_at = running_now();
-        }
-        self.pending_bytes += bytes;
-    }
-
-    fn send_raw(&mut self, message: Message, bytes: usize) {
-        self.add_pending(bytes);
-        // The next event reports an error too.
+    fn send_control(&mut self, message: Message) {
+        // It fails only after a close.
         let _ = Pin::new(&mut self.inner).start_send(message);
     }
 
     fn poll_event(&mut self, cx: &mut Context<'_>, reads: bool) -> Poll<Event> {
-        while self.pending_bytes > 0 {
-            match Pin::new(&mut self.inner).poll_flush(cx) {
-                Poll::Ready(Ok(())) => {
-                    self.pending_bytes = 0;
-                    self.accepted_at = running_now();
-                    if self.sending.is_none() {
-                        return Poll::Ready(Event::AllSent);
-                    }
-                    self.send_frame();
-                }
-                Poll::Ready(Err(_)) => return Poll::Ready(Event::Gone),
+        while !self.is_empty() {
+            match self.inner.get_mut().poll_send(cx) {
+                Poll::Ready(Ok(())) if self.sending.is_some() => self.send_frame(),
+                Poll::Ready(Ok(())) if !self.is_closed => return Poll::Ready(Event::AllSent),
+                Poll::Ready(_) => return Poll::Ready(Event::Gone),
                 Poll::Pending => break,
             }
         }
         // A peer that sends pings and reads no pongs is a reader that does not read.
-        if !reads || self.pending_bytes > PENDING_BYTES_MAX {
+        if !reads || self.is_closed || self.inner.get_ref().queued_bytes() > PENDING_BYTES_MAX {
             return Poll::Pending;
         }
-        loop {
-            let next = Pin::new(&mut self.inner).poll_next(cx);
-            if !self.receiving.add(self.inner.get_mut().take_read(), running_now()) && next.is_pending() {
-                return Poll::Ready(Event::Broken(FULL));
-            }
-            return Poll::Ready(match ready!(next) {
-                Some(Ok(Message::Text(text))) => {
-                    self.receiving.end();
-                    Event::Text(text.into())
-                }
-                Some(Ok(Message::Binary(_))) => {
-                    Event::Broken(Close { code: 1003, reason: "frames of a client are text" })
-                }
-                Some(Ok(Message::Ping(payload))) => {
-                    self.receiving.remove_control_frame(payload.len());
-                    self.add_pending(PONG_HEAD_BYTES + payload.len());
-                    Event::Alive
-                }
-                Some(Ok(Message::Pong(payload))) => {
-                    self.receiving.remove_control_frame(payload.len());
-                    Event::Alive
-                }
-                Some(Ok(Message::Frame(_))) => Event::Alive,
-                // The next poll sends the response to it, and then returns the end.
-                Some(Ok(Message::Close(_))) => continue,
-                Some(Err(error)) => broken(&error).map_or(Event::Gone, Event::Broken),
-                None => Event::Gone,
-            });
+        let next = Pin::new(&mut self.inner).poll_next(cx);
+        if !self.receiving.add(self.inner.get_mut().take_read(), running_now()) && next.is_pending() {
+            return Poll::Ready(Event::Broken(FULL));
         }
+        Poll::Ready(match ready!(next) {
+            Some(Ok(Message::Text(text))) => {
+                self.receiving.end();
+                Event::Text(text.into())
+            }
+            Some(Ok(Message::Binary(_))) => Event::Broken(Close { code: 1003, reason: "frames of a client are text" }),
+            Some(Ok(Message::Ping(payload))) => {
+                self.receiving.remove_control_frame(payload.len());
+                self.queue_response(cx);
+                Event::Alive
+            }
+            Some(Ok(Message::Pong(payload))) => {
+                self.receiving.remove_control_frame(payload.len());
+                Event::Alive
+            }
+            Some(Ok(Message::Frame(_))) => Event::Alive,
+            Some(Ok(Message::Close(_))) => {
+                (self.is_closed, self.sending) = (true, None);
+                self.queue_response(cx);
+                return self.poll_event(cx, false);
+            }
+            Some(Err(error)) => broken(&error).map_or(Event::Gone, Event::Broken),
+            None => Event::Gone,
+        })
+    }
+
+    /// Lets the library add its response to a ping or a close to the queue.
+    fn queue_response(&mut self, cx: &mut Context<'_>) {
+        // The transport accepts all at once.
+        let _ = Pin::new(&mut self.inner).poll_flush(cx);
     }
 }
 
@@ -271,7 +264,7 @@ fn broken(error: &Error) -> Option<Close> {
 }
 
 /// Sends the end of the data, and reads until the peer does the same.
-async fn linger(io: &mut Counted<TokioIo<Upgraded>>, mut bytes_max: usize) {
+async fn linger(io: &mut TokioIo<Upgraded>, mut bytes_max: usize) {
     let mut buffer = [0; 4 << 10];
     let _ = poll_fn(|cx| Pin::new(&mut *io).poll_shutdown(cx)).await;
     loop {

@@ -74,14 +74,14 @@ fn number(value: &Value) -> u64 {
 fn offsets_in(frame: &Outgoing) -> (Vec<(u64, bool)>, usize) {
     match frame {
         Outgoing::Text(text) => {
-            let frame: Value = serde_json::from_slice(text).expect("JSON");
+            let frame: Value = serde_json::from_slice(&text.to_vec()).expect("JSON");
             match frame["records"].as_array() {
                 Some(records) => (records.iter().map(|it| (number(&it["offset"]), true)).collect(), text.len()),
                 None => ((number(&frame["from"])..number(&frame["to"])).map(|it| (it, false)).collect(), 0),
             }
         }
         Outgoing::Binary(bytes) => {
-            let mut rest = bytes.clone();
+            let mut rest = Bytes::from(bytes.to_vec());
             let header = rest.split_to(4);
             let header = u32::from_be_bytes(header[..].try_into().expect("four bytes"));
             let _: Value = serde_json::from_slice(&rest.split_to(header as usize)).expect("JSON");
@@ -118,7 +118,7 @@ fn a_batch_that_cannot_be_decoded_is_an_error_without_credit_and_is_never_passed
 }
 
 /// The text of all frames of a read, with the last credit unlimited.
-fn frames_of(read: Read, form: StreamForm, credits: &[Credit]) -> Vec<Bytes> {
+fn frames_of(read: Read, form: StreamForm, credits: &[Credit]) -> Vec<Vec<u8>> {
     let (mut credit, mut position, mut frames) = (CreditBalance::default(), Position(0), Vec::new());
     let mut backlog = Backlog::new(FrameId::Number(1), form);
     backlog.add_topic(TopicName::new("t").expect("a name"));
@@ -126,7 +126,7 @@ fn frames_of(read: Read, form: StreamForm, credits: &[Credit]) -> Vec<Bytes> {
     for grant in credits.iter().chain([&Credit { records: Some(u64::MAX), bytes: Some(u64::MAX) }]) {
         credit.add(*grant);
         while let Some(Outgoing::Text(frame)) = backlog.next(&mut credit, &mut position, 0).expect("sound") {
-            frames.push(frame);
+            frames.push(frame.to_vec());
         }
     }
     assert!(backlog.is_empty());
