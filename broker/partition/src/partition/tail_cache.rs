@@ -1,5 +1,6 @@
 //! The tail cache: recent batches in memory, so that readers at the end of a log read no file. All partitions share one budget.
-//! When it is exceeded, the oldest group of any partition is dropped.
+//! When it is exceeded, the oldest group of any partition is dropped. A partition without readers keeps only its newest groups. So it
+//! leaves the budget to others, and its appends reuse memory that is still in the CPU's cache.
 //!
 //! A group has the batches of one write. It is kept and dropped as a whole, because its batches may be slices of one request
 //! body, and a single slice would keep the whole body in memory.
@@ -17,6 +18,9 @@ use parking_lot::Mutex;
 const BATCH_OVERHEAD_BYTES: usize = size_of::<Batch>() + 96;
 /// The same for a group: its entries in two lists, which may be half empty.
 const GROUP_OVERHEAD_BYTES: usize = 2 * (size_of::<Group>() + size_of::<(Weak<TailCache>, u64)>());
+
+/// What a partition without readers keeps besides its oldest group.
+const UNREAD_BYTES_MAX: u64 = 256 << 10;
 
 /// The order is pruned for the first time when it has so many entries.
 const ORDER_MIN: usize = 1 << 10;
@@ -84,6 +88,10 @@ struct Kept {
     groups: VecDeque<Group>,
     /// In the order of their markers. It has all that ended after the first batch.
     aborted: VecDeque<AbortedTransaction>,
+    /// The memory of all groups that were ever added.
+    added_bytes: u64,
+    /// The partition has readers until so many bytes are added: the whole budget after its last read.
+    has_readers_until: u64,
 }
 
 impl Kept {
@@ -110,7 +118,7 @@ impl Kept {
     }
 
     fn clear(&mut self) {
-        *self = Self::default();
+        (self.groups, self.aborted) = Default::default();
     }
 }
 
@@ -119,6 +127,8 @@ struct Group {
     /// Higher than that of all earlier groups.
     id: u64,
     batches: Box<[Batch]>,
+    /// The bytes that were added to the cache up to its end.
+    end_bytes: u64,
     /// Its part of the budget, until it is dropped.
     _memory: HeldBytes,
 }
@@ -150,8 +160,14 @@ impl TailCache {
         // If this exceeds the budget, older groups are dropped below.
         let _fits = memory.set(size_bytes);
         let id = self.budget.next_id.fetch_add(1, Ordering::Relaxed);
-        kept.groups.push_back(Group { id, batches, _memory: memory });
+        let end_bytes = kept.added_bytes + size_bytes as u64;
+        kept.added_bytes = end_bytes;
+        kept.groups.push_back(Group { id, batches, end_bytes, _memory: memory });
         kept.aborted.extend(aborted);
+        if end_bytes > kept.has_readers_until {
+            while kept.groups.pop_front_if(|oldest| end_bytes - oldest.end_bytes > UNREAD_BYTES_MAX).is_some() {}
+            kept.shrink();
+        }
         drop(kept);
         self.budget.add(self, id);
     }
@@ -159,7 +175,8 @@ impl TailCache {
     /// The batches from the one that has `from`, up to `bound` and `max_bytes`, but at least one, with the aborted transactions
     /// among them. None if `from` is not in the cache.
     pub(crate) fn read(&self, from: Offset, max_bytes: usize, bound: Offset) -> Option<ReadChunk> {
-        let kept = self.kept.lock();
+        let mut kept = self.kept.lock();
+        kept.has_readers_until = kept.added_bytes + self.budget.bytes.bytes_max() as u64;
         let groups = &kept.groups;
         if groups.front()?.batches[0].header().base_offset > from {
             return None;
@@ -266,6 +283,21 @@ mod tests {
         assert_eq!(budget.used_bytes(), 2 * size);
         drop(busy);
         assert_eq!(budget.used_bytes(), 0, "a dropped partition gives its bytes back");
+    }
+
+    #[test]
+    fn a_partition_keeps_more_than_its_newest_groups_only_while_it_is_read() {
+        let budget = Arc::new(TailCacheBudget::new(1 << 20));
+        let (tail, size) = (Arc::new(TailCache::new(budget.clone())), memory_bytes(&[batch(0, 60)]));
+        let (few, all, mut offsets) = (UNREAD_BYTES_MAX as usize / size + 1, (1 << 20) / size, (0..).step_by(60));
+        let mut kept_after = |count| {
+            offsets.by_ref().take(count).for_each(|offset| tail.push(vec![batch(offset, 60)], Vec::new()));
+            budget.used_bytes() / size
+        };
+        assert_eq!(kept_after(all), few);
+        assert_eq!(bases(tail.read(Offset(0), 1, Offset(9))), [0_u64; 0]);
+        assert_eq!(kept_after(all), all, "also a read that finds nothing counts");
+        assert_eq!(kept_after(1), few, "a whole budget has passed without a read");
     }
 
     #[test]
