@@ -29,6 +29,8 @@ const LOG_THREADS: usize = 16;
 const ROUND_JOBS_MAX: usize = 128;
 /// Most rounds at once that have one job and sync its segment. So two clients do not wait for each other.
 const LONE_ROUNDS_MAX: usize = 2;
+/// Longest wait of a round for the append that [follows](crate::NewAppend::is_followed) its own.
+const ROUND_WAIT_MAX: Duration = Duration::from_millis(2);
 
 /// What a log thread does for a partition.
 pub(crate) enum Job {
@@ -57,6 +59,8 @@ struct State {
     ready: FairQueue<TopicId, (Arc<Partition>, Job)>,
     /// Jobs that wait for the next round.
     small: FairQueue<TopicId, (Arc<Partition>, Job)>,
+    /// If all of these are followed by another append: until when they wait for it.
+    round_at: Option<Instant>,
     lone_rounds: usize,
     /// Whether a round runs that syncs the journal.
     has_shared_round: bool,
@@ -93,12 +97,20 @@ impl State {
     }
 
     fn is_round_due(&self) -> bool {
-        !self.small.is_empty() && !self.has_shared_round && self.lone_rounds < LONE_ROUNDS_MAX
+        !self.small.is_empty()
+            && self.round_at.is_none()
+            && !self.has_shared_round
+            && self.lone_rounds < LONE_ROUNDS_MAX
     }
 
     /// Whether one more thread has something to do, or a linger to wait for.
     fn needs_thread(&self) -> bool {
-        self.is_round_due() || !self.ready.is_empty() || !self.lingering.is_empty()
+        self.is_round_due() || !self.ready.is_empty() || self.next_time().is_some()
+    }
+
+    /// When the next linger or the wait of the round ends.
+    fn next_time(&self) -> Option<Instant> {
+        self.lingering.front().map(|(at, ..)| *at).or(self.round_at)
     }
 
     fn take_turn(&mut self) -> Option<Turn> {
@@ -136,6 +148,14 @@ impl RunQueue {
         self.scheduled.notify_one();
     }
 
+    /// Lets the next round begin, because an append waits behind the job of this partition.
+    pub(crate) fn end_round_wait(&self, partition: &Partition) {
+        if self.state.lock().round_at.take().is_some() {
+            simulate_thread(partition, Duration::ZERO);
+            self.scheduled.notify_one();
+        }
+    }
+
     /// As [`schedule`](Self::schedule), but wakes no thread. Returns whether one is needed.
     pub(crate) fn push(&self, partition: Arc<Partition>, job: Job) -> bool {
         // The leader has lingered already, and no more batches come until these are stored.
@@ -145,10 +165,14 @@ impl RunQueue {
     }
 
     fn push_as(&self, partition: Arc<Partition>, job: Job, linger: Duration, is_for_round: bool) -> bool {
-        if is_simulated() {
-            tokio::spawn(run_simulated(partition.directory().clone(), linger));
-        }
+        let is_followed = is_for_round && linger.is_zero() && partition.is_followed(&job);
+        simulate_thread(&partition, if is_followed { ROUND_WAIT_MAX } else { linger });
         let mut state = self.state.lock();
+        if !is_followed {
+            state.round_at = None;
+        } else if state.small.is_empty() {
+            state.round_at = Some(Instant::now() + ROUND_WAIT_MAX);
+        }
         if linger.is_zero() {
             state.add(partition, job, is_for_round);
         } else {
@@ -167,6 +191,7 @@ impl RunQueue {
     /// Runs the next job now. Returns false if none is scheduled.
     pub(crate) fn run_now(&self) -> bool {
         let mut state = self.state.lock();
+        state.round_at = None;
         if state.ready.is_empty() && state.small.is_empty() {
             state.end_linger(|_| true);
         }
@@ -223,6 +248,7 @@ impl RunQueue {
         loop {
             let skips_linger = state.skips_linger;
             while state.end_linger(|at| skips_linger || at <= Instant::now()) {}
+            state.round_at.take_if(|at| skips_linger || *at <= Instant::now());
             if let Some(next) = state.take_turn() {
                 // This thread was woken for the job. Another one must wait for the next job meanwhile.
                 if state.needs_thread() {
@@ -230,8 +256,8 @@ impl RunQueue {
                 }
                 return Some(next);
             }
-            match state.lingering.front() {
-                Some(&(at, ..)) => _ = self.scheduled.wait_until(&mut state, at),
+            match state.next_time() {
+                Some(at) => _ = self.scheduled.wait_until(&mut state, at),
                 None if state.is_stopping => return None,
                 None => self.scheduled.wait(&mut state),
             }
@@ -239,12 +265,17 @@ impl RunQueue {
     }
 }
 
-/// Runs one job of a simulation, unless a caller that waited for it has done so.
-async fn run_simulated(directory: Arc<LogDirectory>, linger: Duration) {
-    if !linger.is_zero() {
-        time::sleep_until(time::Instant::now() + linger).await;
+/// In a simulation, runs one job after a wait, unless a caller that waited for it has done so.
+fn simulate_thread(partition: &Partition, wait: Duration) {
+    if is_simulated() {
+        let directory = partition.directory().clone();
+        tokio::spawn(async move {
+            if !wait.is_zero() {
+                time::sleep_until(time::Instant::now() + wait).await;
+            }
+            directory.run_queue().run_now();
+        });
     }
-    directory.run_queue().run_now();
 }
 
 impl LogThreads {

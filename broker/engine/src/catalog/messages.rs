@@ -243,7 +243,7 @@ impl AppendOptions {
             batches.push(BatchBuf::parse(&mut bytes)?);
         }
         let Self { check, expected_offset, keyless, acks, .. } = self;
-        Ok(NewAppend { batches, check, expected_offset, keyless, acks, leader_epoch: Some(epoch) })
+        Ok(NewAppend { expected_offset, keyless, acks, leader_epoch: Some(epoch), ..NewAppend::new(batches, check) })
     }
 }
 

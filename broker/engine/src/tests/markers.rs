@@ -53,7 +53,7 @@ async fn a_topic_that_is_deleted_while_a_marker_is_sent_needs_none() {
     let found = engine.parts.context.catalog.get(&topic()).expect("created");
     let partition = found.state().partition(at.partition).expect("there").clone();
     engine.delete_topic(&Principal::anonymous(), &topic()).await.expect("deleted");
-    let result = match sender.append(&partition, &markers(at, &group, TransactionOutcome::Commit)) {
+    let result = match partition.push(sender.marker(&markers(at, &group, TransactionOutcome::Commit))) {
         Ok(append) => append.result().await.map(drop),
         Err(error) => Err(error),
     };

@@ -15,7 +15,7 @@ use levada_partition::{NewAppend, PartitionError};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::catalog::{AcceptedAppend, PartitionHandle};
+use crate::catalog::AcceptedAppend;
 use crate::context::Context;
 use crate::groups::{EndTransactionError, Groups};
 use crate::shards::transaction_end;
@@ -79,7 +79,8 @@ impl LeaderMarkers {
         for some in partitions.chunks(AT_ONCE_MAX) {
             let count = u32::try_from(some.len()).expect("a few");
             let _permits = self.permits.acquire_many(count).await.expect("it is never closed");
-            let appends: Vec<_> = some.iter().map(|at| (*at, self.push(*at, markers))).collect();
+            let last = some.last().filter(|_| markers.participants.groups.is_empty());
+            let appends: Vec<_> = some.iter().map(|at| (*at, self.push(*at, markers, Some(at) != last))).collect();
             for (at, append) in appends {
                 let result = match append {
                     Ok(Some(append)) => append.result().await.map(drop),
@@ -94,8 +95,16 @@ impl LeaderMarkers {
     }
 
     /// Adds a marker to the partition's queue; none if this node does not know the partition.
-    fn push(&self, at: TopicPartition, markers: &WriteMarkers) -> Result<Option<AcceptedAppend>, PartitionError> {
-        self.context.partition_at(at).map(|partition| self.append(&partition, markers)).transpose()
+    fn push(
+        &self,
+        at: TopicPartition,
+        markers: &WriteMarkers,
+        is_followed: bool,
+    ) -> Result<Option<AcceptedAppend>, PartitionError> {
+        self.context
+            .partition_at(at)
+            .map(|partition| partition.push(NewAppend { is_followed, ..self.marker(markers) }))
+            .transpose()
     }
 
     /// A partition that this node could not open yet still needs its marker.
@@ -107,17 +116,12 @@ impl LeaderMarkers {
         }
     }
 
-    pub(crate) fn append(
-        &self,
-        partition: &PartitionHandle,
-        markers: &WriteMarkers,
-    ) -> Result<AcceptedAppend, PartitionError> {
+    pub(crate) fn marker(&self, markers: &WriteMarkers) -> NewAppend {
         let coordinator_epoch = CoordinatorEpoch(markers.coordinator_epoch);
         let marker = Marker { end: transaction_end(markers.outcome), coordinator_epoch };
         let producer_id = markers.transaction.producer_id;
         let batch = marker.batch(producer_id, markers.producer_epoch, self.context.directory.now());
-        let append = NewAppend::new(vec![batch], SequenceCheck::Marker);
-        partition.push(append)
+        NewAppend::new(vec![batch], SequenceCheck::Marker)
     }
 
     /// Starts a task for each group.

@@ -1,10 +1,10 @@
 //! Partitions that share the journal: the syncs that they need, and a directory with a journal at its stop and start.
 
-use levada_engine::{Engine, EngineOptions, FetchError};
+use levada_engine::{Accepted, Engine, EngineOptions, FetchError, ProduceRequest};
 use levada_log::{CrashPlan, SimStorage, Storage as _};
 
-use crate::cluster::{Cluster, eventually, simulate};
-use crate::support::{Bench, all, create, me, name, produce, to, try_all};
+use crate::cluster::{Cluster, eventually, pass, simulate};
+use crate::support::{Bench, all, create, me, name, offsets, produce, request, to, try_all};
 
 const PARTITIONS: u32 = 20;
 const FILE: &str = "data/journal";
@@ -63,6 +63,38 @@ fn small_appends_of_many_partitions_share_one_sync_and_large_ones_do_not() {
         produce_to_all(&engine, &"x".repeat(70_000)).await;
         assert_eq!((disk.file_syncs() - syncs, disk.contents(FILE) == journal), (PARTITIONS.into(), true));
     });
+}
+
+/// Returns when the append is in the queue of its partition.
+async fn begin(engine: &Engine, partition: u32, is_followed: bool) -> Accepted {
+    let request = ProduceRequest { is_followed, ..request(vec![to(partition, "x")]) };
+    engine.begin_produce(&me(), &name("t"), request).await.expect("it is accepted")
+}
+
+#[test]
+fn an_append_that_is_followed_waits_for_the_next_one_and_never_delays_it() {
+    simulate(0, async {
+        let (_bench, _disk, engine) = with_entries().await;
+        for (next, wanted_ms) in [(Some(0), 1), (Some(1), 1), (None, 2)] {
+            let (syncs, begun) = (engine.stats().syncs, tokio::time::Instant::now());
+            let first = begin(&engine, 0, true).await;
+            pass(Duration::from_millis(1)).await;
+            if let Some(partition) = next {
+                offsets(&begin(&engine, partition, false).await.produced().await);
+            }
+            offsets(&first.produced().await);
+            assert_eq!((engine.stats().syncs - syncs, begun.elapsed().as_millis()), (1, wanted_ms), "{next:?}");
+        }
+    });
+}
+
+#[tokio::test]
+async fn a_log_thread_stores_an_append_that_nothing_follows() {
+    let engine = Bench::sim().0.open();
+    create(&engine, "t", 1, &[]).await;
+    for offset in 0..3 {
+        assert_eq!(offsets(&begin(&engine, 0, true).await.produced().await), [offset]);
+    }
 }
 
 #[test]

@@ -55,6 +55,7 @@ impl Partition {
         if let Some(why) = queue.stopped.filter(|why| *why != StopReason::Retiring || !also_if_retiring) {
             return Err(why.error(self.index));
         }
+        let ends_wait = queue.is_followed();
         if self.committing.is_full() || queue.push(pending).is_err() {
             return Err(PartitionError::Overloaded(self.index));
         }
@@ -65,6 +66,9 @@ impl Partition {
             } else {
                 self.schedule(Job::Append);
             }
+        } else if ends_wait {
+            drop(queue);
+            self.directory.run_queue().end_round_wait(self);
         }
         Ok(results)
     }

@@ -25,6 +25,8 @@ pub struct NewAppend {
     pub acks: Acks,
     /// Store only while this replica leads in this epoch.
     pub leader_epoch: Option<LeaderEpoch>,
+    /// Whether an append to another partition follows soon. This one then waits a moment, so that both share a sync.
+    pub is_followed: bool,
 }
 
 /// When a produce returns (Kafka's `acks`).
@@ -43,7 +45,15 @@ impl NewAppend {
     /// An append without conditions, whose records have keys. Its results are sent when it is committed.
     #[must_use]
     pub fn new(batches: Vec<BatchBuf>, check: SequenceCheck) -> Self {
-        Self { batches, check, expected_offset: None, keyless: false, acks: Acks::All, leader_epoch: None }
+        Self {
+            batches,
+            check,
+            expected_offset: None,
+            keyless: false,
+            acks: Acks::All,
+            leader_epoch: None,
+            is_followed: false,
+        }
     }
 
     /// Whether it ends transactions.
@@ -200,6 +210,11 @@ impl Queue {
     /// Bytes and offsets of all waiting appends.
     pub(crate) fn extent(&self) -> (usize, u64) {
         (self.size_bytes, self.offsets)
+    }
+
+    /// Whether the only waiting append waits for another one.
+    pub(crate) fn is_followed(&self) -> bool {
+        self.waiting.len() == 1 && self.waiting[0].append.is_followed
     }
 
     /// Whether a waiting append ends a transaction.

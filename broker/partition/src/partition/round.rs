@@ -62,6 +62,11 @@ impl Partition {
             }
     }
 
+    /// Whether a job is only an append that waits for another one.
+    pub(crate) fn is_followed(&self, job: &Job) -> bool {
+        matches!(job, Job::Append) && self.queue.lock().is_followed()
+    }
+
     /// Whether its segment has records that are not synced. Then a sync of the journal is cheaper than its own.
     pub(crate) fn is_dirty(&self) -> bool {
         self.dirty.load(Ordering::Acquire)

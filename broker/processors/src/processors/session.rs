@@ -115,7 +115,9 @@ impl CommitSession {
             None => Idempotence::No,
         };
         let bytes = records.iter().map(|record| record.record.size_bytes()).sum();
-        let request = ProduceRequest { records, once, ..ProduceRequest::default() };
+        // In a transaction, the positions follow without a wait for these records.
+        let is_followed = matches!(once, Idempotence::Transaction { .. });
+        let request = ProduceRequest { records, once, is_followed, ..ProduceRequest::default() };
         let accepted = match processors.engine.produce(who, topic, request).await {
             Err(ProduceError::Records(wrong))
                 if wrong
@@ -166,7 +168,7 @@ impl CommitSession {
                 builder.finish().expect("it is not compressed")
             });
             let (batches, check) = (vec![batch.await], SequenceCheck::Assigned);
-            let append = partition.push(NewAppend { keyless, ..NewAppend::new(batches, check) })?;
+            let append = partition.push(NewAppend { keyless, is_followed: true, ..NewAppend::new(batches, check) })?;
             self.add_pending(PendingWrite::Internal(append), bytes, partition.waiting_appends()).await?;
         }
         Ok(())

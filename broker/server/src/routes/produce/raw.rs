@@ -94,7 +94,7 @@ pub(super) async fn produce_raw(
     // A retry may belong to another trace, so the digest does not include the trace.
     trace.add_to(&mut sent.record);
     let request_info = RequestInfo { acks, has_key: matches!(once, Idempotence::Key { .. }) };
-    let request = ProduceRequest { records: vec![sent], acks, once, expected_offset, keyless_to: None };
+    let request = ProduceRequest { records: vec![sent], acks, once, expected_offset, ..Default::default() };
     let produced = engine.produce(&who, &topic, request).await;
     let produced = produced.map_err(|error| produce::problem(error, produce::no_pointer))?;
     Ok(response::raw(&produced, request_info)?)

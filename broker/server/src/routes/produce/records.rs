@@ -128,7 +128,7 @@ async fn produce_json(
         trace.add_to(&mut sent.record);
         levada_engine::ProduceRecord { record: sent.record, timestamp: sent.timestamp, partition: sent.partition }
     });
-    let request = ProduceRequest { records: records.collect(), acks, once, expected_offset, keyless_to: None };
+    let request = ProduceRequest { records: records.collect(), acks, once, expected_offset, ..Default::default() };
     let produced = target.engine.produce(&target.who, &target.topic, request).await;
     let produced = produced.map_err(|error| produce::problem(error, produce::in_records))?;
     Ok(response::records(&produced, request_info)?)

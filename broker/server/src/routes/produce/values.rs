@@ -108,7 +108,7 @@ pub(super) async fn produce_values(
     });
     let (Values { records, lines, held: _held, .. }, once) = read.await?;
     let request_info = RequestInfo { acks, has_key: matches!(once, Idempotence::Key { .. }) };
-    let request = ProduceRequest { records, acks, once, expected_offset, keyless_to: None };
+    let request = ProduceRequest { records, acks, once, expected_offset, ..Default::default() };
     let produced = engine.produce(&who, &topic, request).await.map_err(|error| rejected(error, &lines))?;
     Ok(response::records(&produced, request_info)?)
 }

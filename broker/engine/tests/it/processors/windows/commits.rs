@@ -39,6 +39,27 @@ fn a_single_record_passes_a_regrouped_count_in_three_rounds_of_syncs_for_each_ta
 }
 
 #[test]
+fn the_appends_of_each_round_share_one_sync() {
+    simulate(1, async {
+        let cluster = Cluster::start_with(1, |_, _| ()).await;
+        let engine = cluster.node(1);
+        create(&engine, "in", 2, &[("retention.ms", json!(-1))]).await;
+        create(&engine, "out", 1, &[("retention.ms", json!(-1))]).await;
+        put(&engine, aggregating(by_pointer(count()))).await;
+        let mut syncs = Vec::new();
+        for count in 1..=3 {
+            pass(Duration::from_secs(10)).await;
+            let before = engine.stats().syncs;
+            offsets(&produce(&engine, "in", records("a@1")).await);
+            pass(Duration::from_millis(100)).await;
+            assert_eq!(rows(&engine).await.len(), count);
+            syncs.push(engine.stats().syncs - before);
+        }
+        assert_eq!(syncs[1..], [1 + 6; 2], "one for the record, and three for each task");
+    });
+}
+
+#[test]
 fn a_steady_load_has_one_commit_for_each_interval() {
     simulate(2, async {
         let cluster = start(1, 1).await;
