@@ -15,6 +15,9 @@ const PARTITIONS: u32 = 4;
 /// Longer than any load.
 const TIMEOUT_MS: u64 = 600_000;
 
+/// Makes the script of the producer with a number, which sends so many records in a request.
+type NewScript = fn(&Server, usize, usize) -> Box<dyn Script>;
+
 /// One record of a request, with its partition and whatever else it has.
 fn record(more: &str, partition: u32) -> String {
     let filler = "x".repeat(VALUE_BYTES - 40);
@@ -124,25 +127,56 @@ impl Script for Idempotent {
     }
 }
 
+/// The least that a transaction needs besides its coordinator: a request for the begin, the records, and a small append for the marker.
+struct WithoutCoordinator {
+    requests: [Vec<u8>; 3],
+    sent: usize,
+}
+
+impl WithoutCoordinator {
+    fn script(_: &Server, number: usize, records_count: usize) -> Box<dyn Script> {
+        let partition = partition_of(number);
+        let marker = format!(r#"{{"records":[{{"value":0,"partition":{partition}}}]}}"#).into_bytes();
+        let [records, marker] = [records(records_count, partition), marker]
+            .map(|body| request("POST", "/v1/topics/t/records", &[JSON], &body));
+        Box::new(Self { requests: [request("GET", "/healthz", &[], b""), records, marker], sent: 0 })
+    }
+}
+
+impl Script for WithoutCoordinator {
+    fn next(&mut self) -> Cow<'_, [u8]> {
+        Cow::Borrowed(&self.requests[self.sent % 3])
+    }
+
+    fn answered(&mut self, _: &[u8]) -> bool {
+        self.sent += 1;
+        self.sent.is_multiple_of(3)
+    }
+}
+
 /// Transactions of a hundred records against the same records of idempotent producers.
 pub(crate) fn produce(setting: &Setting<'_>) {
     const PRODUCERS: usize = 16;
     const RECORDS: usize = 100;
-    for durability in ["fsync", "page-cache"] {
+    for (name, script, durability) in [
+        ("transactions", Transactional::script as NewScript, "fsync"),
+        ("without a coordinator, the requests and the marker of transactions", WithoutCoordinator::script, "fsync"),
+        ("transactions", Transactional::script, "page-cache"),
+    ] {
         let levada = Server::levada(&setting.fresh("levada"));
         create(&levada, "t", PARTITIONS, durability);
-        let each = |new: fn(&Server, usize, usize) -> Box<dyn Script>| {
+        let each = |new: NewScript| {
             let scripts = (0..PRODUCERS).map(|number| new(&levada, number, RECORDS)).collect();
             load::run_scripts(&levada, scripts, setting.duration)
         };
         let (a, b, ratio, cpu) = by_turns(
             setting,
-            || each(Transactional::script),
+            || each(script),
             || each(Idempotent::script),
             |measured| measured.rate() * RECORDS as f64,
         );
         table::row(
-            &format!("transactions of {RECORDS} JSON records of 1 KiB, {durability}, {PRODUCERS} producers"),
+            &format!("{name} of {RECORDS} JSON records of 1 KiB, {durability}, {PRODUCERS} producers"),
             &format!("{a:.0} records/s, {:.0} µs CPU a transaction", cpu[0]),
             &format!("idempotent producers, the same requests {b:.0} records/s, {:.0} µs CPU a request", cpu[1]),
             ratio,
