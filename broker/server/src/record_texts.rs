@@ -46,10 +46,10 @@ pub(crate) struct TextRead {
 }
 
 /// The objects of some records of a batch, with commas between them.
-pub(crate) struct RecordsText {
+pub(crate) struct TextSlice {
     batch: Arc<BatchText>,
     range: Range<usize>,
-    /// That of its read.
+    /// The text counts as memory for reads until it is sent.
     _memory: Option<Arc<HeldBytes>>,
 }
 
@@ -192,7 +192,7 @@ impl TextRead {
         &mut self,
         enough_bytes: usize,
         mut is_allowed: impl FnMut(usize) -> bool,
-    ) -> (usize, RecordsText) {
+    ) -> (usize, TextSlice) {
         let (text, left) = &mut self.texts[0];
         let (first, mut range) = (left.start, text.range_of(left.start));
         left.start += 1;
@@ -200,7 +200,7 @@ impl TextRead {
             range.end = text.range_of(left.start).end;
             left.start += 1;
         }
-        let taken = (left.start - first, RecordsText { batch: Arc::clone(text), range, _memory: self.memory.clone() });
+        let taken = (left.start - first, TextSlice { batch: Arc::clone(text), range, _memory: self.memory.clone() });
         let after = text.records[left.start - 1].0.advance(1);
         self.texts.pop_front_if(|(_, left)| left.start == left.end);
         self.position = if self.texts.is_empty() { self.next_offset } else { after };
@@ -218,7 +218,7 @@ impl TextRead {
     }
 }
 
-impl AsRef<[u8]> for RecordsText {
+impl AsRef<[u8]> for TextSlice {
     fn as_ref(&self) -> &[u8] {
         &self.batch.text[self.range.clone()]
     }

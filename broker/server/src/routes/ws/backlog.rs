@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use bytes::{BufMut, Bytes};
+use bytes::BufMut;
 use levada_api::{FrameId, Gap, GapCause, Rendering, ServerFrame, SkipCause, StreamForm, StreamGap, ValueForm};
 use levada_engine::Fetched;
 use levada_log::{Batch, RecordsError};
@@ -10,7 +10,7 @@ use levada_model::{Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use super::credit::CreditBalance;
-use super::pieces::{APART_BYTES_MIN, Pieces};
+use super::pieces::Pieces;
 use super::socket::Outgoing;
 use crate::record_texts::TextRead;
 use crate::routes::read::{NextItem, PIECE_BYTES, PartitionRead, gaps, new_piece, write_record};
@@ -181,7 +181,7 @@ impl Backlog {
         Ok(Some(match frame {
             Frame::Gap(gap) => ServerFrame::Gap(gap).to_json().into(),
             Frame::Records(mut pieces) => {
-                let out = pieces.last();
+                let out = pieces.last_mut();
                 out.extend_from_slice(b"],\"cursor\":\"");
                 out.extend_from_slice(positions.cursor().as_bytes());
                 out.extend_from_slice(format!("\",\"lag\":{lag}").as_bytes());
@@ -189,6 +189,8 @@ impl Backlog {
                     out.extend_from_slice(format!(",\"dropped\":{dropped}").as_bytes());
                 }
                 out.push(b'}');
+                // The socket counts only the length, and the frame may wait long there.
+                out.shrink_to_fit();
                 Outgoing::Text(pieces)
             }
             Frame::Batches { topic, partition, next_offset, batches } => {
@@ -258,8 +260,8 @@ impl Backlog {
                         frame.out = new_piece().into();
                     }
                     let start = frame.begin(&self.id);
-                    write_record(frame.out.last(), Some(&self.topics[topic]), partition, record, rendering);
-                    if !credit.spend(1, (frame.out.last().len() - start) as u64, frame.count == 0) {
+                    write_record(frame.out.last_mut(), Some(&self.topics[topic]), partition, record, rendering);
+                    if !credit.spend(1, (frame.out.last_mut().len() - start) as u64, frame.count == 0) {
                         frame.remove_last(start);
                         break;
                     }
@@ -330,7 +332,7 @@ impl RecordsFrame {
 
     /// Writes the text before the next record, and returns where the record begins in the last piece.
     fn begin(&mut self, id: &FrameId) -> usize {
-        let out = self.out.last();
+        let out = self.out.last_mut();
         if self.count == 0 {
             out.extend_from_slice(b"{\"type\":\"records\",\"id\":");
             serde_json::to_writer(&mut *out, id).expect("an id is plain data");
@@ -351,18 +353,14 @@ impl RecordsFrame {
             let (count, text) =
                 read.take(PIECE_BYTES.saturating_sub(self.out.len()), |bytes| credit.spend(1, bytes as u64, false));
             self.count += count;
-            if text.as_ref().len() < APART_BYTES_MIN {
-                self.out.last().extend_from_slice(text.as_ref());
-            } else {
-                self.out.push(Bytes::from_owner(text));
-            }
+            self.out.push_owned(text);
         }
         true
     }
 
     /// Removes the record that begins at `start`, and the comma before it.
     fn remove_last(&mut self, start: usize) {
-        self.out.last().truncate(start - usize::from(self.count > 0));
+        self.out.last_mut().truncate(start - usize::from(self.count > 0));
     }
 }
 

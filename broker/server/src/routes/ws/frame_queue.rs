@@ -83,7 +83,7 @@ impl FrameQueue {
     }
 
     /// Adds the next frame of the records that were read, if one may be sent. `lag` is the number of offsets after these records.
-    /// Of shared text it adds the frames for a whole write, because that text counts as memory for reads until it is sent.
+    /// Of shared text it adds the frames for a whole write, because they usually need no memory of their own.
     ///
     /// # Errors
     /// When a stored batch cannot be decoded.

@@ -6,7 +6,7 @@ use std::io::IoSlice;
 use bytes::Bytes;
 
 /// A smaller piece is copied, which costs less than keeping it apart.
-pub(super) const APART_BYTES_MIN: usize = 2 << 10;
+const SHARED_BYTES_MIN: usize = 2 << 10;
 
 /// A queue of bytes.
 #[derive(Clone, Debug, Default)]
@@ -27,17 +27,25 @@ impl Pieces {
     }
 
     /// The last piece, to write into.
-    pub(super) fn last(&mut self) -> &mut Vec<u8> {
+    pub(super) fn last_mut(&mut self) -> &mut Vec<u8> {
         &mut self.last
     }
 
     pub(super) fn push(&mut self, piece: Bytes) {
-        if piece.len() < APART_BYTES_MIN {
+        if piece.len() < SHARED_BYTES_MIN {
             return self.last.extend_from_slice(&piece);
         }
         self.end_last();
         self.before_bytes += piece.len();
         self.before.push_back(piece);
+    }
+
+    /// As [`push`](Self::push), for bytes that another value owns.
+    pub(super) fn push_owned(&mut self, owner: impl AsRef<[u8]> + Send + 'static) {
+        match owner.as_ref() {
+            small if small.len() < SHARED_BYTES_MIN => self.last.extend_from_slice(small),
+            _ => self.push(Bytes::from_owner(owner)),
+        }
     }
 
     pub(super) fn slices(&self) -> impl Iterator<Item = IoSlice<'_>> {
@@ -98,7 +106,7 @@ mod tests {
 
         #[test]
         fn bytes_leave_in_the_order_in_which_they_came(
-            steps in prop::collection::vec((0..2 * APART_BYTES_MIN, 0..2 * APART_BYTES_MIN), 1..12),
+            steps in prop::collection::vec((0..2 * SHARED_BYTES_MIN, 0..2 * SHARED_BYTES_MIN), 1..12),
         ) {
             let (mut pieces, mut expected, mut source) = (Pieces::default(), Vec::new(), (0..251).cycle());
             for (added, removed) in steps {

@@ -283,7 +283,7 @@ impl Session {
     /// Checks whether the peer is too slow or does not respond, and sends pings.
     fn check_times(&mut self, reads: bool) -> Option<End> {
         if self.socket.stalled() >= self.times.slow_reader_timeout {
-            tracing::info!("a WebSocket's client reads too slowly: its subscriptions end");
+            tracing::info!(client = ?self.client, "a WebSocket's client reads too slowly: its subscriptions end");
             return Some(End::Close(SLOW));
         }
         if !reads {
@@ -303,7 +303,7 @@ impl Session {
             }
             Ping::Due => None,
             Ping::GiveUp => {
-                tracing::info!("a WebSocket's client does not respond to pings: the connection is dropped");
+                tracing::info!(client = ?self.client, "a WebSocket's client does not respond to pings: the connection is dropped");
                 Some(End::Gone)
             }
         }

@@ -101,7 +101,7 @@ pub(super) struct Socket {
     receiving: InputMemory,
     sending: Option<Sending>,
     /// Whether the peer has sent its close. The response to it is the last frame.
-    is_closed: bool,
+    has_peer_closed: bool,
 }
 
 impl Socket {
@@ -113,17 +113,17 @@ impl Socket {
             .max_frame_size(Some(message_bytes_max));
         let io = Transport::new(TokioIo::new(upgraded));
         let inner = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
-        Self { inner, receiving: InputMemory::new(all), sending: None, is_closed: false }
+        Self { inner, receiving: InputMemory::new(all), sending: None, has_peer_closed: false }
     }
 
     /// Whether [`send`](Self::send) may be called.
     pub(super) fn can_send(&self) -> bool {
-        self.sending.is_none() && self.inner.get_ref().queued_bytes() < WRITE_BYTES
+        self.sending.is_none() && !self.has_peer_closed && self.inner.get_ref().queued_bytes() < WRITE_BYTES
     }
 
     /// Whether so little waits for the peer that further messages should be prepared.
     pub(super) fn needs_more(&self) -> bool {
-        self.sending.is_none() && self.inner.get_ref().queued_bytes() < PIECE_BYTES
+        self.can_send() && self.inner.get_ref().queued_bytes() < PIECE_BYTES
     }
 
     /// Whether the peer has accepted all data.
@@ -156,7 +156,7 @@ impl Socket {
             Outgoing::Text(text) => (text, Data::Text),
             Outgoing::Binary(bytes) => (bytes, Data::Binary),
         };
-        self.sending = (!self.is_closed).then_some(Sending { rest, opcode: OpCode::Data(data) });
+        self.sending = Some(Sending { rest, opcode: OpCode::Data(data) });
         self.send_frame();
     }
 
@@ -190,7 +190,7 @@ impl Socket {
         let opcode = std::mem::replace(&mut sending.opcode, OpCode::Data(Data::Continue));
         let header = FrameHeader { is_final: bytes == sending.rest.len(), opcode, ..FrameHeader::default() };
         let queue = self.inner.get_mut().queue();
-        header.format(bytes as u64, queue.last()).expect("it is written to memory");
+        header.format(bytes as u64, queue.last_mut()).expect("it is written to memory");
         sending.rest.remove_first(bytes, |piece| queue.push(piece));
         self.sending.take_if(|_| header.is_final);
     }
@@ -204,13 +204,13 @@ impl Socket {
         while !self.is_empty() {
             match self.inner.get_mut().poll_send(cx) {
                 Poll::Ready(Ok(())) if self.sending.is_some() => self.send_frame(),
-                Poll::Ready(Ok(())) if !self.is_closed => return Poll::Ready(Event::AllSent),
+                Poll::Ready(Ok(())) if !self.has_peer_closed => return Poll::Ready(Event::AllSent),
                 Poll::Ready(_) => return Poll::Ready(Event::Gone),
                 Poll::Pending => break,
             }
         }
         // A peer that sends pings and reads no pongs is a reader that does not read.
-        if !reads || self.is_closed || self.inner.get_ref().queued_bytes() > PENDING_BYTES_MAX {
+        if !reads || self.has_peer_closed || self.inner.get_ref().queued_bytes() > PENDING_BYTES_MAX {
             return Poll::Pending;
         }
         let next = Pin::new(&mut self.inner).poll_next(cx);
@@ -234,7 +234,7 @@ impl Socket {
             }
             Some(Ok(Message::Frame(_))) => Event::Alive,
             Some(Ok(Message::Close(_))) => {
-                (self.is_closed, self.sending) = (true, None);
+                (self.has_peer_closed, self.sending) = (true, None);
                 self.queue_response(cx);
                 return self.poll_event(cx, false);
             }

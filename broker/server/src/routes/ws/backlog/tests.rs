@@ -1,5 +1,6 @@
 //! Frames contain all records that were read, in order, with any credit.
 
+use bytes::Bytes;
 use levada_api::Credit;
 use levada_log::{BatchBuilder, Damage, NewBatch};
 use levada_model::{LeaderEpoch, Record, Timestamp};

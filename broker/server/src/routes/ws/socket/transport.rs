@@ -77,7 +77,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Transport<T> {
 
 impl<T: AsyncWrite + Unpin> AsyncWrite for Transport<T> {
     fn poll_write(mut self: Pin<&mut Self>, _: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        self.queue().last().extend_from_slice(buf);
+        self.queue().last_mut().extend_from_slice(buf);
         Poll::Ready(Ok(buf.len()))
     }
 
