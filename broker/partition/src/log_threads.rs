@@ -29,7 +29,7 @@ const LOG_THREADS: usize = 16;
 const ROUND_JOBS_MAX: usize = 128;
 /// Most rounds at once that have one job and sync its segment. So two clients do not wait for each other.
 const LONE_ROUNDS_MAX: usize = 2;
-/// Longest wait of a round for the append that [follows](crate::NewAppend::is_followed) its own.
+/// Longest wait of a round for [the next append](crate::NewAppend::waits_for_next).
 const ROUND_WAIT_MAX: Duration = Duration::from_millis(2);
 
 /// What a log thread does for a partition.
@@ -59,7 +59,7 @@ struct State {
     ready: FairQueue<TopicId, (Arc<Partition>, Job)>,
     /// Jobs that wait for the next round.
     small: FairQueue<TopicId, (Arc<Partition>, Job)>,
-    /// If all of these are followed by another append: until when they wait for it.
+    /// If all jobs of the next round wait for a further append: the end of that wait.
     round_at: Option<Instant>,
     lone_rounds: usize,
     /// Whether a round runs that syncs the journal.
@@ -148,7 +148,7 @@ impl RunQueue {
         self.scheduled.notify_one();
     }
 
-    /// Lets the next round begin, because an append waits behind the job of this partition.
+    /// Lets the next round begin, because an append waits after the job of this partition.
     pub(crate) fn end_round_wait(&self, partition: &Partition) {
         if self.state.lock().round_at.take().is_some() {
             simulate_thread(partition, Duration::ZERO);
@@ -165,10 +165,10 @@ impl RunQueue {
     }
 
     fn push_as(&self, partition: Arc<Partition>, job: Job, linger: Duration, is_for_round: bool) -> bool {
-        let is_followed = is_for_round && linger.is_zero() && partition.is_followed(&job);
-        simulate_thread(&partition, if is_followed { ROUND_WAIT_MAX } else { linger });
+        let waits_for_next = is_for_round && linger.is_zero() && partition.waits_for_next(&job);
+        simulate_thread(&partition, if waits_for_next { ROUND_WAIT_MAX } else { linger });
         let mut state = self.state.lock();
-        if !is_followed {
+        if !waits_for_next {
             state.round_at = None;
         } else if state.small.is_empty() {
             state.round_at = Some(Instant::now() + ROUND_WAIT_MAX);

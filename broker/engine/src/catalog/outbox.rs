@@ -179,8 +179,8 @@ impl PartitionHandle {
             )
         };
         let is_replicated = replicated.is_some();
-        // In a cluster, the next append mostly goes to another node.
-        append.is_followed &= !is_replicated;
+        // The next append mostly goes to another node, and the followers would wait too.
+        append.waits_for_next &= !is_replicated;
         // A replica learns that it no longer leads before the row here changes.
         let here = here.filter(|(replica, epoch)| {
             outbox.is_all_in(*epoch) && (!is_replicated || replica.appends_in() == Some(*epoch))

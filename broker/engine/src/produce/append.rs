@@ -199,7 +199,7 @@ pub(super) fn append(
 ) -> AppendedRequest {
     let transactional = matches!(request.once, Idempotence::Transaction { .. });
     let acks = acks_for(request.acks, transactional);
-    let ProduceRequest { expected_offset, is_followed, .. } = request;
+    let ProduceRequest { expected_offset, waits_for_next, .. } = request;
     let new = NewBatch { compression: state.config.compression, producer, transactional, ..NewBatch::default() };
     let is_placed_by_broker =
         check == SequenceCheck::Key && request.records.iter().any(|record| record.partition.is_none());
@@ -212,7 +212,7 @@ pub(super) fn append(
         }
         let batch = batch(new, &request.records, &indexes, now);
         let keyless = indexes.iter().any(|index| request.records[*index].record.key.is_none());
-        let append = NewAppend { acks, expected_offset, keyless, is_followed, ..NewAppend::new(vec![batch], check) };
+        let append = NewAppend { acks, expected_offset, keyless, waits_for_next, ..NewAppend::new(vec![batch], check) };
         let append = if is_placed_by_broker {
             partition.push_placed_at(append, state.image.version)
         } else {

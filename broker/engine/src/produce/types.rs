@@ -67,8 +67,8 @@ pub struct ProduceRequest {
     /// The partition for records with neither key nor partition: the one of the client's previous records. Ignored if
     /// the topic has no such partition, or a module as partitioner.
     pub keyless_to: Option<PartitionIndex>,
-    /// As [`NewAppend::is_followed`](levada_partition::NewAppend::is_followed).
-    pub is_followed: bool,
+    /// As [`NewAppend::waits_for_next`](levada_partition::NewAppend::waits_for_next).
+    pub waits_for_next: bool,
 }
 
 /// Batches to store as they are, in one partition.

@@ -58,8 +58,9 @@ impl MarkerSender for LeaderMarkers {
     fn send(&self, markers: WriteMarkers) -> Pin<Box<dyn Future<Output = Sent> + Send>> {
         let this = self.clone();
         Box::pin(async move {
-            let mut groups = this.send_to_groups(&markers);
-            let mut sent = this.send_to_partitions(&markers).await;
+            // In this order, because the markers of the partitions wait for those of the groups.
+            let (mut sent, mut groups) =
+                tokio::join!(biased; this.send_to_partitions(&markers), async { this.send_to_groups(&markers) });
             while let Some(ended) = groups.join_next().await {
                 // If the task panicked, the group is not reported, and gets the marker again.
                 let Ok((group, is_written)) = ended else { continue };
@@ -99,11 +100,11 @@ impl LeaderMarkers {
         &self,
         at: TopicPartition,
         markers: &WriteMarkers,
-        is_followed: bool,
+        waits_for_next: bool,
     ) -> Result<Option<AcceptedAppend>, PartitionError> {
         self.context
             .partition_at(at)
-            .map(|partition| partition.push(NewAppend { is_followed, ..self.marker(markers) }))
+            .map(|partition| partition.push(NewAppend { waits_for_next, ..self.marker(markers) }))
             .transpose()
     }
 

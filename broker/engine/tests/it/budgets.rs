@@ -30,9 +30,10 @@ async fn reads_shrink_while_results_are_kept_but_are_never_empty() {
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
     let value = "x".repeat(READ_BYTES_FREE / 2);
-    // All of them are shared with the tail cache, so that this test takes little memory.
     for _ in 0..32 {
         produce(&engine, "t", (0..32).map(|_| record("", &value)).collect()).await;
+        // With a reader the tail cache keeps all batches. The results share them, so that this test takes little memory.
+        read(&engine, read_from(StartPosition::Earliest)).await;
     }
     let most = FetchRequest { max_bytes: READ_BYTES_MAX, max_records: 10_000, ..read_from(StartPosition::Earliest) };
     let mut kept = Vec::new();

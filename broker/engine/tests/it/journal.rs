@@ -1,5 +1,7 @@
 //! Partitions that share the journal: the syncs that they need, and a directory with a journal at its stop and start.
 
+use std::time::{Duration, Instant};
+
 use levada_engine::{Accepted, Engine, EngineOptions, FetchError, ProduceRequest};
 use levada_log::{CrashPlan, SimStorage, Storage as _};
 
@@ -66,16 +68,18 @@ fn small_appends_of_many_partitions_share_one_sync_and_large_ones_do_not() {
 }
 
 /// Returns when the append is in the queue of its partition.
-async fn begin(engine: &Engine, partition: u32, is_followed: bool) -> Accepted {
-    let request = ProduceRequest { is_followed, ..request(vec![to(partition, "x")]) };
+async fn begin(engine: &Engine, partition: u32, waits_for_next: bool) -> Accepted {
+    let request = ProduceRequest { waits_for_next, ..request(vec![to(partition, "x")]) };
     engine.begin_produce(&me(), &name("t"), request).await.expect("it is accepted")
 }
 
 #[test]
-fn an_append_that_is_followed_waits_for_the_next_one_and_never_delays_it() {
+fn an_append_that_waits_for_the_next_one_shares_its_sync_and_never_delays_it() {
     simulate(0, async {
         let (_bench, _disk, engine) = with_entries().await;
         for (next, wanted_ms) in [(Some(0), 1), (Some(1), 1), (None, 2)] {
+            // The timer of the last wait must not end this one.
+            pass(Duration::from_millis(10)).await;
             let (syncs, begun) = (engine.stats().syncs, tokio::time::Instant::now());
             let first = begin(&engine, 0, true).await;
             pass(Duration::from_millis(1)).await;
@@ -89,11 +93,14 @@ fn an_append_that_is_followed_waits_for_the_next_one_and_never_delays_it() {
 }
 
 #[tokio::test]
-async fn a_log_thread_stores_an_append_that_nothing_follows() {
+async fn a_log_thread_stores_an_append_after_its_wait_if_no_other_comes() {
     let engine = Bench::sim().0.open();
     create(&engine, "t", 1, &[]).await;
-    for offset in 0..3 {
+    produce(&engine, "t", vec![to(0, "creates the files")]).await;
+    for offset in 1..20 {
+        let begun = Instant::now();
         assert_eq!(offsets(&begin(&engine, 0, true).await.produced().await), [offset]);
+        assert!(begun.elapsed() >= Duration::from_millis(2));
     }
 }
 

@@ -55,7 +55,7 @@ impl Partition {
         if let Some(why) = queue.stopped.filter(|why| *why != StopReason::Retiring || !also_if_retiring) {
             return Err(why.error(self.index));
         }
-        let ends_wait = queue.is_followed();
+        let ends_wait = queue.waits_for_next();
         if self.committing.is_full() || queue.push(pending).is_err() {
             return Err(PartitionError::Overloaded(self.index));
         }

@@ -25,8 +25,8 @@ pub struct NewAppend {
     pub acks: Acks,
     /// Store only while this replica leads in this epoch.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Whether an append to another partition follows soon. This one then waits a moment, so that both share a sync.
-    pub is_followed: bool,
+    /// Whether it waits a moment for an append to another partition, so that both share a sync.
+    pub waits_for_next: bool,
 }
 
 /// When a produce returns (Kafka's `acks`).
@@ -52,7 +52,7 @@ impl NewAppend {
             keyless: false,
             acks: Acks::All,
             leader_epoch: None,
-            is_followed: false,
+            waits_for_next: false,
         }
     }
 
@@ -213,8 +213,8 @@ impl Queue {
     }
 
     /// Whether the only waiting append waits for another one.
-    pub(crate) fn is_followed(&self) -> bool {
-        self.waiting.len() == 1 && self.waiting[0].append.is_followed
+    pub(crate) fn waits_for_next(&self) -> bool {
+        self.waiting.len() == 1 && self.waiting[0].append.waits_for_next
     }
 
     /// Whether a waiting append ends a transaction.

@@ -63,8 +63,8 @@ impl Partition {
     }
 
     /// Whether a job is only an append that waits for another one.
-    pub(crate) fn is_followed(&self, job: &Job) -> bool {
-        matches!(job, Job::Append) && self.queue.lock().is_followed()
+    pub(crate) fn waits_for_next(&self, job: &Job) -> bool {
+        matches!(job, Job::Append) && self.queue.lock().waits_for_next()
     }
 
     /// Whether its segment has records that are not synced. Then a sync of the journal is cheaper than its own.

@@ -29,7 +29,8 @@ const ORDER_MIN: usize = 1 << 10;
 #[derive(Debug)]
 pub(crate) struct TailCacheBudget {
     bytes: ByteBudget,
-    next_id: AtomicU64,
+    /// The memory of all groups that were ever added.
+    added_bytes: AtomicU64,
     order: Mutex<Order>,
 }
 
@@ -53,7 +54,7 @@ impl Order {
 impl TailCacheBudget {
     pub(crate) fn new(bytes_max: usize) -> Self {
         let order = Mutex::new(Order { groups: VecDeque::new(), prune_at: ORDER_MIN });
-        Self { bytes: ByteBudget::new(bytes_max, 0), next_id: AtomicU64::new(0), order }
+        Self { bytes: ByteBudget::new(bytes_max, 0), added_bytes: AtomicU64::new(0), order }
     }
 
     /// The memory of all tail caches.
@@ -88,9 +89,7 @@ struct Kept {
     groups: VecDeque<Group>,
     /// In the order of their markers. It has all that ended after the first batch.
     aborted: VecDeque<AbortedTransaction>,
-    /// The memory of all groups that were ever added.
-    added_bytes: u64,
-    /// The partition has readers until so many bytes are added: the whole budget after its last read.
+    /// The partition has readers until the group with this id: a whole budget after its last read.
     has_readers_until: u64,
 }
 
@@ -124,10 +123,10 @@ impl Kept {
 
 #[derive(Debug)]
 struct Group {
-    /// Higher than that of all earlier groups.
+    /// The bytes that were added to all caches before it.
     id: u64,
     batches: Box<[Batch]>,
-    /// The bytes that were added to the cache up to its end.
+    /// The bytes that were added to its own cache up to its end.
     end_bytes: u64,
     /// Its part of the budget, until it is dropped.
     _memory: HeldBytes,
@@ -159,12 +158,11 @@ impl TailCache {
         let mut memory = self.budget.bytes.join();
         // If this exceeds the budget, older groups are dropped below.
         let _fits = memory.set(size_bytes);
-        let id = self.budget.next_id.fetch_add(1, Ordering::Relaxed);
-        let end_bytes = kept.added_bytes + size_bytes as u64;
-        kept.added_bytes = end_bytes;
+        let id = self.budget.added_bytes.fetch_add(size_bytes as u64, Ordering::Relaxed);
+        let end_bytes = kept.groups.back().map_or(0, |last| last.end_bytes) + size_bytes as u64;
         kept.groups.push_back(Group { id, batches, end_bytes, _memory: memory });
         kept.aborted.extend(aborted);
-        if end_bytes > kept.has_readers_until {
+        if id >= kept.has_readers_until {
             while kept.groups.pop_front_if(|oldest| end_bytes - oldest.end_bytes > UNREAD_BYTES_MAX).is_some() {}
             kept.shrink();
         }
@@ -176,7 +174,7 @@ impl TailCache {
     /// among them. None if `from` is not in the cache.
     pub(crate) fn read(&self, from: Offset, max_bytes: usize, bound: Offset) -> Option<ReadChunk> {
         let mut kept = self.kept.lock();
-        kept.has_readers_until = kept.added_bytes + self.budget.bytes.bytes_max() as u64;
+        kept.has_readers_until = self.budget.added_bytes.load(Ordering::Relaxed) + self.budget.bytes.bytes_max() as u64;
         let groups = &kept.groups;
         if groups.front()?.batches[0].header().base_offset > from {
             return None;
@@ -297,7 +295,7 @@ mod tests {
         assert_eq!(kept_after(all), few);
         assert_eq!(bases(tail.read(Offset(0), 1, Offset(9))), [0_u64; 0]);
         assert_eq!(kept_after(all), all, "also a read that finds nothing counts");
-        assert_eq!(kept_after(1), few, "a whole budget has passed without a read");
+        assert_eq!(kept_after(2), few, "a whole budget has passed without a read");
     }
 
     #[test]

@@ -115,9 +115,9 @@ impl CommitSession {
             None => Idempotence::No,
         };
         let bytes = records.iter().map(|record| record.record.size_bytes()).sum();
-        // In a transaction, the positions follow without a wait for these records.
-        let is_followed = matches!(once, Idempotence::Transaction { .. });
-        let request = ProduceRequest { records, once, is_followed, ..ProduceRequest::default() };
+        // A transaction usually stores its positions next, without a wait for these records.
+        let waits_for_next = matches!(once, Idempotence::Transaction { .. });
+        let request = ProduceRequest { records, once, waits_for_next, ..ProduceRequest::default() };
         let accepted = match processors.engine.produce(who, topic, request).await {
             Err(ProduceError::Records(wrong))
                 if wrong
@@ -168,7 +168,8 @@ impl CommitSession {
                 builder.finish().expect("it is not compressed")
             });
             let (batches, check) = (vec![batch.await], SequenceCheck::Assigned);
-            let append = partition.push(NewAppend { keyless, is_followed: true, ..NewAppend::new(batches, check) })?;
+            let append =
+                partition.push(NewAppend { keyless, waits_for_next: true, ..NewAppend::new(batches, check) })?;
             self.add_pending(PendingWrite::Internal(append), bytes, partition.waiting_appends()).await?;
         }
         Ok(())
