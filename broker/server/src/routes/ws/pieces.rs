@@ -11,7 +11,7 @@ const SHARED_BYTES_MIN: usize = 2 << 10;
 /// A queue of bytes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pieces {
-    /// None is empty.
+    /// The pieces before the last one. Each has at least one byte.
     before: VecDeque<Bytes>,
     before_bytes: usize,
     last: Vec<u8>,
