@@ -16,13 +16,14 @@ pub(crate) use service::{HttpService, no_route, note_route};
 
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use http::{Request, header};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -54,8 +55,8 @@ const BUFFER_BYTES: usize = 128 << 10;
 /// How long to wait after the system could not accept a connection, mostly because no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The phases of the server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The phases of the server, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     /// Requests are accepted.
     Serving,
@@ -173,45 +174,34 @@ impl Acceptor {
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         stream.set_nodelay(true)?;
         limit_unsent(&stream)?;
-        let (local, remote) = (LocalAddress(stream.local_addr()?), stream.peer_addr()?.ip());
+        let (local, remote) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
         let activity = Arc::new(Activity::new(&self.open));
         let _listed = self.open.list(&activity);
         let mut check = interval(self.times.check_interval());
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The handshake counts as a part of the head of the first request.
         let stream = tokio::select! {
             biased;
             stream = self.handshake(stream) => stream?,
-            () = self.until_unwanted(&activity, &mut check) => return Ok(()),
+            _ = self.until_closing(&activity, &mut check, false) => return Ok(()),
         };
-        let client = Arc::new(Client::new(remote, stream.is_tls(), stream.client_identity()));
-        let info =
-            ConnectionInfo { local, remote, node_key: stream.node_key(), client, permit, phase: self.phase.clone() };
+        let client = Arc::new(Client::new(remote, local, stream.is_tls(), stream.client_identity()));
+        let info = ConnectionInfo { remote, node_key: stream.node_key(), client, permit, phase: self.phase.clone() };
         let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&activity)));
         let service = service_fn(|request| self.respond(request, &info, &activity, Busy::begin(&activity)));
         let mut connection = pin!(self.http.serve_connection(io, service).with_upgrades());
-        let mut phase = self.phase.clone();
-        let mut draining = false;
+        let mut is_draining = false;
         loop {
+            // The set gives it a waker of its own. Otherwise each request would poll it, which takes locks of all connections.
+            let mut closing = FuturesUnordered::from_iter([self.until_closing(&activity, &mut check, is_draining)]);
             tokio::select! {
                 done = connection.as_mut() => return Ok(done?),
-                _ = phase.wait_for(|phase| *phase == Phase::Aborting) => return Ok(()),
-                _ = self.phase_is_draining(), if !draining => {
-                    draining = true;
-                    connection.as_mut().graceful_shutdown();
-                }
-                // If a request has arrived since, it still gets its response.
-                () = activity.close_requested(), if !draining => {
-                    if activity.is_silent(now_ms()) {
-                        return Ok(());
-                    }
-                    draining = true;
-                    connection.as_mut().graceful_shutdown();
-                }
-                _ = check.tick() => if let Some(reason) = activity.close_reason(now_ms(), self.times) {
-                    tracing::debug!(reason, "a connection is closed");
-                    return Ok(());
+                closing = closing.select_next_some() => match closing {
+                    Closing::Now => return Ok(()),
+                    Closing::AfterResponse => connection.as_mut().graceful_shutdown(),
                 }
             }
+            is_draining = true;
         }
     }
 
@@ -224,14 +214,24 @@ impl Acceptor {
         }
     }
 
-    /// Returns when a connection has to close before its first request. The handshake counts as a part of the request's head.
-    async fn until_unwanted(&self, activity: &Activity, check: &mut Interval) {
+    /// Returns when a connection has to close. If it `is_draining` already, only when it must not finish its response.
+    async fn until_closing(&self, activity: &Activity, check: &mut Interval, is_draining: bool) -> Closing {
+        let mut phase = self.phase.clone();
+        let awaited = if is_draining { Phase::Aborting } else { Phase::Draining };
         loop {
             tokio::select! {
-                () = self.phase_is_draining() => return,
-                () = activity.close_requested() => return,
-                _ = check.tick() => if activity.close_reason(now_ms(), self.times).is_some() {
-                    return;
+                // If the sender was dropped, the server has stopped.
+                reached = phase.wait_for(|phase| *phase >= awaited) => {
+                    let may_respond = reached.is_ok_and(|phase| *phase == Phase::Draining);
+                    return if may_respond { Closing::AfterResponse } else { Closing::Now };
+                }
+                // If a request has arrived since, it still gets its response.
+                () = activity.close_requested(), if !is_draining => {
+                    return if activity.is_silent(now_ms()) { Closing::Now } else { Closing::AfterResponse };
+                }
+                _ = check.tick() => if let Some(reason) = activity.close_reason(now_ms(), self.times) {
+                    tracing::debug!(reason, "a connection is closed");
+                    return Closing::Now;
                 }
             }
         }
@@ -254,7 +254,6 @@ impl Acceptor {
             if request.headers().contains_key(header::UPGRADE) {
                 request.extensions_mut().insert(info.clone());
             }
-            request.extensions_mut().insert(info.local);
             self.service.respond(request, &info.client).await
         };
         Ok(response.map(|body| ResponseBody::new(body, busy)))
@@ -274,22 +273,17 @@ impl Acceptor {
         }
         self.peers.respond(&head, body, caller).await
     }
-
-    async fn phase_is_draining(&self) {
-        let mut phase = self.phase.clone();
-        // If the sender was dropped, the server has stopped, which is the same here.
-        let _ = phase.wait_for(|phase| *phase != Phase::Serving).await;
-    }
 }
 
-/// The address of this machine to which a client has connected.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct LocalAddress(pub(crate) SocketAddr);
+/// When a connection closes.
+enum Closing {
+    Now,
+    AfterResponse,
+}
 
 /// What a WebSocket needs to know of its connection. Requests that upgrade the connection contain it.
 #[derive(Clone)]
 pub(crate) struct ConnectionInfo {
-    local: LocalAddress,
     remote: IpAddr,
     /// The key of the other end, if it uses the TLS of nodes.
     node_key: Option<Fingerprint>,

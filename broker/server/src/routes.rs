@@ -26,7 +26,8 @@ mod ws;
 pub(crate) use activity::take_samples;
 pub(crate) use pages::file_paths;
 
-use axum::{Router, middleware};
+use axum::Router;
+use tower::layer::layer_fn;
 
 use crate::connection::{no_route, note_route};
 use crate::openapi;
@@ -53,6 +54,6 @@ pub(crate) fn router(state: AppState, dashboard: WebFiles) -> Router {
         .merge(pages::routes(dashboard))
         .merge(docs::routes())
         .fallback(no_route)
-        .layer(middleware::from_fn(note_route))
+        .layer(layer_fn(note_route))
         .with_state(state)
 }

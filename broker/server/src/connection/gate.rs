@@ -14,7 +14,6 @@ use levada_engine::{CountedConnection, Engine, Meter, Presented, RecentLogin};
 use levada_model::{Login, Principal, RequestSource};
 use parking_lot::Mutex;
 
-use super::LocalAddress;
 use super::head_rules::{Exemptions, HeadRules};
 use crate::login::{Cookie, Sent, Site, Visitor};
 use crate::openapi::is_open_operation;
@@ -41,6 +40,8 @@ pub(crate) struct Gate {
 /// The other end of a connection. Keep it until the socket is closed: it counts against the quota of connections.
 pub(crate) struct Client {
     address: IpAddr,
+    /// The address of this machine to which it has connected.
+    local_address: IpAddr,
     is_tls: bool,
     /// The identity in its certificate, if it has sent one.
     certificate: Option<Result<ExternalIdentity, LoginError>>,
@@ -52,11 +53,13 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn new(
         address: IpAddr,
+        local_address: IpAddr,
         is_tls: bool,
         certificate: Option<Result<ExternalIdentity, LoginError>>,
     ) -> Self {
         Self {
             address: address.to_canonical(),
+            local_address: local_address.to_canonical(),
             is_tls,
             certificate,
             login: Mutex::default(),
@@ -65,12 +68,11 @@ impl Client {
     }
 
     /// Whether a server with TLS serves this request. What stays on this machine needs none, and neither do health checks.
-    fn may_speak(&self, parts: &Parts) -> bool {
-        let own = parts.extensions.get::<LocalAddress>().map(|own| own.0.ip().to_canonical());
+    fn may_speak(&self, path: &str) -> bool {
         self.is_tls
             || self.address.is_loopback()
-            || own == Some(self.address)
-            || matches!(parts.uri.path(), "/healthz" | "/readyz")
+            || self.address == self.local_address
+            || matches!(path, "/healthz" | "/readyz")
     }
 
     fn source(&self, request_id: &HeaderValue) -> RequestSource {
@@ -127,7 +129,7 @@ impl Gate {
     /// # Errors
     /// Why it may not.
     pub(super) fn admit(&self, parts: &mut Parts, client: &Client, id: &HeaderValue) -> Result<(), Problem> {
-        if self.has_tls && !client.may_speak(parts) {
+        if self.has_tls && !client.may_speak(parts.uri.path()) {
             return Err(Problem::new(ErrorCode::InvalidRequest, "this broker uses TLS; change http:// to https://"));
         }
         let engine = self.state.engine();
@@ -136,7 +138,11 @@ impl Gate {
         let is_open = self.is_open(parts);
         let sent = if is_open { None } else { Sent::find(&parts.headers, &parts.uri) };
         let has_ticket = sent.as_ref().is_some_and(Sent::is_ticket);
-        self.head_rules.check(parts, Exemptions { any_host: needs_login, any_origin: has_ticket })?;
+        self.head_rules.check(
+            parts,
+            client.local_address,
+            Exemptions { any_host: needs_login, any_origin: has_ticket },
+        )?;
         if !needs_login {
             self.site.watch_for_proxy(&parts.headers);
         }
@@ -249,13 +255,8 @@ mod tests {
             ("192.0.2.2", false, "/v1/topics", true),
             ("::ffff:127.0.0.1", false, "/v1/topics", true),
         ] {
-            let client = Client::new(address.parse().expect("an address"), is_tls, None);
-            let request = http::Request::get(path).extension(LocalAddress(([192, 0, 2, 2], 1).into())).body(());
-            assert_eq!(
-                client.may_speak(&request.expect("a request").into_parts().0),
-                expected,
-                "{address} {is_tls} {path}"
-            );
+            let client = Client::new(address.parse().expect("an address"), [192, 0, 2, 2].into(), is_tls, None);
+            assert_eq!(client.may_speak(path), expected, "{address} {is_tls} {path}");
         }
     }
 }

@@ -10,7 +10,6 @@ use levada_access::SecretKind;
 use levada_api::{ErrorCode, Problem, echo};
 use levada_model::limits::CURSOR_CHARS_MAX;
 
-use super::LocalAddress;
 use crate::options::{OptionError, ServerOptions, parse_host, parse_origin};
 use crate::response::LAST_EVENT_ID;
 
@@ -65,15 +64,14 @@ impl HeadRules {
         matches!((origins.next(), origins.next()), (Some(origin), None) if self.origins.contains(origin))
     }
 
-    /// Checks a head.
+    /// Checks a head that came to the address `local` of this machine.
     ///
     /// # Errors
     /// Why the request is rejected.
-    pub(super) fn check(&self, parts: &Parts, exemptions: Exemptions) -> Result<(), Problem> {
+    pub(super) fn check(&self, parts: &Parts, local: IpAddr, exemptions: Exemptions) -> Result<(), Problem> {
         self.check_size(parts)?;
         check_transfer_encoding(&parts.headers)?;
         let host = host(parts)?;
-        let local = parts.extensions.get::<LocalAddress>().map(|local| local.0.ip());
         let mut named = [host.as_ref(), parts.uri.authority()].into_iter().flatten();
         if !(exemptions.any_host && self.hosts.is_empty())
             && let Some(other) = named.find(|name| !self.allows_host(name, local))
@@ -145,14 +143,14 @@ impl HeadRules {
     }
 
     /// Loopback names, the address that the connection came to, the allowed hosts and the public URL; loopback with any port.
-    fn allows_host(&self, named: &Authority, local: Option<IpAddr>) -> bool {
+    fn allows_host(&self, named: &Authority, local: IpAddr) -> bool {
         let host = named.host();
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         if host.eq_ignore_ascii_case("localhost") {
             return true;
         }
         if let Ok(ip) = bare.parse::<IpAddr>()
-            && (ip.is_loopback() || local.is_some_and(|local| local.to_canonical() == ip.to_canonical()))
+            && (ip.is_loopback() || ip.to_canonical() == local)
         {
             return true;
         }
@@ -264,9 +262,8 @@ mod tests {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let mut parts = request.body(()).expect("valid").into_parts().0;
-        parts.extensions.insert(LocalAddress("192.0.2.7:8080".parse().expect("an address")));
-        rules.check(&parts, Exemptions::default()).err().map(|problem| problem.code)
+        let parts = request.body(()).expect("valid").into_parts().0;
+        rules.check(&parts, [192, 0, 2, 7].into(), Exemptions::default()).err().map(|problem| problem.code)
     }
 
     #[test]
@@ -351,7 +348,7 @@ mod tests {
         ] {
             let request = Request::builder().method(Method::POST).uri("/v1/topics").header("host", "localhost");
             let parts = request.header("origin", origin).body(()).expect("valid").into_parts().0;
-            let problem = rules.check(&parts, Exemptions::default()).expect_err(origin);
+            let problem = rules.check(&parts, [127, 0, 0, 1].into(), Exemptions::default()).expect_err(origin);
             assert!(problem.detail.contains(words), "{problem:?}");
         }
     }

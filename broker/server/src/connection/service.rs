@@ -1,6 +1,7 @@
 //! What happens with every request around its route: its id, the gate, CORS, panics, problems in place of bare
 //! error statuses, headers of every response, metrics and the access log.
 
+use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -9,9 +10,9 @@ use std::time::{Duration, Instant};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use futures_util::FutureExt;
+use axum::routing::Route;
+use futures_util::{FutureExt, TryFutureExt};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use levada_access::Quota;
@@ -19,7 +20,7 @@ use levada_api::media::PROBLEM;
 use levada_api::{ErrorCode, Problem};
 use levada_model::{ByteBudget, TopicName};
 use tower::util::{BoxCloneSyncService, ServiceExt};
-use tower::{Layer, service_fn};
+use tower::{Layer, Service, service_fn};
 use tower_http::cors::{AllowHeaders, AllowOrigin, Cors, CorsLayer};
 use uuid::Uuid;
 
@@ -38,7 +39,7 @@ const REQUEST_ID_BYTES_MAX: usize = 128;
 /// How long a browser may remember the response to a preflight.
 const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(600);
 
-type Inner = BoxCloneSyncService<Request, Response, std::convert::Infallible>;
+type Inner = BoxCloneSyncService<Request, Response, Infallible>;
 
 /// The whole service, as connections call it.
 pub(crate) struct HttpService {
@@ -190,13 +191,18 @@ fn not_found(path: &str) -> Problem {
 }
 
 /// Notes the route's template for the metrics, which are counted outside of the router.
-pub(crate) async fn note_route(request: Request, next: Next) -> Response {
-    let route = request.extensions().get::<MatchedPath>().cloned();
-    let mut response = next.run(request).await;
-    if let Some(route) = route {
-        response.extensions_mut().insert(route);
-    }
-    response
+pub(crate) fn note_route(
+    mut route: Route,
+) -> impl Service<Request, Response = Response, Error = Infallible, Future: Send> + Clone {
+    service_fn(move |request: Request| {
+        let template = request.extensions().get::<MatchedPath>().cloned();
+        route.call(request).map_ok(|mut response| {
+            if let Some(template) = template {
+                response.extensions_mut().insert(template);
+            }
+            response
+        })
+    })
 }
 
 /// The response if no route matches.
@@ -248,8 +254,8 @@ fn is_short_and_plain(id: &[u8]) -> bool {
 fn new_request_id() -> HeaderValue {
     static PROCESS: LazyLock<u64> = LazyLock::new(|| Uuid::new_v4().as_u64_pair().0);
     static COUNT: AtomicU64 = AtomicU64::new(0);
-    let id = format!("{:016x}-{:x}", *PROCESS, COUNT.fetch_add(1, Ordering::Relaxed));
-    HeaderValue::try_from(id).expect("digits are plain text")
+    let id = Uuid::from_u64_pair(*PROCESS, COUNT.fetch_add(1, Ordering::Relaxed));
+    HeaderValue::from_str(id.simple().encode_lower(&mut Uuid::encode_buffer())).expect("digits are plain text")
 }
 
 fn log(method: &Method, uri: &Uri, status: StatusCode, id: &HeaderValue, elapsed: Duration) {
@@ -287,7 +293,7 @@ mod tests {
 
     async fn get_problem(service: &HttpService, path: &str) -> (StatusCode, HeaderMap, Problem) {
         let request = Request::builder().uri(path).header(header::HOST, "localhost").body(Body::empty());
-        let client = Arc::new(Client::new([127, 0, 0, 1].into(), false, None));
+        let client = Arc::new(Client::new([127, 0, 0, 1].into(), [127, 0, 0, 1].into(), false, None));
         let (parts, body) = service.respond(request.expect("valid"), &client).await.into_parts();
         let body = body.collect().await.expect("a body").to_bytes();
         (parts.status, parts.headers, serde_json::from_slice(&body).expect("a problem"))

@@ -58,6 +58,10 @@ impl Params {
 
     /// The text of `name`, if it is there.
     pub(crate) fn text(&mut self, name: &'static str) -> Option<String> {
+        // Then no error needs the known names.
+        if self.left.is_empty() {
+            return None;
+        }
         self.known.push(name);
         let at = self.left.iter().position(|(other, _)| other == name)?;
         Some(self.left.swap_remove(at).1)

@@ -1,7 +1,7 @@
 //! JSON as a response. It ends with a line break, so that the prompt of a terminal begins on a line of its own.
 
 use axum::response::{IntoResponse, Response};
-use http::header;
+use http::{HeaderValue, header};
 use levada_api::media::JSON;
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -12,7 +12,9 @@ pub(crate) struct Json<T>(pub(crate) T);
 
 impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
-        ([(header::CONTENT_TYPE, JSON)], to_line(&self.0)).into_response()
+        let mut response = Response::new(to_line(&self.0).into());
+        response.headers_mut().insert(header::CONTENT_TYPE, const { HeaderValue::from_static(JSON) });
+        response
     }
 }
 

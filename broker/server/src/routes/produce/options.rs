@@ -2,7 +2,7 @@
 //! the trace that it belongs to.
 
 use bytes::Bytes;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 use levada_api::{AcksWord, ErrorCode, Problem, ResultsWord};
 use levada_engine::{Acks, Idempotence, TransactionHandle};
 use levada_model::limits::{IDEMPOTENCY_KEY_BYTES_MAX, JSON_INTEGER_MAX};
@@ -10,18 +10,18 @@ use levada_model::{Header, Offset, PartitionIndex, ProducerEpoch, ProducerId, Re
 
 use crate::request::{Params, digits, invalid_value, transaction_handle};
 
-const IDEMPOTENCY_KEY: &str = "idempotency-key";
-const PRODUCER_ID: &str = "producer-id";
-const PRODUCER_EPOCH: &str = "producer-epoch";
-const PRODUCER_SEQUENCE: &str = "producer-sequence";
-pub(super) const EXPECTED_OFFSET: &str = "expected-offset";
-const TRANSACTION: &str = "transaction";
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+const PRODUCER_ID: HeaderName = HeaderName::from_static("producer-id");
+const PRODUCER_EPOCH: HeaderName = HeaderName::from_static("producer-epoch");
+const PRODUCER_SEQUENCE: HeaderName = HeaderName::from_static("producer-sequence");
+pub(super) const EXPECTED_OFFSET: HeaderName = HeaderName::from_static("expected-offset");
+const TRANSACTION: HeaderName = HeaderName::from_static("transaction");
 const TRACEPARENT: &str = "traceparent";
 
 /// Headers whose values record batches contain themselves.
-pub(super) const IN_BATCHES: [&str; 4] = [IDEMPOTENCY_KEY, PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQUENCE];
+pub(super) const IN_BATCHES: [HeaderName; 4] = [IDEMPOTENCY_KEY, PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQUENCE];
 /// Headers that are about one append.
-pub(crate) const OF_ONE_APPEND: [&str; 5] =
+pub(crate) const OF_ONE_APPEND: [HeaderName; 5] =
     [TRANSACTION, PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQUENCE, EXPECTED_OFFSET];
 
 /// The query parameters of a produce.
@@ -74,8 +74,8 @@ pub(crate) fn engine_acks(acks: AcksWord) -> Acks {
 }
 
 /// Rejects those of `names` that the request has; `rule` says why.
-pub(crate) fn reject(headers: &HeaderMap, names: &[&'static str], rule: &str) -> Result<(), Problem> {
-    match names.iter().find(|name| headers.contains_key(**name)) {
+pub(crate) fn reject(headers: &HeaderMap, names: &[HeaderName], rule: &str) -> Result<(), Problem> {
+    match names.iter().find(|name| headers.contains_key(*name)) {
         Some(name) => Err(invalid(format!("the header {name} is not accepted {rule}"))),
         None => Ok(()),
     }
@@ -99,9 +99,9 @@ impl OnceHeaders {
 pub(super) fn once(headers: &HeaderMap, acks: Acks) -> Result<OnceHeaders, Problem> {
     let transaction = transaction(headers, acks)?;
     let key = key(headers)?;
-    let id = number(headers, PRODUCER_ID, JSON_INTEGER_MAX.cast_signed())?;
-    let epoch = number(headers, PRODUCER_EPOCH, i16::MAX)?;
-    let sequence = number(headers, PRODUCER_SEQUENCE, i32::MAX)?;
+    let id = number(headers, &PRODUCER_ID, JSON_INTEGER_MAX.cast_signed())?;
+    let epoch = number(headers, &PRODUCER_EPOCH, i16::MAX)?;
+    let sequence = number(headers, &PRODUCER_SEQUENCE, i32::MAX)?;
     if let Some(transaction) = transaction {
         if key.is_some() {
             return Err(invalid(
@@ -128,7 +128,7 @@ pub(super) fn once(headers: &HeaderMap, acks: Acks) -> Result<OnceHeaders, Probl
 
 /// Reads `Idempotency-Key`.
 pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
-    let key = text(headers, IDEMPOTENCY_KEY)?;
+    let key = text(headers, &IDEMPOTENCY_KEY)?;
     match key {
         Some(key) if key.is_empty() || key.len() > IDEMPOTENCY_KEY_BYTES_MAX => Err(invalid(format!(
             "invalid Idempotency-Key of {} bytes: expected 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes of visible ASCII",
@@ -140,7 +140,7 @@ pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
 
 /// Reads `Transaction`.
 pub(super) fn transaction(headers: &HeaderMap, acks: Acks) -> Result<Option<TransactionHandle>, Problem> {
-    let transaction = text(headers, TRANSACTION)?.map(transaction_handle).transpose()?;
+    let transaction = text(headers, &TRANSACTION)?.map(transaction_handle).transpose()?;
     if transaction.is_some() && acks != Acks::All {
         // Otherwise the transaction could be committed without records that were lost unnoticed.
         return Err(invalid("a produce with the header Transaction needs acks=all, which is the default"));
@@ -163,11 +163,11 @@ fn check_producer(transaction: TransactionHandle, id: Option<i64>, epoch: Option
 
 /// Reads `Expected-Offset`.
 pub(super) fn expected_offset(headers: &HeaderMap) -> Result<Option<Offset>, Problem> {
-    Ok(number(headers, EXPECTED_OFFSET, JSON_INTEGER_MAX)?.map(Offset))
+    Ok(number(headers, &EXPECTED_OFFSET, JSON_INTEGER_MAX)?.map(Offset))
 }
 
 /// The only value of a header, as visible ASCII text.
-fn text<'h>(headers: &'h HeaderMap, name: &'static str) -> Result<Option<&'h str>, Problem> {
+fn text<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Result<Option<&'h str>, Problem> {
     let mut values = headers.get_all(name).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
@@ -178,13 +178,13 @@ fn text<'h>(headers: &'h HeaderMap, name: &'static str) -> Result<Option<&'h str
 }
 
 /// A header of plain digits from 0 to `max`.
-fn number<T>(headers: &HeaderMap, name: &'static str, max: T) -> Result<Option<T>, Problem>
+fn number<T>(headers: &HeaderMap, name: &HeaderName, max: T) -> Result<Option<T>, Problem>
 where
     T: Copy + PartialOrd + std::str::FromStr + std::fmt::Display,
 {
     let Some(text) = text(headers, name)? else { return Ok(None) };
     let number = digits(text).filter(|n| *n <= max);
-    number.map(Some).ok_or_else(|| invalid_value(name, format_args!("an integer from 0 to {max}"), text))
+    number.map(Some).ok_or_else(|| invalid_value(name.as_str(), format_args!("an integer from 0 to {max}"), text))
 }
 
 fn invalid(detail: impl Into<String>) -> Problem {
@@ -220,16 +220,16 @@ mod tests {
 
     use super::*;
 
-    fn headers(list: &[(&'static str, &str)]) -> HeaderMap {
+    fn headers(list: &[(HeaderName, &str)]) -> HeaderMap {
         let mut headers = HeaderMap::new();
         for (name, value) in list {
-            headers.append(*name, HeaderValue::from_str(value).expect("a header"));
+            headers.append(name, HeaderValue::from_str(value).expect("a header"));
         }
         headers
     }
 
     /// The option of a request without an `Idempotency-Key`.
-    fn once_of(list: &[(&'static str, &str)]) -> Idempotence {
+    fn once_of(list: &[(HeaderName, &str)]) -> Idempotence {
         once(&headers(list), Acks::All).expect("well-formed").of_body(|| unreachable!("there is no key"))
     }
 
@@ -240,7 +240,7 @@ mod tests {
             Idempotence::Producer { id: ProducerId(7), epoch: ProducerEpoch(0), sequence: Sequence(i32::MAX) };
         assert_eq!(once_of(&all), expected);
         for missing in 0..3 {
-            let some: Vec<_> = (0..3).filter(|at| *at != missing).map(|at| all[at]).collect();
+            let some: Vec<_> = (0..3).filter(|at| *at != missing).map(|at| all[at].clone()).collect();
             assert_eq!(once(&headers(&some), Acks::All).expect_err("one is missing").status, 400);
         }
     }
@@ -256,9 +256,9 @@ mod tests {
             (IDEMPOTENCY_KEY, ""),
             (IDEMPOTENCY_KEY, &"k".repeat(256)),
         ] {
-            let problem = once(&headers(&[(name, bad)]), Acks::All).expect_err(name);
+            let problem = once(&headers(&[(name.clone(), bad)]), Acks::All).expect_err(name.as_str());
             assert_eq!(problem.status, 400, "{name}: {bad}");
-            assert!(problem.detail.to_lowercase().contains(name), "{}", problem.detail);
+            assert!(problem.detail.to_lowercase().contains(name.as_str()), "{}", problem.detail);
         }
         assert!(expected_offset(&headers(&[(EXPECTED_OFFSET, "9007199254740992")])).is_err());
         assert!(once(&headers(&[(IDEMPOTENCY_KEY, "a"), (IDEMPOTENCY_KEY, "b")]), Acks::All).is_err());
@@ -282,7 +282,8 @@ mod tests {
     #[test]
     fn a_transaction_with_headers_that_do_not_match_is_rejected() {
         for more in [(PRODUCER_ID, "8"), (PRODUCER_EPOCH, "1"), (IDEMPOTENCY_KEY, "a"), (TRANSACTION, "3-7-2")] {
-            let problem = once(&headers(&[(TRANSACTION, "3-7-2"), more]), Acks::All).expect_err("one of the two");
+            let problem =
+                once(&headers(&[(TRANSACTION, "3-7-2"), more.clone()]), Acks::All).expect_err("one of the two");
             assert_eq!(problem.code, ErrorCode::InvalidParameter, "{more:?}");
         }
         for acks in [Acks::Leader, Acks::None] {
