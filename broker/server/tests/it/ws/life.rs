@@ -143,6 +143,25 @@ async fn a_client_that_does_not_read_the_close_frame_is_disconnected() {
 }
 
 #[tokio::test]
+async fn a_close_on_a_full_connection_stops_the_reads_of_the_log() {
+    const VALUE_BYTES: u64 = 1_000_000;
+    let harness = Harness::start(|options| options.server.ws_slow_reader_timeout = Duration::from_secs(2)).await;
+    topic(&harness, "t", 1, json!({ "durability": "page-cache" })).await;
+    let value = format!("\"{}\"", "x".repeat(VALUE_BYTES as usize));
+    for _ in 0..24 {
+        store(&harness, "t", &[&value]).await;
+    }
+    let mut client = Client::open(&harness).await;
+    client.subscribe(json!({ "from": 0 })).await;
+    client.credit(100).await;
+    eventually(async || gauge(&harness, "levada_read_bytes_total").await > VALUE_BYTES).await;
+    client.inner.send(Message::Close(None)).await.expect("the server reads");
+    eventually(async || gauge(&harness, "levada_websockets").await == 0).await;
+    let read_bytes = gauge(&harness, "levada_read_bytes_total").await;
+    assert!(read_bytes < 15 * VALUE_BYTES, "{read_bytes}");
+}
+
+#[tokio::test]
 async fn a_client_that_sends_pings_and_reads_no_pongs_is_disconnected() {
     const PINGS_MAX: usize = 1 << 20;
     let harness = Harness::start(|options| options.server.ws_slow_reader_timeout = Duration::from_millis(200)).await;

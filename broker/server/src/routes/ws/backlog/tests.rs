@@ -118,6 +118,19 @@ fn a_batch_that_cannot_be_decoded_is_an_error_without_credit_and_is_never_passed
     assert_eq!(position.0, 1);
 }
 
+#[test]
+fn a_small_frame_has_no_unused_memory() {
+    let mut backlog = Backlog::new(FrameId::Number(1), StreamForm::Json);
+    backlog.add_topic(TopicName::new("t").expect("a name"));
+    backlog.push(vec![Read { topic: 0, fetched: fetched(&[Section { lost: 0, sizes: vec![1] }]), text: None }]);
+    let mut credit = CreditBalance::default();
+    credit.add(Credit { records: Some(1), bytes: None });
+    let Ok(Some(Outgoing::Text(mut frame))) = backlog.next(&mut credit, &mut Position(0), 0) else {
+        panic!("a text frame was expected");
+    };
+    assert_eq!(frame.last_mut().capacity(), frame.len());
+}
+
 /// The text of all frames of a read, with the last credit unlimited.
 fn frames_of(read: Read, form: StreamForm, credits: &[Credit]) -> Vec<Vec<u8>> {
     let (mut credit, mut position, mut frames) = (CreditBalance::default(), Position(0), Vec::new());
