@@ -8,7 +8,7 @@ use crate::process::Server;
 use crate::{number, sockets, table};
 
 const PERIOD: Duration = Duration::from_secs(60);
-/// The length of each load of a burst. After the first pushes, large batches fill the tail cache in this time.
+/// The length of each load of a burst.
 const LOAD: Duration = Duration::from_millis(300);
 const TOPIC: &str = r#"{"name":"t","partitions":4,"config":{"retention.bytes":67108864,"segment.bytes":33554432}}"#;
 

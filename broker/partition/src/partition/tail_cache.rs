@@ -1,6 +1,6 @@
 //! The tail cache: recent batches in memory, so that readers at the end of a log read no file. All partitions share one budget.
-//! When it is exceeded, the oldest group of any partition is dropped. A partition without readers keeps only its newest groups. So it
-//! leaves the budget to others, and its appends reuse memory that is still in the CPU's cache.
+//! When it is exceeded, the oldest group of any partition is dropped. Besides its newest groups, a partition keeps only what
+//! a recent reader has not passed. So it leaves the budget to others, and its appends reuse memory that is still in the CPU's cache.
 //!
 //! A group has the batches of one write. It is kept and dropped as a whole, because its batches may be slices of one request
 //! body, and a single slice would keep the whole body in memory.
@@ -19,8 +19,10 @@ const BATCH_OVERHEAD_BYTES: usize = size_of::<Batch>() + 96;
 /// The same for a group: its entries in two lists, which may be half empty.
 const GROUP_OVERHEAD_BYTES: usize = 2 * (size_of::<Group>() + size_of::<(Weak<TailCache>, u64)>());
 
-/// What a partition without readers keeps besides its oldest group.
-const UNREAD_BYTES_MAX: u64 = 256 << 10;
+/// What a partition keeps for readers that it does not know yet, besides its oldest group.
+const NEWEST_BYTES: u64 = 256 << 10;
+/// A period ends each time that a partition has appended so much. A read is recent in its own period and in the next one.
+const PERIOD_BYTES: u64 = 2 << 20;
 
 /// The order is pruned for the first time when it has so many entries.
 const ORDER_MIN: usize = 1 << 10;
@@ -29,8 +31,7 @@ const ORDER_MIN: usize = 1 << 10;
 #[derive(Debug)]
 pub(crate) struct TailCacheBudget {
     bytes: ByteBudget,
-    /// The memory of all groups that were ever added.
-    added_bytes: AtomicU64,
+    next_id: AtomicU64,
     order: Mutex<Order>,
 }
 
@@ -54,7 +55,7 @@ impl Order {
 impl TailCacheBudget {
     pub(crate) fn new(bytes_max: usize) -> Self {
         let order = Mutex::new(Order { groups: VecDeque::new(), prune_at: ORDER_MIN });
-        Self { bytes: ByteBudget::new(bytes_max, 0), added_bytes: AtomicU64::new(0), order }
+        Self { bytes: ByteBudget::new(bytes_max, 0), next_id: AtomicU64::new(0), order }
     }
 
     /// The memory of all tail caches.
@@ -89,11 +90,23 @@ struct Kept {
     groups: VecDeque<Group>,
     /// In the order of their markers. It has all that ended after the first batch.
     aborted: VecDeque<AbortedTransaction>,
-    /// The partition has readers until the group with this id: a whole budget after its last read.
-    has_readers_until: u64,
+    /// The lowest offset at which a read has begun: in this period, and in the one before.
+    lowest_reads: [Option<Offset>; 2],
 }
 
 impl Kept {
+    /// Drops the groups that are not among the newest, and that all recent reads have passed.
+    fn drop_passed(&mut self, end_bytes: u64) {
+        let lowest = self.lowest_reads.into_iter().flatten().min();
+        while let Some(oldest) = self.groups.front()
+            && end_bytes - oldest.end_bytes > NEWEST_BYTES
+            && lowest.is_none_or(|lowest| oldest.next_offset() <= lowest)
+        {
+            self.groups.pop_front();
+        }
+        self.shrink();
+    }
+
     /// All aborted transactions with offsets from `from` on and below `to`, by their first offsets.
     fn aborted_within(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
         let first = self.aborted.partition_point(|aborted| aborted.last_offset < from);
@@ -123,7 +136,7 @@ impl Kept {
 
 #[derive(Debug)]
 struct Group {
-    /// The bytes that were added to all caches before it.
+    /// A later group has a higher one.
     id: u64,
     batches: Box<[Batch]>,
     /// The bytes that were added to its own cache up to its end.
@@ -158,14 +171,15 @@ impl TailCache {
         let mut memory = self.budget.bytes.join();
         // If this exceeds the budget, older groups are dropped below.
         let _fits = memory.set(size_bytes);
-        let id = self.budget.added_bytes.fetch_add(size_bytes as u64, Ordering::Relaxed);
-        let end_bytes = kept.groups.back().map_or(0, |last| last.end_bytes) + size_bytes as u64;
+        let id = self.budget.next_id.fetch_add(1, Ordering::Relaxed);
+        let start_bytes = kept.groups.back().map_or(0, |last| last.end_bytes);
+        let end_bytes = start_bytes + size_bytes as u64;
         kept.groups.push_back(Group { id, batches, end_bytes, _memory: memory });
         kept.aborted.extend(aborted);
-        if id >= kept.has_readers_until {
-            while kept.groups.pop_front_if(|oldest| end_bytes - oldest.end_bytes > UNREAD_BYTES_MAX).is_some() {}
-            kept.shrink();
+        if start_bytes / PERIOD_BYTES < end_bytes / PERIOD_BYTES {
+            kept.lowest_reads = [None, kept.lowest_reads[0]];
         }
+        kept.drop_passed(end_bytes);
         drop(kept);
         self.budget.add(self, id);
     }
@@ -174,7 +188,7 @@ impl TailCache {
     /// among them. None if `from` is not in the cache.
     pub(crate) fn read(&self, from: Offset, max_bytes: usize, bound: Offset) -> Option<ReadChunk> {
         let mut kept = self.kept.lock();
-        kept.has_readers_until = self.budget.added_bytes.load(Ordering::Relaxed) + self.budget.bytes.bytes_max() as u64;
+        kept.lowest_reads[0] = Some(kept.lowest_reads[0].map_or(from, |lowest| lowest.min(from)));
         let groups = &kept.groups;
         if groups.front()?.batches[0].header().base_offset > from {
             return None;
@@ -284,18 +298,26 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_keeps_more_than_its_newest_groups_only_while_it_is_read() {
-        let budget = Arc::new(TailCacheBudget::new(1 << 20));
-        let (tail, size) = (Arc::new(TailCache::new(budget.clone())), memory_bytes(&[batch(0, 60)]));
-        let (few, all, mut offsets) = (UNREAD_BYTES_MAX as usize / size + 1, (1 << 20) / size, (0..).step_by(60));
-        let mut kept_after = |count| {
-            offsets.by_ref().take(count).for_each(|offset| tail.push(vec![batch(offset, 60)], Vec::new()));
-            budget.used_bytes() / size
+    fn a_partition_keeps_its_newest_groups_and_what_a_recent_reader_has_not_passed() {
+        let budget = Arc::new(TailCacheBudget::new(64 << 20));
+        let (tail, size) = (Arc::new(TailCache::new(budget.clone())), memory_bytes(&[batch(0, 60)]) as u64);
+        let (newest, period, mut offsets) = (NEWEST_BYTES / size + 1, PERIOD_BYTES / size, (0..).step_by(60));
+        // Each reader is so many groups behind the end.
+        let mut kept_after = |count: u64, lags: &[u64]| {
+            for offset in offsets.by_ref().take(count as usize) {
+                tail.push(vec![batch(offset, 60)], Vec::new());
+                for lag in lags {
+                    tail.read(Offset(offset.saturating_sub(60 * lag)), 1, Offset(u64::MAX));
+                }
+            }
+            budget.used_bytes() as u64 / size
         };
-        assert_eq!(kept_after(all), few);
-        assert_eq!(bases(tail.read(Offset(0), 1, Offset(9))), [0_u64; 0]);
-        assert_eq!(kept_after(all), all, "also a read that finds nothing counts");
-        assert_eq!(kept_after(2), few, "a whole budget has passed without a read");
+        assert_eq!(kept_after(period, &[]), newest);
+        let kept = kept_after(5 * period, &[0]);
+        assert!((period..=2 * period + 2).contains(&kept), "{kept} for a reader at the end");
+        let kept = kept_after(6 * period, &[0, 3 * period]);
+        assert!((4 * period..=5 * period + 2).contains(&kept), "{kept}, although its first reads found nothing");
+        assert_eq!(kept_after(2 * period + 2, &[]), newest, "two periods have passed without a read");
     }
 
     #[test]
