@@ -1,7 +1,7 @@
 //! The program's allocator with glibc: `malloc`, with a cache of large blocks, and a thread that returns free memory.
 //!
-//! glibc has an arena for each thread, and reuses a free block only within its arena. So the memory of a burst of large requests
-//! would stay with the process, once for each thread. Therefore the largest blocks are mapped separately. But new memory costs a page
+//! glibc spreads the threads over arenas, and reuses a free block only within its arena. So the memory of a burst of large requests
+//! would stay with the process, once for each arena. Therefore the largest blocks are mapped separately. But new memory costs a page
 //! fault for each 4 KiB, which is more than all other work of a read. So all threads share a few free blocks.
 
 #![expect(unsafe_code, reason = "an allocator has no safe interface")]
@@ -19,6 +19,9 @@ use levada_model::limits::FREE_BLOCKS_BYTES_MAX;
 const LARGE_BYTES_MIN: usize = 128 << 10;
 /// Each block of at least this size is mapped separately. The buffers of zstd are mostly smaller: C code does not use the cache.
 const MAPPED_BYTES_MIN: i32 = 1 << 20;
+/// Most arenas for each core. An arena keeps up to twice [`MAPPED_BYTES_MIN`] of free memory at its end, which `malloc_trim` does not
+/// return. With glibc's own limit of eight, the memory of a broker grows for hours, until each arena has served a burst.
+const ARENAS_A_CORE_MAX: i32 = 2;
 /// Most blocks in the cache.
 const BLOCKS_MAX: usize = 64;
 /// Largest block that the cache keeps.
@@ -35,11 +38,13 @@ static ALLOCATOR: Allocator = Allocator::new(0);
 
 /// Sets the allocator up for a broker. It must be called before the program starts another thread.
 pub(crate) fn prepare_for_broker() -> io::Result<()> {
+    let cores = thread::available_parallelism().ok().and_then(|cores| i32::try_from(cores.get()).ok());
     // SAFETY: mallopt takes two numbers and no pointer, and no other thread runs. It ignores a value that it does not support.
     unsafe {
         libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
         // The ratio that glibc itself uses. The fixed default would request memory from the system for every few small blocks.
         libc::mallopt(libc::M_TRIM_THRESHOLD, 2 * MAPPED_BYTES_MIN);
+        libc::mallopt(libc::M_ARENA_MAX, ARENAS_A_CORE_MAX * cores.unwrap_or(1));
     }
     ALLOCATOR.cache().bytes_max = FREE_BLOCKS_BYTES_MAX;
     thread::Builder::new().name("levada-memory".to_owned()).spawn(return_free_memory).map(drop)
