@@ -5,7 +5,6 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs::File, os::unix::fs::FileExt, sync::Arc};
 
 use axum::Router;
@@ -67,8 +66,15 @@ struct Records<'a> {
 
 struct Sink {
     file: File,
-    end: AtomicU64,
-    lock: Mutex<()>,
+    end: Mutex<u64>,
+}
+
+impl Sink {
+    fn append(&self, bytes: &[u8]) {
+        let mut end = self.end.lock().expect("no panic");
+        self.file.write_all_at(bytes, *end).expect("the disk takes it");
+        *end += bytes.len() as u64;
+    }
 }
 
 /// Deserializes the body into the records' struct with raw values, and responds.
@@ -82,12 +88,16 @@ async fn json(body: Bytes) -> impl IntoResponse {
     }
 }
 
+/// Also writes the body to the end of a file, as any broker must before it responds.
+async fn stored_json(State(sink): State<Arc<Sink>>, body: Bytes) -> impl IntoResponse {
+    sink.append(&body);
+    json(body).await
+}
+
 /// Reads the body, takes its CRC-32C, writes it to the end of a file, and responds.
 async fn batches(State(sink): State<Arc<Sink>>, body: Bytes) -> impl IntoResponse {
     let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &body);
-    let _one = sink.lock.lock().expect("no panic");
-    let end = sink.end.fetch_add(body.len() as u64, Ordering::Relaxed);
-    sink.file.write_all_at(&body, end).expect("the disk takes it");
+    sink.append(&body);
     format!("{{\"crc\":{crc}}}")
 }
 
@@ -102,9 +112,10 @@ async fn repeat(upgrade: WebSocketUpgrade) -> impl IntoResponse {
 /// The bare server over a directory: `out` in it is what `GET /out` sends.
 fn router(dir: PathBuf) -> Router {
     let file = File::options().create(true).truncate(true).read(true).write(true).open(dir.join("in")).expect("a file");
-    let sink = Arc::new(Sink { file, end: AtomicU64::new(0), lock: Mutex::new(()) });
+    let sink = Arc::new(Sink { file, end: Mutex::new(0) });
     Router::new()
         .route("/json", post(json))
+        .route("/stored-json", post(stored_json))
         .route("/batches", post(batches))
         .route("/ws", get(repeat))
         .route_service("/out", ServeFile::new(dir.join("out")))

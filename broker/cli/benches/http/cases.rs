@@ -150,6 +150,19 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
         &format!("bare server {b:.0} µs"),
         ratio,
     );
+    let stored = [request("POST", "/stored-json", &[JSON], &body)];
+    let (a, b, ratio, cpu) = by_turns(
+        setting,
+        || load::run(&bare, &stored, 16, setting.duration),
+        || load::run(&bare, &theirs, 16, setting.duration),
+        Measurement::rate,
+    );
+    table::row(
+        "the bare server if it also appends the body to a file, 16 connections",
+        &format!("{a:.0} requests/s, {:.1} µs CPU", cpu[0]),
+        &format!("bare server {b:.0} requests/s, {:.1} µs CPU", cpu[1]),
+        ratio,
+    );
 }
 
 /// A hundred JSON records a request: `page-cache` against the bare server and plain writes, `fsync` against `page-cache`.
