@@ -1,12 +1,11 @@
 //! The tail cache: recent batches in memory, so that readers at the end of a log read no file. All partitions share one budget.
-//! When it is exceeded, the oldest group of any partition is dropped. Besides its newest groups, a partition keeps only what
-//! a recent reader has not passed. So it leaves the budget to others, and its appends reuse memory that is still in the CPU's cache.
+//! When it is exceeded, the oldest group of any partition is dropped. Each write also drops the partition's older groups
+//! below the start of all recent reads. So it leaves the budget to others, and its appends reuse memory instead of mapping new pages.
 //!
 //! A group has the batches of one write. It is kept and dropped as a whole, because its batches may be slices of one request
 //! body, and a single slice would keep the whole body in memory.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use levada_log::{AbortedTransaction, Batch, ReadChunk};
@@ -19,7 +18,7 @@ const BATCH_OVERHEAD_BYTES: usize = size_of::<Batch>() + 96;
 /// The same for a group: its entries in two lists, which may be half empty.
 const GROUP_OVERHEAD_BYTES: usize = 2 * (size_of::<Group>() + size_of::<(Weak<TailCache>, u64)>());
 
-/// What a partition keeps for readers that it does not know yet, besides its oldest group.
+/// What a partition keeps even without a recent read, besides its oldest group.
 const NEWEST_BYTES: u64 = 256 << 10;
 /// A period ends each time that a partition has appended so much. A read is recent in its own period and in the next one.
 const PERIOD_BYTES: u64 = 2 << 20;
@@ -31,7 +30,6 @@ const ORDER_MIN: usize = 1 << 10;
 #[derive(Debug)]
 pub(crate) struct TailCacheBudget {
     bytes: ByteBudget,
-    next_id: AtomicU64,
     order: Mutex<Order>,
 }
 
@@ -55,7 +53,7 @@ impl Order {
 impl TailCacheBudget {
     pub(crate) fn new(bytes_max: usize) -> Self {
         let order = Mutex::new(Order { groups: VecDeque::new(), prune_at: ORDER_MIN });
-        Self { bytes: ByteBudget::new(bytes_max, 0), next_id: AtomicU64::new(0), order }
+        Self { bytes: ByteBudget::new(bytes_max, 0), order }
     }
 
     /// The memory of all tail caches.
@@ -90,16 +88,18 @@ struct Kept {
     groups: VecDeque<Group>,
     /// In the order of their markers. It has all that ended after the first batch.
     aborted: VecDeque<AbortedTransaction>,
+    /// The memory of all groups that were ever added.
+    added_bytes: u64,
     /// The lowest offset at which a read has begun: in this period, and in the one before.
     lowest_reads: [Option<Offset>; 2],
 }
 
 impl Kept {
-    /// Drops the groups that are not among the newest, and that all recent reads have passed.
-    fn drop_passed(&mut self, end_bytes: u64) {
+    /// Drops the groups that are not among the newest, and lie below the start of all recent reads.
+    fn drop_passed(&mut self) {
         let lowest = self.lowest_reads.into_iter().flatten().min();
         while let Some(oldest) = self.groups.front()
-            && end_bytes - oldest.end_bytes > NEWEST_BYTES
+            && self.added_bytes - oldest.id > NEWEST_BYTES
             && lowest.is_none_or(|lowest| oldest.next_offset() <= lowest)
         {
             self.groups.pop_front();
@@ -136,11 +136,9 @@ impl Kept {
 
 #[derive(Debug)]
 struct Group {
-    /// A later group has a higher one.
+    /// The bytes that were added to its cache up to its end.
     id: u64,
     batches: Box<[Batch]>,
-    /// The bytes that were added to its own cache up to its end.
-    end_bytes: u64,
     /// Its part of the budget, until it is dropped.
     _memory: HeldBytes,
 }
@@ -171,15 +169,14 @@ impl TailCache {
         let mut memory = self.budget.bytes.join();
         // If this exceeds the budget, older groups are dropped below.
         let _fits = memory.set(size_bytes);
-        let id = self.budget.next_id.fetch_add(1, Ordering::Relaxed);
-        let start_bytes = kept.groups.back().map_or(0, |last| last.end_bytes);
-        let end_bytes = start_bytes + size_bytes as u64;
-        kept.groups.push_back(Group { id, batches, end_bytes, _memory: memory });
-        kept.aborted.extend(aborted);
-        if start_bytes / PERIOD_BYTES < end_bytes / PERIOD_BYTES {
+        let id = kept.added_bytes + size_bytes as u64;
+        if kept.added_bytes / PERIOD_BYTES < id / PERIOD_BYTES {
             kept.lowest_reads = [None, kept.lowest_reads[0]];
         }
-        kept.drop_passed(end_bytes);
+        kept.added_bytes = id;
+        kept.groups.push_back(Group { id, batches, _memory: memory });
+        kept.aborted.extend(aborted);
+        kept.drop_passed();
         drop(kept);
         self.budget.add(self, id);
     }
@@ -298,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_keeps_its_newest_groups_and_what_a_recent_reader_has_not_passed() {
+    fn a_partition_keeps_its_newest_groups_and_all_from_the_start_of_a_recent_read() {
         let budget = Arc::new(TailCacheBudget::new(64 << 20));
         let (tail, size) = (Arc::new(TailCache::new(budget.clone())), memory_bytes(&[batch(0, 60)]) as u64);
         let (newest, period, mut offsets) = (NEWEST_BYTES / size + 1, PERIOD_BYTES / size, (0..).step_by(60));
