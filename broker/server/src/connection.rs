@@ -192,16 +192,18 @@ impl Acceptor {
         let mut connection = pin!(self.http.serve_connection(io, service).with_upgrades());
         let mut is_draining = false;
         loop {
-            // The set gives it a waker of its own. Otherwise each request would poll it, which takes locks of all connections.
-            let mut closing = FuturesUnordered::from_iter([self.until_closing(&activity, &mut check, is_draining)]);
+            // The set polls its future only after that was woken. Otherwise each request would take locks that all connections share.
+            let mut watcher = FuturesUnordered::from_iter([self.until_closing(&activity, &mut check, is_draining)]);
             tokio::select! {
                 done = connection.as_mut() => return Ok(done?),
-                closing = closing.select_next_some() => match closing {
+                closing = watcher.select_next_some() => match closing {
                     Closing::Now => return Ok(()),
-                    Closing::AfterResponse => connection.as_mut().graceful_shutdown(),
+                    Closing::AfterResponse => {
+                        is_draining = true;
+                        connection.as_mut().graceful_shutdown();
+                    }
                 }
             }
-            is_draining = true;
         }
     }
 
@@ -214,7 +216,7 @@ impl Acceptor {
         }
     }
 
-    /// Returns when a connection has to close. If it `is_draining` already, only when it must not finish its response.
+    /// Returns when a connection has to close. If it `is_draining`, the result is always [`Closing::Now`].
     async fn until_closing(&self, activity: &Activity, check: &mut Interval, is_draining: bool) -> Closing {
         let mut phase = self.phase.clone();
         let awaited = if is_draining { Phase::Aborting } else { Phase::Draining };

@@ -64,7 +64,7 @@ impl HeadRules {
         matches!((origins.next(), origins.next()), (Some(origin), None) if self.origins.contains(origin))
     }
 
-    /// Checks a head that came to the address `local` of this machine.
+    /// Checks a head that came to the canonical address `local` of this machine.
     ///
     /// # Errors
     /// Why the request is rejected.

@@ -58,7 +58,7 @@ impl Params {
 
     /// The text of `name`, if it is there.
     pub(crate) fn text(&mut self, name: &'static str) -> Option<String> {
-        // Then no error needs the known names.
+        // With no parameter left, `finish` cannot fail and needs no names.
         if self.left.is_empty() {
             return None;
         }
