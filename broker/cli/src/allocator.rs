@@ -11,7 +11,7 @@ use std::mem::ManuallyDrop;
 use std::ptr::{self, NonNull};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use std::{io, thread};
+use std::{env, io, thread};
 
 use levada_model::limits::FREE_BLOCKS_BYTES_MAX;
 
@@ -20,7 +20,7 @@ const LARGE_BYTES_MIN: usize = 128 << 10;
 /// Each block of at least this size is mapped separately. The buffers of zstd are mostly smaller: C code does not use the cache.
 const MAPPED_BYTES_MIN: i32 = 1 << 20;
 /// Most arenas for each core. An arena keeps up to twice [`MAPPED_BYTES_MIN`] of free memory at its end, which `malloc_trim` does not
-/// return. With glibc's own limit of eight, the memory of a broker grows for hours, until each arena has served a burst.
+/// return. With glibc's own limit of eight, the memory of a broker grows slowly, until each arena has served a burst.
 const ARENAS_A_CORE_MAX: i32 = 2;
 /// Most blocks in the cache.
 const BLOCKS_MAX: usize = 64;
@@ -44,7 +44,9 @@ pub(crate) fn prepare_for_broker() -> io::Result<()> {
         libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
         // The ratio that glibc itself uses. The fixed default would request memory from the system for every few small blocks.
         libc::mallopt(libc::M_TRIM_THRESHOLD, 2 * MAPPED_BYTES_MIN);
-        libc::mallopt(libc::M_ARENA_MAX, ARENAS_A_CORE_MAX * cores.unwrap_or(1));
+        if env::var_os("MALLOC_ARENA_MAX").is_none() {
+            libc::mallopt(libc::M_ARENA_MAX, ARENAS_A_CORE_MAX * cores.unwrap_or(1));
+        }
     }
     ALLOCATOR.cache().bytes_max = FREE_BLOCKS_BYTES_MAX;
     thread::Builder::new().name("levada-memory".to_owned()).spawn(return_free_memory).map(drop)
