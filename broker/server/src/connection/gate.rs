@@ -255,8 +255,12 @@ mod tests {
             ("192.0.2.2", false, "/v1/topics", true),
             ("::ffff:127.0.0.1", false, "/v1/topics", true),
         ] {
-            let client = Client::new(address.parse().expect("an address"), [192, 0, 2, 2].into(), is_tls, None);
-            assert_eq!(client.may_speak(path), expected, "{address} {is_tls} {path}");
+            // A listener for both IP versions reports the second form.
+            for local in ["192.0.2.2", "::ffff:192.0.2.2"] {
+                let [from, to] = [address, local].map(|text| text.parse().expect("an address"));
+                let client = Client::new(from, to, is_tls, None);
+                assert_eq!(client.may_speak(path), expected, "{address} {local} {is_tls} {path}");
+            }
         }
     }
 }
