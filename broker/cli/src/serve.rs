@@ -46,7 +46,7 @@ const DEMO_KAFKA_ADDRESS: &str = "127.0.0.1:9092";
 You can set each option in three places. The first that has it counts: the flag, the environment variable, the file of --config. \
 The file is TOML and uses the names of the flags, e.g. max-body-bytes = 1048576.
 
-SIGTERM, SIGINT (Ctrl-C) and SIGHUP shut the broker down: it gives its leaderships to other nodes and finishes running requests first. A \
+SIGTERM, SIGINT (Ctrl-C) and SIGHUP shut the broker down: it gives its leaderships to other nodes and responds to running requests first. A \
 second signal stops it at once. In both cases no acknowledged record is lost.")]
 pub(crate) struct ServeCommand {
     /// Read options from this TOML file.
