@@ -1,6 +1,6 @@
 //! The tail cache: recent batches in memory, so that readers at the end of a log read no file. All partitions share one budget.
-//! When it is exceeded, the oldest group of any partition is dropped. Each write also drops the partition's older groups
-//! below the start of all recent reads. So it leaves the budget to others, and its appends reuse memory instead of mapping new pages.
+//! When it is exceeded, the oldest group of any partition is dropped. Besides its newest groups, a partition keeps only those
+//! from the start of a recent read on. So it leaves the budget to others, and its appends reuse memory instead of mapping new pages.
 //!
 //! A group has the batches of one write. It is kept and dropped as a whole, because its batches may be slices of one request
 //! body, and a single slice would keep the whole body in memory.
