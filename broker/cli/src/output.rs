@@ -9,7 +9,7 @@ use std::fmt::Display;
 use std::io::{self, BufWriter, IsTerminal as _, StdoutLock, Write as _};
 
 use clap::ValueEnum;
-use jiff::Timestamp;
+use levada_model::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -186,7 +186,7 @@ pub(crate) fn plain(value: &Value) -> String {
 
 /// A time in milliseconds since 1970 as RFC 3339 (UTC). A time outside the calendar stays a number.
 pub(crate) fn time_text(ms: i64) -> String {
-    Timestamp::from_millisecond(ms).map_or_else(|_| ms.to_string(), |time| format!("{time:.3}"))
+    Timestamp(ms).to_iso()
 }
 
 #[cfg(test)]

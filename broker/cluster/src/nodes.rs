@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub const FIRST_NODE: NodeId = NodeId(1);
 
 /// Says which commands and peer calls this version knows. A version that adds one raises it.
-pub const FEATURE_LEVEL: u32 = 8;
+pub const FEATURE_LEVEL: u32 = 9;
 
 /// From this feature level on, a node may ask a leader to become [final](crate::Leader::is_final).
 pub const EPOCH_START_LEVEL: u32 = 2;

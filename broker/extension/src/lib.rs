@@ -7,7 +7,6 @@ mod aggregator;
 mod assignor;
 mod call;
 pub mod conformance;
-mod json;
 mod layout;
 mod module;
 mod partitioner;
@@ -23,11 +22,11 @@ pub use call::{
     CallBatch, CallHeader, CallRecord, CallRecords, CallSection, Fields, MalformedRecord, ModuleCallError, Moment,
     SectionWriter, StopCause,
 };
-pub use json::{JsonPointer, JsonPointerError, JsonPointers, is_json_number};
 pub use layout::{
     JsonFormError, KeyRecord, Keys, LAYOUT_VERSION, ModuleResultError, ModuleResultLimits, check_verdicts,
     decode_accumulators, decode_json_verdicts, decode_values, decode_verdicts, encode_json,
 };
+pub use levada_model::json::{JsonPointer, JsonPointerError, JsonPointers};
 pub use module::{
     HostUsage, LogLevel, LogLine, LogPage, ModuleBusy, ModuleConfigError, ModuleDescription, ModuleDigest,
     ModuleDigestError, ModuleHost, ModuleJob, ModuleLoadError, ModuleStats, ModuleVersion, ModuleWork, ModuleWorld,
@@ -35,5 +34,5 @@ pub use module::{
 pub use partitioner::{Murmur2, Partitioner, PartitionerError, check_partitions, murmur2, partition_of_key};
 pub use transform::{
     EmittedRecord, JsonFilter, JsonMap, JsonMapError, JsonTest, MappedValue, OutputRoom, Part, Transform, Verdict,
-    Verdicts, check_outputs,
+    Verdicts, check_outputs, is_json_number,
 };

@@ -9,7 +9,7 @@ use levada_model::{Header, Record, Timestamp};
 
 use crate::{CallBatch, ModuleCallError};
 
-pub use json_filter::JsonFilter;
+pub use json_filter::{JsonFilter, is_json_number};
 pub use json_map::{JsonMap, JsonMapError, MappedValue};
 pub use levada_model::JsonTest;
 pub use outputs::{OutputRoom, check_outputs};

@@ -1,4 +1,5 @@
-//! The types that all crates share: names, ids, offsets, records, topic configuration, limits and the clock.
+//! The types that all crates share: names, ids, offsets, records, topic configuration, limits and the clock. Also the readers of
+//! times, numbers, JSON and CSV, so that a value has one meaning at every door.
 //!
 //! Not here: I/O, async code, wire types, and the behaviour of single components.
 
@@ -9,8 +10,10 @@ mod budget;
 mod clock;
 mod cluster_error;
 mod config;
+pub mod csv;
 pub mod dead_letter;
 mod ids;
+pub mod json;
 mod json_test;
 mod kafka_settings;
 pub mod limits;
@@ -20,8 +23,10 @@ mod permission;
 mod principal;
 mod rate;
 mod record;
+mod scalar;
 mod shared_map;
 mod table_schema;
+mod text;
 mod time;
 mod transaction;
 mod vital;
@@ -49,8 +54,10 @@ pub use permission::{DenialCause, Denied, Operation, Resource, ResourceKind};
 pub use principal::{CredentialId, CredentialIdError, Login, Principal, RequestSource};
 pub use rate::{Rate, RateMeter};
 pub use record::{Header, Record};
+pub use scalar::{IntegerError, Number, parse_boolean, parse_integer};
 pub use shared_map::{SharedEntries, SharedMap};
 pub use table_schema::{ColumnType, SchemaError, TableColumn, TableSchema};
-pub use time::{TimeCause, TimeError, TimeUnit, parse_date, parse_time};
+pub use text::{BYTE_ORDER_MARK, Unmarked, is_blank};
+pub use time::{TimeCause, TimeDoubt, TimeError, TimeUnit, parse_date, parse_time, span_text};
 pub use transaction::TransactionOutcome;
 pub use vital::Vital;

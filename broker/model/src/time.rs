@@ -1,16 +1,26 @@
-//! Times as people and programs write them: numbers in a unit, and dates. Not here: the clock.
+//! The one reader of times as people and programs write them: numbers in a unit, and dates. Not here: the clock.
+//!
+//! jiff's own timestamps end on 9999-12-30, and databases write 9999-12-31 for "no end". So this file uses only its civil times.
 
 use std::fmt;
 use std::str::FromStr;
 
-use jiff::civil::{DateTime, Time};
+use jiff::SignedDuration;
+use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::strtime::BrokenDownTime;
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
+use crate::scalar::Digits;
 
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+const NS_PER_MS: i128 = 1_000_000;
+/// The milliseconds of the years 1 to 9999.
+const CALENDAR_MS: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
+/// The digits of a date such as 20260131. A usual time has more in each unit.
+const DATE_DIGITS: usize = 8;
 /// The seconds of the years 1990 to 2099. A number in the wrong unit is far outside of them.
 const USUAL_SECONDS: std::ops::Range<i64> = 631_152_000..4_102_444_800;
 /// Most characters of a text that an error repeats.
@@ -52,6 +62,15 @@ pub enum TimeUnit {
     Nanoseconds,
 }
 
+/// What a number looks like, if it is probably not in the unit in which it is read. It is only a doubt: small times can be meant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeDoubt {
+    /// A time in this unit.
+    Unit(TimeUnit),
+    /// A date such as 20260131.
+    CompactDate,
+}
+
 /// A text that is no time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid time {text:?}: {cause}")]
@@ -65,12 +84,15 @@ pub struct TimeError {
 /// Why a text is no time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeCause {
-    /// Such as `01/02/2026`. `13/02/2026` is rejected too, so that no file is read in part.
+    /// Such as `01/02/2026`.
     #[error("the order of day and month is not known; write the year first, like 2026-01-31")]
     DayOrMonth,
     /// The name of a zone, which can have several meanings.
     #[error("the time zone is not known; write UTC, or an offset like +01:00")]
     Zone,
+    /// A date that is after the year 9999 in UTC.
+    #[error("the time is after the end of the year 9999 in UTC")]
+    Range,
     /// Anything else.
     #[error("expected a date like 2026-01-31 or 2026-01-31T12:00:00Z, or milliseconds since 1970")]
     Spelling,
@@ -87,21 +109,7 @@ impl TimeUnit {
         {
             return Some(Timestamp(ms));
         }
-        let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-        if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
-            return None;
-        }
-        let sign = if whole.starts_with('-') { -1 } else { 1 };
-        let (mut number, mut exponent) = (whole.parse::<i128>().ok()?, i32::from(exponent.parse::<i8>().ok()?));
-        // 18 digits are finer than a nanosecond, also before an exponent of 9.
-        for digit in fraction.bytes().take(18) {
-            number = number.checked_mul(10)?.checked_add(sign * i128::from(digit - b'0'))?;
-            exponent -= 1;
-        }
-        exponent += self.exponent_of_ms();
-        let scale = 10_i128.checked_pow(exponent.unsigned_abs())?;
-        let ms = if exponent < 0 { number.div_euclid(scale) } else { number.checked_mul(scale)? };
+        let (ms, _) = Digits::parse(text)?.scaled(self.exponent_of_ms())?;
         ms.try_into().ok().map(Timestamp)
     }
 
@@ -111,6 +119,17 @@ impl TimeUnit {
     /// If it is neither.
     pub fn parse_time(self, text: &str) -> Result<Timestamp, TimeError> {
         self.parse_number(text.trim()).map_or_else(|| parse_date(text), Ok)
+    }
+
+    /// The same in nanoseconds since 1970.
+    ///
+    /// # Errors
+    /// If it is neither.
+    pub fn parse_nanoseconds(self, text: &str) -> Result<i128, TimeError> {
+        match Digits::parse(text.trim()).and_then(|digits| digits.scaled(self.exponent_of_ms() + 6)) {
+            Some((ns, _)) => Ok(ns),
+            None => read_date(text),
+        }
     }
 
     /// The unit in which a number is a time from 1990 to 2099, if there is one.
@@ -129,8 +148,8 @@ impl TimeUnit {
     }
 
     /// The unit has 10 to this power milliseconds.
-    fn exponent_of_ms(self) -> i32 {
-        3 - 3 * self as i32
+    fn exponent_of_ms(self) -> i64 {
+        3 - 3 * self as i64
     }
 }
 
@@ -149,7 +168,64 @@ impl FromStr for TimeUnit {
     }
 }
 
+impl TimeDoubt {
+    /// The doubt about a number that is read in the `stated` unit, or else as milliseconds. None for other text.
+    ///
+    /// A user who states a unit can mean times near 1970, so then only a finer unit is a doubt.
+    pub fn of(number: &str, stated: Option<TimeUnit>) -> Option<Self> {
+        let unit = stated.unwrap_or_default();
+        let time = unit.parse_number(number);
+        if time.is_some_and(Timestamp::is_usual) {
+            return None;
+        }
+        if number.len() <= DATE_DIGITS {
+            let is_date = stated.is_none() && number.len() == DATE_DIGITS && number.starts_with("20");
+            return (is_date && parse_date(number).is_ok()).then_some(Self::CompactDate);
+        }
+        let mut guess = TimeUnit::guess(number);
+        if guess.is_none() && !time.is_some_and(Timestamp::is_in_calendar) {
+            let mut units = TimeUnit::ALL.into_iter();
+            guess = units.find(|unit| unit.parse_number(number).is_some_and(Timestamp::is_in_calendar));
+        }
+        guess.filter(|guess| stated.is_none() || *guess > unit).map(Self::Unit)
+    }
+
+    /// The same for milliseconds. It is quick for a usual time.
+    pub fn of_ms(ms: i64) -> Option<Self> {
+        if Timestamp(ms).is_usual() { None } else { Self::of(&ms.to_string(), None) }
+    }
+
+    /// The words after "looks like".
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Unit(unit) => unit.name(),
+            Self::CompactDate => "a date",
+        }
+    }
+}
+
 impl Timestamp {
+    /// The time at which clocks with this offset show a date and time, rounded down to a millisecond.
+    pub fn from_civil(time: DateTime, offset: Offset) -> Self {
+        Self(nanoseconds(time, offset).div_euclid(NS_PER_MS) as i64)
+    }
+
+    /// What clocks with this offset show. None beyond the year 9999.
+    pub fn to_civil(self, offset: Offset) -> Option<DateTime> {
+        let ms = self.0.checked_add(i64::from(offset.seconds()) * 1_000)?;
+        EPOCH.checked_add(SignedDuration::from_millis(ms)).ok()
+    }
+
+    /// A text like `2026-01-31T12:00:00.000Z`. Beyond the year 9999 it is the number.
+    pub fn to_iso(self) -> String {
+        self.to_civil(Offset::UTC).map_or_else(|| self.0.to_string(), |time| format!("{time:.3}Z"))
+    }
+
+    /// Whether it is in the years 1 to 9999.
+    pub fn is_in_calendar(self) -> bool {
+        CALENDAR_MS.contains(&self.0)
+    }
+
     /// Whether it is in the years 1990 to 2099.
     pub fn is_usual(self) -> bool {
         USUAL_SECONDS.contains(&(self.0 / 1_000))
@@ -170,36 +246,83 @@ pub fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
 /// # Errors
 /// If the text is no date, or could mean several.
 pub fn parse_date(text: &str) -> Result<Timestamp, TimeError> {
+    read_date(text).map(|ns| Timestamp(ns.div_euclid(NS_PER_MS) as i64))
+}
+
+/// A span of time for a message, such as `840 ms`, `1.5 s` or `10 h 23 min`. From a minute on it has two units, and is rounded up.
+pub fn span_text(ms: u64) -> String {
+    const UNITS: [(u64, &str); 4] = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];
+    for pair in UNITS.windows(2) {
+        let ((large_ms, large), (small_ms, small)) = (pair[0], pair[1]);
+        if ms >= large_ms {
+            let count = ms.div_ceil(small_ms);
+            return match (count / (large_ms / small_ms), count % (large_ms / small_ms)) {
+                (whole, 0) => format!("{whole} {large}"),
+                (whole, rest) => format!("{whole} {large} {rest} {small}"),
+            };
+        }
+    }
+    if ms < 1_000 { format!("{ms} ms") } else { format!("{} s", ms as f64 / 1_000.0) }
+}
+
+/// The nanoseconds since 1970 of a date.
+fn read_date(text: &str) -> Result<i128, TimeError> {
     let text = text.trim();
-    let time = match Pieces::parse(text) {
+    let ns = match Pieces::parse(text) {
         Ok(pieces) => read_iso(&pieces),
         Err(_) => read_dotnet(text).map_or_else(|| read_spelled(text), Ok),
     };
-    time.map_err(|cause| TimeError { text: text.chars().take(SHOWN_CHARS_MAX).collect(), cause })
+    let ns =
+        ns.and_then(|ns| if ns < i128::from(CALENDAR_MS.end) * NS_PER_MS { Ok(ns) } else { Err(TimeCause::Range) });
+    ns.map_err(|cause| TimeError { text: text.chars().take(SHOWN_CHARS_MAX).collect(), cause })
 }
 
-fn read_iso(pieces: &Pieces<'_>) -> Result<Timestamp, TimeCause> {
+fn read_iso(pieces: &Pieces<'_>) -> Result<i128, TimeCause> {
     let offset = pieces.to_numeric_offset().or(pieces.time_zone_annotation().is_none().then_some(Offset::UTC));
-    to_timestamp(pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight())), offset.ok_or(TimeCause::Zone)?)
+    let time = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
+    Ok(nanoseconds(time, offset.ok_or(TimeCause::Zone)?))
 }
 
 /// `/Date(1767225605000)/`, as Windows PowerShell writes a time in JSON. An offset after the number does not change it.
-fn read_dotnet(text: &str) -> Option<Timestamp> {
+fn read_dotnet(text: &str) -> Option<i128> {
     let inner = text.strip_prefix("/Date(")?.strip_suffix(")/")?;
     let end = inner.rfind(['+', '-']).filter(|sign| *sign > 0).unwrap_or(inner.len());
-    inner[..end].parse().ok().map(Timestamp)
+    inner[..end].parse::<i64>().ok().map(|ms| i128::from(ms) * NS_PER_MS)
 }
 
 /// An optional weekday, a date, an optional time, an optional zone.
-fn read_spelled(mut text: &str) -> Result<Timestamp, TimeCause> {
-    let is_year_last = take(&["%d/%d/%y", "%d-%d-%y"], &mut { text }, |_| true).is_some();
+fn read_spelled(mut text: &str) -> Result<i128, TimeCause> {
     take(&["%A", "%a"], &mut text, |_| true);
-    let day = take(DATES, &mut text, |day| day.year() >= Some(1_000));
-    let day = day.ok_or(if is_year_last { TimeCause::DayOrMonth } else { TimeCause::Spelling })?;
+    // A year with fewer than four digits is more likely a day, or lacks its century.
+    let is_year_first = text.get(..4).is_some_and(|year| year.bytes().all(|byte| byte.is_ascii_digit()));
+    let day = take(DATES, &mut text, |day| is_year_first || day.year() >= Some(1_000));
+    let (date, day) = match day {
+        Some(day) => (day.to_date().map_err(|_| TimeCause::Spelling)?, day),
+        None => (take_day_and_month(&mut text)?, BrokenDownTime::default()),
+    };
     text = text.strip_prefix(['T', ':']).unwrap_or(text);
-    let time = take(TIMES, &mut text, |_| true).as_ref().unwrap_or(&day).to_time().map_err(|_| TimeCause::Spelling)?;
-    let date = day.to_date().map_err(|_| TimeCause::Spelling)?;
-    to_timestamp(date.to_datetime(time), read_zone(text)?)
+    let time = take(TIMES, &mut text, |_| true).unwrap_or(day).to_time().map_err(|_| TimeCause::Spelling)?;
+    Ok(nanoseconds(date.to_datetime(time), read_zone(text)?))
+}
+
+/// Takes a date like `1/31/2026` or `31-01-2026`, if only one order of day and month fits, or both give the same date.
+fn take_day_and_month(text: &mut &str) -> Result<Date, TimeCause> {
+    let whole = *text;
+    let [month_first, day_first] = [["%m/%d/%Y", "%m-%d-%Y"], ["%d/%m/%Y", "%d-%m-%Y"]].map(|formats| {
+        let mut rest = whole;
+        let date = take(&formats, &mut rest, |day| day.year() >= Some(1_000))?.to_date().ok()?;
+        *text = rest;
+        Some(date)
+    });
+    match (month_first, day_first) {
+        (Some(one), Some(other)) if one != other => Err(TimeCause::DayOrMonth),
+        (Some(date), _) | (_, Some(date)) => Ok(date),
+        // With a year of two digits, each of the three numbers can be the year.
+        _ if take(&["%d/%d/%y", "%d-%d-%y"], text, |_| true).is_some() && !text.starts_with(char::is_numeric) => {
+            Err(TimeCause::DayOrMonth)
+        }
+        _ => Err(TimeCause::Spelling),
+    }
 }
 
 /// Nothing, `UTC`, or an offset. A name may follow an offset, as in Go and JavaScript.
@@ -223,8 +346,8 @@ fn take(formats: &[&str], text: &mut &str, fits: impl Fn(&BrokenDownTime) -> boo
     Some(fields)
 }
 
-fn to_timestamp(time: DateTime, offset: Offset) -> Result<Timestamp, TimeCause> {
-    Ok(Timestamp(offset.to_timestamp(time).map_err(|_| TimeCause::Spelling)?.as_millisecond()))
+fn nanoseconds(time: DateTime, offset: Offset) -> i128 {
+    (time.duration_since(EPOCH) - SignedDuration::from_secs(offset.seconds().into())).as_nanos()
 }
 
 #[cfg(test)]
@@ -255,6 +378,9 @@ mod tests {
             ("Thu, 01 Jan 2026 00:00:05 GMT", 0),
             ("01/Jan/2026:01:00:05 +0100", 0),
             ("1-Jan-2026", -5_000),
+            ("1/1/2026 12:00:05 AM", 0),
+            ("12/31/2025 23:59", -65_000),
+            ("31-12-2025 23:59", -65_000),
             ("Thursday, January 1, 2026 12:00:05 AM", 0),
             ("Dec 31, 2025 11:59 PM", -65_000),
             ("Thu Jan 01 2026 01:00:05 GMT+0100 (Central European Standard Time)", 0),
@@ -273,7 +399,9 @@ mod tests {
     fn a_text_with_several_meanings_or_none_is_rejected_with_its_cause() {
         let rejected = [
             ("01/02/2026", TimeCause::DayOrMonth),
-            ("13/02/2026 10:00", TimeCause::DayOrMonth),
+            ("12/02/2026 10:00", TimeCause::DayOrMonth),
+            ("13/13/2026", TimeCause::Spelling),
+            ("9999-12-31T23:59:59-05:00", TimeCause::Range),
             ("1/2/26", TimeCause::DayOrMonth),
             ("01-02-2026", TimeCause::DayOrMonth),
             ("2026-01-01 00:00:05 CST", TimeCause::Zone),
@@ -311,5 +439,48 @@ mod tests {
         for none in ["", ".", "1.-5", "1e", "1e400", "99999999999999999999", "0x10", "NaN"] {
             assert_eq!(TimeUnit::Milliseconds.parse_number(none), None, "{none}");
         }
+    }
+
+    #[test]
+    fn the_years_1_to_9999_are_read_and_written() {
+        for (text, ms, iso) in [
+            ("0001-01-01 00:00:00 +0000 UTC", CALENDAR_MS.start, "0001-01-01T00:00:00.000Z"),
+            ("1969-12-31T23:59:59.9995Z", -1, "1969-12-31T23:59:59.999Z"),
+            ("12/31/9999", CALENDAR_MS.end - 86_400_000, "9999-12-31T00:00:00.000Z"),
+            ("9999-12-31 23:59:59.9999999", CALENDAR_MS.end - 1, "9999-12-31T23:59:59.999Z"),
+        ] {
+            assert_eq!(parse_date(text), Ok(Timestamp(ms)), "{text}");
+            assert_eq!(Timestamp(ms).to_iso(), iso);
+        }
+        assert_eq!(Timestamp(i64::MAX).to_iso(), i64::MAX.to_string());
+        assert_eq!(TimeUnit::Milliseconds.parse_nanoseconds("1969-12-31T23:59:59.9995Z"), Ok(-500_000));
+        assert_eq!(TimeUnit::Milliseconds.parse_nanoseconds("-0.5"), Ok(-500_000));
+    }
+
+    #[test]
+    fn a_number_is_doubted_only_if_it_looks_like_something_else() {
+        use TimeUnit::{Microseconds, Nanoseconds, Seconds};
+        for (number, stated, doubt) in [
+            ("1767225605", None, Some(TimeDoubt::Unit(Seconds))),
+            ("1767225605.5", None, Some(TimeDoubt::Unit(Seconds))),
+            ("1767225605000000", None, Some(TimeDoubt::Unit(Microseconds))),
+            ("253402300799000000", None, Some(TimeDoubt::Unit(Microseconds))),
+            ("1767225605000000000", Some(Seconds), Some(TimeDoubt::Unit(Nanoseconds))),
+            ("20260131", None, Some(TimeDoubt::CompactDate)),
+            ("1767225605", Some(Microseconds), None),
+            ("1767225605000", None, None),
+            ("157766400000", None, None),
+            ("253402300799000", None, None),
+            ("5000", None, None),
+            ("1965-03-01T00:00:00Z", None, None),
+        ] {
+            assert_eq!(TimeDoubt::of(number, stated), doubt, "{number} in {stated:?}");
+        }
+    }
+
+    #[test]
+    fn a_span_has_the_units_that_a_person_would_use() {
+        let spans = [840, 1_500, 60_000, 61_001, 37_362_840, 172_799_999].map(span_text);
+        assert_eq!(spans, ["840 ms", "1.5 s", "1 min", "1 min 2 s", "10 h 23 min", "2 d"]);
     }
 }

@@ -11,12 +11,12 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::prelude::BASE64_STANDARD;
 use jiff::civil::Time;
 use jiff::tz::Offset;
+use levada_model::json::Choice;
 use rust_decimal::prelude::ToPrimitive;
 use rust_decimal::{Decimal, RoundingStrategy};
 
 use crate::json;
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
-use crate::syntax::differs_only_by_case;
 use crate::types::Type;
 use crate::value::{Failure, Value, decimal_to_double, double_to_decimal, parse_number};
 
@@ -205,49 +205,6 @@ impl Size {
     }
 }
 
-/// Chooses the member for a name, among those that it is offered. The exact name counts, and of several the last one. Without it,
-/// a name in another case counts, unless there are two such names.
-#[derive(Clone, Default)]
-pub(crate) enum Choice<'a, T> {
-    #[default]
-    Missing,
-    Exact(T),
-    Similar(Cow<'a, str>, T),
-    Ambiguous,
-}
-
-impl<'a, T> Choice<'a, T> {
-    /// Offers a member whose name differs from the wanted one only by case.
-    pub(crate) fn offer_similar(&mut self, name: Cow<'a, str>, value: T) {
-        match self {
-            Self::Similar(known, _) if *known != name => *self = Self::Ambiguous,
-            Self::Missing | Self::Similar(..) => *self = Self::Similar(name, value),
-            Self::Exact(_) | Self::Ambiguous => (),
-        }
-    }
-
-    /// The choice among all members.
-    pub(crate) fn among(members: impl Iterator<Item = (Cow<'a, str>, T)>, wanted: &str, is_exact: bool) -> Self {
-        let mut choice = Self::Missing;
-        for (name, value) in members {
-            if name == wanted {
-                choice = Self::Exact(value);
-            } else if !is_exact && differs_only_by_case(&name, wanted) {
-                choice.offer_similar(name, value);
-            }
-        }
-        choice
-    }
-
-    pub(crate) fn get(&self) -> Result<Option<&T>, Failure> {
-        match self {
-            Self::Missing => Ok(None),
-            Self::Exact(value) | Self::Similar(_, value) => Ok(Some(value)),
-            Self::Ambiguous => Err(Failure::Invalid("two fields differ only by case; write the exact name")),
-        }
-    }
-}
-
 /// The failure for a value that is not of this type.
 pub(crate) fn expected(ty: &Type) -> Failure {
     Failure::Invalid(match ty {
@@ -274,7 +231,7 @@ fn to_struct<'a>(
     let mut size = Size::default();
     let values = fields.iter().map(|(name, ty)| {
         let choice = Choice::among(members.iter().map(|member| (Cow::Borrowed(&*member.0), member)), name, false);
-        let member = choice.get()?;
+        let member = choice.get().map_err(Failure::Invalid)?;
         let value = member.map_or(Ok(Value::Null), |member| member.1.clone().change_type(ty, is_cast))?;
         let same_name = member.filter(|member| member.0 == **name).map(|member| member.0.clone());
         Ok((same_name.unwrap_or_else(|| name.clone().into()), size.add(value)?))

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use levada_model::Timestamp;
 
-use crate::cast::{Choice, expected};
+use crate::cast::expected;
 use crate::error::Span;
 use crate::faults::Faults;
-use crate::json;
+use crate::json::{self, Choice};
 use crate::like::LikePattern;
 use crate::limits::SQL_VALUE_BYTES_MAX;
 use crate::syntax::Operator;
@@ -375,7 +375,10 @@ impl<'a> Arguments<'a, '_> {
 pub(crate) fn member<'a>(object: Value<'a>, name: &str, is_exact: bool) -> Result<Value<'a>, Failure> {
     match object {
         Value::Json(Cow::Borrowed(text)) if text.starts_with('{') => {
-            Ok(Choice::among(json::members(text), name, is_exact).get()?.map_or(Value::Null, |json| Value::json(json)))
+            Ok(Choice::among(json::members(text), name, is_exact)
+                .get()
+                .map_err(Failure::Invalid)?
+                .map_or(Value::Null, |json| Value::json(json)))
         }
         Value::Json(Cow::Owned(text)) => member(Value::json(&text), name, is_exact).map(Value::into_owned),
         _ => Err(Failure::Invalid("expected an object")),

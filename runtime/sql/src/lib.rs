@@ -15,7 +15,6 @@ mod formats;
 #[cfg(test)]
 mod function_tests;
 mod functions;
-mod json;
 mod like;
 pub mod limits;
 mod operators;
@@ -26,6 +25,8 @@ pub mod syntax;
 mod time_pattern;
 mod types;
 mod value;
+
+use levada_model::json;
 
 pub use aggregates::{AggregateFaults, AggregatePlan, GroupState, SqlAggregator};
 pub use error::{Position, Span, SqlError, SqlErrorKind};

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use levada_extension::GroupWindow;
-use levada_model::Record;
+use levada_model::{Record, json};
 use serde::Serialize;
 
 use crate::inline::GroupKey;
@@ -16,20 +16,16 @@ use crate::types::Row;
 #[must_use]
 pub fn group_key<'a>(found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
     if let [one] = found {
-        let json = one.filter(|json| *json != "null")?;
-        return match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
-            Some(text) if text.contains('\\') => serde_json::from_str(json).ok().map(Cow::Owned),
-            text => Some(text.unwrap_or(json).into()),
-        };
+        return json::text((*one)?);
     }
     let mut key = String::from("[");
     for json in found {
         let json = json.filter(|json| *json != "null")?;
         key.extend((key.len() > 1).then_some(','));
         // Producers escape different characters of the same string.
-        match json.starts_with('"') && json.contains('\\') {
-            true => key.push_str(&serde_json::from_str::<serde_json::Value>(json).ok()?.to_string()),
-            false => key.push_str(json),
+        match json::string(json) {
+            Some(Cow::Owned(text)) => key.push_str(&serde_json::Value::from(text).to_string()),
+            _ => key.push_str(json),
         }
     }
     Some((key + "]").into())

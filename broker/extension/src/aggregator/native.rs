@@ -5,10 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde_json::value::RawValue;
+use levada_model::{Number as JsonNumber, json};
 
 use super::{Aggregator, Group, Groups, RangeFold, merge_into_ranges};
-use crate::json::{JsonNumber, between_quotes};
 use crate::{CallBatch, CallRecord, JsonPointer, ModuleCallError};
 
 /// The version of their accumulators.
@@ -277,7 +276,7 @@ impl Fold for Sum {
 
     /// A number beyond the range of doubles is ignored.
     fn of_record(&self, record: &CallRecord<'_>) -> Sums {
-        match record.value.and_then(|value| self.pointer.find(value)).and_then(JsonNumber::parse_with_quotes) {
+        match record.value.and_then(|value| self.pointer.find(value)).and_then(JsonNumber::from_json) {
             Some(JsonNumber::Integer(integers)) => Sums { integers, integer_count: 1, ..Sums::default() },
             Some(JsonNumber::Double(doubles)) if doubles.is_finite() => {
                 Sums { doubles, double_count: 1, ..Sums::default() }
@@ -375,8 +374,7 @@ impl Fold for Extreme {
             return Some(None);
         }
         // Checked as JSON, because it is returned as JSON.
-        let raw: &RawValue = serde_json::from_slice(bytes).ok()?;
-        Number::parse(raw.get()).map(Some)
+        Number::parse(json::check(bytes).ok()?).map(Some)
     }
 
     fn write(&self, state: &Option<Number>, out: &mut Vec<u8>) {
@@ -410,9 +408,10 @@ impl Number {
 
     /// It keeps its digits, unless JSON forbids them, as in `007`.
     fn parse_quoted(json: &str) -> Option<Self> {
-        let (digits, number) = (between_quotes(json)?, JsonNumber::parse_with_quotes(json)?);
+        let digits = json::string(json)?;
+        let number = JsonNumber::from_json(json)?;
         let text = match number {
-            _ if serde_json::from_str::<&RawValue>(digits).is_ok() => digits.to_owned(),
+            _ if json::check(digits.trim().as_bytes()).is_ok() => digits.trim().to_owned(),
             JsonNumber::Integer(integer) => integer.to_string(),
             JsonNumber::Double(double) => serde_json::Value::from(double).to_string(),
         };

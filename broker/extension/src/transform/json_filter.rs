@@ -2,11 +2,11 @@
 
 use std::cmp::Ordering;
 
-use levada_model::JsonTest;
+use levada_model::{JsonTest, Number};
 use serde_json::Value;
 
 use super::{Transform, Verdicts};
-use crate::json::{JsonNumber, JsonPointer, is_json_number};
+use crate::JsonPointer;
 use crate::{CallBatch, ModuleCallError};
 
 /// Keeps records whose JSON value meets all conditions at one path.
@@ -81,6 +81,12 @@ impl Transform for JsonFilter {
     }
 }
 
+/// Whether JSON text is a number that a sum can use: one within the range of doubles, also in quotes.
+#[must_use]
+pub fn is_json_number(json: &str) -> bool {
+    Number::from_json(json).is_some_and(Number::is_finite)
+}
+
 /// Whether the JSON value at the path, if there is one, meets the condition.
 fn holds(test: &JsonTest, found: Option<&str>) -> bool {
     match test {
@@ -109,7 +115,7 @@ fn equals(found: &str, operand: &Value) -> bool {
 /// Compares documents. Numbers are compared by value.
 fn same(a: &Value, b: &Value) -> bool {
     match (a, b) {
-        (Value::Number(a), Value::Number(b)) => JsonNumber::of(a).compare(JsonNumber::of(b)) == Ordering::Equal,
+        (Value::Number(a), Value::Number(b)) => Number::from(a).compare(Number::from(b)) == Ordering::Equal,
         (Value::Array(a), Value::Array(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b)),
         (Value::Object(a), Value::Object(b)) => {
             a.len() == b.len() && a.iter().all(|(name, a)| b.get(name).is_some_and(|b| same(a, b)))
@@ -121,7 +127,7 @@ fn same(a: &Value, b: &Value) -> bool {
 /// The order of two numbers or two texts. Beside a number, a number in quotes is one too.
 fn order(found: &str, operand: &Value) -> Option<Ordering> {
     match operand {
-        Value::Number(operand) => Some(JsonNumber::parse_with_quotes(found)?.compare(JsonNumber::of(operand))),
+        Value::Number(operand) => Some(Number::from_json(found)?.compare(Number::from(operand))),
         Value::String(operand) => Some(text(found)?.as_str().cmp(operand)),
         _ => None,
     }

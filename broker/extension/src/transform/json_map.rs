@@ -3,12 +3,13 @@
 
 use std::fmt;
 
+use levada_model::Unmarked as _;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use thiserror::Error;
 
-use crate::json::{JsonPointer, without_byte_order_mark};
+use crate::JsonPointer;
 
 /// Makes a new JSON value from each input.
 #[derive(Clone, Debug)]
@@ -72,7 +73,7 @@ impl JsonMap {
     /// # Errors
     /// See [`JsonMapError`]. It stops as soon as the new value exceeds `bytes_max`.
     pub fn apply(&self, value: &[u8], bytes_max: usize, missing: &mut Vec<usize>) -> Result<Vec<u8>, JsonMapError> {
-        let value = without_byte_order_mark(value);
+        let value = value.unmarked();
         let input = serde_json::from_slice::<&RawValue>(value).map_err(|_| JsonMapError::NotJson)?;
         let mut root = Node::Text(if self.keeps_all { input.get() } else { "{}" });
         for (index, (target, source)) in self.fields.iter().enumerate() {

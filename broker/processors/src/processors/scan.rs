@@ -11,7 +11,7 @@ use levada_extension::{
     CallBatch, CallRecord, JsonFilter, JsonMap, JsonPointer, JsonPointerError, JsonPointers, MalformedRecord,
 };
 use levada_metadata::{AggregationSpec, KeyPointers, ProcessorSpec, ProcessorStep};
-use levada_model::{JsonTest, TimeUnit, Timestamp, limits};
+use levada_model::{JsonTest, TimeUnit, Timestamp, json, limits};
 use levada_streams::{TIME_MS_MAX, group_key};
 
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
@@ -159,7 +159,8 @@ impl Scan {
     fn time_of(&self, record: &CallRecord<'_>, found: &[Option<&str>], judged: &mut BatchOutcome) -> Option<Timestamp> {
         let at = self.time.filter(|_| record.value.is_some() || !self.keeps_tombstones);
         let Some(at) = at else { return Some(record.timestamp) };
-        let time = found[at].and_then(|json| parse_time(json, self.time_unit.unwrap_or_default()));
+        let time =
+            found[at].and_then(json::text).and_then(|text| self.time_unit.unwrap_or_default().parse_time(&text).ok());
         match (time, found[at]) {
             (Some(time), _) if time.is_usual() => (),
             (Some(_), Some(json)) => self.check_unit(record, at, json, judged),
@@ -307,12 +308,4 @@ fn shared(key: Cow<'_, str>, output: &Output) -> Bytes {
 fn range_in(value: &[u8], part: &str) -> Range<usize> {
     let start = part.as_ptr().addr() - value.as_ptr().addr();
     start..start + part.len()
-}
-
-/// The time in JSON text: a number in a unit, also in quotes, or a date.
-fn parse_time(json: &str, unit: TimeUnit) -> Option<Timestamp> {
-    match json.starts_with('"') {
-        true => unit.parse_time(&group_key(&[Some(json)])?).ok(),
-        false => unit.parse_number(json),
-    }
 }

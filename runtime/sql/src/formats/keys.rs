@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use levada_api::{KeyFormatWord, RowFormat};
 
 use super::{delimited, delimiter, invalid, kafka};
-use crate::cast::{Choice, expected};
+use crate::cast::expected;
 use crate::error::SqlError;
 use crate::faults::excerpt;
-use crate::json;
+use crate::json::{self, Choice};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -127,7 +127,11 @@ impl KeyLayout {
         let text = self.connect_payload(text).unwrap_or(text);
         for (name, ty) in &self.columns {
             let takes_object = matches!(ty, Type::Json | Type::Map(_) | Type::Struct(_));
-            let member = match Choice::among(json::members(text), name, false).get().map_err(describe)? {
+            let member = match Choice::among(json::members(text), name, false)
+                .get()
+                .map_err(Failure::Invalid)
+                .map_err(describe)?
+            {
                 _ if self.columns.len() == 1 && (!text.starts_with('{') || (takes_object && *ty != Type::Json)) => text,
                 Some(member) => member,
                 None if self.columns.len() == 1 && takes_object => text,

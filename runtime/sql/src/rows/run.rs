@@ -11,12 +11,12 @@ use levada_model::{Offset, TimeUnit, Timestamp};
 use super::fields::Found;
 use super::outcome::{Draft, Outputs, RowOutcome, RowRejection};
 use super::program::{GroupEnd, KeyEnd, Load, Operation, Place, RowProgram, Spread, ValueEnd, write_value};
-use crate::cast::{Choice, expected};
+use crate::cast::expected;
 use crate::expression::Bound;
 use crate::faults::{Faults, excerpt};
 use crate::formats::delimited::{self, Cell};
 use crate::formats::{ValueLayout, kafka, read_window, write_text_key};
-use crate::json;
+use crate::json::{self, Choice};
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
 use crate::types::Type;
 use crate::value::{Failure, Value};
@@ -228,9 +228,10 @@ impl<'a> Run<'a> {
 
     fn load(&self, Load { place, ty, .. }: &Load) -> Result<Value<'a>, Failure> {
         match place {
-            Place::Member(index) => {
-                self.found[*index].get()?.map_or(Ok(Value::Null), |json| Value::from_json(json, ty))
-            }
+            Place::Member(index) => self.found[*index]
+                .get()
+                .map_err(Failure::Invalid)?
+                .map_or(Ok(Value::Null), |json| Value::from_json(json, ty)),
             Place::Cell(index) => delimited::read(&self.cells[*index], ty),
             Place::KafkaValue => kafka::read(self.input.value.unwrap_or_default(), ty),
             Place::JsonValue => Value::from_json(self.json, ty),
@@ -275,7 +276,7 @@ impl<'a> Run<'a> {
             let object = if let Value::Json(text) = &self.slots[spread.slot] { text } else { "" };
             json::members(object).map(|(name, value)| (Cow::Borrowed(&*spread.prefix) + name, value))
         });
-        match Choice::among(members, name, is_exact).get() {
+        match Choice::among(members, name, is_exact).get().map_err(Failure::Invalid) {
             Ok(found) => found.map_or(Value::Null, |json| Value::json(json).into_owned()),
             Err(failure) => {
                 self.faults.fail(name, failure, &Value::Null);

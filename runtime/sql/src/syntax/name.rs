@@ -3,6 +3,7 @@
 use std::fmt;
 
 use levada_api::echo;
+pub use levada_model::json::differs_only_by_case;
 
 use super::lexer::is_word;
 use crate::error::{Span, SqlError};
@@ -130,15 +131,6 @@ impl fmt::Display for Name {
             f.write_str(&self.text)
         }
     }
-}
-
-/// Whether two names are equal in lower case.
-#[must_use]
-pub fn differs_only_by_case(a: &str, b: &str) -> bool {
-    if a.is_ascii() && b.is_ascii() {
-        return a.eq_ignore_ascii_case(b);
-    }
-    a.chars().flat_map(char::to_lowercase).eq(b.chars().flat_map(char::to_lowercase))
 }
 
 pub(super) fn is_reserved(word: &str) -> bool {

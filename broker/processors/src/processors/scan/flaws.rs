@@ -3,51 +3,40 @@
 use std::collections::BTreeMap;
 
 use levada_extension::{CallRecord, JsonPointer};
-use levada_model::{TimeUnit, Timestamp, parse_date};
-use levada_streams::group_key;
+use levada_model::{TimeDoubt, Timestamp, json};
 use serde::de::IgnoredAny;
 
 use super::{KeyFields, Scan};
 use crate::processors::findings::{WarningRule, excerpt};
 use crate::processors::outcome::{BatchOutcome, Flaw, FlawKind};
 
-/// The digits of a date such as 20260131. A usual time has more in each unit.
-const DATE_DIGITS: usize = 8;
-
 impl Scan {
     /// Skips a record without a time.
     pub(super) fn skip_time(&self, record: &CallRecord<'_>, at: usize, found: Option<&str>, judged: &mut BatchOutcome) {
         let pointer = self.pointers.get(at);
         judged.skip(FlawKind::NoTime, record.offset, || {
-            let detail = match group_key(&[found]).map(|text| self.time_unit.unwrap_or_default().parse_time(&text)) {
-                Some(Err(error)) => error.to_string(),
-                _ => describe_field(pointer, record.value),
-            };
+            let detail =
+                match found.and_then(json::text).map(|text| self.time_unit.unwrap_or_default().parse_time(&text)) {
+                    Some(Err(error)) => error.to_string(),
+                    _ => describe_field(pointer, record.value),
+                };
             Flaw::new(format!("skipped, because timestamp finds no time at {pointer}"), detail)
         });
     }
 
     /// Notes a time whose number is probably in another unit. It is used as the document says: small times can be meant.
     pub(super) fn check_unit(&self, record: &CallRecord<'_>, at: usize, json: &str, judged: &mut BatchOutcome) {
-        let digits = json.trim_matches('"');
-        if digits.len() == DATE_DIGITS && self.time_unit.is_none() && is_compact_date(digits) {
-            return judged.note(FlawKind::CompactDate, record.offset, || {
-                let pointer = self.pointers.get(at);
-                let cause = format!(
-                    "with a time at {pointer} that is read as milliseconds, but looks like a date: write it like 2026-01-31"
-                );
-                Flaw::new(cause, describe_field(pointer, record.value))
-            });
-        }
-        let Some(guess) = Some(digits).filter(|it| it.len() > DATE_DIGITS).and_then(TimeUnit::guess) else { return };
-        if self.time_unit.is_some_and(|unit| guess <= unit) {
-            return;
-        }
-        judged.note(FlawKind::OtherUnit, record.offset, || {
-            let (pointer, unit, name) = (self.pointers.get(at), self.time_unit.unwrap_or_default().name(), guess.name());
-            let cause = format!(
-                r#"with a time at {pointer} that is read as {unit}, but looks like {name}: set "unit":"{guess}" in timestamp"#
-            );
+        let Some(doubt) = json::text(json).and_then(|text| TimeDoubt::of(text.trim(), self.time_unit)) else { return };
+        let kind = if doubt == TimeDoubt::CompactDate { FlawKind::CompactDate } else { FlawKind::OtherUnit };
+        judged.note(kind, record.offset, || {
+            let remedy = match doubt {
+                TimeDoubt::Unit(unit) => format!(r#"set "unit":"{unit}" in timestamp"#),
+                TimeDoubt::CompactDate => "write it like 2026-01-31".to_owned(),
+            };
+            let pointer = self.pointers.get(at);
+            let unit = self.time_unit.unwrap_or_default().name();
+            let cause =
+                format!("with a time at {pointer} that is read as {unit}, but looks like {}: {remedy}", doubt.name());
             Flaw::new(cause, describe_field(pointer, record.value))
         });
     }
@@ -146,9 +135,4 @@ pub(in crate::processors) fn describe_field(pointer: &JsonPointer, document: Opt
         _ if parent.is_empty() => format!("it is {}", excerpt(json)),
         _ => format!("it has {} at {parent}", excerpt(json)),
     }
-}
-
-fn is_compact_date(digits: &str) -> bool {
-    // The first test spares other small times the slow search for a spelling.
-    digits.starts_with("20") && parse_date(digits).is_ok()
 }

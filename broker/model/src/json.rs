@@ -1,16 +1,23 @@
-//! JSON text, read in place and without recursion. One pass checks a record and finds its members.
-//!
-//! `levada_extension::JsonPointers` does not serve here: a column also matches a name in another case, and a record that is not
-//! JSON must differ from one without the field.
+//! The one reader of JSON in records. It reads in place and without recursion: one pass checks a value and finds its members.
+//! Filters, aggregates, SQL, tables and the pointers of a produce all use it.
+
+mod choice;
+mod pointer;
 
 use std::borrow::Cow;
 use std::fmt;
 
-use crate::limits::SQL_DEPTH_MAX;
+use crate::Unmarked as _;
+use crate::limits::JSON_DEPTH_MAX;
+pub use choice::{Choice, differs_only_by_case};
+pub use pointer::{JsonPointer, JsonPointerError, JsonPointers};
+
+// `Cursor::nested` has a bit for each level, and names the limit.
+const _: () = assert!(JSON_DEPTH_MAX == u128::BITS as usize);
 
 /// Why bytes are not JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct JsonError {
+pub struct JsonError {
     /// From 0.
     at: usize,
     cause: &'static str,
@@ -18,11 +25,12 @@ pub(crate) struct JsonError {
 
 /// A member of an object.
 #[derive(Clone, Copy)]
-pub(crate) struct Member<'a> {
+pub struct Member<'a> {
     /// Without its quotes, and with its escapes.
     raw_name: &'a str,
     has_escapes: bool,
-    pub(crate) value: &'a str,
+    /// Its JSON text.
+    pub value: &'a str,
 }
 
 /// A position in JSON text.
@@ -38,20 +46,27 @@ impl fmt::Display for JsonError {
 }
 
 impl<'a> Member<'a> {
-    pub(crate) fn name(&self) -> Cow<'a, str> {
+    /// Its name, without escapes.
+    pub fn name(&self) -> Cow<'a, str> {
         if self.has_escapes { unescape(self.raw_name) } else { self.raw_name.into() }
     }
 }
 
 /// The JSON text in these bytes, without a byte order mark and without the space around it.
-pub(crate) fn check(bytes: &[u8]) -> Result<&str, JsonError> {
+///
+/// # Errors
+/// If the bytes are not JSON, or nest too deeply.
+pub fn check(bytes: &[u8]) -> Result<&str, JsonError> {
     scan(bytes, &mut |_| ())
 }
 
 /// The same. If the text is an object, `visit` gets each member.
-pub(crate) fn scan<'a>(bytes: &'a [u8], visit: &mut dyn FnMut(Member<'a>)) -> Result<&'a str, JsonError> {
+///
+/// # Errors
+/// As for [`check`]. `visit` has then got the members before the error.
+pub fn scan<'a>(bytes: &'a [u8], visit: &mut dyn FnMut(Member<'a>)) -> Result<&'a str, JsonError> {
     let text = str::from_utf8(bytes).map_err(|error| JsonError { at: error.valid_up_to(), cause: "expected UTF-8" })?;
-    let mut cursor = Cursor { text, at: if text.starts_with('\u{feff}') { 3 } else { 0 } };
+    let mut cursor = Cursor { text, at: text.len() - text.unmarked().len() };
     let is_object = cursor.peek() == Some(b'{');
     let start = cursor.at;
     if is_object {
@@ -62,7 +77,7 @@ pub(crate) fn scan<'a>(bytes: &'a [u8], visit: &mut dyn FnMut(Member<'a>)) -> Re
             has_more = cursor.has_more(b'}')?;
         }
     } else {
-        cursor.value()?;
+        cursor.value(JSON_DEPTH_MAX)?;
     }
     let end = cursor.at;
     if cursor.peek().is_some() { Err(cursor.error("expected the end")) } else { Ok(&text[start..end]) }
@@ -79,23 +94,28 @@ pub fn members(object: &str) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
 }
 
 /// The elements of a valid array; nothing for other JSON.
-pub(crate) fn elements(array: &str) -> impl Iterator<Item = &str> {
+pub fn elements(array: &str) -> impl Iterator<Item = &str> {
     let mut cursor = Cursor { text: if array.starts_with('[') { array } else { "[]" }, at: 1 };
     std::iter::from_fn(move || {
-        let element = cursor.value().ok()?;
+        let element = cursor.value(JSON_DEPTH_MAX).ok()?;
         cursor.take(b',');
         Some(element)
     })
 }
 
 /// The text of a valid string; none for other JSON.
-pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
+pub fn string(json: &str) -> Option<Cow<'_, str>> {
     let raw = json.strip_prefix('"')?.strip_suffix('"')?;
     Some(if plain_length(raw.as_bytes()) < raw.len() { unescape(raw) } else { raw.into() })
 }
 
+/// What a valid value is as a key or a time: the text of a string, and the unchanged JSON of another value. None for null.
+pub fn text(json: &str) -> Option<Cow<'_, str>> {
+    (json != "null").then(|| string(json).unwrap_or(json.into()))
+}
+
 /// Writes a text as a JSON string.
-pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
+pub fn write_string(text: &str, out: &mut Vec<u8>) {
     if plain_length(text.as_bytes()) < text.len() {
         return serde_json::to_writer(out, text).expect("a text has a JSON form");
     }
@@ -105,7 +125,7 @@ pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
 }
 
 /// Writes valid JSON without the space between its tokens, so that a row is one line.
-pub(crate) fn write_compact(json: &str, out: &mut Vec<u8>) {
+pub fn write_compact(json: &str, out: &mut Vec<u8>) {
     // Unlike a search, the fold reads many bytes at once.
     if !json.starts_with(['{', '[']) || json.bytes().fold(u8::MAX, u8::min) > b' ' {
         return out.extend_from_slice(json.as_bytes());
@@ -158,7 +178,7 @@ impl<'a> Cursor<'a> {
     #[inline(always)]
     fn member(&mut self) -> Result<Member<'a>, JsonError> {
         let (raw_name, has_escapes) = self.name()?;
-        Ok(Member { raw_name, has_escapes, value: self.value()? })
+        Ok(Member { raw_name, has_escapes, value: self.value(JSON_DEPTH_MAX - 1)? })
     }
 
     /// Takes a name and its colon.
@@ -174,24 +194,29 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline(always)]
-    fn value(&mut self) -> Result<&'a str, JsonError> {
+    fn value(&mut self, depth_max: usize) -> Result<&'a str, JsonError> {
         let is_nested = matches!(self.peek(), Some(b'{' | b'['));
         let start = self.at;
-        if is_nested { self.nested() } else { self.scalar() }?;
+        if is_nested { self.nested(depth_max) } else { self.scalar() }?;
         Ok(&self.text[start..self.at])
     }
 
-    fn nested(&mut self) -> Result<(), JsonError> {
-        // The brackets that end the open lists.
-        let (mut ends, mut depth) = ([0; SQL_DEPTH_MAX], 0);
+    fn nested(&mut self, depth_max: usize) -> Result<(), JsonError> {
+        // A bit for each open list, set for an object. The lowest bit is that of the innermost list.
+        let mut objects = 0_u128;
+        let mut depth = 0;
         loop {
             let mut expects_value = false;
             if let Some(bracket @ (b'{' | b'[')) = self.peek() {
-                let end = if bracket == b'{' { b'}' } else { b']' };
-                *ends.get_mut(depth).ok_or(self.error("expected at most 64 levels"))? = end;
+                if depth == depth_max {
+                    return Err(self.error("expected at most 128 levels"));
+                }
                 self.at += 1;
-                expects_value = !self.take(end);
-                depth += usize::from(expects_value);
+                expects_value = !self.take(if bracket == b'{' { b'}' } else { b']' });
+                if expects_value {
+                    objects = objects << 1 | u128::from(bracket == b'{');
+                    depth += 1;
+                }
             } else {
                 self.scalar()?;
             }
@@ -199,10 +224,13 @@ impl<'a> Cursor<'a> {
                 if depth == 0 {
                     return Ok(());
                 }
-                expects_value = self.has_more(ends[depth - 1])?;
-                depth -= usize::from(!expects_value);
+                expects_value = self.has_more(if objects & 1 == 1 { b'}' } else { b']' })?;
+                if !expects_value {
+                    objects >>= 1;
+                    depth -= 1;
+                }
             }
-            if ends[depth - 1] == b'}' {
+            if objects & 1 == 1 {
                 self.name()?;
             }
         }
@@ -354,6 +382,16 @@ mod tests {
     }
 
     #[test]
+    fn objects_and_arrays_have_the_same_deepest_level() {
+        for (open, close) in [("[", "]"), (r#"{"a":"#, "}")] {
+            for depth in [JSON_DEPTH_MAX, JSON_DEPTH_MAX + 1] {
+                let text = format!("{}1{}", open.repeat(depth), close.repeat(depth));
+                assert_eq!(check(text.as_bytes()).is_ok(), depth == JSON_DEPTH_MAX, "{depth} times {open}");
+            }
+        }
+    }
+
+    #[test]
     fn an_error_names_the_place() {
         let deep = "[".repeat(100_000);
         for (text, error) in [
@@ -362,7 +400,7 @@ mod tests {
             (r#"{"a":1,}"#, "expected a name in double quotes at byte 8"),
             (r#"{"a":NaN}"#, "expected a value at byte 6"),
             ("{} {}", "expected the end at byte 4"),
-            (&deep, "expected at most 64 levels at byte 65"),
+            (&deep, "expected at most 128 levels at byte 129"),
         ] {
             assert_eq!(check(text.as_bytes()).expect_err(text).to_string(), error);
         }

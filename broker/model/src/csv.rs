@@ -1,0 +1,80 @@
+//! The one reader of a row of CSV (RFC 4180), for files and for SQL's format `DELIMITED`. Not here: headers, and the types of cells.
+//!
+//! The `csv` crate does not serve: it does not report which cells had quotes, and it drops misplaced quotes without an error.
+
+use std::borrow::Cow;
+
+/// What MySQL, PostgreSQL and SQL Server write for null.
+const NULLS: [&str; 2] = ["NULL", r"\N"];
+
+/// A cell of a row.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Cell<'a> {
+    /// Without its quotes.
+    pub text: Cow<'a, str>,
+    /// Whether it had quotes.
+    pub is_quoted: bool,
+}
+
+/// A misplaced double quote. Cells count from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum QuoteError {
+    /// The row ends within the quotes.
+    #[error("field {0} has no closing quote")]
+    Open(usize),
+    /// As in `"Big" pipe`.
+    #[error("field {0} has text after its closing quote")]
+    TextAfter(usize),
+}
+
+impl Cell<'_> {
+    /// Whether it is the word for null of a database's export. In quotes, that word is text.
+    pub fn is_null_word(&self) -> bool {
+        !self.is_quoted && is_null_word(&self.text)
+    }
+}
+
+/// Whether a text needs quotes so that it is not read as null.
+pub fn is_null_word(text: &str) -> bool {
+    NULLS.contains(&text)
+}
+
+/// Gives `visit` each cell of a row, which has no line break at its end. Spaces after a closing quote are ignored.
+///
+/// # Errors
+/// At the first misplaced quote. A quote within a cell that does not begin with one is text.
+pub fn split<'a>(row: &'a str, delimiter: u8, mut visit: impl FnMut(Cell<'a>)) -> Result<(), QuoteError> {
+    let delimiter = char::from(delimiter);
+    let mut rest = row;
+    for number in 1.. {
+        let after = if let Some(quoted) = rest.strip_prefix('"') {
+            let end = closing_quote(quoted.as_bytes()).ok_or(QuoteError::Open(number))?;
+            let text = &quoted[..end];
+            let text = if text.contains('"') { text.replace("\"\"", "\"").into() } else { text.into() };
+            visit(Cell { text, is_quoted: true });
+            quoted[end + 1..].trim_start_matches(|char| char == ' ' && char != delimiter)
+        } else {
+            let (text, after) = rest.split_at(rest.find(delimiter).unwrap_or(rest.len()));
+            visit(Cell { text: text.into(), is_quoted: false });
+            after
+        };
+        match after.strip_prefix(delimiter) {
+            Some(next) => rest = next,
+            None if after.is_empty() => break,
+            None => return Err(QuoteError::TextAfter(number)),
+        }
+    }
+    Ok(())
+}
+
+/// The place of the first quote that is not doubled.
+fn closing_quote(bytes: &[u8]) -> Option<usize> {
+    let mut at = 0;
+    loop {
+        at += bytes[at..].iter().position(|byte| *byte == b'"')?;
+        if bytes.get(at + 1) != Some(&b'"') {
+            return Some(at);
+        }
+        at += 2;
+    }
+}
