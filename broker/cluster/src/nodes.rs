@@ -45,6 +45,10 @@ pub const STORE_LEVEL: u32 = 7;
 /// From this feature level on, nodes know rebalances, and report their disks, their listeners and the rates of their topics.
 pub const UPKEEP_LEVEL: u32 = 8;
 
+/// From this feature level on, nodes read the manifests of tables that have `column_sizes`, and follow `$ref`, `enum` and the like in
+/// `iceberg.schema`.
+pub const TABLE_FORMS_LEVEL: u32 = 9;
+
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
