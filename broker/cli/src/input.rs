@@ -12,7 +12,7 @@ use anyhow::{Context as _, anyhow};
 use bytes::Bytes;
 use jiff::{Span, SpanRelativeTo};
 use levada_input::{explain_json, read_document};
-use levada_model::{Clock as _, SystemClock, TimeCause, parse_date, parse_time};
+use levada_model::{Clock as _, SystemClock, TimeCause, Unmarked as _, parse_date, parse_time};
 use serde::de::DeserializeOwned;
 
 pub(crate) use records::{Item, RecordArgs};
@@ -39,8 +39,7 @@ pub(crate) fn json_argument<T: DeserializeOwned>(argument: &str) -> Result<T, St
         Some(path) => {
             read_text(Path::new(path)).and_then(|text| parse_json(&text)).map_err(|error| format!("{error:#}"))
         }
-        None => parse_json(argument.trim_start_matches('\u{feff}'))
-            .map_err(|error| format!("{error}; @FILE reads the JSON from a file")),
+        None => parse_json(argument.unmarked()).map_err(|error| format!("{error}; @FILE reads the JSON from a file")),
     }
 }
 

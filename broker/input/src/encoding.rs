@@ -8,8 +8,6 @@ use encoding_rs::{Decoder, DecoderResult, UTF_8, UTF_16BE, UTF_16LE};
 use crate::InputError;
 use crate::source::Source;
 
-pub(crate) const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
-
 /// A character encoding, by one of its names in the WHATWG Encoding Standard, such as `windows-1252` or `shift_jis`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Encoding(&'static encoding_rs::Encoding);

@@ -10,12 +10,12 @@ mod recovery;
 use std::io::BufRead as _;
 use std::ops::Range;
 
+use levada_model::BYTE_ORDER_MARK;
 use serde_json::value::RawValue;
 
 use self::fault::Fault;
 pub use self::fault::explain_json;
 use self::nesting::Nesting;
-use crate::encoding::UTF_8_MARK;
 use crate::error::Remedy;
 use crate::source::{Source, line_breaks};
 use crate::{ErrorKind, Format, InputError, Options};
@@ -236,7 +236,7 @@ fn skip_gap(text: &[u8], mut at: usize) -> usize {
     loop {
         match text.get(at) {
             Some(&(b' ' | b'\t' | b'\r' | b'\n' | RECORD_SEPARATOR)) => at += 1,
-            _ if text[at..].starts_with(UTF_8_MARK) => at += UTF_8_MARK.len(),
+            _ if text[at..].starts_with(BYTE_ORDER_MARK.as_bytes()) => at += BYTE_ORDER_MARK.len(),
             _ => return at,
         }
     }

@@ -21,6 +21,5 @@ pub use document::{decode_document, read_document};
 pub use encoding::Encoding;
 pub use error::{Door, ErrorKind, InputError};
 pub use json::explain_json;
-pub use options::{CsvOptions, DecimalMark, Delimiter, Format, Options};
-pub use pointer::Pointer;
+pub use options::{CsvOptions, DecimalMark, Delimiter, Format, Options, Quoting};
 pub use reader::{Entry, Reader, Value};

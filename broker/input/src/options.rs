@@ -3,9 +3,10 @@
 use std::str::FromStr;
 
 use levada_model::TimeUnit;
+use levada_model::json::JsonPointer;
 use levada_model::limits::MESSAGE_BYTES_CEILING;
 
-use crate::{Encoding, Pointer};
+use crate::Encoding;
 
 /// How a [`Reader`](crate::Reader) reads.
 #[derive(Clone, Debug)]
@@ -17,9 +18,9 @@ pub struct Options {
     /// For [`Format::Csv`].
     pub csv: CsvOptions,
     /// Where the key is in each value. JSON's null is no key.
-    pub key_pointer: Option<Pointer>,
+    pub key_pointer: Option<JsonPointer>,
     /// Where the timestamp is in each value: a date or a number.
-    pub time_pointer: Option<Pointer>,
+    pub time_pointer: Option<JsonPointer>,
     /// The unit of such a number. Without one, it is the unit in which the number is a time from 1990 to 2099.
     pub time_unit: Option<TimeUnit>,
     /// Splits each line into a key and a value. For JSON and text; a JSON value then has one line.
@@ -57,11 +58,13 @@ pub struct CsvOptions {
     pub delimiter: Option<Delimiter>,
     /// What is before the fraction of a number.
     pub decimal: Option<DecimalMark>,
+    /// What a double quote at the start of a cell means.
+    pub quoting: Quoting,
     /// The line with the names of the columns. Lines before it are skipped.
     pub header_line: Option<u64>,
     /// The names of the columns. The table then has no header, unless `header_line` names one.
     pub columns: Vec<String>,
-    /// Columns whose cells stay text, also if they look like numbers.
+    /// Columns whose cells stay text, also if they look like numbers or like null.
     pub text_columns: Vec<String>,
 }
 
@@ -76,6 +79,16 @@ pub enum DecimalMark {
     Point,
     /// `1.234,5`
     Comma,
+}
+
+/// What a double quote at the start of a cell means.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Quoting {
+    /// The cell ends at the next quote that is not doubled (RFC 4180).
+    #[default]
+    Double,
+    /// It is text, as in many files with tabs.
+    None,
 }
 
 impl Default for Options {
@@ -133,6 +146,18 @@ impl FromStr for DecimalMark {
             "point" | "." => Ok(Self::Point),
             "comma" | "," => Ok(Self::Comma),
             _ => Err("expected point or comma".to_owned()),
+        }
+    }
+}
+
+impl FromStr for Quoting {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "double" => Ok(Self::Double),
+            "none" => Ok(Self::None),
+            _ => Err("expected double or none".to_owned()),
         }
     }
 }

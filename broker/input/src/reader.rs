@@ -7,6 +7,7 @@ use levada_model::Timestamp;
 use serde_json::value::RawValue;
 
 use crate::json::{self, JsonValues};
+use crate::pointer::{text_at, time_at};
 use crate::source::Source;
 use crate::table::Table;
 use crate::{ErrorKind, Format, InputError, Options, encoding, packing};
@@ -120,17 +121,16 @@ impl Entry {
     fn follow_pointers(&mut self, options: &Options) -> Result<(), InputError> {
         let Some(pointer) = options.key_pointer.as_ref().or(options.time_pointer.as_ref()) else { return Ok(()) };
         let json = match &self.value {
-            Value::Json(json) => Some(&**json),
-            Value::Text(text) => serde_json::from_str(text).ok(),
-            Value::Bytes(_) => None,
+            Value::Json(json) => json.get(),
+            Value::Text(text) => text,
+            Value::Bytes(_) => return Err(InputError::value(format!("the value is not JSON, so it has no {pointer}"))),
             Value::Tombstone => return Ok(()),
         };
-        let json = json.ok_or_else(|| InputError::value(format!("the value is not JSON, so it has no {pointer}")))?;
         if let Some(pointer) = &options.key_pointer {
-            self.key = pointer.text_in(json)?.map(Cow::into_owned).map(String::into_bytes);
+            self.key = text_at(pointer, json)?.map(Cow::into_owned).map(String::into_bytes);
         }
         if let Some(pointer) = &options.time_pointer {
-            self.timestamp = Some(pointer.time_in(json, options.time_unit)?);
+            self.timestamp = Some(time_at(pointer, json, options.time_unit)?);
         }
         Ok(())
     }

@@ -3,24 +3,22 @@
 
 mod cells;
 mod layout;
+mod notes;
 mod rows;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 
+use levada_model::csv::{Cell, is_null_word};
+use levada_model::limits::CSV_SAMPLE_BYTES;
 use serde_json::value::RawValue;
 
-use self::cells::{Numbers, is_decorated_number};
+use self::cells::Numbers;
 use self::layout::Layout;
 use self::rows::{Row, Rows};
 use crate::error::quoted;
 use crate::source::Source;
 use crate::{InputError, Options};
-
-/// How much of a table decides its form.
-const SAMPLE_BYTES: usize = 256 << 10;
-/// Most columns that get a note.
-const NOTES_MAX: usize = 10;
 
 pub(crate) struct Table<'a> {
     rows: Rows<'a>,
@@ -40,41 +38,35 @@ struct Column {
 
 impl<'a> Table<'a> {
     pub(crate) fn new(mut source: Source<'a>, options: &Options, notes: &mut Vec<String>) -> Result<Self, InputError> {
-        let mut sample = source.peek(|bytes| bytes.len() >= SAMPLE_BYTES)?;
-        if sample.len() >= SAMPLE_BYTES {
-            let end = sample[..SAMPLE_BYTES].iter().rposition(|byte| b"\r\n".contains(byte));
-            sample.truncate(end.ok_or_else(|| InputError::too_large("the first line", SAMPLE_BYTES))?);
+        let mut sample = source.peek(|bytes| bytes.len() >= CSV_SAMPLE_BYTES)?;
+        if sample.len() >= CSV_SAMPLE_BYTES {
+            let end = sample[..CSV_SAMPLE_BYTES].iter().rposition(|byte| b"\r\n".contains(byte));
+            sample.truncate(end.ok_or_else(|| InputError::too_large("the first line", CSV_SAMPLE_BYTES))?);
         }
         let (layout, sample) = Layout::detect(&sample, &options.csv, notes)?;
         let columns = columns(&layout.names, &options.csv.text_columns)?;
-        let typed = sample.iter().filter(|row| layout.is_data(row)).flat_map(|row| {
-            let cells = columns.iter().zip(&row.cells).filter(|(column, _)| !column.is_text);
-            cells.map(|(column, cell)| (row.line, column, cell))
-        });
-        let numbers = Numbers::detect(
-            options.csv.decimal,
-            layout.delimiter,
-            typed.clone().map(|(_, column, cell)| (&column.name, cell)),
-        );
-        let mut noted = HashSet::new();
-        for (line, column, cell) in typed {
-            let is_text = numbers.read(cell, &column.name).map_err(|error| error.at(line).fatal())?.is_none();
-            if is_text && is_decorated_number(cell) && noted.len() < NOTES_MAX && noted.insert(&column.name) {
-                let (cell, name) = (quoted(cell), quoted(&column.name));
-                notes.push(format!("line {line}: {cell} in the column {name} is no plain number, so it stays text"));
-            }
-        }
-        Ok(Self { rows: Rows::new(source, layout.delimiter, options.value_bytes_max), layout, columns, numbers })
+        let data: Vec<&Row> = sample.iter().filter(|row| layout.is_data(row)).collect();
+        let cells = data.iter().flat_map(|row| columns.iter().zip(row.texts()));
+        let typed = cells.filter(|(column, _)| !column.is_text).map(|(column, cell)| (&column.name, cell));
+        let numbers = Numbers::detect(options.csv.decimal, layout.delimiter, typed);
+        notes.extend(notes::of_rows(&data, &columns, &numbers, layout.delimiter)?);
+        let rows = Rows::new(source, layout.delimiter, options.csv.quoting, options.value_bytes_max);
+        Ok(Self { rows, layout, columns, numbers })
     }
 
     /// The next row, with the line in which it begins.
     pub(crate) fn read(&mut self) -> Result<Option<(u64, Box<RawValue>)>, InputError> {
-        while let Some(row) = self.rows.read()? {
-            if self.layout.is_data(&row) {
-                return Ok(Some((row.line, self.object(&row).map_err(|error| error.at(row.line))?)));
+        loop {
+            match self.rows.read() {
+                Ok(Some(row)) if self.layout.is_data(&row) => {
+                    return Ok(Some((row.line, self.object(&row).map_err(|error| error.at(row.line))?)));
+                }
+                Ok(Some(_)) => {}
+                Ok(None) => return Ok(None),
+                Err(error) if self.layout.is_in_title(&error) => {}
+                Err(error) => return Err(error),
             }
         }
-        Ok(None)
     }
 
     fn object(&self, row: &Row) -> Result<Box<RawValue>, InputError> {
@@ -86,12 +78,13 @@ impl<'a> Table<'a> {
         }
         let mut json = String::from("{");
         for (column, cell) in self.columns.iter().zip(&row.cells) {
-            let cell = if self.layout.is_padded { cell.trim() } else { cell };
-            let value = match cell {
+            let text = if self.layout.is_padded { cell.text.trim() } else { &cell.text };
+            let value = match text {
                 "" if !column.has_name => continue,
                 "" => "null".to_owned(),
-                _ if column.is_text => json_string(cell),
-                _ => self.numbers.read(cell, &column.name)?.unwrap_or_else(|| json_string(cell)),
+                _ if column.is_text => json_string(text),
+                _ if is_null(cell) => "null".to_owned(),
+                _ => self.numbers.read(text, &column.name)?.unwrap_or_else(|| json_string(text)),
             };
             let comma = if json.len() > 1 { "," } else { "" };
             write!(json, "{comma}{}:{value}", column.json_name).expect("a string accepts all");
@@ -125,6 +118,10 @@ fn columns(names: &[String], text_columns: &[String]) -> Result<Vec<Column>, Inp
         }
         None => Ok(columns),
     }
+}
+
+fn is_null(cell: &Cell<'_>) -> bool {
+    !cell.is_quoted && is_null_word(cell.text.trim())
 }
 
 fn json_string(text: &str) -> String {

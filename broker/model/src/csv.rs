@@ -28,13 +28,14 @@ pub enum QuoteError {
 }
 
 impl Cell<'_> {
-    /// Whether it is the word for null of a database's export. In quotes, that word is text.
-    pub fn is_null_word(&self) -> bool {
-        !self.is_quoted && is_null_word(&self.text)
+    /// The same, without a reference to its row.
+    #[must_use]
+    pub fn into_owned(self) -> Cell<'static> {
+        Cell { text: self.text.into_owned().into(), is_quoted: self.is_quoted }
     }
 }
 
-/// Whether a text needs quotes so that it is not read as null.
+/// Whether a text is the word for null of a database's export. In quotes, that word is text.
 pub fn is_null_word(text: &str) -> bool {
     NULLS.contains(&text)
 }

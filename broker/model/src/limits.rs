@@ -17,8 +17,10 @@ pub const INSTANCE_ID_CHARS_MAX: usize = 255;
 pub const PARTITIONS_MAX: u32 = 10_000;
 /// Largest integer in requests and responses: 2^53 - 1, the last one that every JSON reader represents exactly.
 pub const JSON_INTEGER_MAX: u64 = (1 << 53) - 1;
-/// Deepest nesting of a JSON value in a record.
+/// Deepest nesting of a JSON value in a record, and most names of a JSON pointer.
 pub const JSON_DEPTH_MAX: usize = 128;
+/// The start of a file of CSV that decides its delimiter, header and decimal mark. The first line must fit into it.
+pub const CSV_SAMPLE_BYTES: usize = 256 << 10;
 /// Default of `--max-body-bytes`: largest request body, after decompression.
 pub const BODY_BYTES_MAX: usize = 16 << 20;
 /// Most memory for unfinished input of all clients together: request bodies, long lines of streams, and WebSocket messages.

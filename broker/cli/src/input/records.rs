@@ -12,10 +12,11 @@ use clap::{Args, ValueEnum};
 use levada_api::{RecordIn, parse_record};
 use levada_client::{NewRecord, NewValue, Record};
 use levada_input::{
-    CsvOptions, DecimalMark, Delimiter, Door, Encoding, Entry, ErrorKind, Format, InputError, Options, Pointer, Reader,
+    CsvOptions, DecimalMark, Delimiter, Door, Encoding, Entry, ErrorKind, Format, InputError, Options, Quoting, Reader,
     Value,
 };
 use levada_model::TimeUnit;
+use levada_model::json::JsonPointer;
 use levada_model::limits::MESSAGE_BYTES_CEILING;
 
 use super::{STDIN, cannot_read, open, separator};
@@ -46,10 +47,10 @@ pub(crate) struct RecordArgs {
     key_separator: Option<Bytes>,
     /// Take the key from the JSON value, at this JSON pointer (e.g. `/user/id`, or `/id` for a column). Null is no key.
     #[arg(long, value_name = "POINTER", help_heading = HEADING)]
-    key_pointer: Option<Pointer>,
+    key_pointer: Option<JsonPointer>,
     /// Take the timestamp from the JSON value, at this JSON pointer: a date, or a number that counts from 1970.
     #[arg(long, value_name = "POINTER", help_heading = HEADING)]
-    time_pointer: Option<Pointer>,
+    time_pointer: Option<JsonPointer>,
     /// The unit of that number: s, ms, us or ns. [default: the unit in which it is a time from 1990 to 2099]
     #[arg(long, value_name = "UNIT", requires = "time_pointer", help_heading = HEADING)]
     time_unit: Option<TimeUnit>,
@@ -68,13 +69,16 @@ pub(crate) struct RecordArgs {
     /// The decimal mark: `point` (1,234.5) or `comma` (1.234,5).
     #[arg(long, value_name = "MARK", help_heading = CSV_HEADING)]
     decimal: Option<DecimalMark>,
+    /// `double`, or `none` if double quotes are text, as in many files with tabs. [default: double]
+    #[arg(long, value_name = "KIND", help_heading = CSV_HEADING)]
+    quoting: Option<Quoting>,
     /// The number of the line with the names of the columns. Lines before it are skipped.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), help_heading = CSV_HEADING)]
     header_line: Option<u64>,
     /// The names of the columns of a table without a header. With --header-line they replace the header.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = CSV_HEADING)]
     columns: Vec<String>,
-    /// Columns that stay text, also where they look like numbers.
+    /// Columns that stay text, also where they look like numbers or like null.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = CSV_HEADING)]
     text_columns: Vec<String>,
 }
@@ -161,7 +165,7 @@ impl RecordArgs {
     /// Rejects a flag that would have no effect.
     fn check(&self) -> Result<(), Usage> {
         use InputFormat::{Array, Csv, Json, Records, Text, Whole};
-        let flags: [(&str, bool, &[InputFormat]); 13] = [
+        let flags: [(&str, bool, &[InputFormat]); 14] = [
             ("encoding", self.encoding.is_some(), &[Json, Text, Array, Csv, Records]),
             ("key", self.key.is_some(), &[Json, Text, Array, Csv, Whole]),
             ("key-separator", self.key_separator.is_some(), &[Json, Text]),
@@ -172,6 +176,7 @@ impl RecordArgs {
             ("keep-cr", self.keep_cr, &[Text]),
             ("delimiter", self.delimiter.is_some(), &[Csv]),
             ("decimal", self.decimal.is_some(), &[Csv]),
+            ("quoting", self.quoting.is_some(), &[Csv]),
             ("header-line", self.header_line.is_some(), &[Csv]),
             ("columns", !self.columns.is_empty(), &[Csv]),
             ("text-columns", !self.text_columns.is_empty(), &[Csv]),
@@ -198,6 +203,7 @@ impl RecordArgs {
             csv: CsvOptions {
                 delimiter: self.delimiter,
                 decimal: self.decimal,
+                quoting: self.quoting.unwrap_or_default(),
                 header_line: self.header_line,
                 columns: self.columns.clone(),
                 text_columns: self.text_columns.clone(),

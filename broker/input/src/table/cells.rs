@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::net::Ipv4Addr;
 
 use levada_model::limits::JSON_INTEGER_MAX;
+use levada_model::parse_boolean;
 
 use crate::error::{Remedy, quoted};
 use crate::{DecimalMark, InputError};
@@ -28,7 +29,7 @@ impl Numbers {
     pub(super) fn detect<'a>(
         stated: Option<DecimalMark>,
         delimiter: u8,
-        cells: impl Iterator<Item = (&'a String, &'a String)>,
+        cells: impl Iterator<Item = (&'a String, &'a str)>,
     ) -> Self {
         let (mut has_point, mut comma_columns) = (false, HashSet::new());
         for (column, cell) in cells {
@@ -50,8 +51,8 @@ impl Numbers {
 
     /// The cell as a JSON number or boolean. None if it is text.
     pub(super) fn read(&self, cell: &str, column: &str) -> Result<Option<String>, InputError> {
-        if matches!(cell.trim(), "true" | "True" | "TRUE" | "false" | "False" | "FALSE") {
-            return Ok(Some(cell.trim().to_ascii_lowercase()));
+        if let Some(boolean) = parse_boolean(cell.trim()) {
+            return Ok(Some(boolean.to_string()));
         }
         let (point, comma) = readings(cell);
         // A table with semicolons often has decimal commas, so there 1.234 can be a thousand.

@@ -6,7 +6,7 @@ use super::cells::is_number;
 use super::rows::{Row, Rows};
 use crate::error::{Remedy, quoted};
 use crate::source::Source;
-use crate::{CsvOptions, ErrorKind, InputError};
+use crate::{CsvOptions, ErrorKind, InputError, Quoting};
 
 const DELIMITERS: [u8; 4] = *b",;\t|";
 /// Most rows that are taken as a title.
@@ -42,9 +42,9 @@ impl Layout {
         let from_line = options.header_line.unwrap_or(1);
         let delimiter = match options.delimiter.map(|stated| stated.0).or_else(|| declared_delimiter(sample)) {
             Some(delimiter) => delimiter,
-            None => detect_delimiter(sample, from_line)?,
+            None => detect_delimiter(sample, options.quoting, from_line)?,
         };
-        let (rows, first_error) = read_rows(sample, delimiter, from_line);
+        let (rows, first_error) = read_rows(sample, delimiter, options.quoting, from_line);
         if let Some(error) = first_error {
             return Err(error.fatal());
         }
@@ -58,7 +58,7 @@ impl Layout {
             notes.push(format!("line {} is the header; the lines before it are skipped as a title", header.line));
         }
         let header_line = header.map_or_else(|| rows.first().map_or(0, |first| first.line - 1), |row| row.line);
-        let header = header.map(|row| row.cells.clone()).unwrap_or_default();
+        let header = header.map(|row| row.texts().map(str::to_owned).collect::<Vec<_>>()).unwrap_or_default();
         let names = if options.columns.is_empty() { &header } else { &options.columns };
         let names = names.iter().map(|name| name.trim().to_owned()).collect();
         let is_padded = header.len() > 1 && header[1..].iter().all(|name| name.starts_with(' '));
@@ -67,9 +67,13 @@ impl Layout {
 
     /// Empty rows are no data, and neither is the header where joined files repeat it.
     pub(super) fn is_data(&self, row: &Row) -> bool {
-        let cells = row.cells.iter().map(|cell| cell.trim_start_matches('\u{feff}'));
-        let repeats_header = self.header.len() > 1 && cells.eq(self.header.iter().map(String::as_str));
+        let repeats_header = self.header.len() > 1 && row.texts().eq(&self.header);
         row.line > self.header_line && row.width() > 0 && !repeats_header
+    }
+
+    /// Whether an error is about one of the lines before the header, which can have any form.
+    pub(super) fn is_in_title(&self, error: &InputError) -> bool {
+        error.kind == ErrorKind::Value && error.line < Some(self.header_line)
     }
 }
 
@@ -88,21 +92,23 @@ fn declared_delimiter(sample: &[u8]) -> Option<u8> {
 
 /// The rows from a line on that are not empty, without Excel's `sep=` and PowerShell's `#TYPE` before them. Also the error of
 /// the first row that cannot be read.
-fn read_rows(sample: &[u8], delimiter: u8, from_line: u64) -> (Vec<Row>, Option<InputError>) {
-    let mut reader = Rows::new(Source::new(sample), delimiter, usize::MAX);
+fn read_rows(sample: &[u8], delimiter: u8, quoting: Quoting, from_line: u64) -> (Vec<Row>, Option<InputError>) {
+    let mut reader = Rows::new(Source::new(sample), delimiter, quoting, usize::MAX);
     let (mut rows, mut first_error) = (Vec::new(), None);
     loop {
         let row = match reader.read() {
             Ok(Some(row)) => row,
             // The sample can end inside of quotes.
             Err(error) if error.kind != ErrorKind::Value && !rows.is_empty() => continue,
+            Err(error) if error.kind == ErrorKind::Value && error.line < Some(from_line) => continue,
             Err(error) => {
                 first_error.get_or_insert(error);
                 continue;
             }
             Ok(None) => return (rows, first_error),
         };
-        let is_directive = rows.is_empty() && ["sep=", "#TYPE "].iter().any(|start| row.cells[0].starts_with(start));
+        let is_directive =
+            rows.is_empty() && ["sep=", "#TYPE "].iter().any(|start| row.cells[0].text.starts_with(start));
         if row.line >= from_line && row.width() > 0 && !is_directive {
             rows.push(row);
         }
@@ -110,10 +116,10 @@ fn read_rows(sample: &[u8], delimiter: u8, from_line: u64) -> (Vec<Row>, Option<
 }
 
 /// The delimiter with which most rows have the same number of cells. With none of them, the table has one column.
-fn detect_delimiter(sample: &[u8], from_line: u64) -> Result<u8, InputError> {
+fn detect_delimiter(sample: &[u8], quoting: Quoting, from_line: u64) -> Result<u8, InputError> {
     let mut scores = Vec::new();
     for delimiter in DELIMITERS {
-        let (rows, _) = read_rows(sample, delimiter, from_line);
+        let (rows, _) = read_rows(sample, delimiter, quoting, from_line);
         let (count, width) = usual_length(&rows);
         let has_names = rows.iter().find(|row| has_cells(row)).is_some_and(|row| !row.filled().all(is_number));
         let follows_title = has_names && count > 1 && 2 * count >= rows.len().saturating_sub(TITLE_ROWS_MAX);
@@ -154,7 +160,8 @@ fn find_header(rows: &[Row]) -> Result<&Row, InputError> {
         let (title, row) = (&top[..index], &top[index]);
         let is_apart = row.line > title[index - 1].line + 1 && !row.filled().any(is_number);
         title.iter().all(|title| {
-            title.width() < row.width() && (is_apart || title.filled().count() == 1 || title.cells[0].starts_with("# "))
+            title.width() < row.width()
+                && (is_apart || title.filled().count() == 1 || title.cells[0].text.starts_with("# "))
         })
     });
     let rows = &rows[after_title.unwrap_or(0)..];

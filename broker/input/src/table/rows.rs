@@ -1,117 +1,139 @@
-//! The rows of CSV with their line numbers. The `csv` crate splits them.
+//! The rows of CSV with their line numbers. Not here: how a row is split into cells (`levada_model::csv`).
 
-use std::io::{self, BufRead as _, Read};
+use std::io::BufRead as _;
 
-use crate::InputError;
+use levada_model::Unmarked as _;
+use levada_model::csv::{self, Cell, QuoteError};
+
+use crate::error::Remedy;
 use crate::source::Source;
+use crate::{InputError, Quoting};
+
+const NO_QUOTING: Remedy = Remedy { option: "quoting", value: "none", effect: "keeps all quotes as text" };
 
 pub(super) struct Rows<'a> {
-    reader: csv::Reader<Feed<'a>>,
-    record: csv::ByteRecord,
+    source: Source<'a>,
+    delimiter: u8,
+    quoting: Quoting,
+    row_bytes_max: usize,
+    /// Whether the last line ended with a CR, so that an LF belongs to that line.
+    follows_cr: bool,
 }
 
 pub(super) struct Row {
     /// The line in which it begins.
     pub(super) line: u64,
-    pub(super) cells: Vec<String>,
-}
-
-/// Gives the parser at most one line at a time. So it knows where a row begins, which the parser does not after empty lines.
-struct Feed<'a> {
-    source: Source<'a>,
-    last_byte: u8,
-    is_at_end: bool,
-    /// The first line of the row that is read.
-    row_line: Option<u64>,
-    row_bytes: usize,
-    row_quotes: usize,
-    row_bytes_max: usize,
+    pub(super) cells: Vec<Cell<'static>>,
 }
 
 impl<'a> Rows<'a> {
-    pub(super) fn new(source: Source<'a>, delimiter: u8, row_bytes_max: usize) -> Self {
-        let feed = Feed {
-            source,
-            last_byte: b'\n',
-            is_at_end: false,
-            row_line: None,
-            row_bytes: 0,
-            row_quotes: 0,
-            row_bytes_max,
-        };
-        let reader = csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(feed);
-        Self { reader, record: csv::ByteRecord::new() }
+    pub(super) fn new(source: Source<'a>, delimiter: u8, quoting: Quoting, row_bytes_max: usize) -> Self {
+        Self { source, delimiter, quoting, row_bytes_max, follows_cr: false }
     }
 
+    /// The next row. An empty line is a row with one empty cell.
     pub(super) fn read(&mut self) -> Result<Option<Row>, InputError> {
-        let has_row = self.reader.read_byte_record(&mut self.record).map_err(|error| match error.into_kind() {
-            csv::ErrorKind::Io(error) => InputError::from(error),
-            other => unreachable!("rows of bytes of any length have no other errors: {other:?}"),
-        })?;
-        if !has_row {
+        let line = self.source.line;
+        let mut bytes = Vec::new();
+        self.take_lf_after_cr()?;
+        if !self.read_line(&mut bytes, line)? {
             return Ok(None);
         }
-        let feed = self.reader.get_mut();
-        let line = feed.row_line.take().unwrap_or(feed.source.line);
-        let has_lone_quote = feed.row_quotes % 2 == 1;
-        (feed.row_bytes, feed.row_quotes) = (0, 0);
-        // The feed ends with a line break, which ends a row unless it is in quotes.
-        if feed.is_at_end {
-            return Err(InputError::value("a double quote opens a cell, and none closes it").at(line).fatal());
+        let mut cells = self.split(&bytes);
+        if let Err(QuoteError::Open(_)) = cells {
+            self.read_rest_of_row(&mut bytes, line)?;
+            cells = self.split(&bytes);
         }
-        // The parser takes the opening quote of a later cell as the missing one, and so joins rows.
-        if has_lone_quote && self.record.as_slice().iter().any(|&byte| is_line_end(byte)) {
-            let cause = format!("a double quote opens a cell, and joins the lines up to {}", feed.source.line - 1);
-            return Err(InputError::value(cause).and("close it in its row").at(line));
-        }
-        let cells = self.record.iter().map(|cell| std::str::from_utf8(cell).map(str::to_owned));
-        let cells = cells.collect::<Result<_, _>>().map_err(|_| InputError::not_utf8().at(line))?;
+        let cells = cells.map_err(|error| self.misplaced_quote(error, line))?;
+        str::from_utf8(&bytes).map_err(|_| InputError::not_utf8().at(line))?;
         Ok(Some(Row { line, cells }))
+    }
+
+    /// Adds the lines up to the one that closes the quotes. Each line is split alone, so a long cell takes linear time.
+    fn read_rest_of_row(&mut self, bytes: &mut Vec<u8>, line: u64) -> Result<(), InputError> {
+        loop {
+            if self.take_lf_after_cr()? {
+                bytes.push(b'\n');
+            }
+            let start = bytes.len();
+            if !self.read_line(bytes, line)? {
+                let error = InputError::value("a double quote opens a cell, and none closes it");
+                return Err(error.with(NO_QUOTING).at(line).fatal());
+            }
+            let within_quotes = [b"\"", &bytes[start..]].concat();
+            if !matches!(self.split(&within_quotes), Err(QuoteError::Open(_))) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Adds the next line with its CR or LF to the row that begins in `row_line`. Returns false at the end of the input.
+    fn read_line(&mut self, row: &mut Vec<u8>, row_line: u64) -> Result<bool, InputError> {
+        let start = row.len();
+        loop {
+            let bytes = self.source.buffer()?;
+            let end = bytes.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
+            let length = end.map_or(bytes.len(), |end| end + 1);
+            row.extend_from_slice(&bytes[..length]);
+            self.source.consume(length);
+            if row.len() > self.row_bytes_max {
+                return Err(InputError::too_large("the row", self.row_bytes_max).at(row_line));
+            }
+            if end.is_some() || length == 0 {
+                self.follows_cr = row.ends_with(b"\r");
+                self.source.line += 1;
+                return Ok(row.len() > start);
+            }
+        }
+    }
+
+    /// It is not taken with its CR, because live input can pause there.
+    fn take_lf_after_cr(&mut self) -> Result<bool, InputError> {
+        let is_there = std::mem::take(&mut self.follows_cr) && self.source.buffer()?.starts_with(b"\n");
+        self.source.consume(usize::from(is_there));
+        Ok(is_there)
+    }
+
+    fn split(&self, row: &[u8]) -> Result<Vec<Cell<'static>>, QuoteError> {
+        // Each of several joined files can begin with a byte order mark.
+        let row = String::from_utf8_lossy(row.unmarked());
+        let row = row.trim_end_matches(['\r', '\n']);
+        let mut cells = Vec::new();
+        match self.quoting {
+            Quoting::Double => csv::split(row, self.delimiter, |cell| cells.push(cell.into_owned()))?,
+            Quoting::None => {
+                let texts = row.split(char::from(self.delimiter));
+                cells.extend(texts.map(|text| Cell { text: text.to_owned().into(), is_quoted: false }));
+            }
+        }
+        Ok(cells)
+    }
+
+    fn misplaced_quote(&self, error: QuoteError, line: u64) -> InputError {
+        let last_line = self.source.line - 1;
+        let error = if last_line > line {
+            // The opening quote of a later cell was taken as the missing one.
+            let cause = format!("a double quote opens a cell, and joins the lines up to {last_line}");
+            InputError::value(cause).and("close it in its row")
+        } else {
+            InputError::value(error.to_string()).and("put the whole cell in quotes, and double those within it")
+        };
+        error.with(NO_QUOTING).at(line)
     }
 }
 
 impl Row {
+    pub(super) fn texts(&self) -> impl DoubleEndedIterator<Item = &str> + ExactSizeIterator {
+        self.cells.iter().map(|cell| &*cell.text)
+    }
+
     /// The cells that are not blank, trimmed.
     pub(super) fn filled(&self) -> impl Iterator<Item = &str> {
-        self.cells.iter().map(|cell| cell.trim()).filter(|cell| !cell.is_empty())
+        self.texts().map(str::trim).filter(|cell| !cell.is_empty())
     }
 
     /// The number of cells, without the blank ones at the end.
     pub(super) fn width(&self) -> usize {
-        self.cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1)
+        self.texts().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1)
     }
-}
-
-impl Read for Feed<'_> {
-    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        let line = self.source.line;
-        let bytes = self.source.buffer()?;
-        let length = match bytes.iter().take(to.len()).position(|&byte| is_line_end(byte)) {
-            Some(end) => (&bytes[..=end]).read(to)?,
-            None => (&bytes[..]).read(to)?,
-        };
-        self.source.consume(length);
-        let Some(&last_byte) = to[..length].last() else {
-            self.is_at_end = is_line_end(self.last_byte);
-            self.last_byte = b'\n';
-            return if self.is_at_end { Ok(0) } else { b"\n".as_slice().read(to) };
-        };
-        if !is_line_end(to[0]) {
-            self.row_line.get_or_insert(line);
-        }
-        let ends_cr_lf = self.last_byte == b'\r' && to[0] == b'\n';
-        self.source.line += u64::from(is_line_end(last_byte) && !ends_cr_lf);
-        self.last_byte = last_byte;
-        self.row_quotes += to[..length].iter().filter(|&&byte| byte == b'"').count();
-        self.row_bytes += self.row_line.map_or(0, |_| length);
-        if self.row_bytes > self.row_bytes_max {
-            let error = InputError::too_large("the row", self.row_bytes_max).at(self.row_line.unwrap_or(line));
-            return Err(io::Error::other(error));
-        }
-        Ok(length)
-    }
-}
-
-fn is_line_end(byte: u8) -> bool {
-    matches!(byte, b'\r' | b'\n')
 }

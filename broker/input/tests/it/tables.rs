@@ -1,6 +1,6 @@
 //! CSV.
 
-use levada_input::{CsvOptions, DecimalMark, Format, Options, Reader};
+use levada_input::{CsvOptions, DecimalMark, Format, Options, Quoting, Reader};
 
 use crate::{assert_results, options, read, read_from, read_with};
 
@@ -105,6 +105,44 @@ fn numbers_that_stay_text_are_noted_once_for_a_column() {
 fn a_missing_quote_does_not_join_rows() {
     assert_results(read("a,b\n1,\"x\n2,y\n3,\"z\"\n", Format::Csv), &["!!2: joins the lines up to 4"]);
     assert_results(read("a,b\n1,5\" disk\n", Format::Csv), &[r#"{"a":1,"b":"5\" disk"}"#]);
+}
+
+#[test]
+fn a_misplaced_quote_stores_nothing_until_an_option_keeps_it() {
+    let as_text = CsvOptions { quoting: Quoting::None, ..CsvOptions::default() };
+    for input in ["id\ttitle\n1\t\"Big\" pipe\n", "id,title\n1,\"Big\" pipe\n"] {
+        assert_results(read(input, Format::Csv), &["!!2: field 2 has text after its closing quote"]);
+        assert_results(read_csv(input, as_text.clone()), &[r#"{"id":1,"title":"\"Big\" pipe"}"#]);
+    }
+    let open = "id\ttitle\tn\n1\t\"Open end\t5\n2\tsay \"x\t6\n3\tok\t7\n";
+    assert_results(read(open, Format::Csv), &["!!2: --quoting none"]);
+    assert_eq!(read_csv(open, as_text).len(), 3);
+
+    assert_results(read("a,b\n\"x\" ,\"y\"\"\r\"\"\"\n", Format::Csv), &[r#"{"a":"x","b":"y\"\r\""}"#]);
+    let titled = CsvOptions { header_line: Some(2), ..CsvOptions::default() };
+    assert_results(read_csv("\"Sales\" of May\na,b\n1,2\n", titled), &[r#"{"a":1,"b":2}"#]);
+}
+
+#[test]
+fn the_nulls_of_exports_are_null_unless_they_are_quoted_or_in_a_column_of_text() {
+    let input = "id,n\n1,NULL\n2,\\N\n3,\"NULL\"\n4,Null\n";
+    let rows = [r#"{"id":1,"n":null}"#, r#"{"id":2,"n":null}"#, r#"{"id":3,"n":"NULL"}"#, r#"{"id":4,"n":"Null"}"#];
+    assert_results(read(input, Format::Csv), &rows);
+    let csv = CsvOptions { text_columns: vec!["n".to_owned()], ..CsvOptions::default() };
+    assert_results(read_csv("id,n\n1,NULL\n", csv), &[r#"{"id":1,"n":"NULL"}"#]);
+}
+
+#[test]
+fn other_words_for_null_among_numbers_and_rows_within_quotes_are_noted() {
+    for (input, expected) in [
+        ("country,n\nNA,5\nPT,n/a\n", &[r#"line 3: "n/a" in the column "n" stays text"#][..]),
+        ("id\ttitle\tn\n1\t\"Open\t5\n2\tpipe 5\"\t6\n", &["has several rows between its quotes"]),
+        ("id,address\n1,\"Rua 5, Porto\nPortugal\"\n2,NULL\n", &[]),
+    ] {
+        let notes = Reader::new(input.as_bytes(), options(Format::Csv)).unwrap().take_notes();
+        assert_eq!(notes.len(), expected.len(), "{notes:?}");
+        assert!(notes.iter().zip(expected).all(|(note, part)| note.contains(part)), "{notes:?}");
+    }
 }
 
 #[test]

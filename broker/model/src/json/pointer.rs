@@ -43,6 +43,17 @@ impl JsonPointer {
         find_all(std::slice::from_ref(self), document, &mut found);
         found[0]
     }
+
+    /// Where the path ends in a `document` that lacks it: the last value on the path, and the name that this value does not have.
+    #[must_use]
+    pub fn find_missing<'a>(&self, document: &'a [u8]) -> Option<(&'a str, &str)> {
+        let mut parent = super::check(document).ok()?;
+        for token in &self.tokens {
+            let Some(child) = token.find(parent) else { return Some((parent, &token.name)) };
+            parent = child;
+        }
+        None
+    }
 }
 
 /// Several pointers whose values are found with one scan of a document.

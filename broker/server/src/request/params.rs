@@ -56,6 +56,11 @@ impl Params {
         Ok(Self { left, known: Vec::new() })
     }
 
+    /// Whether `name` is there, and was not read.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.left.iter().any(|(other, _)| other == name)
+    }
+
     /// The text of `name`, if it is there.
     pub(crate) fn text(&mut self, name: &'static str) -> Option<String> {
         // With no parameter left, `finish` cannot fail and needs no names.
@@ -78,9 +83,10 @@ impl Params {
     }
 
     /// The value of `name`, of a type whose error ends with "expected" and the rule.
-    pub(crate) fn parsed<T: FromStr<Err = String>>(&mut self, name: &'static str) -> Result<Option<T>, Problem> {
+    pub(crate) fn parsed<T: FromStr<Err: Display>>(&mut self, name: &'static str) -> Result<Option<T>, Problem> {
         self.value(name, |text| {
-            text.parse().map_err(|error: String| error.rsplit("expected ").next().unwrap_or_default().to_owned())
+            text.parse::<T>()
+                .map_err(|error| error.to_string().rsplit("expected ").next().unwrap_or_default().to_owned())
         })
     }
 

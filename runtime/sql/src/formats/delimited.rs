@@ -1,41 +1,32 @@
-//! The format `DELIMITED`: one line of CSV (RFC 4180). An empty field is NULL, and `""` is an empty text.
-//!
-//! The reader of the `csv` crate is for files: it copies each field, and does not report which ones had quotes.
+//! The format `DELIMITED`: one line of CSV (RFC 4180). An empty field is NULL, as are `NULL` and `\N`; `""` is an empty text.
 
 use std::borrow::Cow;
+
+use levada_model::{BYTE_ORDER_MARK, Unmarked as _, csv};
 
 use crate::json;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
-/// A field without its quotes; none if it is empty.
+/// A field without its quotes; none if it is null.
 pub(crate) type Cell<'a> = Option<Cow<'a, str>>;
 
 /// Replaces `cells` by the fields of a line, which must have so many.
 pub(crate) fn split<'a>(line: &'a [u8], delimiter: u8, count: usize, cells: &mut Vec<Cell<'a>>) -> Result<(), String> {
     let line = str::from_utf8(line).map_err(|error| format!("expected UTF-8 at byte {}", error.valid_up_to() + 1))?;
-    let mut rest = Some(line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']));
-    let (delimiter, mut found) = (char::from(delimiter), 0);
+    let mut found = 0;
     cells.clear();
-    while let Some(text) = rest {
+    let split = csv::split(line.unmarked().trim_end_matches(['\r', '\n']), delimiter, |cell| {
         found += 1;
-        let (cell, after) = match text.strip_prefix('"') {
-            Some(quoted) => unquote(quoted).ok_or_else(|| format!("field {found} has no closing quote"))?,
-            None => {
-                let (cell, after) = text.split_at(text.find(delimiter).unwrap_or(text.len()));
-                ((!cell.is_empty()).then_some(cell.into()), after)
-            }
-        };
-        rest = after.strip_prefix(delimiter);
-        if rest.is_none() && !after.is_empty() {
-            return Err(format!("field {found} has text after its closing quote"));
+        if found <= count {
+            cells.push((cell.is_quoted || !is_null(&cell.text)).then_some(cell.text));
         }
-        cells.extend((found <= count).then_some(cell));
-    }
+    });
+    split.map_err(|error| error.to_string())?;
     if found == count {
         Ok(())
     } else {
-        Err(format!("expected {count} fields with {delimiter:?} between them, found {found}"))
+        Err(format!("expected {count} fields with {:?} between them, found {found}", char::from(delimiter)))
     }
 }
 
@@ -57,7 +48,7 @@ pub(super) fn write(values: &mut dyn Iterator<Item = &Value<'_>>, delimiter: u8,
         write_text(value, Value::write_json, out);
         let cell = &out[start..];
         let has_special_byte = cell.iter().any(|byte| *byte == delimiter || matches!(byte, b'"' | b'\r' | b'\n'));
-        if has_special_byte || cell.is_empty() || cell.starts_with("\u{feff}".as_bytes()) {
+        if has_special_byte || str::from_utf8(cell).is_ok_and(is_null) || cell.starts_with(BYTE_ORDER_MARK.as_bytes()) {
             let cell = out.split_off(start);
             out.push(b'"');
             for byte in cell {
@@ -81,13 +72,7 @@ pub(super) fn write_text<'a>(value: &Value<'a>, write_json: fn(&Value<'a>, &mut 
     }
 }
 
-/// The field that begins after a quote, and the text after its closing quote.
-fn unquote(text: &str) -> Option<(Cell<'_>, &str)> {
-    let (mut end, mut has_quotes) = (text.find('"')?, false);
-    while text[end + 1..].starts_with('"') {
-        end += 2 + text[end + 2..].find('"')?;
-        has_quotes = true;
-    }
-    let cell = if has_quotes { text[..end].replace("\"\"", "\"").into() } else { text[..end].into() };
-    Some((Some(cell), &text[end + 1..]))
+/// Whether a field without quotes is null.
+fn is_null(text: &str) -> bool {
+    text.is_empty() || csv::is_null_word(text)
 }

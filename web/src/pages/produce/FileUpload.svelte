@@ -22,6 +22,7 @@
     ['encoding', 'Encoding', 'Such as windows-1252', [...JSON_FORMATS, 'text', 'records']],
     ['delimiter', 'Delimiter', 'comma, semicolon or tab', ['csv']],
     ['decimal', 'Decimal mark', 'point or comma', ['csv']],
+    ['quoting', 'Quoting', 'double, or none', ['csv']],
     ['header_line', 'Header line', 'Such as 3', ['csv']],
     ['columns', 'Columns, without a header', 'Such as id, amount', ['csv']],
     ['text_columns', 'Text columns', 'Such as zip, phone', ['csv']],

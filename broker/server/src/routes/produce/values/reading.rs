@@ -34,6 +34,8 @@ pub(super) struct ReadingParams {
     delimiter: Option<String>,
     /// CSV: the decimal mark of numbers, `point` or `comma`
     decimal: Option<String>,
+    /// CSV: `double` (the default), or `none` if double quotes are text, as in many files with tabs
+    quoting: Option<String>,
     /// CSV: the line with the names of the columns, from 1; by default it is detected
     #[param(minimum = 1)]
     header_line: Option<u64>,
@@ -65,6 +67,7 @@ impl Reading {
             csv: CsvOptions {
                 delimiter: params.parsed("delimiter")?,
                 decimal: params.parsed("decimal")?,
+                quoting: params.parsed("quoting")?.unwrap_or_default(),
                 header_line: params
                     .value("header_line", |text| json_integer(text).filter(|line| *line > 0).ok_or("a line, from 1"))?,
                 columns: names(params.text("columns")),
@@ -75,7 +78,8 @@ impl Reading {
             ..Options::default()
         };
         if options.format != Format::Csv && options.csv != CsvOptions::default() {
-            let detail = "delimiter, decimal, header_line, columns and text_columns are for CSV; add format=csv";
+            let detail =
+                "delimiter, decimal, quoting, header_line, columns and text_columns are for CSV; add format=csv";
             return Err(Problem::new(ErrorCode::InvalidParameter, detail));
         }
         let has_no_header = media_parameter(headers, "header").is_some_and(|header| header.trim() == "absent");
@@ -87,6 +91,10 @@ impl Reading {
             return Err(Problem::new(ErrorCode::InvalidParameter, "time_unit needs a time_pointer"));
         }
         Ok(Self { options, media: format.is_none().then_some(media) })
+    }
+
+    pub(super) fn is_table(&self) -> bool {
+        self.options.format == Format::Csv
     }
 
     /// The part of a body that has the values. GitHub and Slack send JSON as a form with the one field `payload`.
