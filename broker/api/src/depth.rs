@@ -4,7 +4,8 @@
 const BLOCK_BYTES: usize = 128;
 
 /// Whether valid JSON text has arrays and objects nested deeper than `max`.
-pub(crate) fn is_deeper_than(text: &[u8], max: usize) -> bool {
+#[must_use]
+pub fn is_deeper_than(text: &[u8], max: usize) -> bool {
     // This is enough for nearly every value: few brackets cannot nest deeply. Brackets in strings only increase the
     // count.
     count_opening(text) > max && nests_deeper_than(text, max)

@@ -41,6 +41,7 @@ pub use cluster::{
     ChangedPartitions, Cluster, DiskState, ElectLeaders, HealthReport, HealthStatus, Node, NodeDisk, NodeInvitation,
     PartitionCounts, PartitionReplicas, ReassignPartition,
 };
+pub use depth::is_deeper_than;
 pub use error::{Effect, ErrorCode};
 pub use forecast::{Forecast, ForecastState};
 pub use groups::{

@@ -16,14 +16,13 @@ use std::fmt;
 
 use bytes::Bytes;
 use levada_model::limits::REQUEST_RECORDS_MAX;
-use levada_model::{PartitionIndex, Record, Timestamp};
+use levada_model::{PartitionIndex, Record, Timestamp, Unmarked as _};
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use thiserror::Error;
 
 use crate::problem::echo;
 use crate::strict::{pointer_token, without_place};
-use crate::value_text::BOM;
 use fields::RecordSeed;
 use scalars::Text;
 
@@ -114,7 +113,7 @@ fn parse<'b, T>(
     read: impl FnOnce(&mut Path, &mut Parser<'b>) -> Result<T, serde_json::Error>,
 ) -> Result<T, InvalidRecords> {
     let text = std::str::from_utf8(body).map_err(|e| not_utf8(body, e.valid_up_to()))?;
-    let text = text.strip_prefix(BOM).unwrap_or(text);
+    let text = text.unmarked();
     if text.trim_ascii().is_empty() {
         return Err(InvalidRecords::Malformed { detail: "the body is empty".to_owned(), line: 1, column: 1 });
     }

@@ -8,6 +8,10 @@ use utoipa::{PartialSchema, ToSchema};
 
 use crate::transactions::TransactionOffsets;
 
+/// The schema has only the list: a choice of two forms would change the types of generated clients.
+const PRODUCED_HEADERS: &str = "Each [name, text or null or {\"base64\":…}]; order and repetitions are kept. The broker also accepts \
+                                an object, such as {\"trace\":\"a1\"}";
+
 /// A produce request with several records.
 #[derive(Debug)]
 pub struct ProduceBody;
@@ -232,7 +236,7 @@ fn record_to_store(record: ObjectBuilder) -> ObjectBuilder {
         )
         .property("value_text", text("Stored as UTF-8"))
         .property("value_base64", base64("The value's bytes"))
-        .property("headers", headers())
+        .property("headers", headers().description(Some(PRODUCED_HEADERS)))
         .property(
             "timestamp",
             integer_or_null(

@@ -1,15 +1,13 @@
 //! Values that are JSON, but that a record object cannot contain unchanged. They have two fields: `value` with the JSON, and
 //! `value_text` with the exact bytes.
 
+use levada_model::Unmarked as _;
 use levada_model::limits::MESSAGE_BYTES_MAX;
 use serde_json::Value;
 
-/// The byte order mark, with which many programs on Windows begin UTF-8.
-pub(crate) const BOM: char = '\u{feff}';
-
 /// The text without a byte order mark, and without the white space that JSON allows around a value.
 pub(crate) fn trim_json(text: &str) -> &str {
-    text.strip_prefix(BOM).unwrap_or(text).trim_matches([' ', '\t', '\n', '\r'])
+    text.unmarked().trim_matches([' ', '\t', '\n', '\r'])
 }
 
 /// The bytes of JSON text, with spaces for its line breaks. Its strings do not change, since they escape their line breaks.

@@ -110,7 +110,7 @@ impl Client {
                 ProduceAnswer { duplicate: produced.duplicate || is_replayed, ..produced }
             }
             Err(ClientError::Refused { problem, .. }) if !problem.members.records.is_empty() => {
-                ProduceAnswer { records: problem.members.records, duplicate: false }
+                ProduceAnswer { records: problem.members.records, duplicate: false, notes: Vec::new() }
             }
             Err(error) => return Err(error),
         };

@@ -1,6 +1,8 @@
 //! Parses a `text/event-stream` while it arrives (WHATWG HTML, "Server-sent events"). Not here: the meaning of the events, and
 //! connections.
 
+use levada_model::Unmarked as _;
+
 /// One event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SseEvent {
@@ -46,7 +48,7 @@ impl SseParser {
 
     fn parse_line(&mut self, line: &[u8]) -> Option<SseEvent> {
         let text = String::from_utf8_lossy(line);
-        let text = if self.started { &text } else { text.strip_prefix('\u{feff}').unwrap_or(&text) };
+        let text = if self.started { &text } else { text.unmarked() };
         self.started = true;
         if text.is_empty() {
             return self.dispatch();

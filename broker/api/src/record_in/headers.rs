@@ -1,4 +1,4 @@
-//! The headers of a record: a list of pairs, each with a name and a text, null or base64.
+//! The headers of a record: a list of pairs or an object, with a text, null or base64 for each name.
 
 use std::fmt;
 
@@ -10,14 +10,15 @@ use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, SeqAccess, V
 
 use super::scalars::{Decoded, Text};
 use super::{Path, Step, seed};
+use crate::problem::echo;
 
-seed!(pub(super) HeadersSeed: deserialize_seq => Vec<Header>);
+seed!(pub(super) HeadersSeed: deserialize_any => Vec<Header>);
 
 impl<'de> Visitor<'de> for HeadersSeed<'_, '_> {
     type Value = Vec<Header>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of headers, each [name, text or null or {\"base64\":…}]")
+        f.write_str("a list of headers, each [name, text or null or {\"base64\":…}], or an object with such values")
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
@@ -29,13 +30,29 @@ impl<'de> Visitor<'de> for HeadersSeed<'_, '_> {
                 self.path.leave();
                 return Ok(headers);
             };
-            if headers.len() == RECORD_HEADERS_MAX {
-                return Err(A::Error::custom(format_args!("a record can have at most {RECORD_HEADERS_MAX} headers")));
-            }
+            add(&mut headers, header)?;
             self.path.leave();
-            headers.push(header);
         }
     }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let mut headers = Vec::new();
+        while let Some(Text(name)) = map.next_key()? {
+            self.path.0.push(Step::Member(echo(&name).into_owned().into()));
+            let value = map.next_value_seed(HeaderValueSeed { path: &mut *self.path, body: self.body })?;
+            add(&mut headers, Header { name: name.into_owned(), value })?;
+            self.path.leave();
+        }
+        Ok(headers)
+    }
+}
+
+fn add<E: serde::de::Error>(headers: &mut Vec<Header>, header: Header) -> Result<(), E> {
+    if headers.len() == RECORD_HEADERS_MAX {
+        return Err(E::custom(format_args!("a record can have at most {RECORD_HEADERS_MAX} headers")));
+    }
+    headers.push(header);
+    Ok(())
 }
 
 seed!(HeaderSeed: deserialize_seq => Header);

@@ -112,6 +112,12 @@ fn keys_and_values_share_the_bodys_bytes() {
 }
 
 #[test]
+fn headers_as_an_object_are_the_same_as_a_list() {
+    let list = one(r#"{"value":1,"headers":[["trace","a1"],["none",null],["b",{"base64":"/wA="}]]}"#);
+    assert_eq!(one(r#"{"value":1,"headers":{"trace":"a1","none":null,"b":{"base64":"/wA="}}}"#), list);
+}
+
+#[test]
 fn headers_keep_order_repeats_null_and_bytes() {
     let headers =
         one(r#"{"value":1,"headers":[["dup","1"],["dup","2"],["",null],["b",{"base64":"/wA="}],["é","\n"]]}"#)
@@ -159,7 +165,8 @@ fn invalid_fields_are_named_with_a_pointer() {
         ("{\"records\":[{\"value\":1,\"headers\":[[\"a\",\"b\",\"c\"]]}]}", "/records/0/headers/0"),
         ("{\"records\":[{\"value\":1,\"headers\":[[\"a\",{\"base64\":\"!\"}]]}]}", "/records/0/headers/0/1/base64"),
         ("{\"records\":[{\"value\":1,\"headers\":[[\"a\",{\"hex\":\"\"}]]}]}", "/records/0/headers/0/1/hex"),
-        ("{\"records\":[{\"value\":1,\"headers\":{\"a\":\"b\"}}]}", "/records/0/headers"),
+        ("{\"records\":[{\"value\":1,\"headers\":{\"a\":1}}]}", "/records/0/headers/a"),
+        ("{\"records\":[{\"value\":1,\"headers\":\"a\"}]}", "/records/0/headers"),
     ] {
         assert_eq!(pointer_of(body), pointer, "{body}");
     }

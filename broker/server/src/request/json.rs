@@ -6,8 +6,8 @@ use http::HeaderMap;
 use levada_api::media::JSON;
 use levada_api::{CreateSession, ErrorCode, Problem, strict};
 use levada_input::{Door, decode_document, explain_json};
-use levada_model::HeldBytes;
 use levada_model::limits::CREDENTIAL_BYTES_MAX;
+use levada_model::{BYTE_ORDER_MARK, HeldBytes, Unmarked as _};
 use levada_threads::{CpuWork, run_cpu_work};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
@@ -15,9 +15,6 @@ use super::body::whole;
 use super::{BodyBytes, compression_of, content_type, memory_full, unsupported_media_type};
 use crate::response::ProblemResponse;
 use crate::state::{AppState, BodyLimits};
-
-/// The byte order mark of UTF-8.
-pub(crate) const BOM: &[u8] = "\u{feff}".as_bytes();
 
 /// One of the interface's own objects, read strictly, in a body of `application/json` (or another type that ends in `+json`).
 pub(crate) struct JsonBody<T>(pub(crate) T);
@@ -68,7 +65,7 @@ pub(crate) async fn read_json<T: Send + 'static>(
 ) -> Result<(T, HeldBytes), Problem> {
     let BodyBytes(mut body, mut held) = BodyBytes::from_request(request, state).await.map_err(|error| error.0)?;
     run_cpu_work(CpuWork::Parse, body.len(), move || {
-        if body.starts_with(BOM) || is_utf16(&body) {
+        if body.starts_with(BYTE_ORDER_MARK.as_bytes()) || is_utf16(&body) {
             let text = decode_document(&body);
             let text = text.map_err(|error| Problem::new(ErrorCode::InvalidJson, error.message(Door::Query)))?;
             body = Bytes::from(text.into_owned());
@@ -92,7 +89,7 @@ pub(crate) fn with_cause(problem: Problem, text: &[u8]) -> Problem {
     if is_utf16(text) {
         return problem.hint("the body is UTF-16: convert it to UTF-8");
     }
-    let text = text.strip_prefix(BOM).unwrap_or(text);
+    let text = text.unmarked();
     let cause = serde_json::from_slice::<IgnoredAny>(text).err().and_then(|error| explain_json(text, &error));
     cause.into_iter().fold(problem, Problem::hint)
 }

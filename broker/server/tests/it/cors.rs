@@ -98,3 +98,15 @@ async fn invalid_origins_are_rejected_at_the_start() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_beacon_of_an_allowed_page_is_stored_and_that_of_another_is_not() {
+    let harness = Harness::start(|options| options.server.allowed_origins = vec![APP.to_owned()]).await;
+    for (origin, status) in [("https://other.example", 403), (APP, 200)] {
+        let request = harness.request(Method::POST, "/v1/topics/t/records").header("origin", origin);
+        let request = request.header("content-type", "text/plain;charset=UTF-8");
+        harness.send(request.body(r#"{"records":[{"value":"left"}]}"#)).await.expect(status);
+    }
+    let read = harness.get("/v1/topics/t/records?from=earliest").await.expect(200).json();
+    assert_eq!(read["records"].as_array().map(Vec::len), Some(1));
+}

@@ -33,6 +33,11 @@
   </div>
 {/if}
 <Problem error={sender.error} />
+{#if sender.notes.length > 0}
+  <ul class="mid" aria-label="Notes on the file">
+    {#each sender.notes as note, index (index)}<li>{note}</li>{/each}
+  </ul>
+{/if}
 {#if sender.rejected}
   <ul class="mid" aria-label="Rejected records">
     {#each sender.rejections as rejection (rejection)}<li>{rejection}</li>{/each}

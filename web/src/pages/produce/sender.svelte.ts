@@ -15,6 +15,7 @@ export class Sender extends Action implements Tally {
   rejected = $state(0);
   /** The first rejected records. */
   rejections = $state<string[]>([]);
+  notes = $state<string[]>([]);
   /** From 0 to 1. */
   progress = $state(0);
   last = $state.raw<Schemas['Placement']>();
@@ -53,11 +54,16 @@ export class Sender extends Action implements Tally {
     if (++this.rejected <= REJECTIONS_SHOWN) this.rejections.push(reason);
   }
 
+  note(text: string): void {
+    if (this.notes.length < REJECTIONS_SHOWN) this.notes.push(text);
+  }
+
   /** Forgets the last result. */
   clear(): void {
     this.stored = this.rejected = this.progress = 0;
     this.topic = this.last = this.error = undefined;
     this.rejections = [];
+    this.notes = [];
     this.stopped = false;
   }
 

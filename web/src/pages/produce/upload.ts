@@ -28,6 +28,8 @@ export interface Tally {
   /** Counts the results of a request. `describe` names the record with an index. */
   count: (records: Schemas['Placement'][], describe: (index: number) => string) => void;
   reject: (reason: string) => void;
+  /** Gets what the broker has decided while it read a table. */
+  note: (text: string) => void;
 }
 
 /** The default of `--max-body-bytes`. */
@@ -63,10 +65,10 @@ export async function sendFile(upload: Upload, tally: Tally): Promise<void> {
 async function sendValues(upload: Upload, original: Blob | string, firstLine: number, tally: Tally) {
   const rejected = new Map<number, string>();
   let body = original;
-  let records: Schemas['Placement'][] | undefined;
-  while (!records) {
+  let answer: Schemas['ProduceAnswer'] | undefined;
+  while (!answer) {
     try {
-      records = await postValues(upload, body);
+      answer = await postValues(upload, body);
     } catch (error) {
       const lines = rejectedLines(error).filter(([line]) => !rejected.has(line));
       for (const [line, reason] of lines) rejected.set(line, reason);
@@ -80,7 +82,8 @@ async function sendValues(upload: Upload, original: Blob | string, firstLine: nu
     }
   }
   for (const reason of rejected.values()) tally.reject(reword(reason, firstLine).replace(/^line/, 'Line'));
-  tally.count(records, (index) => `Value ${formatCount(index + 1)}, counted from line ${firstLine}`);
+  for (const note of answer.notes ?? []) tally.note(reword(note, firstLine).replace(/^line/, 'Line'));
+  tally.count(answer.records, (index) => `Value ${formatCount(index + 1)}, counted from line ${firstLine}`);
 }
 
 /** The result of each value. With its key, a retry stores only the values that an unavailable partition has missed. */
@@ -92,14 +95,14 @@ async function postValues({ topic, format, options }: Upload, body: Blob | strin
   for (let attempt = 1; ; attempt += 1) {
     try {
       const request = { params, ...rawBody(body, 'application/octet-stream') };
-      return (await unwrap(api.POST('/v1/topics/{topic}/values', request))).records;
+      return await unwrap(api.POST('/v1/topics/{topic}/values', request));
     } catch (error) {
       const { problem } = ApiError.from(error);
       // The schema cannot describe a problem inside of a problem.
       partial = (problem?.records as typeof partial) ?? partial;
       if (problem?.retryable && attempt < ATTEMPTS)
         await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-      else if (partial) return partial;
+      else if (partial) return { records: partial };
       else throw error;
     }
   }

@@ -2,8 +2,7 @@
 //! long.
 
 use bytes::{Buf, Bytes, BytesMut};
-
-use crate::request::BOM;
+use levada_model::Unmarked as _;
 
 /// One line, numbered from 1 as the stream has them (empty ones are counted too).
 #[derive(Debug, PartialEq, Eq)]
@@ -74,7 +73,7 @@ impl LineSplitter {
             let whole = std::mem::take(&mut self.unfinished).freeze();
             (!std::mem::take(&mut self.too_long)).then_some(whole)
         };
-        let is_blank = text.as_ref().is_some_and(|text| text.strip_prefix(BOM).unwrap_or(text).trim_ascii().is_empty());
+        let is_blank = text.as_ref().is_some_and(|text| text.unmarked().trim_ascii().is_empty());
         (!is_blank).then_some(Line { number: self.number, text })
     }
 

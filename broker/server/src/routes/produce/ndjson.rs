@@ -25,11 +25,11 @@ use tokio::time::timeout;
 
 use super::Target;
 use super::lines::{Line, LineSplitter};
-use super::options::{self, Query, Trace};
+use super::options::{self, Trace};
 use super::refusal::Refusal;
 use crate::problems::denied;
 use crate::problems::produce::{append, line, line_record, no_pointer, problem};
-use crate::request::{BodyStream, memory_full, with_cause};
+use crate::request::{BodyStream, Params, memory_full, with_cause};
 use crate::response::{ProblemResponse, streamed};
 use crate::routes::throttle::{Throttle, pause};
 use crate::state::AppState;
@@ -46,15 +46,17 @@ const FIRST_LINE_WAIT: Duration = Duration::from_secs(2);
 pub(super) async fn produce(
     target: Target,
     state: &AppState,
-    query: Query,
+    mut params: Params,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
-    Query::reject("partition", query.partition.is_some(), "a produce of NDJSON, whose records name their partitions,")?;
+    let acks = options::acks(&mut params)?;
+    let results = params.value("results", ResultsWord::read)?.unwrap_or_default();
+    options::finish_without_partition(params)?;
     let headers = request.headers();
     let rule = "with NDJSON, since a stream is stored in many appends";
     options::reject(headers, &options::IN_BATCHES, rule)?;
     options::reject(headers, &[options::EXPECTED_OFFSET], rule)?;
-    let transaction = options::transaction(headers, query.acks)?;
+    let transaction = options::transaction(headers, acks)?;
     let trace = Trace::of(headers);
     let line_bytes_max = state.limits().bytes_max;
     let expects_continue = headers.contains_key(header::EXPECT);
@@ -64,8 +66,8 @@ pub(super) async fn produce(
     let mut upload = Upload {
         target,
         throttle,
-        acks: query.acks,
-        results: query.results.unwrap_or_default(),
+        acks,
+        results,
         once: transaction
             .map_or(Idempotence::No, |transaction| Idempotence::Transaction { transaction, sequence: None }),
         trace,

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
-use levada_api::{AcksWord, ErrorCode, Problem, ResultsWord};
+use levada_api::{AcksWord, ErrorCode, Problem};
 use levada_engine::{Acks, Idempotence, TransactionHandle};
 use levada_model::limits::{IDEMPOTENCY_KEY_BYTES_MAX, JSON_INTEGER_MAX};
 use levada_model::{Header, Offset, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence};
@@ -24,32 +24,12 @@ pub(super) const IN_BATCHES: [HeaderName; 4] = [IDEMPOTENCY_KEY, PRODUCER_ID, PR
 pub(crate) const OF_ONE_APPEND: [HeaderName; 5] =
     [TRANSACTION, PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQUENCE, EXPECTED_OFFSET];
 
-/// The query parameters of a produce.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Query {
-    pub(super) acks: Acks,
-    pub(super) results: Option<ResultsWord>,
-    pub(super) partition: Option<PartitionIndex>,
-}
-
-impl Query {
-    /// Reads the parameters that some form of a produce accepts.
-    pub(super) fn read(mut params: Params) -> Result<Self, Problem> {
-        let acks = acks(&mut params)?;
-        let results = params.value("results", ResultsWord::read)?;
-        let partition = partition(&mut params)?;
-        params.finish()?;
-        Ok(Self { acks, results, partition })
+/// Rejects the other parameters of a produce whose records name their partitions.
+pub(super) fn finish_without_partition(params: Params) -> Result<(), Problem> {
+    if params.has("partition") {
+        return params.finish().map_err(|problem| problem.hint("each record has its own field partition"));
     }
-
-    /// Rejects a parameter that this form of a produce does not accept.
-    pub(super) fn reject(name: &'static str, is_present: bool, form: &str) -> Result<(), Problem> {
-        if is_present {
-            let detail = format!("{form} does not accept the query parameter {name}");
-            return Err(Problem::new(ErrorCode::UnknownParameter, detail));
-        }
-        Ok(())
-    }
+    params.finish()
 }
 
 /// Reads `partition=`.

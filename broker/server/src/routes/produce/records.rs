@@ -3,15 +3,16 @@
 use axum::extract::{FromRequest, Request, State};
 use axum::response::{IntoResponse, Response};
 use bytes::BytesMut;
+use http::header::ORIGIN;
 use http::{HeaderName, HeaderValue};
-use levada_api::media::{JSON, NDJSON, RECORD_BATCH};
+use levada_api::media::{JSON, NDJSON, RECORD_BATCH, TEXT};
 use levada_api::{
     AcksWord, ErrorCode, LineAnswer, Problem, ProduceAnswer, ProduceBody, ProduceRecord, ResultsWord, parse_records,
 };
 use levada_engine::{BatchesRequest, Idempotence, ProduceRequest};
 use sha2::{Digest, Sha256};
 
-use super::options::{self, Query, Trace};
+use super::options::{self, Trace};
 use super::response::{self, RequestInfo};
 use super::{Target, ndjson};
 use crate::openapi::Binary;
@@ -33,7 +34,8 @@ const ACCEPTED: HeaderValue =
 /// response has the totals. Read the response while you send, or reduce it with `results`: the broker stops reading if the
 /// client does not read. If a body with a Content-Length has fewer than 10,000 lines and none is stored, the response
 /// is a problem. `application/jsonl` and `application/ndjson` are the same.
-/// `application/vnd.levada.record-batch`: Kafka v2 batches, stored as they are.
+/// `application/vnd.levada.record-batch`: Kafka v2 batches, stored as they are. A web page may send its JSON as
+/// `text/plain`, as `navigator.sendBeacon` does.
 ///
 /// Records as a read returns them are accepted too; their topic, partition and offset are ignored. For plain values, see
 /// `/v1/topics/{topic}/values`.
@@ -86,12 +88,13 @@ pub(super) async fn produce_records(
     request: Request,
 ) -> Result<Response, ProblemResponse> {
     accepts(request.headers(), &[JSON, NDJSON])?;
-    let query = Query::read(params)?;
     let target = Target { engine, who, topic };
     match content_type(request.headers()).as_deref() {
-        Some(JSON) => produce_json(target, &state, query, request).await,
-        Some(NDJSON) => ndjson::produce(target, &state, query, request).await,
-        Some(RECORD_BATCH) => produce_batches(target, &state, query, request).await,
+        Some(JSON) => produce_json(target, &state, params, request).await,
+        // `navigator.sendBeacon` gives each string this type. The rules for heads have checked the page's origin.
+        Some(TEXT) if request.headers().contains_key(ORIGIN) => produce_json(target, &state, params, request).await,
+        Some(NDJSON) => ndjson::produce(target, &state, params, request).await,
+        Some(RECORD_BATCH) => produce_batches(target, &state, params, request).await,
         _ => {
             let problem = unsupported_media_type(request.headers(), &[JSON, NDJSON, RECORD_BATCH]);
             let problem = problem.hint(&target.values_hint());
@@ -106,12 +109,11 @@ pub(super) async fn produce_records(
 async fn produce_json(
     target: Target,
     state: &AppState,
-    query: Query,
+    mut params: Params,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
-    Query::reject("results", query.results.is_some(), "a produce of JSON")?;
-    Query::reject("partition", query.partition.is_some(), "a produce of JSON, whose records name their partitions,")?;
-    let acks = query.acks;
+    let acks = options::acks(&mut params)?;
+    options::finish_without_partition(params)?;
     let headers = request.headers();
     let once = options::once(headers, acks)?;
     let expected_offset = options::expected_offset(headers)?;
@@ -131,7 +133,7 @@ async fn produce_json(
     let request = ProduceRequest { records: records.collect(), acks, once, expected_offset, ..Default::default() };
     let produced = target.engine.produce(&target.who, &target.topic, request).await;
     let produced = produced.map_err(|error| produce::problem(error, produce::in_records))?;
-    Ok(response::records(&produced, request_info)?)
+    Ok(response::records(&produced, request_info, Vec::new())?)
 }
 
 /// Names the other forms of a produce if the body is not a list of records at all.
@@ -149,17 +151,19 @@ fn with_remedy(problem: Problem, target: &Target) -> Problem {
 async fn produce_batches(
     target: Target,
     state: &AppState,
-    query: Query,
+    mut params: Params,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
-    Query::reject("results", query.results.is_some(), "a produce of record batches")?;
-    let partition = query.partition.ok_or_else(|| {
+    let acks = options::acks(&mut params)?;
+    let partition = options::partition(&mut params)?;
+    params.finish()?;
+    let partition = partition.ok_or_else(|| {
         Problem::new(ErrorCode::InvalidParameter, "record batches need the query parameter partition")
     })?;
     let headers = request.headers();
     let rule = "with record batches, which contain producer id, epoch and sequence";
     options::reject(headers, &options::IN_BATCHES, rule)?;
-    let transaction = options::transaction(headers, query.acks)?;
+    let transaction = options::transaction(headers, acks)?;
     let expected_offset = options::expected_offset(headers)?;
 
     let request = Throttle::admit_body(&target.engine, &target.who, request)?;
@@ -174,8 +178,8 @@ async fn produce_batches(
         Ok(part) => BytesMut::from(&part[..]),
         Err(shared) => BytesMut::from(&shared[..]),
     };
-    let request = BatchesRequest { partition, bytes, acks: query.acks, expected_offset, transaction };
+    let request = BatchesRequest { partition, bytes, acks, expected_offset, transaction };
     let produced = target.engine.produce_batches(&target.who, &target.topic, request).await;
     let produced = produced.map_err(|error| produce::problem(error, produce::no_pointer))?;
-    Ok(response::records(&produced, RequestInfo { acks: query.acks, has_key: false })?)
+    Ok(response::records(&produced, RequestInfo { acks, has_key: false }, Vec::new())?)
 }

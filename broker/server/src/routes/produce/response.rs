@@ -21,14 +21,14 @@ pub(super) struct RequestInfo {
 }
 
 /// The response to several records. If none was stored, it is the problem of the first.
-pub(super) fn records(produced: &Produced, request: RequestInfo) -> Result<Response, Problem> {
+pub(super) fn records(produced: &Produced, request: RequestInfo, notes: Vec<String>) -> Result<Response, Problem> {
     let records = placements(produced)?;
     let is_partial = produced.records.iter().any(Result::is_err);
     if is_partial && request.has_key {
         return Err(partial(records));
     }
     let status = if is_partial { StatusCode::MULTI_STATUS } else { stored(request.acks) };
-    let body = ProduceAnswer { records, duplicate: produced.duplicate && !request.has_key };
+    let body = ProduceAnswer { records, duplicate: produced.duplicate && !request.has_key, notes };
     Ok(json(status, &body, produced.duplicate && request.has_key))
 }
 

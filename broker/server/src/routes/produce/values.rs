@@ -10,10 +10,10 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
 use levada_api::media::JSON;
-use levada_api::{AcksWord, ErrorCode, Problem, ProduceAnswer};
+use levada_api::{AcksWord, ErrorCode, Problem, ProduceAnswer, is_deeper_than};
 use levada_engine::{Idempotence, ProduceError, ProduceRecord, ProduceRequest};
 use levada_input::{Door, Entry, ErrorKind, InputError};
-use levada_model::limits::{GROWTH_FACTOR_MAX, PROBLEM_ERRORS_MAX, REQUEST_RECORDS_MAX};
+use levada_model::limits::{GROWTH_FACTOR_MAX, JSON_DEPTH_MAX, PROBLEM_ERRORS_MAX, REQUEST_RECORDS_MAX};
 use levada_model::{Header, HeldBytes, Record};
 use levada_threads::{CpuWork, run_cpu_work};
 
@@ -100,17 +100,17 @@ pub(super) async fn produce_values(
     let work_bytes = if compression_of(&body).is_some() { bytes_max } else { body.len() };
     let read = run_cpu_work(CpuWork::Unpack, work_bytes, move || {
         let mut values = Values { common, records: Vec::new(), lines: Vec::new(), bytes_max, held: held.join() };
-        values.read(reading, &body, trace.size_bytes())?;
+        let notes = values.read(reading, &body, trace.size_bytes())?;
         // A retry may belong to another trace, so the digest does not include the trace.
         let once = once.of_body(|| digest(&values.records));
         values.records.iter_mut().for_each(|sent| trace.add_to(&mut sent.record));
-        Ok::<_, Problem>((values, once))
+        Ok::<_, Problem>((values, notes, once))
     });
-    let (Values { records, lines, held: _held, .. }, once) = read.await?;
+    let (Values { records, lines, held: _held, .. }, notes, once) = read.await?;
     let request_info = RequestInfo { acks, has_key: matches!(once, Idempotence::Key { .. }) };
     let request = ProduceRequest { records, acks, once, expected_offset, ..Default::default() };
     let produced = engine.produce(&who, &topic, request).await.map_err(|error| rejected(error, &lines))?;
-    Ok(response::records(&produced, request_info)?)
+    Ok(response::records(&produced, request_info, notes)?)
 }
 
 /// The records of a body.
@@ -127,11 +127,14 @@ struct Values {
 }
 
 impl Values {
-    /// Reads all values. Each record will get `added_bytes` more.
-    fn read(&mut self, reading: Reading, body: &[u8], added_bytes: usize) -> Result<(), Problem> {
+    /// Reads all values, and returns the notes on a table. Each record will get `added_bytes` more.
+    fn read(&mut self, reading: Reading, body: &[u8], added_bytes: usize) -> Result<Vec<String>, Problem> {
         let body = reading.payload(body);
         let mut errors = Vec::new();
-        for entry in reading.open(&body).map_err(|error| self.unreadable(&error))? {
+        // The notes on JSON only confirm its form, which is no news to a program.
+        let is_table = reading.is_table();
+        let mut reader = reading.open(&body).map_err(|error| self.unreadable(&error))?;
+        for entry in &mut reader {
             match entry {
                 Ok(entry) => self.push(entry, added_bytes)?,
                 Err(error) => errors.push(error),
@@ -145,11 +148,17 @@ impl Values {
                 .unreadable(first)
                 .at_each(errors.iter().map(|error| (String::new(), self.unreadable(error).detail)))),
             None if self.records.is_empty() => Err(Problem::new(ErrorCode::InvalidRecord, "the body has no values")),
-            None => Ok(()),
+            None if is_table => Ok(reader.take_notes()),
+            None => Ok(Vec::new()),
         }
     }
 
     fn push(&mut self, entry: Entry, added_bytes: usize) -> Result<(), Problem> {
+        if matches!(&entry.value, levada_input::Value::Json(json) if is_deeper_than(json.get().as_bytes(), JSON_DEPTH_MAX))
+        {
+            let detail = format!("the value is nested deeper than {JSON_DEPTH_MAX}; format=text stores it as text");
+            return Err(Problem::new(ErrorCode::InvalidRecord, detail).in_line(entry.line));
+        }
         let (key, value) = (entry.key.map(Bytes::from), entry.value.into_bytes().map(Bytes::from));
         let record = Record { key, value, headers: self.common.record.headers.clone() };
         let size_bytes =

@@ -65,6 +65,9 @@ async fn other_media_types_are_rejected_with_the_accepted_ones() {
         assert!(answer.header("accept-post").contains("application/x-ndjson"));
     }
     harness.send(harness.request(Method::POST, path).body(body)).await.expect(415);
+    let unknown =
+        harness.body(Method::POST, &format!("{path}?results=all"), "application/json", body).await.expect(400);
+    assert_eq!(unknown.json()["detail"], r#"unknown query parameter "results"; allowed: acks"#);
     assert_eq!(count(&harness, "t").await, 2);
 }
 

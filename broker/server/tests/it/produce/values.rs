@@ -1,7 +1,7 @@
 //! `POST …/values`.
 
 use http::Method;
-use levada_model::limits::REQUEST_RECORDS_MAX;
+use levada_model::limits::{JSON_DEPTH_MAX, REQUEST_RECORDS_MAX};
 use serde_json::json;
 
 use super::{assert_says, column, count, topic, utf16};
@@ -61,6 +61,7 @@ async fn the_type_or_the_format_says_what_one_value_is() {
         ("", JSON, "[null]", "value_text", json!(["null"])),
         ("", "text/plain", "[INFO] up\r\n[WARN] down\r\n", "value_text", json!(["[INFO] up", "[WARN] down"])),
         ("?format=text", "text/plain", "{a}\n", "value_text", json!(["{a}"])),
+        ("?quoting=none", "text/csv", "a,b\n\"x\" y,NULL\n", "value", json!([{ "a": "\"x\" y", "b": null }])),
         ("?text_columns=n", "text/csv", "n,m\n1,2\n", "value", json!([{ "n": "1", "m": 2 }])),
     ]
     .into_iter()
@@ -68,6 +69,16 @@ async fn the_type_or_the_format_says_what_one_value_is() {
     {
         send(&harness, &format!("t{index}/values{query}"), media, body).await.expect(200);
         assert_eq!(column(&harness, &format!("t{index}"), field).await, stored, "{body}");
+    }
+}
+
+#[tokio::test]
+async fn the_response_has_the_notes_on_a_table_and_none_on_good_input() {
+    let harness = Harness::start(|_| {}).await;
+    let noted = send(&harness, "t/values", "text/csv", "id,price\n1,$5\n").await.expect(200).json();
+    assert_eq!(noted["notes"], json!([r#"line 2: "$5" in the column "price" is no plain number, so it stays text"#]));
+    for (media, body) in [("text/csv", "id,price\n1,5\n"), (JSON, LINES)] {
+        assert_eq!(send(&harness, "t/values", media, body).await.expect(200).json().get("notes"), None);
     }
 }
 
@@ -93,10 +104,14 @@ async fn bad_input_stores_nothing_and_names_line_and_cause() {
     topic(&harness, "t", 1, json!({ "max.message.bytes": 50 })).await;
     topic(&harness, "compacted", 1, json!({ "cleanup.policy": "compact" })).await;
     let long = format!("1\n\n\"{}\"", "x".repeat(50));
+    let deep = format!("1\n{}1{}", "{\"a\":".repeat(JSON_DEPTH_MAX + 1), "}".repeat(JSON_DEPTH_MAX + 1));
     for (path, media, body, status, line, words) in [
         ("t/values", JSON, "{\"n\":1}\n{\"n\":NaN}\n", 422, json!(2), "NaN"),
         ("t/values?key_pointer=/id", JSON, "{\"id\":1}\n{\"di\":2}\n", 422, json!(2), "/id"),
         ("t/values?time_pointer=/t", "text/csv", "n,t\n1,01/02/2026\n", 422, json!(2), "day and month"),
+        ("t/values", JSON, &deep, 422, json!(2), "nested deeper than 128"),
+        ("t/values", "text/csv", "a,b\n1,\"x\" y\n", 422, json!(2), "?quoting=none"),
+        ("t/values?key_pointer=/a~b", JSON, "1", 400, json!(null), "~0"),
         ("t/values", JSON, &long, 413, json!(3), "line 3: "),
         ("compacted/values", JSON, "{}", 422, json!(1), "key_pointer"),
         ("t/values", JSON, "[]", 422, json!(null), "no values"),
