@@ -9,6 +9,7 @@ use anyhow::ensure;
 use bytes::Bytes;
 use clap::Args;
 use levada_client::{Backoff, Client, FetchQuery, FollowEvent, Record};
+use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 pub(crate) use group::GroupArgs;
@@ -17,7 +18,7 @@ use template::Template;
 use crate::access::entry_line;
 use crate::dlq::{DeadLetterLine, describe_record, warning_line};
 use crate::failure::Usage;
-use crate::input::{position, separator};
+use crate::input::{json_argument, position, separator};
 use crate::output::{Format, Printer, note};
 use crate::signals::Shutdown;
 
@@ -33,6 +34,7 @@ const PAGE_RECORDS: u64 = 10_000;
   levada consume earthquakes --follow --output ndjson
   levada consume orders --partition 0 --from tail:100 --key-separator '\\t'
   levada consume orders --from 2026-01-31 --until 2026-02-01 --template '%p:%o %d %k %v'
+  levada consume earthquakes --filter json-filter --filter-config '{\"field\":\"/place\",\"contains\":\"Alaska\"}'
   levada consume orders payments --group billing --follow
 
 Text output is the value of each record in a line. Without --follow the command stops at the end of the topic. If --max stops it \
@@ -61,6 +63,12 @@ pub(crate) struct ConsumeCommand {
     /// Wait for new records instead of stopping at the end.
     #[arg(long)]
     follow: bool,
+    /// Print only what this module passes, as `NAME` or `NAME@VERSION`. It runs in the broker. For a condition, use `levada sql`.
+    #[arg(long, value_name = "MODULE", conflicts_with = "group")]
+    filter: Option<String>,
+    /// The config of that module, as JSON or `@FILE`.
+    #[arg(long, value_name = "JSON", requires = "filter", value_parser = json_argument::<Box<RawValue>>)]
+    filter_config: Option<Box<RawValue>>,
     /// Stop after this many records.
     #[arg(long, value_name = "RECORDS")]
     max: Option<u64>,
@@ -108,7 +116,19 @@ pub(crate) enum RecordStyle {
 }
 
 pub(crate) async fn run(command: ConsumeCommand, client: &Client, printer: Printer) -> anyhow::Result<ExitCode> {
-    let ConsumeCommand { topics, from, until, partition, follow, max, key_separator, template, group } = command;
+    let ConsumeCommand {
+        topics,
+        from,
+        until,
+        partition,
+        follow,
+        filter,
+        filter_config,
+        max,
+        key_separator,
+        template,
+        group,
+    } = command;
     if (key_separator.is_some() || template.is_some()) && printer.format() != Format::Text {
         let flag = if template.is_some() { "--template" } else { "--key-separator" };
         return Err(Usage(format!("{flag} needs --output text; as JSON each record has its key")).into());
@@ -118,7 +138,16 @@ pub(crate) async fn run(command: ConsumeCommand, client: &Client, printer: Print
         if starts_live { "latest" } else { "earliest" }.to_owned()
     });
     let style = RecordStyle::Value(template.unwrap_or_else(|| Template::of_value(key_separator.as_deref())));
-    read(ReadOptions { topics, from, until, partition, follow, max, style, group }, client, printer).await
+    // The module can also have the spelling of the HTTP interface.
+    let module = filter.as_deref().map(|filter| filter.strip_prefix("module:").unwrap_or(filter));
+    let filtered =
+        module.map(|module| client.with_filter(module, filter_config.as_deref().map_or("{}", RawValue::get)));
+    read(
+        ReadOptions { topics, from, until, partition, follow, max, style, group },
+        filtered.as_ref().unwrap_or(client),
+        printer,
+    )
+    .await
 }
 
 /// Reads and prints records until the maximum, the end of the topic, or a signal.

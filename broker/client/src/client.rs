@@ -2,6 +2,7 @@
 //! their subject.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::{Effect, ErrorCode, Problem};
@@ -36,6 +37,8 @@ pub struct Client {
     base: Url,
     /// `base` without its user and password.
     shown: String,
+    /// The query parameters of [`Client::with_filter`].
+    pub(crate) filter: Arc<[(&'static str, String)]>,
 }
 
 /// How a client logs in, and which servers it trusts. It has no `Debug`, because it has secrets.
@@ -80,6 +83,7 @@ impl Client {
             patient: http_client(&base, options, PATIENT_SILENCE_MAX)?,
             shown: without_password(base.as_str().trim_end_matches('/')),
             base,
+            filter: Arc::default(),
         })
     }
 

@@ -79,6 +79,15 @@ pub struct FetchedTopic {
 }
 
 impl Client {
+    /// A client whose reads of topics and partitions return only what this module passes. The module is `NAME` or `NAME@VERSION`,
+    /// and its config is JSON. Single records and the reads of groups are not filtered.
+    #[must_use]
+    pub fn with_filter(&self, module: &str, config: &str) -> Self {
+        let mut client = self.clone();
+        client.filter = [("filter", format!("module:{module}")), ("filter_config", config.to_owned())].into();
+        client
+    }
+
     /// Reads one partition.
     ///
     /// # Errors
@@ -130,7 +139,7 @@ impl Client {
         max_records: Option<u64>,
         wait_ms: u64,
     ) -> Result<FetchedTopic, ClientError> {
-        let mut request = self.request(Method::GET, &["v1", "topics", topic, "records"])?.query(&[("from", from)]);
+        let mut request = self.topic_request(topic)?.query(&[("from", from)]);
         if let Some(max_records) = max_records {
             request = request.query(&[("max_records", max_records)]);
         }
@@ -176,9 +185,15 @@ impl Client {
         Ok(self.send_for_json::<Offsets>(request).await?.offsets)
     }
 
+    pub(crate) fn topic_request(&self, topic: &str) -> Result<RequestBuilder, ClientError> {
+        Ok(self.request(Method::GET, &["v1", "topics", topic, "records"])?.query(&*self.filter))
+    }
+
     fn partition_request(&self, topic: &str, partition: u32) -> Result<RequestBuilder, ClientError> {
         let partition = partition.to_string();
-        self.request(Method::GET, &["v1", "topics", topic, "partitions", &partition, "records"])
+        Ok(self
+            .request(Method::GET, &["v1", "topics", topic, "partitions", &partition, "records"])?
+            .query(&*self.filter))
     }
 
     fn record_request(&self, topic: &str, partition: u32, offset: u64) -> Result<RequestBuilder, ClientError> {

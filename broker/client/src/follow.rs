@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use levada_api::media;
 use levada_boxed::boxed;
+use reqwest::Response;
 use reqwest::header::{ACCEPT, HeaderName};
-use reqwest::{Method, Response};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
@@ -103,7 +103,7 @@ impl Follow {
 
     async fn connect(&mut self) -> Result<(Response, SseParser), ClientError> {
         const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-        let request = self.client.request(Method::GET, &["v1", "topics", &self.topic, "records"])?;
+        let request = self.client.topic_request(&self.topic)?;
         let request = request.header(ACCEPT, media::EVENT_STREAM);
         let request = match &self.cursor {
             Some(cursor) => request.header(LAST_EVENT_ID, cursor),
