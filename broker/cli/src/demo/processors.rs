@@ -76,11 +76,9 @@ async fn put(client: &Client, name: &str, mut document: Value) -> anyhow::Result
     Ok(())
 }
 
-async fn exists(client: &Client, processor: &str) -> Result<bool, ClientError> {
-    match client.processor(processor).await {
-        Err(error) if has_code(&error, ErrorCode::ProcessorNotFound) => Ok(false),
-        other => other.map(|_| true),
-    }
+/// A request for a missing processor would put a 404 into the broker's log.
+async fn exists(client: &Client, name: &str) -> Result<bool, ClientError> {
+    Ok(client.processors().await?.iter().any(|processor| processor.name == name))
 }
 
 async fn create_topic(client: &Client, name: &str) -> anyhow::Result<()> {

@@ -1,6 +1,6 @@
 // Reads the counters and gauges of `/metrics`.
 
-import { formatBytes, formatDuration, formatRate } from '../../format';
+import { formatBytes, formatDateTime, formatDuration, formatRate } from '../../format';
 
 export interface Metric {
   name: string;
@@ -26,7 +26,8 @@ export function parseMetrics(text: string): Metric[] {
   return [...metrics.values()];
 }
 
-export function formatMetric({ name, value }: Metric): string {
+export function formatMetric({ name, help, value }: Metric): string {
+  if (help.includes('seconds since 1970')) return value > 0 ? formatDateTime(value * 1000) : 'none';
   if (/_seconds(_total)?$/.test(name)) return formatDuration(value * 1000);
   return name.includes('_bytes') ? formatBytes(value) : formatRate(value);
 }
