@@ -2,9 +2,11 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::sync::Arc;
 
-use levada_host::{Compiler, Host, HostOptions};
+use clap::Args;
+use levada_host::{Compiler, CompilerPriority, Host, HostOptions};
 use levada_model::SystemClock;
 use levada_model::limits::{MODULE_MEMORY_BYTES, MODULE_MEMORY_BYTES_MAX, MODULES_MEMORY_BYTES_MAX};
 use levada_node::ModuleHost;
@@ -18,6 +20,13 @@ const FOLDER: &str = "compiled-modules";
 /// On Linux this leads to the running program, also after an upgrade has replaced its file.
 const RUNNING_PROGRAM: &str = "/proc/self/exe";
 
+#[derive(Debug, Args)]
+pub(crate) struct CompileCommand {
+    /// Keep the normal priority.
+    #[arg(long)]
+    foreground: bool,
+}
+
 /// The limits of modules.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
@@ -27,6 +36,12 @@ pub(crate) struct Limits {
     pub(crate) instance_memory_bytes: usize,
     /// Whether all calls have the limits of a dry run.
     pub(crate) is_for_dry_runs: bool,
+}
+
+impl CompileCommand {
+    pub(crate) fn run(&self) -> ExitCode {
+        levada_host::run_compiler(if self.foreground { CompilerPriority::Normal } else { CompilerPriority::Low })
+    }
 }
 
 impl Default for Limits {
@@ -59,7 +74,12 @@ impl Limits {
 /// The reason, if its folder, wasmtime or this program's own file cannot be used.
 pub(crate) fn open(data_dir: &Path, limits: &Limits) -> Result<Arc<dyn ModuleHost>, String> {
     let program = own_program().map_err(|error| format!("cannot find this program's own file: {error}"))?;
-    let compiler = Compiler::Process { program, arguments: vec![COMPILE_COMMAND.into()] };
+    let mut arguments = vec![COMPILE_COMMAND.into()];
+    // The broker of `levada module test` has no other clients to protect.
+    if limits.is_for_dry_runs {
+        arguments.push("--foreground".into());
+    }
+    let compiler = Compiler::Process { program, arguments };
     let options = HostOptions::new(data_dir.join(FOLDER), compiler, Arc::new(SystemClock));
     let options = HostOptions {
         memory_bytes_max: limits.memory_bytes,

@@ -112,13 +112,13 @@ enum Command {
     },
     /// Compile a module. Only the broker starts this command.
     #[command(name = host::COMPILE_COMMAND, hide = true)]
-    CompileModule,
+    CompileModule(host::CompileCommand),
 }
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    if matches!(cli.command, Command::CompileModule) {
-        return levada_host::run_compiler();
+    if let Command::CompileModule(command) = &cli.command {
+        return command.run();
     }
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if matches!(cli.command, Command::Serve(_))
@@ -160,7 +160,7 @@ async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Bench(command) => bench::run(command, &connection, printer).await,
         Command::Completions { shell } => print_completions(shell),
         Command::Man { dir } => write_man_pages(&dir),
-        Command::CompileModule => unreachable!("`main` runs it without a runtime"),
+        Command::CompileModule(_) => unreachable!("`main` runs it without a runtime"),
     }
 }
 

@@ -20,6 +20,9 @@ use tokio::time::interval;
 use crate::Connection;
 use crate::output::{Format, Printer, note, one_line, table, time_text};
 
+/// Modules in JavaScript and Python are larger, because they contain an interpreter.
+const SLOW_MODULE_BYTES: usize = 1 << 20;
+
 /// The pause between two requests of `logs --follow`.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -136,7 +139,7 @@ async fn run_push(push: Push, client: &Client, printer: &mut Printer) -> anyhow:
     if push.activate {
         note_users(&push.name, client, printer).await;
     }
-    let (put, is_new) = client.put_module(&push.name, wasm.into(), push.activate).await?;
+    let (put, is_new) = upload(client, &push.name, wasm, push.activate).await?;
     let PutModule { name, version, active_version, .. } = &put;
     let uploaded = if is_new { "uploaded" } else { "already uploaded:" };
     let active = if active_version == version { " (active)".to_owned() } else { String::new() };
@@ -147,6 +150,15 @@ async fn run_push(push: Push, client: &Client, printer: &mut Printer) -> anyhow:
         ));
     }
     Ok(())
+}
+
+/// Uploads a module. If it is large, the user learns why that takes long.
+async fn upload(client: &Client, name: &str, wasm: Vec<u8>, activate: bool) -> anyhow::Result<(PutModule, bool)> {
+    if wasm.len() > SLOW_MODULE_BYTES {
+        let size_mb = wasm.len() as f64 / 1e6;
+        note(format!("compiling the module ({size_mb:.1} MB): that takes seconds, and on a busy machine minutes"));
+    }
+    Ok(client.put_module(name, wasm.into(), activate).await?)
 }
 
 /// Shows what an activation changes. If the module cannot be described, the activation reports why.

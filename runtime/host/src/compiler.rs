@@ -23,7 +23,7 @@ use rustix::process::Signal;
 
 use crate::engine::{Engines, Meter};
 
-pub use program::run_compiler;
+pub use program::{CompilerPriority, run_compiler};
 
 /// Exit code for an invalid input. The standard output then has the reason.
 const INVALID_INPUT: u8 = 2;

@@ -27,5 +27,5 @@ mod threads;
 mod version;
 mod wasi;
 
-pub use compiler::{Compiler, run_compiler};
+pub use compiler::{Compiler, CompilerPriority, run_compiler};
 pub use host::{Host, HostError, HostOptions};

@@ -14,7 +14,7 @@ use levada_node::{NodeOptions, ServerOptions};
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::read;
+use super::{read, upload};
 use crate::failure::Usage;
 use crate::host;
 use crate::input::{Item, RecordArgs, json_argument, parse_json, position, read_text};
@@ -106,10 +106,10 @@ pub(super) async fn test(command: Test, printer: &mut Printer) -> anyhow::Result
         server.opened().await?;
         let client = Client::new(&format!("http://{}", server.address()))?;
         let compare_with = match other {
-            Some(other) => Some(client.put_module(NAME, other.into(), true).await?.0.version),
+            Some(other) => Some(upload(&client, NAME, other, true).await?.0.version),
             None => None,
         };
-        let version = Some(client.put_module(NAME, wasm.into(), true).await?.0.version);
+        let version = Some(upload(&client, NAME, wasm, true).await?.0.version);
         anyhow::Ok(client.dry_run_module(NAME, &DryRunModule { version, compare_with, ..request }).await?)
     };
     let report = report.await;

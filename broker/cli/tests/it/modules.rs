@@ -268,3 +268,32 @@ fn a_processor_uses_an_example_between_two_topics() {
     assert!(server.levada(&["processor", "describe", "strong"]).ok().starts_with("strong is running"));
     assert_eq!(server.levada(&["processor", "delete", "strong"]).ok(), "deleted processor strong\n");
 }
+
+#[test]
+fn consume_prints_only_what_its_filter_passes() {
+    let server = Server::new(&[]);
+    let (_dir, wasm) = file_of("strong-quakes");
+    server.levada(&["module", "push", "strong", text(&wasm)]).ok();
+    server.pipe(&["produce", "quakes", "--key-pointer", "/id"], QUAKES).ok();
+    let consume = ["consume", "quakes", "--from", "earliest", "--template", "%k", "--filter", "strong"];
+    for more in [&[][..], &["--partition", "0"], &["--follow", "--max", "1"]] {
+        let args = [&consume, &["--filter-config", r#"{"at_least":6}"#][..], more].concat();
+        assert_eq!(server.levada(&args).ok(), "c\n", "{more:?}");
+    }
+}
+
+#[test]
+fn the_upload_of_a_large_module_says_why_it_takes_long() {
+    let server = Server::new(&[]);
+    let (dir, wasm) = file_of("strong-quakes");
+    assert_eq!(server.levada(&["module", "push", "small", text(&wasm)]).err, "");
+    // A custom section of 2^21 bytes with an empty name.
+    let section = [&[0, 0x80, 0x80, 0x80, 0x01][..], &vec![0; 1 << 21]].concat();
+    let large = dir.path().join("large.wasm");
+    write_file(&large, [std::fs::read(&wasm).expect("it is there"), section].concat());
+    let args = ["module", "test", text(&large), "--config", r#"{"at_least":5}"#];
+    for ran in [server.levada(&["module", "push", "large", text(&large)]), run(program().args(args), QUAKES.as_bytes())]
+    {
+        assert!(ran.code == Some(0) && ran.err.starts_with("compiling the module (2.3 MB)"), "{ran:?}");
+    }
+}

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    levada_host::run_compiler()
+    levada_host::run_compiler(levada_host::CompilerPriority::Low)
 }

@@ -18,22 +18,31 @@ use crate::engine::Engines;
 /// The priority of a background task, below that of the broker.
 const NICE: i32 = 10;
 
+/// How a compilation shares the cores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CompilerPriority {
+    /// Below that of the broker, whose requests come first.
+    Low,
+    /// For a user who waits for it, where no broker serves others.
+    Normal,
+}
+
 /// Runs the compiler's process: one task from the standard input to the standard output.
 #[must_use]
-pub fn run_compiler() -> ExitCode {
-    match run() {
+pub fn run_compiler(priority: CompilerPriority) -> ExitCode {
+    match run(priority) {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(())) => ExitCode::from(INVALID_INPUT),
         Err(_) => ExitCode::FAILURE,
     }
 }
 
-fn run() -> io::Result<Result<(), ()>> {
+fn run(priority: CompilerPriority) -> io::Result<Result<(), ()>> {
     stop_with_parent()?;
     let mut code = [0];
     io::stdin().read_exact(&mut code)?;
     let task = Task::from_code(code[0]).ok_or_else(|| io::Error::from(io::ErrorKind::InvalidData))?;
-    limit(task.limits())?;
+    limit(task.limits(), priority)?;
     let mut input = Vec::new();
     io::stdin().read_to_end(&mut input)?;
     let engines = match task {
@@ -60,7 +69,7 @@ fn stop_with_parent() -> io::Result<()> {
     Ok(())
 }
 
-fn limit(limits: TaskLimits) -> io::Result<()> {
+fn limit(limits: TaskLimits, priority: CompilerPriority) -> io::Result<()> {
     lower_limit(Resource::Cpu, limits.cpu_s)?;
     // On Linux, reserved memory without data, such as the pool of the engine, does not count. macOS counts all addresses, and
     // rejects the limit.
@@ -68,7 +77,7 @@ fn limit(limits: TaskLimits) -> io::Result<()> {
         lower_limit(Resource::Data, limits.memory_bytes)?;
     }
     lower_limit(Resource::Core, 0)?;
-    if limits.is_background {
+    if limits.is_background && priority == CompilerPriority::Low {
         setpriority_process(None, NICE)?;
     }
     Ok(())
