@@ -16,8 +16,12 @@ All functions have these options:
 `print` writes to the module's log (`levada module logs NAME`), and so does `log` below, which takes a level.
 """
 
+import contextlib
+import encodings
+import importlib
 import json
 import os
+import pkgutil
 import struct
 import traceback
 from dataclasses import dataclass, field
@@ -28,6 +32,19 @@ LAYOUT_VERSION = 1
 
 # The folder of Python's own modules.
 _LIBRARY = os.path.dirname(os.path.dirname(json.__file__))
+
+
+def _import_hidden_modules() -> None:
+    """A module has no files, so it contains only what is imported while it is built. Python imports these at their first use."""
+    hidden = ["_strptime", "copy", "hashlib", "heapq", "ipaddress", "unicodedata", "warnings"]
+    codecs = [f"encodings.{codec.name}" for codec in pkgutil.iter_modules(encodings.__path__)]
+    for name in hidden + codecs:
+        # Some codecs exist only on Windows, or need a library that the interpreter lacks.
+        with contextlib.suppress(ImportError):
+            importlib.import_module(name)
+
+
+_import_hidden_modules()
 
 
 class Unsupported(Exception):
@@ -281,6 +298,8 @@ def _said(error):
 def _failure(error):
     """The message of an exception, and the line of the module where it was raised."""
     text = _said(error)
+    if isinstance(error, ModuleNotFoundError):
+        text += "; import it at the top of your file, because only those imports are built into the module"
     for frame in reversed(traceback.extract_tb(error.__traceback__)):
         if frame.filename != __file__ and not frame.filename.startswith(_LIBRARY):
             return f"{text} ({os.path.basename(frame.filename)}:{frame.lineno})"
