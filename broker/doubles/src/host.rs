@@ -353,7 +353,8 @@ impl Partitioner for Configured {
     }
 }
 
-/// Counts records. It traps on the value `trap`, and on the result for the key `bad`. Its document may have `state_version`,
+/// Counts records. It traps on the value `trap`, on a value `at TOPIC PARTITION OFFSET` in another place, and on the result for the
+/// key `bad`. Its document may have `state_version`,
 /// `no_merge` and `migrate_fails`. A migration adds 100 to a count for each version, so that tests see it.
 struct Counting(Arc<dyn Aggregator>, Arc<Value>);
 
@@ -368,7 +369,10 @@ impl Aggregator for Counting {
 
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError> {
         for record in batch.records() {
-            if record?.value == Some(b"trap") {
+            let record = record?;
+            let place = format!("{} {} {}", record.topic, record.partition, record.offset);
+            let named = record.value.and_then(|value| value.strip_prefix(b"at "));
+            if record.value == Some(b"trap") || named.is_some_and(|named| named != place.as_bytes()) {
                 return Err(stopped(StopCause::Trap, "it trapped"));
             }
         }

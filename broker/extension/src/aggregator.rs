@@ -52,6 +52,11 @@ pub trait Aggregator: Send + Sync {
     /// If the call has no result.
     fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError>;
 
+    /// Whether it reads the topic, partition and offset of records. If not, records of several partitions may share a section.
+    fn reads_places(&self) -> bool {
+        true
+    }
+
     /// Its faster way to add each record to many accumulators. Modules have none.
     fn as_range_fold(&self) -> Option<&dyn RangeFold> {
         None

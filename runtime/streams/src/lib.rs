@@ -35,6 +35,6 @@ pub use query::{Recomputation, Search, StateEntry, StateQuery};
 pub use scratch::{Scratch, ScratchError};
 pub use text::{group_key, sink_records};
 pub use types::{
-    Calls, Emit, KeyedRecord, LateRecord, Outcome, ProcessError, Role, Row, SkipCause, TIME_MS_MAX, WindowOptions,
-    Windows,
+    Calls, Emit, KeyedRecord, LateRecord, Outcome, ProcessError, RecordPlace, Role, Row, SkipCause, TIME_MS_MAX,
+    WindowOptions, Windows,
 };

@@ -9,13 +9,13 @@ use std::ops::Range;
 use std::{iter, mem};
 
 use bytes::Bytes;
-use levada_extension::{CallBatch, Group, GroupWindow, ModuleCallError, SectionWriter};
-use levada_model::Timestamp;
+use levada_extension::{CallBatch, CallSection, Group, GroupWindow, ModuleCallError, SectionWriter};
 use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
+use levada_model::{Timestamp, TopicName};
 
 use crate::calls::{CALL_GROUPS_MAX, Caller};
 use crate::inline::{GroupKey, InlineBytes};
-use crate::types::{Calls, KeyedRecord, Row};
+use crate::types::{Calls, KeyedRecord, RecordPlace, Row};
 
 /// An accumulator of a plan. It has a value after the execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -410,14 +410,39 @@ fn select_records(calls: Calls<'_>, groups: &mut [Group], records: &[KeyedRecord
     let end = groups.iter().filter_map(|group| group.records.last()).max().map_or(0, |index| *index as usize + 1);
     let (records, mut places) = (&records[first..end], vec![None; end - first]);
     groups.iter().flat_map(|group| &group.records).for_each(|index| places[*index as usize - first] = Some(0));
-    let mut writer = SectionWriter::default();
-    for (place, record) in places.iter_mut().zip(records).filter(|(place, _)| place.is_some()) {
-        *place = Some(writer.push(record.offset, record.time, record.key, record.value, record.headers));
+    let (mut sections, mut writer, mut last) = (Vec::new(), SectionWriter::default(), None);
+    let reads_places = calls.aggregator.reads_places();
+    let selected = places.iter_mut().zip(records).filter(|(place, _)| place.is_some());
+    for (index, (place, record)) in (0..).zip(selected) {
+        let origin = record.origin.filter(|_| reads_places);
+        if index > 0 && !shares_section(last, origin) {
+            sections.push(finish_section(mem::take(&mut writer), last, calls));
+        }
+        let offset = origin.map_or(record.offset, |origin| origin.offset);
+        writer.push(offset, record.time, record.key, record.value, record.headers);
+        (*place, last) = (Some(index), origin);
     }
+    sections.push(finish_section(writer, last, calls));
     for index in groups.iter_mut().flat_map(|group| &mut group.records) {
         *index = places[*index as usize - first].expect("the record was selected");
     }
-    CallBatch { moment: calls.moment, sections: vec![writer.finish(calls.topic.clone(), calls.partition)] }
+    CallBatch { moment: calls.moment, sections }
+}
+
+/// Whether a record can follow another in one section, which has the records of one partition in the order of their offsets.
+fn shares_section(last: Option<RecordPlace<'_>>, next: Option<RecordPlace<'_>>) -> bool {
+    match (last, next) {
+        (Some(last), Some(next)) => {
+            (last.topic, last.partition) == (next.topic, next.partition) && last.offset <= next.offset
+        }
+        (last, next) => last.is_none() && next.is_none(),
+    }
+}
+
+fn finish_section(writer: SectionWriter, origin: Option<RecordPlace<'_>>, calls: Calls<'_>) -> CallSection {
+    let origin = origin.and_then(|origin| Some((TopicName::new(origin.topic).ok()?, origin.partition)));
+    let (topic, partition) = origin.unwrap_or_else(|| (calls.topic.clone(), calls.partition));
+    writer.finish(topic, partition)
 }
 
 fn index_u32(index: usize) -> u32 {

@@ -115,6 +115,8 @@ pub struct KeyedRecord<'a> {
     pub role: Role<'a>,
     /// Offsets never decrease. Records with the same offset are used together or not at all.
     pub offset: Offset,
+    /// Its place for the aggregator, if that is not the task's input.
+    pub origin: Option<RecordPlace<'a>>,
     /// The event time.
     pub time: Timestamp,
     /// The time to which the record advances stream time: its event time, or less if that is too far ahead.
@@ -127,6 +129,17 @@ pub struct KeyedRecord<'a> {
     pub value: Option<&'a [u8]>,
     /// The headers for the aggregator.
     pub headers: &'a [Header],
+}
+
+/// Where a record is stored.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordPlace<'a> {
+    /// The name of its topic.
+    pub topic: &'a str,
+    /// Its partition.
+    pub partition: PartitionIndex,
+    /// Its offset.
+    pub offset: Offset,
 }
 
 /// What a record is for its operator.

@@ -8,7 +8,7 @@ use levada_api::{JoinKindWord, ProcessorJoin, ProcessorTable, RowKindWord, SqlAg
 use levada_engine::{EngineHandle, ModuleUser};
 use levada_extension::{CallBatch, ModuleDigest, is_json_number};
 use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, ProcessorSpec, SinkKey, WindowShape};
-use levada_model::{ModuleRef, Timestamp};
+use levada_model::{ModuleRef, Timestamp, span_text};
 use levada_sql::{AggregatePlan, Columns, RowJoin};
 use levada_streams::{
     Calls, Emit, JoinKind, JoinOptions, JoinShape, KeyedRecord, Operator, OperatorOptions, Outcome, Role, SkipCause,
@@ -175,6 +175,8 @@ impl Aggregation {
     /// The records for the operator. For `ahead_ms`, see [`Output::advances_to`].
     pub(crate) fn keyed<'a>(&self, outputs: &'a [Output], ahead_ms: i64) -> Vec<KeyedRecord<'a>> {
         let reads_number = !self.is_sql() && self.module().is_none();
+        // The aggregates of SQL name records by the offsets of the task's input.
+        let reads_origin = !self.is_sql() && self.module().is_some();
         let records = outputs.iter().map(|output| {
             let (key, value, headers) = match reads_number {
                 true => (None, number(output), &[][..]),
@@ -183,7 +185,8 @@ impl Aggregation {
             let group = str::from_utf8(&output.group).expect("the scan has checked it");
             let (offset, time) = (output.offset, output.timestamp);
             let (advances_to, is_held) = (output.advances_to(ahead_ms), output.is_held());
-            KeyedRecord { group, offset, time, advances_to, is_held, key, value, headers, role: role(output) }
+            let origin = if reads_origin { output.origin_place() } else { None };
+            KeyedRecord { group, offset, origin, time, advances_to, is_held, key, value, headers, role: role(output) }
         });
         records.collect()
     }
@@ -205,8 +208,8 @@ impl Aggregation {
         };
         counts.findings.count(cause, WarningRule::Many, outcome.late.len() as u64, || {
             let (output, stream_time) = (&outputs[outcome.late[0].index], outcome.late[0].stream_time);
-            let detail = format!("its time is {} ms before the stream time", stream_time.0 - output.timestamp.0);
-            (locate(output), detail)
+            let span = span_text(stream_time.0.abs_diff(output.timestamp.0));
+            (locate(output), format!("its time is {span} before the stream time"))
         });
         let with_skipped = if outcome.skipped > 0 { outputs } else { &[] };
         for (output, record) in with_skipped.iter().zip(self.keyed(with_skipped, i64::MAX)) {

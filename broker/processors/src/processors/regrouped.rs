@@ -4,6 +4,7 @@ use bytes::{Buf, BufMut, Bytes};
 use levada_engine::RecordLocation;
 use levada_extension::{CallRecord, partition_of_key};
 use levada_model::{Header, ModuleDigest, ModuleName, Offset, PartitionIndex, Record, Timestamp, TopicName};
+use levada_streams::RecordPlace;
 
 use super::outcome::{Output, RowRole};
 
@@ -59,6 +60,12 @@ impl Output {
         let origin = OriginHeader::decode(self.origin.as_ref()?)?;
         let topic = TopicName::new(str::from_utf8(origin.topic).ok()?).ok()?;
         Some(((topic, origin.partition, origin.offset), origin.stored_at))
+    }
+
+    /// The same place, for an aggregator.
+    pub(super) fn origin_place(&self) -> Option<RecordPlace<'_>> {
+        let OriginHeader { topic, partition, offset, .. } = OriginHeader::decode(self.origin.as_ref()?)?;
+        Some(RecordPlace { topic: str::from_utf8(topic).ok()?, partition, offset })
     }
 
     /// The versions that made this regrouped record and the following ones of its partition; none if they have not changed.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{
-    Aggregator, CallBatch, Groups, ModuleCallError, ModuleResultLimits, decode_accumulators, decode_values,
+    Aggregator, CallBatch, Fields, Groups, ModuleCallError, ModuleResultLimits, decode_accumulators, decode_values,
 };
 use wasmtime::Store;
 
@@ -26,6 +26,10 @@ pub(super) fn aggregator(extension: Extension) -> Arc<dyn Aggregator> {
 impl Aggregator for ModuleAggregator {
     fn state_version(&self) -> u32 {
         self.extension.version.description.state_version
+    }
+
+    fn reads_places(&self) -> bool {
+        self.extension.version.description.fields.contains(Fields::PLACE)
     }
 
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError> {

@@ -232,6 +232,7 @@ pub(crate) fn events(text: &str) -> Vec<Event> {
 /// Records at the offsets from 0.
 pub(crate) fn keyed(events: &[Event]) -> Vec<KeyedRecord<'_>> {
     let records = (0..).zip(events).map(|(offset, (group, time, value))| KeyedRecord {
+        origin: None,
         group,
         role: Role::Row,
         offset: Offset(offset),
@@ -264,7 +265,18 @@ pub(crate) fn with_roles(text: &str) -> Vec<KeyedRecord<'_>> {
             _ => panic!("{record} has no role"),
         };
         let (offset, time) = (Offset(offset), Timestamp(time.parse().expect("a time")));
-        KeyedRecord { group, role, offset, time, advances_to: time, is_held: false, key: None, value, headers: &[] }
+        KeyedRecord {
+            group,
+            role,
+            offset,
+            origin: None,
+            time,
+            advances_to: time,
+            is_held: false,
+            key: None,
+            value,
+            headers: &[],
+        }
     });
     records.collect()
 }

@@ -138,3 +138,23 @@ async fn the_steps_of_several_partitions_run_at_once_and_their_records_stay_in_t
     assert_eq!(broker.rows().await, Vec::from_iter((0..30).map(|n| format!("a[{},{})=1", n * 10, n * 10 + 10))));
     assert_eq!(broker.host.0.calls.lock().len(), 3, "no batch passes the steps twice");
 }
+
+#[tokio::test]
+async fn an_aggregator_gets_the_place_of_each_record_in_its_source() {
+    let broker = Broker::new(2).await;
+    broker.create("more", 1).await;
+    modules::put(&broker, "m", module(&["aggregator"], json!({}))).await;
+    // The times alternate between the partitions.
+    for (topic, partition) in [("in", 0), ("in", 1), ("more", 0)] {
+        let placed = (0..3).map(|offset| ProduceRecord {
+            timestamp: Some(Timestamp(offset)),
+            ..record("a", &format!("at {topic} {partition} {offset}"))
+        });
+        produce(&broker, topic, in_partition(partition, placed)).await;
+    }
+    let mut spec = aggregating(by_module("m", count()));
+    spec.sources.push(from("more", StartPosition::Earliest));
+    put(&broker, spec).await;
+    broker.catch_up().await;
+    assert_eq!(broker.state().await, ["a[0,10)=9"]);
+}
