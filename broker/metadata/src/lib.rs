@@ -37,7 +37,7 @@ pub use rebalance::{Move, Rebalance, RebalanceChange, RebalanceProgress, Rebalan
 pub use rebalance_plan::{NodeLoad, PartitionSizes, RebalancePlan};
 pub use serialized::{SerializedError, decode_result, encode_result};
 pub use sql::{QuerySpec, SqlSpec};
-pub use state::{ResetImage, SourcePosition, StateImage, StateLayout};
+pub use state::{ResetImage, Restored, SourcePosition, StateImage, StateLayout};
 pub use store::{FinishedBackup, StoreChange, StoreImage};
 pub use stored::{StoredTopic, TableCommit, TablePosition, TableRow, TierChange, TierEntry, TierRow};
 pub use topics::Topics;

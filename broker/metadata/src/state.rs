@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use levada_model::{GroupName, LeaderEpoch, Offset, PartitionIndex, ProcessorName, TopicId, TopicName, limits};
+use levada_model::{
+    CleanupPolicy, GroupName, LeaderEpoch, Offset, PartitionIndex, ProcessorName, TopicId, TopicName, limits,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -27,8 +29,21 @@ pub struct StateImage {
     /// Whether the window tasks must stay stopped, because the change to regrouped records has begun.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_regrouping: bool,
+    /// Whether the restore of a backup has begun this generation, and with which records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored: Option<Restored>,
     /// The last document. It stays if the processor is deleted and its state is kept.
     pub spec: Arc<ProcessorSpec>,
+}
+
+/// What the sources of a processor had when a restore discarded its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Restored {
+    /// All records, or the last one of each key.
+    WithAllRecords,
+    /// Retention or a truncation had removed some.
+    WithoutFirstRecords,
 }
 
 /// The tasks and topics of one generation.
@@ -159,6 +174,28 @@ impl Image {
         self.resets.get(name).map_or(0, |reset| reset.epoch)
     }
 
+    /// The processors whose sink is this topic.
+    pub fn writers_of<'a>(&'a self, topic: &TopicName) -> impl Iterator<Item = &'a ProcessorName> {
+        self.processors.iter().filter(move |(_, processor)| processor.spec.sink == *topic).map(|(name, _)| name)
+    }
+
+    /// Notes that a restore has begun all generations. Their topics are new, so the election of the recovery before this call has
+    /// lost none of their records.
+    pub fn note_restored_states(&mut self) {
+        for (name, state) in &self.states.clone() {
+            let has_lost_records = state.layout.positions.iter().filter(|at| at.next > Offset(0)).any(|at| {
+                self.topics.by_id(at.topic).is_some_and(|(_, topic)| CleanupPolicy::of(&topic.config).delete)
+            });
+            let restored = if has_lost_records { Restored::WithoutFirstRecords } else { Restored::WithAllRecords };
+            self.states.insert(name.clone(), Arc::new(StateImage { restored: Some(restored), ..(**state).clone() }));
+            for own in [StateLayout::change_log_name(name), StateLayout::groups_name(name)] {
+                let Some(mut topic) = self.topics.get(&own).cloned() else { continue };
+                Arc::make_mut(&mut topic).partitions.iter_mut().for_each(|row| Arc::make_mut(row).unclean = None);
+                self.topics.insert(own, topic);
+            }
+        }
+    }
+
     pub(crate) fn reset_positions(
         &mut self,
         name: &ProcessorName,
@@ -269,8 +306,14 @@ impl Image {
             let Some(id) = id else { continue };
             self.create_internal(topic, id, layout.task_count, Some(&StateLayout::change_log_name(name)));
         }
-        let state =
-            StateImage { generation, layout: layout.clone(), is_empty, is_regrouping: false, spec: spec.clone() };
+        let state = StateImage {
+            generation,
+            layout: layout.clone(),
+            is_empty,
+            is_regrouping: false,
+            restored: None,
+            spec: spec.clone(),
+        };
         self.states.insert(name.clone(), Arc::new(state));
         Ok(())
     }

@@ -188,7 +188,14 @@ mod tests {
             let [old, new] = [old, &new].map(|document| convert(&document.to_string()).expect("valid"));
             let change_log = TopicId(uuid::Uuid::nil());
             let layout = StateLayout { task_count: 1, change_log, groups: None, rows: None, positions: Vec::new() };
-            let state = StateImage { generation: 1, layout, is_empty: false, is_regrouping: false, spec: old.into() };
+            let state = StateImage {
+                generation: 1,
+                layout,
+                is_empty: false,
+                is_regrouping: false,
+                restored: None,
+                spec: old.into(),
+            };
             assert_eq!(state.conflict(&new).as_deref(), conflict, "{pointer}");
         }
     }

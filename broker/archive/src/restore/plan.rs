@@ -53,6 +53,7 @@ impl Plan {
         stop_processors(&mut image, &offsets, &mut report)?;
         let modules = keep_modules_as_files(&mut image);
         image.recover(FIRST_NODE, ClusterId(random_id()));
+        image.note_restored_states();
         image.nodes = Arc::default();
         image.deletions.clear();
         let downloads = list_downloads(&image, &offsets);

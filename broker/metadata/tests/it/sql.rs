@@ -76,8 +76,14 @@ fn the_topic_between_two_stages_belongs_to_the_generation_of_its_writer() {
 fn only_the_fixed_parts_of_sql_conflict_with_a_state() {
     let sql = json!({ "sql": { "text": "1" } });
     let old = spec("a", "b", &sql, json!({ "sql": { "fixed": [["/x", "1"]] } }));
-    let state =
-        StateImage { generation: 1, layout: layout(1, false), is_empty: false, is_regrouping: false, spec: old };
+    let state = StateImage {
+        generation: 1,
+        layout: layout(1, false),
+        is_empty: false,
+        is_regrouping: false,
+        restored: None,
+        spec: old,
+    };
     for (aggregate, fixed, conflict) in [
         (json!({ "sql": { "text": "2" } }), json!([["/x", "1"]]), None),
         (sql.clone(), json!([["/x", "2"]]), Some("/x")),
