@@ -39,16 +39,25 @@ impl Cycle {
             _ => "/sink/topic",
         }
     }
+
+    /// The cycle in words, without the names and the topics of the other processors for which `is_visible` is false.
+    pub fn describe(&self, is_visible: impl Fn(&ProcessorName) -> bool) -> String {
+        let mut steps = Vec::new();
+        for (place, Hop { processor, from, to }) in self.hops.iter().enumerate() {
+            if place == 0 || is_visible(processor) {
+                steps.push(format!("from {from} to {to} by processor {processor}"));
+            } else {
+                steps.push("then through processors that you may not see".to_owned());
+            }
+        }
+        steps.dedup();
+        format!("the processors form a cycle: {}", steps.join(", "))
+    }
 }
 
 impl fmt::Display for Cycle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the processors form a cycle: ")?;
-        for (place, Hop { processor, from, to }) in self.hops.iter().enumerate() {
-            let comma = if place == 0 { "" } else { ", " };
-            write!(f, "{comma}from {from} to {to} by processor {processor}")?;
-        }
-        Ok(())
+        f.write_str(&self.describe(|_| true))
     }
 }
 

@@ -83,6 +83,11 @@ pub enum DenialCause {
     NoGrant,
     /// Only a group of its JWT allows it, and the operation outlives the JWT.
     GroupOfJwt,
+    /// No grant allows a processor to write the default topic of dead letters. Such a grant would also let its owner write to the
+    /// source, through the next redrive, so the message does not recommend it. Only the node that checks a document has this cause.
+    DeadLettersOfProcessor,
+    /// The same for a persistent query.
+    DeadLettersOfQuery,
     /// The resource is the broker's own, and no grant matches those.
     Reserved,
     /// The client has a ticket for something else.
@@ -199,6 +204,12 @@ impl fmt::Display for Denied {
             }
             DenialCause::NoGrant => "an operator can allow it with `levada grant`",
             DenialCause::GroupOfJwt => "the groups of a JWT do not count for a processor, so grant it to the principal",
+            DenialCause::DeadLettersOfProcessor => {
+                r#"name a topic of your own in on_error.topic, or set on_error.then to "skip" or "pause""#
+            }
+            DenialCause::DeadLettersOfQuery => {
+                "name a topic of your own WITH (DEAD_LETTER_TOPIC='…'), or set ON_ERROR to 'skip' or 'pause'"
+            }
             DenialCause::Reserved => "the broker's own topics need the permission to alter the cluster",
             DenialCause::Ticket => "a ticket only reads its own topics",
             DenialCause::OtherMember => "the member belongs to another principal",

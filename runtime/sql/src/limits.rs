@@ -5,6 +5,8 @@
 pub const SQL_TEXT_BYTES_MAX: usize = 256 << 10;
 /// Deepest nesting of an expression or a type. A list of `AND` or `OR` is one level.
 pub const SQL_DEPTH_MAX: usize = 64;
+/// Deepest nesting of the value of a parameter.
+pub const SQL_PARAMETER_DEPTH_MAX: usize = 16;
 /// Most joins of one query.
 pub const SQL_JOINS_MAX: usize = 8;
 /// Most calls of the `REGEXP_` functions in one statement.
@@ -37,7 +39,7 @@ pub const SQL_AGGREGATE_CALL_BYTES_MAX: usize = 16 << 20;
 pub const SQL_QUERIES_MAX: usize = 1_000;
 /// How long a query waits for the processors that write its sources, unless the request sets that.
 pub const SQL_WAIT_MS: u64 = 5_000;
-/// Longest wait that a request may set.
+/// Largest `wait_ms` of a request; larger values are reduced to it.
 pub const SQL_WAIT_MS_MAX: u64 = 60_000;
 /// Longest `interval_ms` of a push query.
 pub const SQL_INTERVAL_MS_MAX: u64 = 60 * 60 * 1_000;

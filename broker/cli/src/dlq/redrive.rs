@@ -31,7 +31,8 @@ const RETRY_FOR: Duration = Duration::from_secs(30);
 
 A dead letter becomes a new record of its original topic, with the original key, value, headers and timestamp. The header \
 `redrive_count` counts how often it was sent back. Dead letters that arrive during the run wait for the next run. The command \
-skips a record without the header `original_topic`, and one that was sent back --max-redrives times.
+skips a record without the header `original_topic`, and one that was sent back --max-redrives times. Without --to, a dead \
+letter goes only to T if it is in T.dead-letter, or to a source of a processor that names its topic; others are skipped.
 
 The committed offsets of the group `redrive.TOPIC` keep the progress, and the next run continues there. To send dead letters \
 again, use `levada group reset redrive.TOPIC --topic TOPIC:PARTITION --to OFFSET`. Those that were sent within the last day are \
@@ -126,10 +127,11 @@ impl Summary {
     }
 }
 
-/// Names the option if the broker needs to know where to start.
+/// Names the option if the broker needs to know where to start, or where to send.
 fn with_hint(error: ClientError) -> anyhow::Error {
-    match error.problem().and_then(|problem| problem.errors.iter().find(|field| field.pointer == "/from")) {
-        Some(field) => anyhow::anyhow!("--from: {}", field.detail),
+    let mut fields = error.problem().into_iter().flat_map(|problem| &problem.errors);
+    match fields.find(|field| matches!(&*field.pointer, "/from" | "/to")) {
+        Some(field) => anyhow::anyhow!("--{}: {}", &field.pointer[1..], field.detail),
         None => error.into(),
     }
 }

@@ -231,6 +231,16 @@ fn to_and_max_choose_the_topic_and_the_number() {
 }
 
 #[test]
+fn a_dead_letter_that_names_a_foreign_topic_is_skipped_with_the_remedy() {
+    let server = server();
+    server.levada(&["topic", "create", "other"]).ok();
+    server.pipe(&["produce", TOPIC, "--header", "original_topic=other"], "1\n").ok();
+    let printed = server.levada(&["dlq", "redrive", TOPIC]).ok();
+    assert!(printed.starts_with("0:0 skipped: ") && printed.contains("names other as its target"), "{printed}");
+    assert_eq!(server.levada(&["consume", "other"]).ok(), "");
+}
+
+#[test]
 fn a_rejected_dead_letter_stops_its_partition() {
     let server = server();
     server.levada(&["topic", "delete", "orders"]).ok();

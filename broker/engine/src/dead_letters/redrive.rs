@@ -1,13 +1,18 @@
 //! Redrive: its request and report, which dead letters are sent back, and as which records. Not here: the run itself, which
 //! makes the calls of a client (`calls::redrive`).
+//!
+//! Each writer of a topic can write any headers, and a redrive has the permissions of its caller. So a header only selects among
+//! the [`Origins`] that the metadata give.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use levada_metadata::StartPosition;
-use levada_model::dead_letter::{DeadLetter, redriven_headers};
-use levada_model::{Offset, PartitionIndex, Record, Timestamp, TopicName};
+use levada_metadata::{Image, StartPosition, Then};
+use levada_model::dead_letter::{DeadLetter, SUFFIX, redriven_headers};
+use levada_model::{Offset, Operation, PartitionIndex, Record, Resource, Timestamp, TopicName};
 
+use crate::access::Access;
 use crate::produce::{Placed, ProduceRecord};
 
 /// Which dead letters to send back, and how fast.
@@ -79,6 +84,53 @@ pub enum RedriveOutcome {
     Skipped(String),
     /// The target topic rejected it, for this reason. The run of its partition ends here.
     Refused(String),
+}
+
+/// The topics to which the dead letters of one topic may go back.
+pub(crate) enum Origins {
+    /// The topic has no name of dead letters, and there is no login: its writers can write to all topics themselves.
+    Any,
+    Only(BTreeMap<TopicName, Accepted>),
+}
+
+/// Which dead letters may go back to a topic.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Accepted {
+    /// Only copies of records that the topic has: the owner of the processor may read the topic, but not write to it.
+    Copies,
+    All,
+}
+
+impl Origins {
+    /// T for `T.dead-letter`, and the sources of the processors that name `topic` for their dead letters.
+    pub(crate) fn of(topic: &TopicName, image: &Image, access: &Access) -> Self {
+        let named = topic.as_str().strip_suffix(SUFFIX).and_then(|name| TopicName::new(name).ok());
+        if named.is_none() && !access.needs_login() {
+            return Self::Any;
+        }
+        let mut origins = BTreeMap::from_iter(named.map(|name| (name, Accepted::All)));
+        let rule = Then::DeadLetter(Some(topic.clone()));
+        for processor in image.processors.values().filter(|processor| processor.spec.on_error.then == rule) {
+            let owner = access.owner(&processor.owner);
+            for source in &processor.spec.sources {
+                let may_write = access.check(&owner, Operation::Write, Resource::Topic(&source.topic)).is_ok();
+                let accepted = if may_write { Accepted::All } else { Accepted::Copies };
+                origins.entry(source.topic.clone()).and_modify(|old| *old = accepted.max(*old)).or_insert(accepted);
+            }
+        }
+        Self::Only(origins)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        matches!(self, Self::Only(origins) if origins.is_empty())
+    }
+
+    pub(crate) fn accepted_by(&self, topic: &TopicName) -> Option<Accepted> {
+        match self {
+            Self::Any => Some(Accepted::All),
+            Self::Only(origins) => origins.get(topic).copied(),
+        }
+    }
 }
 
 impl Redrive {

@@ -14,6 +14,12 @@ pub enum RedriveError {
     /// The target is the topic of the dead letters.
     #[error("expected another topic than that of the dead letters")]
     SameTopic,
+    /// The request needs a target: only the headers say where the dead letters come from.
+    #[error(
+        "name the topic that gets the dead letters: their topic is not named TOPIC.dead-letter, and no processor writes \
+         its dead letters there"
+    )]
+    UnknownOrigin,
     /// The name of the topic is too long for that of the group which keeps the progress.
     #[error(transparent)]
     GroupName(#[from] NameError),

@@ -23,7 +23,7 @@ use super::check::check;
 use super::definition::Definition;
 use super::generations::state_conflict;
 use super::notices::followed;
-use super::permissions::authorize_put;
+use super::permissions::{authorize_put, describe_cycle};
 use super::types::{ProcessorInfo, ProcessorReset, ResetOutcome};
 use crate::error::ProcessorError;
 
@@ -276,7 +276,11 @@ impl Processors {
         condition: impl Fn(&Image) -> bool + Send + Sync,
     ) -> Result<Option<Change>, ProcessorError> {
         self.engine.propose_if(who, command, &condition).await.map_err(|error| match error {
-            CommandError::Refused(refusal) => refusal_error(refusal, spec),
+            CommandError::Refused(Refusal::ProcessorCycle(cycle)) => {
+                let at = spec.map_or("", |spec| cycle.pointer(spec));
+                ProcessorError::Document(vec![(at.to_owned(), describe_cycle(&self.engine, who, &cycle))])
+            }
+            CommandError::Refused(refusal) => refusal_error(refusal),
             CommandError::Cluster(error) => ProcessorError::Cluster(error),
             CommandError::Fenced { reason, possible } => ProcessorError::Fenced { reason, possible },
             CommandError::Closing => ProcessorError::Closing,
@@ -389,17 +393,13 @@ pub(super) fn is_unchanged(known: &Image, now: &Image, name: &ProcessorName) -> 
     known == now
 }
 
-fn refusal_error(refusal: Refusal, spec: Option<&ProcessorSpec>) -> ProcessorError {
+fn refusal_error(refusal: Refusal) -> ProcessorError {
     match refusal {
         Refusal::NoProcessor(name) => ProcessorError::NotFound(name),
         Refusal::TooManyProcessors => ProcessorError::TooMany { limit: limits::PROCESSORS_MAX },
         // The module was deleted after the check.
         refusal @ Refusal::MissingStepModule(_) => {
             ProcessorError::Document(vec![("/steps".to_owned(), refusal.to_string())])
-        }
-        Refusal::ProcessorCycle(cycle) => {
-            let at = spec.map_or("", |spec| cycle.pointer(spec));
-            ProcessorError::Document(vec![(at.to_owned(), cycle.to_string())])
         }
         Refusal::StateConflict { field } => state_conflict(field, true),
         refusal @ Refusal::StateChanged(_) => ProcessorError::busy(refusal),

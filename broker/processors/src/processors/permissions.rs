@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_access::{Subject, SubjectKind};
 use levada_engine::{EngineHandle, ModuleUser};
-use levada_metadata::{ProcessorImage, ProcessorSpec, StateLayout, Then};
+use levada_metadata::{Cycle, ProcessorImage, ProcessorSpec, StateLayout, Then};
 use levada_model::{DenialCause, Denied, Operation, Principal, ProcessorName, Resource, TopicName, dead_letter};
 
 use crate::error::ProcessorError;
@@ -57,6 +57,11 @@ pub(crate) fn why_denied(engine: &EngineHandle, processor: &ProcessorImage) -> O
     })
 }
 
+/// A cycle in words, with only the processors that `who` may describe.
+pub(super) fn describe_cycle(engine: &EngineHandle, who: &Principal, cycle: &Cycle) -> String {
+    cycle.describe(|name| engine.check_access(who, Operation::Describe, Resource::Processor(name)).is_ok())
+}
+
 /// The owner of a processor, as the user of its modules.
 pub(super) fn module_user(engine: &EngineHandle, processor: &ProcessorImage) -> ModuleUser {
     engine.module_user(&engine.owner(&processor.owner), source_topics(&processor.spec))
@@ -79,15 +84,27 @@ pub(super) fn is_between_stages(spec: &ProcessorSpec, topic: &TopicName) -> bool
 
 fn check_all(spec: &ProcessorSpec, check: Check<'_>) -> Result<(), Denied> {
     check_inputs(spec, check)?;
-    let letters = match &spec.on_error.then {
-        Then::DeadLetter(Some(topic)) => vec![topic.clone()],
-        // A document with a source whose name is too long for that is invalid.
-        Then::DeadLetter(None) => spec.sources.iter().flat_map(|source| dead_letter::topic_of(&source.topic)).collect(),
-        Then::Skip | Then::Pause => Vec::new(),
-    };
     let sink = Some(&spec.sink).filter(|sink| !is_between_stages(spec, sink));
-    let mut outputs = sink.into_iter().chain(spec.late_topic()).chain(&letters);
-    outputs.try_for_each(|topic| check(Operation::Write, Resource::Topic(topic)))
+    sink.into_iter().chain(spec.late_topic()).try_for_each(|topic| check(Operation::Write, Resource::Topic(topic)))?;
+    match &spec.on_error.then {
+        Then::DeadLetter(Some(topic)) => check(Operation::Write, Resource::Topic(topic)),
+        Then::DeadLetter(None) => check_default_dead_letters(spec, check),
+        Then::Skip | Then::Pause => Ok(()),
+    }
+}
+
+fn check_default_dead_letters(spec: &ProcessorSpec, check: Check<'_>) -> Result<(), Denied> {
+    // A document with a source whose name is too long for that is invalid.
+    let mut topics = spec.sources.iter().flat_map(|source| dead_letter::topic_of(&source.topic));
+    let Err(denied) = topics.try_for_each(|topic| check(Operation::Write, Resource::Topic(&topic))) else {
+        return Ok(());
+    };
+    let cause = match denied.cause {
+        DenialCause::NoGrant if spec.sql.query.is_some() => DenialCause::DeadLettersOfQuery,
+        DenialCause::NoGrant => DenialCause::DeadLettersOfProcessor,
+        cause => cause,
+    };
+    Err(Denied { cause, ..denied })
 }
 
 /// The grants of `everyone` do not keep the processors of a deleted principal running.

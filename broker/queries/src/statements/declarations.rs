@@ -63,7 +63,8 @@ impl Attempt<'_> {
         let Some(old) = stored_declaration(&self.image, &name).filter(|_| exists) else {
             return Ok(Some(Answer::Done(done)));
         };
-        let topic = Some(user_topic(&old.topic, span)?).filter(|_| delete_topic);
+        let old_topic = user_topic(&old.topic, span)?;
+        let topic = delete_topic.then(|| old_topic.clone());
         if let Some(topic) = &topic {
             self.authorize(Operation::Delete, Resource::Topic(topic))?;
             if old.is_read_only {
@@ -76,14 +77,11 @@ impl Attempt<'_> {
         }
         let reader = self.queries().find(|query| {
             query.writes != name
-                && (query.reads.contains(&name) || topic.as_ref().is_some_and(|it| query.topics.contains(it)))
+                && (query.reads.contains(&name) || (delete_topic && query.topics.contains(&old_topic)))
+                && self.may_still(query, Operation::Read, &old_topic)
         });
         if let Some(reader) = reader {
-            return Err(SqlError::name_conflict(
-                span,
-                format!("{} reads {name}: TERMINATE it first", self.describe_query(reader)),
-            )
-            .into());
+            return Err(self.in_the_way(reader, &format!("reads {name}"), span).into());
         }
         let deleted = self.writers(&name);
         let done =
@@ -121,22 +119,27 @@ impl Attempt<'_> {
     ) -> Result<(), SqlError> {
         let has_moved =
             old.topic != new.topic || old.row.format != new.row.format || old.row.windowed != new.row.windowed;
+        let topic = user_topic(&old.topic, span)?;
         for query in self.queries().filter(|query| query.writes == *name || query.reads.contains(name)) {
-            let reason = match is_own(query, name) {
+            let operation = if query.writes == *name { Operation::Write } else { Operation::Read };
+            let relation = match is_own(query, name) {
                 true if !has_query => "writes",
-                false if has_moved => "uses the topic and the formats of",
+                false if has_moved && self.may_still(query, operation, &topic) => "uses the topic and the formats of",
                 _ => continue,
             };
-            let query = self.describe_query(query);
-            return Err(SqlError::name_conflict(span, format!("{query} {reason} {name}: TERMINATE it first")));
+            return Err(self.in_the_way(query, &format!("{relation} {name}"), span));
         }
         Ok(())
     }
 
     /// The topic to create; none if it exists.
     async fn missing_topic(&self, name: &TopicName, new: NewTopic) -> Result<Option<CreateTopic>, QueryCause> {
-        if self.image.topics.contains_key(name) {
+        let exists = self.image.topics.contains_key(name);
+        // Without either permission, the error is the same whether the topic exists or not.
+        if exists || self.service.engine.check_access(self.who, Operation::Create, Resource::Topic(name)).is_err() {
             self.authorize(Operation::Describe, Resource::Topic(name))?;
+        }
+        if exists {
             return Ok(None);
         }
         self.authorize(Operation::Create, Resource::Topic(name))?;

@@ -16,7 +16,7 @@ use super::{Answer, Attempt, Attempted, checked_name, done};
 use crate::error::QueryCause;
 
 /// The clause that each field of a document comes from. The first matching prefix counts.
-const CLAUSES: [(&str, &str); 25] = [
+const CLAUSES: [(&str, &str); 26] = [
     ("/sources/steps", "columns and conditions before a JOIN"),
     ("/sources", "FROM"),
     ("/row/timestamp", "TIMESTAMP"),
@@ -39,6 +39,7 @@ const CLAUSES: [(&str, &str); 25] = [
     ("/table", "FROM and GROUP BY"),
     ("/idle_ms", "IDLE"),
     ("/late", "LATE_TOPIC"),
+    ("/on_error/topic", "DEAD_LETTER_TOPIC"),
     ("/on_error", "ON_ERROR"),
     ("/sink/row", "KEY_FORMAT and VALUE_FORMAT"),
     ("/sink", "KAFKA_TOPIC"),
@@ -117,6 +118,21 @@ impl Attempt<'_> {
             true => format!("the query {}", query.name()),
             false => "a query that you may not see".to_owned(),
         }
+    }
+
+    /// Whether the owner of a query may still read or write a topic. Otherwise the query has stopped, and must not keep the topic's
+    /// team from changing its streams.
+    pub(super) fn may_still(&self, query: &QuerySpec, operation: Operation, topic: &TopicName) -> bool {
+        let (engine, processor) = (&self.service.engine, self.image.processors.get(query.name()));
+        processor
+            .is_some_and(|it| engine.check_access(&engine.owner(&it.owner), operation, Resource::Topic(topic)).is_ok())
+    }
+
+    /// The error for a query that prevents a statement; `relation` is such as "reads orders". It asks only for what the caller can do.
+    pub(super) fn in_the_way(&self, query: &QuerySpec, relation: &str, span: Span) -> SqlError {
+        let allowed = self.service.engine.check_access(self.who, Operation::Delete, Resource::Processor(query.name()));
+        let remedy = if allowed.is_ok() { "TERMINATE it first" } else { "ask an operator to end it" };
+        SqlError::name_conflict(span, format!("{} {relation}: {remedy}", self.describe_query(query)))
     }
 
     fn find_query(&self, name: &Name, operation: Operation) -> Result<&QuerySpec, QueryCause> {

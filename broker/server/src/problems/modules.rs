@@ -22,7 +22,11 @@ pub(crate) fn problem(error: ModuleError) -> Problem {
         ModuleError::InUse { by, .. } => {
             let used_by: Vec<_> = by.into_iter().map(module_use).collect();
             let names: Vec<_> = used_by.iter().map(|used| format!("{} of {}", used.kind.as_str(), used.name)).collect();
-            let detail = format!("{detail}: {}", names.join(", "));
+            let detail = if names.is_empty() {
+                format!("{detail} by something that you may not see; ask an operator")
+            } else {
+                format!("{detail}: {}", names.join(", "))
+            };
             Problem::new(ErrorCode::ModuleInUse, detail).with(|m| m.used_by = used_by)
         }
         ModuleError::TooMany { limit, .. } => {

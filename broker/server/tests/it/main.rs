@@ -29,5 +29,6 @@ mod redrive;
 mod scenarios;
 mod secured;
 mod sql;
+mod teams;
 mod transactions;
 mod ws;

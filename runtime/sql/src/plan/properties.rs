@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use levada_api::{KeyFormatWord, RowFormat, ThenWord, ValueFormatWord, echo, read_time};
+use levada_api::{KeyFormatWord, OnError, RowFormat, ThenWord, ValueFormatWord, echo, read_time};
 use levada_model::TopicName;
 
 use crate::error::{Span, SqlError};
@@ -22,7 +22,8 @@ pub(super) const OF_DECLARATIONS: [&str; 10] = [
     "TIMESTAMP_FORMAT",
 ];
 /// Those of a persistent query.
-pub(super) const OF_QUERIES: [&str; 5] = ["START", "IDLE", "LATE_TOPIC", "ON_ERROR", "TABLE_HISTORY"];
+pub(super) const OF_QUERIES: [&str; 6] =
+    ["START", "IDLE", "LATE_TOPIC", "ON_ERROR", "DEAD_LETTER_TOPIC", "TABLE_HISTORY"];
 
 const KEY_FORMATS: [(&str, KeyFormatWord); 5] = [
     ("TEXT", KeyFormatWord::Text),
@@ -77,9 +78,17 @@ impl<'a> Properties<'a> {
         self.get(name).map(|property| topic_name(&property.value, property.span)).transpose()
     }
 
-    pub(super) fn on_error(self) -> Result<Option<ThenWord>, SqlError> {
+    /// `ON_ERROR` and `DEAD_LETTER_TOPIC`; none without both.
+    pub(super) fn on_error(self) -> Result<Option<OnError>, SqlError> {
         let words = [("dead_letter", ThenWord::DeadLetter), ("skip", ThenWord::Skip), ("pause", ThenWord::Pause)];
-        self.get("ON_ERROR").map(|property| word(property, &words)).transpose()
+        let then = match (self.get("ON_ERROR").map(|it| word(it, &words)).transpose()?, self.get("DEAD_LETTER_TOPIC")) {
+            (None, None) => return Ok(None),
+            (Some(ThenWord::Skip | ThenWord::Pause), Some(topic)) => {
+                return Err(invalid(topic, "it needs ON_ERROR='dead_letter'"));
+            }
+            (then, _) => then.unwrap_or(ThenWord::DeadLetter),
+        };
+        Ok(Some(OnError { attempts: None, then, topic: self.topic("DEAD_LETTER_TOPIC")? }))
     }
 
     /// The formats, where they differ from the default.

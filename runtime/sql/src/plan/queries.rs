@@ -1,8 +1,6 @@
 //! The kinds of query: where they begin, where they write, and what `WITH` adds to their stages.
 
-use levada_api::{
-    KeyFormatWord, LateRecords, OnError, ProcessorDocument, RowFormat, RowKindWord, SinkRow, ValueFormatWord,
-};
+use levada_api::{KeyFormatWord, LateRecords, ProcessorDocument, RowFormat, RowKindWord, SinkRow, ValueFormatWord};
 use levada_model::ProcessorName;
 
 use super::catalog::{self, Catalog, Declaration};
@@ -106,6 +104,9 @@ pub(super) fn persistent(
         let detail = format!("the query would read its own rows from the topic {}: write another topic", target.topic);
         return Err(SqlError::invalid(source.span, detail));
     }
+    if let Some(property) = properties.get("DEAD_LETTER_TOPIC").filter(|property| property.value == target.topic) {
+        return Err(properties::invalid(property, "the query writes its rows there, so name another topic"));
+    }
     if let Some(start) = properties.get("START") {
         if sources.iter().all(|source| source.is_table) {
             return Err(properties::invalid(start, "tables are always read from their start"));
@@ -137,9 +138,9 @@ fn apply(properties: Properties<'_>, idle_ms: Option<u64>, stages: &mut [Stage])
         (_, ms) => ms.or(idle_ms),
     };
     let history_ms = history.map(Property::duration_ms).transpose()?;
-    let (late_topic, then) = (properties.topic("LATE_TOPIC")?, properties.on_error()?);
+    let (late_topic, on_error) = (properties.topic("LATE_TOPIC")?, properties.on_error()?);
     for Stage { document, .. } in stages {
-        document.on_error = then.map(|then| OnError { attempts: None, then, topic: None });
+        document.on_error.clone_from(&on_error);
         if closes_by_time(document) {
             document.idle_ms = idle_ms;
             document.late = late_topic.clone().map(|topic| LateRecords { topic });

@@ -16,6 +16,9 @@ use crate::state::{Caller, OpenEngine};
 /// Each dead letter of this topic becomes a new record of its original topic, with the original key, value, headers and timestamp.
 /// Its header `redrive_count` counts how often it was sent back. Dead letters that arrive during a run wait for the next run.
 ///
+/// Every writer of the topic can write the header `original_topic`. So without `to`, a dead letter in `T.dead-letter` goes only to T.
+/// One in a topic that a processor names goes only to the sources of that processor. Others are skipped.
+///
 /// A request handles at most 1,000 dead letters, for about `wait_ms`. While `remaining` of the response is not empty, send it with
 /// the next request. A request is safe to repeat: within a day, no dead letter is stored twice.
 ///
@@ -28,7 +31,7 @@ use crate::state::{Caller, OpenEngine};
         (status = 200, description = "What happened to each dead letter, and what remains", body = RedriveReport),
         (status = 404, description = "`topic-not-found`"),
         (status = 409, description = "`group-not-empty`: the group `redrive.TOPIC` has members"),
-        (status = 422, description = "`invalid-field`, also if `from` is required and absent"),
+        (status = 422, description = "`invalid-field`, also if `from` or `to` is required and absent"),
     ))]
 pub(super) async fn redrive(
     OpenEngine(engine): OpenEngine,
