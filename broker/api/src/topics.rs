@@ -165,6 +165,10 @@ pub struct Topic {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
+    /// If processors or queries write it: sentences about late, skipped, failed and lost records that it lacks. Absent if there are
+    /// none, and in a list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omissions: Vec<String>,
     /// Its Iceberg table; absent without `iceberg.enable`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use escape::safe_lines;
-pub(crate) use escape::{one_line, safe_json};
+pub(crate) use escape::{json_line, one_line, quoted_lines, safe_json};
 
 /// How a command prints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

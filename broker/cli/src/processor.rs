@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 
 use crate::failure::Usage;
 use crate::input::{parse_json, position, read_text};
-use crate::output::{Printer, counted, note, one_line, table, time_text};
+use crate::output::{Printer, counted, json_line, note, one_line, quoted_lines, table, time_text};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProcessorCommand {
@@ -113,6 +113,7 @@ pub(crate) async fn run(command: ProcessorCommand, client: &Client, mut printer:
             let (processor, is_new) = client.put_processor(&name, read_text(&file)?).await?;
             let done = if is_new { "created" } else { "replaced" };
             printer.result(&processor, format!("{done} processor {name} (version {})", processor.version))?;
+            warnings(&processor).for_each(|warning| note(format!("warning: {warning}")));
         }
         ProcessorCommand::List => list(&client.processors().await?, &mut printer)?,
         ProcessorCommand::Describe(ProcessorName { name }) => describe(&client.processor(&name).await?, &mut printer)?,
@@ -166,6 +167,7 @@ async fn dry_run(command: &DryRun, client: &Client, printer: &mut Printer) -> an
         }
         None => (report.rows.iter().map(ToString::to_string).collect(), format!("{} out", report.rows.len())),
     };
+    let rows: Vec<_> = rows.iter().map(|row| json_line(row)).collect();
     printer.result(&report, rows.join("\n"))?;
     for failed in &report.failed {
         let reason = one_line(failed.reason.as_bytes());
@@ -210,7 +212,7 @@ fn list(processors: &[Processor], printer: &mut Printer) -> anyhow::Result<()> {
         [name, state, processor.version.to_string(), lag.to_string()]
     });
     printer.list(processors, table(["PROCESSOR", "STATE", "VERSION", "LAG"], rows))?;
-    for Processor { name, .. } in processors.iter().filter(|processor| processor.warning.is_some()) {
+    for Processor { name, .. } in processors.iter().filter(|processor| warnings(processor).next().is_some()) {
         note(format!("{name} has a warning: see `levada processor describe {name}`"));
     }
     Ok(())
@@ -224,7 +226,7 @@ fn describe(processor: &Processor, printer: &mut Printer) -> anyhow::Result<()> 
             text.push_str(&format!(" (topic {topic}, partition {partition}, offset {offset})"));
         }
     }
-    text.extend(processor.warning.iter().map(|warning| format!("\nwarning: {}", one_line(warning.as_bytes()))));
+    text.extend(warnings(processor).map(|warning| format!("\nwarning: {}", one_line(warning.as_bytes()))));
     let forecast = processor.forecast.iter().filter(|_| !processor.tasks.is_empty());
     text.extend(forecast.map(|forecast| format!("\n{}", one_line(forecast.text.as_bytes()))));
     let entries: u64 = processor.tasks.iter().map(|task| task.state_entries).sum();
@@ -240,9 +242,13 @@ fn describe(processor: &Processor, printer: &mut Printer) -> anyhow::Result<()> 
         text.extend(
             (query.stages.len() > 1).then(|| format!("\nits query has the stages {}", query.stages.join(", "))),
         );
-        text.extend(["\n\n", &query.statement.replace("\r\n", "\n")]);
+        text.extend(["\n\n", &quoted_lines(&query.statement)]);
     }
     Ok(printer.result(processor, format!("{text}\n\n{}", tasks(&processor.tasks)))?)
+}
+
+fn warnings(processor: &Processor) -> impl Iterator<Item = &String> {
+    processor.warning.iter().chain(&processor.omissions)
 }
 
 fn tasks(tasks: &[ProcessorTask]) -> String {

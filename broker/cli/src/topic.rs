@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::failure::Usage;
 use crate::input::json_argument;
-use crate::output::{Format, Printer, node_list, note, plain, table};
+use crate::output::{Format, Printer, node_list, note, one_line, plain, table};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TopicCommand {
@@ -160,7 +160,8 @@ async fn look_up(
 ) -> anyhow::Result<()> {
     let key = if base64 { BASE64.decode(key) } else { Ok(key.into_bytes()) };
     let key = key.map_err(|error| Usage(format!("the key is not base64: {error}")))?;
-    let record = client.lookup(&name, &key, wait_ms).await?;
+    let (record, omissions) = client.lookup_with_omissions(&name, &key, wait_ms).await?;
+    omissions.iter().for_each(|omissions| note(format!("warning: {omissions}")));
     if printer.format() == Format::Text {
         printer.bytes_line(&[record.value.as_deref().unwrap_or_default()])?;
         return Ok(printer.flush()?);
@@ -217,8 +218,9 @@ fn describe(topic: &Topic) -> String {
     if let Some(warning) = &topic.warning {
         text.push_str(&format!("{warning}\n\n"));
     }
-    if let Some(fallbacks) = &topic.partitioner_fallbacks {
-        let PartitionerFallbacks { count, reason } = fallbacks;
+    text.extend(topic.omissions.iter().map(|omission| format!("warning: {}\n\n", one_line(omission.as_bytes()))));
+    if let Some(PartitionerFallbacks { count, reason }) = &topic.partitioner_fallbacks {
+        let reason = one_line(reason.as_bytes());
         text.push_str(&format!(
             "the built-in partitioner chose the partitions of {count} requests, because the module failed: {reason}\n\n"
         ));
@@ -246,7 +248,7 @@ fn iceberg_table(IcebergTable { metadata_location, rows, bad_rows, skipped, lag,
     let mut text =
         format!("Iceberg table: {rows} rows ({bad_rows} with an error), {skipped} offsets skipped, lag {lag}\n");
     text.extend(metadata_location.iter().map(|location| format!("metadata: {location}\n")));
-    text.extend(error.iter().map(|error| format!("error: {error}\n")));
+    text.extend(error.iter().map(|error| format!("error: {}\n", one_line(error.as_bytes()))));
     text + "\n"
 }
 

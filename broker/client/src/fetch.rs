@@ -172,8 +172,23 @@ impl Client {
     /// # Errors
     /// See [`ClientError`]; `no-record` if the key is missing or deleted.
     pub async fn lookup(&self, topic: &str, key: &[u8], wait_ms: u64) -> Result<Record, ClientError> {
+        Ok(self.lookup_with_omissions(topic, key, wait_ms).await?.0)
+    }
+
+    /// As [`lookup`](Self::lookup), with a text about the records that the topic lacks, if it is a result that lacks some.
+    ///
+    /// # Errors
+    /// As for [`lookup`](Self::lookup).
+    pub async fn lookup_with_omissions(
+        &self,
+        topic: &str,
+        key: &[u8],
+        wait_ms: u64,
+    ) -> Result<(Record, Option<String>), ClientError> {
         let query = [("key_base64", BASE64.encode(key)), ("wait_ms", wait_ms.to_string())];
-        self.send_for_json(self.request(Method::GET, &["v1", "topics", topic, "lookup"])?.query(&query)).await
+        let response = self.send(self.request(Method::GET, &["v1", "topics", topic, "lookup"])?.query(&query)).await?;
+        let omissions = response.headers().get("levada-omissions").and_then(|it| it.to_str().ok()).map(str::to_owned);
+        Ok((self.read_json(response).await?, omissions))
     }
 
     /// The first offset of each partition with a timestamp of at least `time` (milliseconds since 1970).

@@ -27,9 +27,9 @@ pub use leader::{Divergence, Fetch, FetchVerdict, Leader, LeaderLog, LogTrust};
 pub use links::BrokenLinks;
 pub use loads::{Load, Loads};
 pub use nodes::{
-    ACCESS_LEVEL, EPOCH_START_LEVEL, FEATURE_LEVEL, FIRST_NODE, FIXED_EPOCH_LEVEL, GROUP_SETTINGS_LEVEL,
-    LARGE_WINDOWS_LEVEL, Membership, NodeDetails, NodeImage, Nodes, RESERVATION_LEVEL, SKIP_ASSIGNMENT_LEVEL,
-    SQL_LEVEL, STORE_LEVEL, STREAM_TIME_LEVEL, TABLE_FORMS_LEVEL, UPKEEP_LEVEL,
+    ACCESS_LEVEL, COMMITTED_COUNTS_LEVEL, EPOCH_START_LEVEL, FEATURE_LEVEL, FIRST_NODE, FIXED_EPOCH_LEVEL,
+    GROUP_SETTINGS_LEVEL, LARGE_WINDOWS_LEVEL, Membership, NodeDetails, NodeImage, Nodes, RESERVATION_LEVEL,
+    SKIP_ASSIGNMENT_LEVEL, SQL_LEVEL, STORE_LEVEL, STREAM_TIME_LEVEL, TABLE_FORMS_LEVEL, UPKEEP_LEVEL,
 };
 pub use placement::Placement;
 pub use row::{EpochStart, PartitionImage, RowView, Stage, TopicRules};

@@ -49,6 +49,9 @@ pub const UPKEEP_LEVEL: u32 = 8;
 /// `iceberg.schema`.
 pub const TABLE_FORMS_LEVEL: u32 = 9;
 
+/// From this feature level on, the positions of processors have their counts, which no node gives to a client.
+pub const COMMITTED_COUNTS_LEVEL: u32 = 9;
+
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]

@@ -31,6 +31,7 @@ mod source;
 mod stage_rows;
 mod task;
 mod turn;
+mod wording;
 
 // The three kinds of tasks, and the state of windows.
 mod forward_task;
@@ -56,7 +57,9 @@ mod control;
 mod forecast;
 mod generations;
 mod notices;
+mod omissions;
 mod queries;
+mod repeats;
 mod runner;
 mod statements;
 mod status;
@@ -79,10 +82,12 @@ use crate::stats::Counters;
 use control::Control;
 use definition::Definition;
 use memory::StateMemory;
+use omissions::RecentFindings;
 use runner::Runner;
 
 pub(crate) use aggregation::Aggregation;
 pub(crate) use aggregator::LoadedAggregator;
+pub(crate) use findings::join_warnings;
 pub(crate) use in_memory::{Cause, DRY_RUN_MOMENT, Steps, Tally, load_aggregator, read_stored};
 pub use in_memory::{InputRole, MemoryRun, ReadSize, RunError, RunMode, RunStep, SinkRecord, Slices, StoredRecords};
 pub(crate) use input::Input;
@@ -90,16 +95,19 @@ pub(crate) use log::{LineLog, TracedLine, TracedPage};
 pub(crate) use memory::return_free_memory;
 pub(crate) use note::UsedModule;
 pub(crate) use notices::NotifyRunner;
+pub use omissions::{Freshness, Omission};
 pub(crate) use outcome::Output;
 pub(crate) use permissions::{authorize_put, check_inputs, check_sources, why_denied};
 pub(crate) use pipeline::Pipeline;
 pub(crate) use queries::ReadWindows;
+pub(crate) use repeats::updates_warning;
 pub use statements::StatementChange;
 pub(crate) use status::ReadTasks;
 pub use types::{
     FailedRecord, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting, ResetOutcome,
 };
 pub(crate) use window_output::source_location;
+pub(crate) use wording::in_words_of;
 pub use writers::WriterLag;
 
 /// The processors on this node. Each node has a runner for each processor, which runs the tasks of that node.
@@ -118,6 +126,7 @@ pub(crate) struct Processors {
     /// For the change logs that are read at the same time: one for each core.
     restores: Semaphore,
     memory: Arc<StateMemory>,
+    recent_findings: RecentFindings,
 }
 
 #[derive(Default)]
@@ -155,6 +164,7 @@ impl Processors {
             commits: Semaphore::new(limits::PROCESSOR_COMMITS_AT_ONCE_MAX),
             restores: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)),
             memory: Arc::new(StateMemory::new(memory_bytes)),
+            recent_findings: RecentFindings::default(),
         }
     }
 

@@ -5,6 +5,7 @@
 
 mod columns;
 mod cursor;
+mod omissions;
 mod order;
 mod partition_feed;
 mod results;

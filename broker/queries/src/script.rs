@@ -31,11 +31,12 @@ impl Script {
     }
 
     pub(crate) fn add(&mut self, answer: Answer, warnings: Vec<String>) {
+        let warnings = warnings.into_iter().map(|detail| SqlLine::Warning { detail });
         match answer {
             Answer::Done(done) => {
                 self.is_partial = true;
                 self.lines.push(&SqlLine::Done(done));
-                warnings.into_iter().for_each(|detail| self.lines.push(&SqlLine::Warning { detail }));
+                warnings.for_each(|warning| self.lines.push(&warning));
             }
             Answer::Rows { columns, rows } => {
                 self.lines.push(&SqlLine::Columns(SqlColumns {
@@ -45,6 +46,7 @@ impl Script {
                     resumed: false,
                 }));
                 rows.iter().for_each(|row| self.lines.push_row(None, row.as_bytes()));
+                warnings.for_each(|warning| self.lines.push(&warning));
                 self.lines.push(&SqlLine::End { rows: rows.len() as u64, read: 0, skipped: 0 });
             }
         }

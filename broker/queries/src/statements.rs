@@ -8,6 +8,7 @@ mod declarations;
 mod functions;
 mod lists;
 mod persistent;
+mod results;
 mod warnings;
 mod writes;
 
@@ -59,7 +60,8 @@ pub(crate) async fn run(
 ) -> Result<Option<(Answer, Vec<String>)>, QueryCause> {
     let text = &sql[span.start as usize..span.end as usize];
     let attempt = Attempt { service, who, image: planned.image, text, span };
-    let warnings = attempt.warnings(&planned.plan).await;
+    let mut warnings = attempt.warnings(&planned.plan).await;
+    warnings.extend(attempt.result_warnings(&planned.plan).await);
     let answer = match planned.plan {
         Plan::Create(plan) => attempt.create(*plan).await,
         Plan::CreateFunction { declaration, span, if_exists } => {

@@ -124,3 +124,25 @@ test('the example page follows a query, also after a restart of the broker', asy
   await broker.feed('earthquakes', { count: 2 });
   await expect(page.locator('p')).toHaveText('ak: 4, us: 2');
 });
+
+test('a result that lacks records says so in its queries, its topic and its processors', async ({
+  page,
+  broker,
+}) => {
+  await runSql(
+    broker,
+    `CREATE STREAM visits (page STRING); INSERT INTO visits VALUES ('home'), (NULL);
+     CREATE TABLE views AS SELECT page, COUNT(*) AS n FROM visits GROUP BY page;
+     CREATE TABLE popular AS SELECT page, n FROM views WHERE n > 0; SELECT * FROM popular`,
+  );
+  const warning = page.getByRole('note', { name: 'Warning' });
+  await page.goto('/ui/topics/views');
+  await expect(warning).toContainText(/views lacks records: 1 record skipped.*COALESCE/);
+  await expectAccessible(page);
+  await page.getByRole('link', { name: 'Query' }).click();
+  await page.getByRole('textbox', { name: 'SQL' }).press('Control+Enter');
+  await expect(warning).toContainText('views lacks records');
+  await page.goto('/ui/processors');
+  await page.getByRole('link', { name: 'lacks records' }).first().click();
+  await expect(warning).toContainText('popular is made from views, which lacks records');
+});

@@ -84,7 +84,7 @@ test('the stages name the unit of the time, the source of a key, and the offset 
 });
 
 test('a cause of a warning stays together with its remedy', () => {
-  expect(causesOf('2 records skipped; set a unit; 1 record late')).toEqual([
+  expect(causesOf({ warning: '2 records skipped; set a unit; 1 record late' })).toEqual([
     '2 records skipped; set a unit',
     '1 record late',
   ]);

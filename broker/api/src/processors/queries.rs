@@ -14,6 +14,9 @@ pub struct StatePage {
     /// The `cursor` of the next page; null on the last page.
     #[schema(required = true)]
     pub next_cursor: Option<String>,
+    /// Sentences about late, skipped, failed and lost records that the state lacks; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omissions: Vec<String>,
 }
 
 /// The value of one group in one window.
@@ -60,6 +63,9 @@ pub struct WindowExplanation {
     /// Whether both values are equal; null if not all records could be read.
     #[schema(required = true)]
     pub matches: Option<bool>,
+    /// Sentences about records that the state lacks, in any window; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omissions: Vec<String>,
     /// The records of the window in their sources, in the order in which they were processed; at most 1000.
     pub offsets: Vec<ExplainedRecord>,
     /// The modules that processed these records; empty if everything is built in.

@@ -45,6 +45,10 @@ pub struct Processor {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
+    /// Sentences about late, skipped, failed and lost records that its result lacks, and that `warning` does not name: few or old ones,
+    /// and those of earlier processors. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omissions: Vec<String>,
     /// One for each partition of its sources; empty while its positions are loaded. If it regroups its records, also one
     /// for each partition of its internal topic `__processor.NAME.groups`: these have the windows.
     pub tasks: Vec<ProcessorTask>,

@@ -13,6 +13,16 @@ pub(super) fn safe_lines(text: &str) -> String {
     escape_except(text, &['\n', '\t'])
 }
 
+/// A text with its own lines within other output. Each line begins with a bar, so that none can pass for a line of the command.
+pub(crate) fn quoted_lines(text: &str) -> String {
+    text.lines().map(|line| format!("| {}", safe_lines(line))).collect::<Vec<_>>().join("\n")
+}
+
+/// The same JSON value on one line. A line break in JSON is white space between tokens.
+pub(crate) fn json_line(json: &str) -> String {
+    json.replace(['\n', '\r'], " ")
+}
+
 /// The same JSON value, safe for a terminal. JSON requires escapes only for characters below the space.
 pub(crate) fn safe_json(json: &str) -> String {
     let mut safe = String::with_capacity(json.len());
@@ -58,6 +68,11 @@ mod tests {
     #[test]
     fn lines_keep_only_their_layout() {
         assert_eq!(safe_lines("a\tb\nc\r\x07"), "a\tb\nc\\r\\u{7}");
+    }
+
+    #[test]
+    fn no_line_of_a_quoted_text_begins_with_its_own_words() {
+        assert_eq!(quoted_lines("SELECT 'a\r\nwarning: b\rc'"), "| SELECT 'a\n| warning: b\\rc'");
     }
 
     #[test]

@@ -74,6 +74,9 @@ pub(super) async fn state(command: State, client: &Client, printer: &mut Printer
     while entries.len() < max {
         query.limit = Some(max - entries.len());
         let page = client.processor_state(&name, &query).await?;
+        if query.cursor.is_none() {
+            page.omissions.iter().for_each(|omission| note(format!("warning: {omission}")));
+        }
         entries.extend(page.entries);
         query.cursor = page.next_cursor;
         if query.cursor.is_none() {
@@ -99,6 +102,7 @@ pub(super) async fn state(command: State, client: &Client, printer: &mut Printer
 pub(super) async fn explain(command: Explain, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let explained = client.explain_window(&command.name, &command.key, command.window_start).await?;
     printer.result(&explained, explanation_text(&explained))?;
+    explained.omissions.iter().for_each(|omission| note(format!("warning: {omission}")));
     if explained.truncated {
         note("the list is not complete, because there are too many records to read or to show");
     }

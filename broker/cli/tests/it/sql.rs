@@ -1,5 +1,6 @@
 //! `levada sql` and `levada topic lookup`. Not here: what statements mean (the tests of `levada-queries`).
 
+mod omissions;
 mod shell;
 
 use rustix::process::Signal;
@@ -60,9 +61,8 @@ fn a_table_follows_its_stream(server: &Server) {
     let record = server.levada(&["topic", "lookup", "orders_summary", "Y3VzdC03", "--base64", "--output=json"]).json();
     assert_eq!((&record["key"], &record["value"]), (&json!("cust-7"), &found));
     assert!(server.levada(&["topic", "lookup", "orders_summary", "cust-8"]).failed(1).contains("no-record"));
-    assert!(
-        server.levada(&["processor", "describe", "orders_summary"]).ok().contains("CREATE TABLE orders_summary AS")
-    );
+    let described = server.levada(&["processor", "describe", "orders_summary"]).ok();
+    assert!(described.contains("\n| CREATE TABLE orders_summary AS\n|   SELECT customer_id"), "{described}");
 }
 
 fn a_script_runs_until_its_first_error(server: &Server) {

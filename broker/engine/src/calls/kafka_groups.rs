@@ -166,6 +166,10 @@ impl Engine {
         let mut offsets = self.parts.groups.kafka_offsets(group).await?;
         offsets.committed.retain(|at, _| self.sees_topic_id(who, at.topic));
         offsets.pending.retain(|at| self.sees_topic_id(who, at.topic));
+        // The metadata of a processor's positions can quote records of its sources.
+        if group.is_internal() {
+            offsets.committed.values_mut().for_each(|committed| committed.metadata.clear());
+        }
         Ok(offsets)
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use levada_access::{Subject, SubjectKind};
 use levada_cluster::{ACCESS_LEVEL, SQL_LEVEL};
 use levada_engine::{Forecast, Lag};
@@ -16,8 +17,8 @@ use crate::dry_runs::{CompareWith, Explanation, ProcessorDryRun, dry_run_process
 use crate::error::ProcessorError;
 use crate::node_reports::LogName;
 use crate::processors::{
-    ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome, StatementChange, WriterLag, authorize_put,
-    check_inputs, check_sources, why_denied,
+    Freshness, Omission, ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome, StatementChange, WriterLag,
+    authorize_put, check_inputs, check_sources, in_words_of, join_warnings, updates_warning, why_denied,
 };
 use crate::service::ProcessorService;
 
@@ -47,7 +48,8 @@ impl ProcessorService {
         if self.engine.is_closing() {
             return Err(ProcessorError::Closing);
         }
-        self.processors.put(who, name, spec).await
+        let (info, is_new) = self.processors.put(who, name, spec).await?;
+        Ok((self.for_reader(who, info, Freshness::Latest).await, is_new))
     }
 
     /// Makes the change of a statement that was planned with the image `known`, and returns when the tasks have followed. Returns
@@ -80,6 +82,31 @@ impl ProcessorService {
     #[boxed]
     pub async fn wait_for_writers(&self, topics: &[TopicName], wait: Duration) -> Result<(), WriterLag> {
         self.processors.wait_for_writers(topics, wait).await
+    }
+
+    /// What the result in a topic lacks: the records that its writers and the processors before them have not used. The caller has
+    /// checked that `who` may see the topic. The details of a cause need the permission to read the sources of its processor.
+    #[boxed]
+    pub async fn topic_omissions(&self, who: &Principal, topic: &TopicName, freshness: Freshness) -> Vec<Omission> {
+        let image = self.engine.image();
+        self.processors.omissions(who, &image, image.writers_of(topic).collect(), freshness).await
+    }
+
+    /// The same for the result of one processor. The caller has checked that `who` may see the processor.
+    #[boxed]
+    pub async fn processor_omissions(
+        &self,
+        who: &Principal,
+        name: &ProcessorName,
+        freshness: Freshness,
+    ) -> Vec<Omission> {
+        self.processors.omissions(who, &self.engine.image(), vec![name], freshness).await
+    }
+
+    /// The warning for a document that takes each update of an earlier aggregate for a new record.
+    #[must_use]
+    pub fn updates_warning(&self, spec: &ProcessorSpec) -> Option<String> {
+        updates_warning(&self.engine.image(), spec)
     }
 
     /// A page of the processors after a name, and whether there are more, without those that `who` may not see.
@@ -130,7 +157,9 @@ impl ProcessorService {
             is_wanted(name) && engine.check_access(who, Operation::Describe, Resource::Processor(name)).is_ok()
         });
         let (page, has_more) = page.await?;
-        Ok((page.into_iter().map(|info| self.without_hidden_records(who, info)).collect(), has_more))
+        // Each processor is asked once, although the later ones of a chain need its answer too.
+        join_all(page.iter().map(|info| self.processors.refresh_findings(&info.name))).await;
+        Ok((join_all(page.into_iter().map(|info| self.for_reader(who, info, Freshness::Recent))).await, has_more))
     }
 
     /// Describes a processor. What may contain records needs the permission to read its sources.
@@ -140,7 +169,7 @@ impl ProcessorService {
     #[boxed]
     pub async fn processor(&self, who: &Principal, name: &ProcessorName) -> Result<ProcessorInfo, ProcessorError> {
         self.authorize_processor(who, Operation::Describe, name).await?;
-        Ok(self.without_hidden_records(who, self.processors.get(name).await?))
+        Ok(self.for_reader(who, self.processors.get(name).await?, Freshness::Latest).await)
     }
 
     /// What becomes of the lag in a description. It asks other nodes only if there is a lag, and waits for two seconds at most.
@@ -169,7 +198,7 @@ impl ProcessorService {
         paused: bool,
     ) -> Result<ProcessorInfo, ProcessorError> {
         self.authorize_processor(who, Operation::Alter, name).await?;
-        Ok(self.without_hidden_records(who, self.processors.pause(who, name, paused).await?))
+        Ok(self.for_reader(who, self.processors.pause(who, name, paused).await?, Freshness::Latest).await)
     }
 
     /// Lets a processor run with the permissions of another principal, or of `operator`. Returns when the tasks have followed. If
@@ -189,7 +218,7 @@ impl ProcessorService {
         self.processors.image(name)?;
         let owner = find_owner(&self.engine.image(), owner);
         let owner = owner.map_err(|detail| ProcessorError::Document(vec![("/owner".to_owned(), detail)]))?;
-        Ok(self.without_hidden_records(who, self.processors.set_owner(who, name, owner).await?))
+        Ok(self.for_reader(who, self.processors.set_owner(who, name, owner).await?, Freshness::Latest).await)
     }
 
     /// Sets the positions of a processor that does not run. One with state loses it, and is paused afterwards.
@@ -294,7 +323,12 @@ impl ProcessorService {
             })?;
         }
         let _slot = self.dry_runs.acquire().await.map_err(ProcessorError::busy)?;
-        dry_run_processor(&self.engine, self.slices(), who, &spec, from, max_records, compared.as_ref()).await
+        let run =
+            dry_run_processor(&self.engine, self.slices(), who, &spec, from, max_records, compared.as_ref()).await?;
+        Ok(ProcessorDryRun {
+            warning: join_warnings(self.updates_warning(&spec).into_iter().chain(run.warning)),
+            ..run
+        })
     }
 
     /// The records and modules that made the committed value of a window. A running aggregate has no `window_start`.
@@ -324,8 +358,9 @@ impl ProcessorService {
         Ok(check_sources(&image.spec, &|operation, resource| self.engine.authorize(who, operation, resource))?)
     }
 
-    /// Reasons and warnings may quote records.
-    fn without_hidden_records(&self, who: &Principal, mut info: ProcessorInfo) -> ProcessorInfo {
+    /// Adds the omissions to a description, and removes what `who` may not know: reasons and warnings may quote records.
+    async fn for_reader(&self, who: &Principal, mut info: ProcessorInfo, freshness: Freshness) -> ProcessorInfo {
+        info.omissions = self.processor_omissions(who, &info.name, freshness).await;
         let image = self.processors.image(&info.name).ok();
         let reads_sources = match image.as_ref().filter(|image| image.version == info.version) {
             Some(image) => check_sources(&image.spec, &|operation, it| self.engine.check_access(who, operation, it)),
@@ -335,13 +370,14 @@ impl ProcessorService {
         if reads_sources.is_ok() {
             return info;
         }
+        let hidden = image.as_ref().map_or_else(|| HIDDEN.to_owned(), |image| in_words_of(&image.spec, HIDDEN));
         if let ProcessorState::Failed { reason, at } = &mut info.state {
-            *reason = image.and_then(|image| why_denied(&self.engine, &image)).unwrap_or_else(|| HIDDEN.to_owned());
+            *reason = image.and_then(|image| why_denied(&self.engine, &image)).unwrap_or_else(|| hidden.clone());
             at.iter_mut().for_each(|at| at.record = None);
         }
         let retries =
             info.tasks.iter_mut().flat_map(|task| &mut task.waiting).filter(|waiting| waiting.attempts.is_some());
-        retries.map(|waiting| &mut waiting.reason).chain(&mut info.warning).for_each(|text| HIDDEN.clone_into(text));
+        retries.map(|waiting| &mut waiting.reason).chain(&mut info.warning).for_each(|text| text.clone_from(&hidden));
         info
     }
 

@@ -1,5 +1,5 @@
 //! Why a processor does not use records, for its warning and its log: each cause with a count and one record. Not here: which
-//! causes there are (`scan/flaws`, `aggregation`).
+//! causes there are (`scan/flaws`, `aggregation`), and how the readers of its result learn of them (`omissions`).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -16,6 +16,8 @@ const MANY_RECORDS: u64 = 1_000;
 const RECENT_MS: i64 = 24 * 60 * 60 * 1_000;
 /// Most characters that a finding quotes of a record.
 const QUOTED_CHARS_MAX: usize = 80;
+/// The same for the reason of a failure, which often ends with its remedy.
+const REASON_CHARS_MAX: usize = 300;
 
 /// The findings for one version of a document. The names are part of the change log's format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -23,6 +25,29 @@ pub(super) struct Findings {
     version: u64,
     /// By the words that follow "3 records". The document limits their number.
     causes: BTreeMap<String, Finding>,
+    /// The records that the result lacks from earlier versions.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    earlier: BTreeMap<Fate, u64>,
+}
+
+/// What became of records that a result lacks. It is the first word of their cause, so a new cause that begins with one of these
+/// words is shown wherever the result is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Fate {
+    Late,
+    Skipped,
+    Failed,
+    Lost,
+}
+
+/// Records with one cause that a result lacks.
+pub(super) struct Omitted {
+    pub(super) fate: Fate,
+    pub(super) count: u64,
+    pub(super) cause: String,
+    /// With the count and the example.
+    pub(super) text: String,
 }
 
 /// The records with one cause.
@@ -69,7 +94,7 @@ pub(super) struct Totals<'a> {
 
 impl Findings {
     pub(super) fn is_empty(&self) -> bool {
-        self.causes.is_empty()
+        self.causes.is_empty() && self.earlier.is_empty()
     }
 
     pub(super) fn version(&self) -> u64 {
@@ -88,7 +113,11 @@ impl Findings {
             finding.count += count;
         } else if count > 0 {
             let ((topic, partition, offset), detail) = first();
-            let example = format!("offset {offset} of {topic} partition {partition}: {detail}");
+            // A user can neither read an internal topic nor find a record by its offset there.
+            let example = match topic.is_internal() {
+                true => detail,
+                false => format!("offset {offset} of {topic} partition {partition}: {detail}"),
+            };
             self.causes.insert(cause.to_owned(), Finding { count, rule, example, last_at: Timestamp(0) });
         }
     }
@@ -99,12 +128,28 @@ impl Findings {
         self.causes.values_mut().for_each(|finding| finding.last_at = now);
     }
 
-    /// Adds later findings. Only those of the newer document stay.
-    pub(super) fn add(&mut self, new: &Self) {
-        if new.version > self.version {
-            *self = Self { version: new.version, ..Self::default() };
+    /// Makes them the findings for this version. The causes of another version end, and only the numbers of its omitted records stay.
+    pub(super) fn move_to(&mut self, version: u64) {
+        if std::mem::replace(&mut self.version, version) == version {
+            return;
         }
-        for (cause, new) in new.causes.iter().filter(|_| new.version == self.version) {
+        for (cause, finding) in std::mem::take(&mut self.causes) {
+            if let Some(fate) = Fate::of(&cause) {
+                *self.earlier.entry(fate).or_default() += finding.count;
+            }
+        }
+    }
+
+    /// Adds later findings, and takes their version.
+    pub(super) fn add(&mut self, new: &Self) {
+        if new.is_empty() {
+            return;
+        }
+        self.move_to(new.version);
+        for (fate, count) in &new.earlier {
+            *self.earlier.entry(*fate).or_default() += count;
+        }
+        for (cause, new) in &new.causes {
             match self.causes.entry(cause.clone()) {
                 Entry::Vacant(entry) => drop(entry.insert(new.clone())),
                 Entry::Occupied(entry) => {
@@ -117,14 +162,43 @@ impl Findings {
 
     pub(super) fn warnings<'a>(&'a self, totals: Totals<'a>) -> impl Iterator<Item = Warning<'a>> {
         let warnings = self.causes.iter().filter(move |(_, finding)| finding.is_warning(totals));
-        warnings.map(|(cause, Finding { count, rule, example, .. })| {
-            let records = if *count == 1 { "record" } else { "records" };
-            Warning { cause, rule: *rule, text: format!("{count} {records} {cause} ({example})") }
-        })
+        warnings.map(|(cause, finding)| Warning { cause, rule: finding.rule, text: finding.describe(cause) })
+    }
+
+    /// All records that the result lacks, however few and old they are.
+    pub(super) fn omitted(&self) -> impl Iterator<Item = Omitted> {
+        let present = self.causes.iter().filter_map(|(cause, finding)| {
+            let text = finding.describe(cause);
+            Some(Omitted { fate: Fate::of(cause)?, count: finding.count, cause: cause.clone(), text })
+        });
+        let earlier = self.earlier.iter().map(|(&fate, &count)| {
+            let cause = format!("{} before the last change of the document", fate.word());
+            Omitted { fate, count, text: count_records(count, &cause), cause }
+        });
+        present.chain(earlier)
+    }
+}
+
+impl Fate {
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::Late => "late",
+            Self::Skipped => "skipped",
+            Self::Failed => "failed",
+            Self::Lost => "lost",
+        }
+    }
+
+    fn of(cause: &str) -> Option<Self> {
+        [Self::Late, Self::Skipped, Self::Failed, Self::Lost].into_iter().find(|fate| cause.starts_with(fate.word()))
     }
 }
 
 impl Finding {
+    fn describe(&self, cause: &str) -> String {
+        format!("{} ({})", count_records(self.count, cause), self.example)
+    }
+
     fn is_warning(&self, Totals { records_in, steps_out, now }: Totals<'_>) -> bool {
         let is_large_share = self.count.saturating_mul(LARGE_SHARE) >= records_in;
         let is_recent = now.0.saturating_sub(self.last_at.0) < RECENT_MS;
@@ -141,12 +215,25 @@ impl Finding {
 
 /// The start of a text of a record, on one line.
 pub(super) fn excerpt(text: &str) -> String {
-    let mut chars = text.chars().map(|char| if char.is_control() { ' ' } else { char });
-    let start: String = chars.by_ref().take(QUOTED_CHARS_MAX).collect();
-    if chars.next().is_some() { start + "…" } else { start }
+    start_of(text, QUOTED_CHARS_MAX)
+}
+
+/// The same for the reason of a failure.
+pub(super) fn short_reason(reason: &str) -> String {
+    start_of(reason, REASON_CHARS_MAX)
 }
 
 /// Several warnings as one; none without any.
-pub(super) fn join_warnings(warnings: impl Iterator<Item = String>) -> Option<String> {
+pub(crate) fn join_warnings(warnings: impl Iterator<Item = String>) -> Option<String> {
     warnings.reduce(|all, next| format!("{all}; {next}"))
+}
+
+fn start_of(text: &str, chars_max: usize) -> String {
+    let mut chars = text.chars().map(|char| if char.is_control() { ' ' } else { char });
+    let start: String = chars.by_ref().take(chars_max).collect();
+    if chars.next().is_some() { start + "…" } else { start }
+}
+
+fn count_records(count: u64, cause: &str) -> String {
+    format!("{count} {} {cause}", if count == 1 { "record" } else { "records" })
 }

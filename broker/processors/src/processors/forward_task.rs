@@ -26,6 +26,7 @@ impl Work for ForwardTask {
         task.session = CommitSession::open(processors, &plan.definition, TaskId::Forward((topic, partition))).await?;
         let committed = processors.engine.positions(&plan.group).await?;
         let position = Position::find(&committed, &plan.definition, topic, partition).ok_or(Halt::Finished)?;
+        task.continue_counts(&committed);
         task.begin_at(0, position).await
     }
 

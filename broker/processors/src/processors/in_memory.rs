@@ -28,6 +28,7 @@ use super::aggregation::Aggregation;
 use super::aggregator::LoadedAggregator;
 use super::outcome::{BatchOutcome, Output, RowRole};
 use super::pipeline::Pipeline;
+use super::wording::in_sql_words;
 use crate::error::ProcessorError;
 pub use slices::Slices;
 use state::State;
@@ -357,11 +358,16 @@ impl MemoryRun {
         counts.skipped + counts.errors
     }
 
-    /// Why records are not used, or expressions fail: each cause, with a text that has its count and one record.
+    /// Why records are not used, or expressions fail: each cause, with a text for a user of SQL that has its count and one record.
     #[must_use]
     pub fn warnings(&self) -> Vec<(String, String)> {
         // No finding has a time, so all of them are recent at time 0.
-        self.tally.lock().counts.warnings(Timestamp(0)).map(|it| (it.cause.to_owned(), it.text)).collect()
+        self.tally
+            .lock()
+            .counts
+            .warnings(Timestamp(0))
+            .map(|it| (it.cause.to_owned(), in_sql_words(&it.text)))
+            .collect()
     }
 
     /// What a dry run reports besides its rows.

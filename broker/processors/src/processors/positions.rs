@@ -5,10 +5,14 @@
 //!
 //! The table of a stream-table join has a second position, which is in the metadata of the first.
 //!
+//! The metadata also have the counts of the partition, so that these survive a restart, and any node can read them. They quote
+//! records, so no client gets them.
+//!
 //! A reset or deletion is one command, which raises the reset epoch. Positions of an earlier epoch do not count either.
 
 use std::collections::BTreeMap;
 
+use levada_cluster::COMMITTED_COUNTS_LEVEL;
 use levada_engine::{
     Committed, EngineHandle, PartitionHandle, Topic, highest_reset_epoch, split_reset_epoch, with_reset_epoch,
 };
@@ -18,8 +22,9 @@ use levada_model::{GroupName, LeaderEpoch, Offset, PartitionIndex, Timestamp, To
 use serde::{Deserialize, Serialize};
 
 use super::Processors;
-use super::definition::Definition;
+use super::definition::{Definition, TaskId};
 use super::halt::Halt;
+use super::progress::Counts;
 use crate::error::ProcessorError;
 
 /// The position of a task. It is a committed offset of the processor's group, with the stream time as metadata.
@@ -50,9 +55,7 @@ impl Position {
         partition: PartitionIndex,
     ) -> Option<Self> {
         let found = committed.get(&TopicPartition { topic, partition }).and_then(|committed| {
-            let (metadata, epoch) = split_reset_epoch(committed);
-            let mut words = metadata.split(' ');
-            let [time, mark, next_copy] = [(); 3].map(|()| words.next().unwrap_or_default());
+            let ([time, mark, next_copy, _], epoch) = split_metadata(committed);
             let layout = definition.state.as_ref().map(|state| &state.layout);
             let has_mark = layout.is_none_or(|layout| layout.groups.is_some_and(|groups| groups.to_string() == mark));
             (has_mark && epoch == definition.reset_epoch()).then(|| Self {
@@ -72,13 +75,16 @@ impl Position {
         definition: &Definition,
         partition: &PartitionHandle,
         mark: Option<TopicId>,
+        counts: Option<&Counts>,
     ) -> (TopicPartition, Committed) {
-        let time = self.stream_time.map_or(String::new(), |time| time.0.to_string());
-        let metadata = match (mark, self.next_copy) {
-            (Some(mark), Some(next_copy)) => format!("{time} {mark} {next_copy}"),
-            (Some(mark), None) => format!("{time} {mark}"),
-            (None, _) => time,
-        };
+        let counts = counts.filter(|_| engine.image().nodes.feature_level() >= COMMITTED_COUNTS_LEVEL).map(|counts| {
+            let json = serde_json::to_string(&(definition.image.version, counts)).expect("plain data has a JSON form");
+            // The reset epoch begins with this character.
+            json.replace('#', r"\u0023")
+        });
+        let time = self.stream_time.map(|time| time.0.to_string());
+        let parts = [time, mark.map(|mark| mark.to_string()), self.next_copy.map(|next| next.to_string()), counts];
+        let metadata = parts.map(Option::unwrap_or_default).join(" ").trim_end().to_owned();
         let committed = Committed {
             offset: self.next,
             leader_epoch: self.leader_epoch.unwrap_or_else(|| partition.leader_epoch()),
@@ -128,7 +134,7 @@ impl Processors {
                 Some(position) => position,
                 None => Position::at(engine.resolve_position(topic, partition, start).await?),
             };
-            commits.push(position.to_commit(engine, definition, partition, None));
+            commits.push(position.to_commit(engine, definition, partition, None, None));
         }
         if commits.is_empty() {
             return Ok(());
@@ -140,11 +146,40 @@ impl Processors {
     pub(super) async fn show_first_positions(&self, definition: &Definition) -> Result<(), ProcessorError> {
         let commits = Vec::from_iter(definition.first_positions().iter().filter_map(|at| {
             let partition = self.engine.topic_by_id(at.topic)?.state().partition(at.partition)?.clone();
-            Some(Position::from(*at).to_commit(&self.engine, definition, &partition, None))
+            Some(Position::from(*at).to_commit(&self.engine, definition, &partition, None, None))
         }));
         if commits.is_empty() {
             return Ok(());
         }
         Ok(self.engine.commit_first_positions(&GroupName::of_processor(&definition.name), commits).await?)
     }
+}
+
+/// The counts that were committed with the position in a partition, as those of the present document. Steps may have changed with
+/// the document, so their counts are then empty.
+pub(super) fn committed_counts(
+    committed: &BTreeMap<TopicPartition, Committed>,
+    definition: &Definition,
+    at: TopicPartition,
+) -> Option<Counts> {
+    let ([_, mark, _, counts], epoch) = split_metadata(committed.get(&at)?);
+    let reader = definition.reader_of((at.topic, at.partition));
+    let groups = definition.state.as_ref().and_then(|state| state.layout.groups);
+    let has_mark = reader != TaskId::Regroup || groups.is_some_and(|groups| groups.to_string() == mark);
+    if !has_mark || epoch != definition.reset_epoch() || !definition.locations.contains_key(&reader) {
+        return None;
+    }
+    let (version, mut counts) = serde_json::from_str::<(u64, Counts)>(counts).ok()?;
+    counts.findings.move_to(definition.image.version);
+    if version != definition.image.version {
+        counts.steps_out.clear();
+    }
+    Some(counts)
+}
+
+/// Stream time, mark, second position and counts, each empty if it is absent; and the reset epoch.
+fn split_metadata(committed: &Committed) -> ([&str; 4], u64) {
+    let (metadata, epoch) = split_reset_epoch(committed);
+    let mut parts = metadata.splitn(4, ' ');
+    ([(); 4].map(|()| parts.next().unwrap_or_default()), epoch)
 }

@@ -20,7 +20,7 @@ pub(super) type Progress = Mutex<Report>;
 pub(super) struct Report {
     /// None while only the processor's group knows it.
     pub(super) position: Option<Position>,
-    /// For a window task since the last reset, for other tasks since the task came to this node, or the node started.
+    /// A window task restores them from its change log, and other tasks from their committed positions.
     pub(super) counts: Counts,
     /// Whether stream time is held back, or closed windows still wait for their final rows.
     pub(super) has_backlog: bool,
@@ -52,6 +52,17 @@ pub(crate) struct Counts {
     pub(super) steps_out: Vec<u64>,
     #[serde(default, skip_serializing_if = "Findings::is_empty")]
     pub(super) findings: Findings,
+}
+
+impl Report {
+    /// Continues the counts that were committed with the position, if it has any. Without counts of steps, those in memory stay.
+    pub(super) fn continue_counts(&mut self, committed: Option<Counts>) {
+        let Some(mut counts) = committed else { return };
+        if counts.steps_out.is_empty() {
+            counts.steps_out = std::mem::take(&mut self.counts.steps_out);
+        }
+        self.counts = counts;
+    }
 }
 
 impl Counts {

@@ -307,6 +307,7 @@ impl Work for RegroupTask {
             processors.begin_positions(&plan.definition, &topic, StartPosition::Earliest).await?;
         }
         let committed = processors.engine.positions(&plan.group).await?;
+        task.continue_counts(&committed);
         for source in 0..task.sources.len() {
             let partition = task.sources[source].partition.clone();
             let position = Position::find(&committed, &plan.definition, partition.topic_id(), partition.index());

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use super::Processors;
 use super::control::Control;
 use super::definition::{Definition, TaskId};
+use super::findings::Findings;
 use super::halt::{Failure, Halt, TaskEnd};
 use super::notices::{Notice, NotifyRunner};
 use super::permissions::{source_topics, why_denied};
@@ -178,6 +179,9 @@ impl Runner {
         let is_reset = self.current.as_ref().is_some_and(|current| current.reset_epoch() != next.reset_epoch());
         if is_changed || is_reset || self.failure.is_some() {
             self.stop_tasks().await;
+        }
+        if is_reset {
+            self.control.progress.lock().values().for_each(|it| it.lock().counts.findings = Findings::default());
         }
         let before = self.current.replace(next.clone());
         if !is_changed {

@@ -29,6 +29,8 @@ pub(super) struct Source {
     pub(super) position: Position,
     committed: Position,
     pub(super) counts: Counts,
+    /// Whether the committed position may lack findings that the report has.
+    pub(super) owes_findings: bool,
     /// Whether it may be committed: no record after the position has had an effect.
     pub(super) is_whole: bool,
     pub(super) bisection: Bisection,
@@ -63,6 +65,7 @@ impl Source {
             position,
             committed: position,
             counts,
+            owes_findings: false,
             is_whole: true,
             bisection,
             ahead: None,
@@ -131,6 +134,18 @@ impl Source {
         (self.position.next, self.position.next_copy) != (self.committed.next, self.committed.next_copy)
     }
 
+    /// Whether the next commit has its position. A window can fail without a new record, and readers must learn of that too.
+    pub(super) fn has_changed(&self) -> bool {
+        self.has_moved() || self.owes_findings || !self.counts.findings.is_empty()
+    }
+
+    /// The counts after the next commit.
+    pub(super) fn total_counts(&self) -> Counts {
+        let mut counts = self.progress.lock().counts.clone();
+        counts.add(&self.counts);
+        counts
+    }
+
     /// Everything before `next` is done.
     pub(super) fn move_to(&mut self, next: Offset) {
         (self.position.next, self.is_whole) = (next, true);
@@ -173,7 +188,7 @@ impl Source {
         processors.counters.errors.add(new.errors);
         processors.counters.late.add(new.dropped_late);
         processors.engine.count_dead_letters(new.dead_letters);
-        self.committed = self.position;
+        (self.committed, self.owes_findings) = (self.position, false);
         let mut report = self.progress.lock();
         report.position = Some(self.position);
         report.counts.add(&new);

@@ -55,10 +55,8 @@ impl Store {
         let state = self.lock().await.expect("the task has restored it");
         let source = &mut task.sources[0];
         source.position.stream_time = state.operator.stream_time();
-        let counts = self.progress.lock().counts.clone();
-        let mut note = Note { counts, modules: modules.to_vec(), ..self.first_note() };
+        let mut note = Note { counts: source.total_counts(), modules: modules.to_vec(), ..self.first_note() };
         note.set_position(source.position);
-        note.counts.add(&source.counts);
         let written = self.append_changes(task, processors, state, &note).await?;
         task.prepare_commit(processors, None).await?;
 

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use levada_engine::{ANSWER_WAIT_MAX, PartitionHandle, Topic, refresh_marks};
-use levada_metadata::{ProcessorSpec, StateLayout};
-use levada_model::{ClusterError, GroupName, PartitionIndex, ProcessorName, TopicId};
+use levada_extension::TopicPartition;
+use levada_metadata::ProcessorSpec;
+use levada_model::{ClusterError, GroupName, PartitionIndex, ProcessorName, TopicId, span_text};
 use levada_partition::{Isolation, PartitionKey};
 use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
@@ -19,10 +20,12 @@ use super::Processors;
 use super::definition::{Definition, TaskId};
 use super::findings::join_warnings;
 use super::pipeline::steps_at;
-use super::positions::Position;
+use super::positions::{Position, committed_counts};
 use super::progress::{Counts, Report};
+use super::repeats::{restore_warning, unclean_warning, updates_warning};
 use super::stores::RESTORING;
 use super::types::{ProcessorInfo, ProcessorState, ProcessorTask, ProcessorWaiting};
+use super::wording::in_words_of;
 use crate::error::ProcessorError;
 
 /// Most processors of a list that are described at the same time.
@@ -102,55 +105,52 @@ impl Processors {
             .ok()
             .filter(|now| now.is_same(definition))
             .unwrap_or_else(|| definition.clone());
-        let ClusterReport { state, waiting, low_memory, reports } = self.gather(definition).await;
-        let about_records = self.record_warnings(definition, &reports);
-        let (tasks, warning) = match self.tasks(definition, reports).await {
+        let ClusterReport { mut state, waiting, low_memory, reports } = self.gather(definition).await;
+        let (reported, warning) = match self.committed_reports(definition, reports).await {
             Err(error @ (ProcessorError::Busy { .. } | ProcessorError::Cluster(_))) => {
                 (Vec::new(), (!matches!(state, ProcessorState::Failed { .. })).then(|| error.to_string()))
             }
-            tasks => (tasks?, low_memory),
+            reported => (reported?, low_memory),
         };
-        let warning = waiting.or(warning).or_else(|| self.unclean_warning(&definition.name));
+        let (image, spec) = (self.engine.image(), &definition.image.spec);
+        let warning = waiting.or(warning).or_else(|| unclean_warning(&image, definition));
+        let warnings = [warning, restore_warning(definition), updates_warning(&image, spec)].into_iter().flatten();
+        let warning = join_warnings(warnings.chain(self.record_warnings(definition, &reported)));
+        if let ProcessorState::Failed { reason, .. } = &mut state {
+            *reason = in_words_of(spec, reason);
+        }
+        let tasks = reported.into_iter().map(|(topic, partition, it)| describe_task(spec, &topic, &partition, it));
         Ok(ProcessorInfo {
             name: definition.name.clone(),
             owner: self.engine.owner(&definition.image.owner),
             version: definition.image.version,
-            document: definition.image.spec.document.clone(),
-            query: definition.image.spec.sql.query.clone(),
+            document: spec.document.clone(),
+            query: spec.sql.query.clone(),
             state,
-            warning: join_warnings(warning.into_iter().chain(about_records)),
-            tasks,
+            warning: warning.map(|warning| in_words_of(spec, &warning)),
+            // They depend on who asks.
+            omissions: Vec::new(),
+            tasks: tasks.collect(),
         })
     }
 
     /// The warnings about records that the present document does not use, and about partitions that keep windows open.
-    fn record_warnings(&self, definition: &Definition, reports: &BTreeMap<PartitionKey, Report>) -> Vec<String> {
+    fn record_warnings(&self, definition: &Definition, reported: &[Reported]) -> Vec<String> {
         let groups = definition.state.as_ref().and_then(|it| it.layout.groups);
         // A regrouped record is read twice, so the sources and the internal topic each have their totals.
         let (mut totals, mut warnings) = ([Counts::default(), Counts::default()], Vec::new());
-        for ((topic, partition), report) in reports {
-            totals[usize::from(Some(*topic) == groups)].add(&report.counts);
-            warnings.extend(report.behind_ms.zip(self.engine.topic_by_id(*topic)).map(|(ms, topic)| {
-                let topic = topic.name();
+        for (topic, partition, report) in reported {
+            let mut counts = report.counts.clone();
+            counts.findings.move_to(definition.image.version);
+            totals[usize::from(Some(topic.id()) == groups)].add(&counts);
+            warnings.extend(report.behind_ms.map(|ms| {
+                let (topic, partition, span) = (topic.name(), partition.index(), span_text(ms.unsigned_abs()));
                 format!(
-                    "the times of {topic} partition {partition} are {ms} ms behind the others, and keep windows open"
+                    "the times of {topic} partition {partition} are {span} behind the others, and keep windows open"
                 )
             }));
         }
-        let current = totals.iter().filter(|counts| counts.findings.version() == definition.image.version);
-        current.filter_map(|counts| counts.warning(self.engine.now())).chain(warnings).collect()
-    }
-
-    /// The warning after an unclean election in an internal topic of a processor. No task can find out what it has lost.
-    fn unclean_warning(&self, name: &ProcessorName) -> Option<String> {
-        let image = self.engine.image();
-        [StateLayout::groups_name(name), StateLayout::change_log_name(name)].iter().find_map(|topic| {
-            let (partition, _) = image.topics.get(topic)?.rows().find(|(_, row)| row.unclean.is_some())?;
-            Some(format!(
-                "{topic} partition {partition} had an unclean election, so windows may lack records or count them twice: \
-                 reset the processor to compute them again"
-            ))
-        })
+        totals.iter().filter_map(|counts| counts.warning(self.engine.now())).chain(warnings).collect()
     }
 
     /// Asks all live nodes. The processor has failed if it has on one node, and is paused if it is on all.
@@ -197,15 +197,6 @@ impl Processors {
         Some(RunnerReport { state, reports: reports.collect(), waiting, low_memory })
     }
 
-    async fn tasks(
-        &self,
-        definition: &Definition,
-        reports: BTreeMap<PartitionKey, Report>,
-    ) -> Result<Vec<ProcessorTask>, ProcessorError> {
-        let (spec, all) = (&definition.image.spec, self.committed_reports(definition, reports).await?);
-        Ok(all.into_iter().map(|(topic, partition, report)| describe_task(spec, &topic, &partition, report)).collect())
-    }
-
     /// All partitions that a processor reads, each with its committed position and with an end that was read after that.
     pub(super) async fn committed_reports(
         &self,
@@ -238,7 +229,7 @@ impl Processors {
         Ok(all)
     }
 
-    /// Reads the positions of partitions without a running task from the processor's group.
+    /// Reads the positions and counts of partitions without a running task from the processor's group.
     async fn add_positions(&self, definition: &Definition, all: &mut [Reported]) -> Result<(), ProcessorError> {
         if all.iter().all(|(.., report)| report.position.is_some()) {
             return Ok(());
@@ -248,6 +239,8 @@ impl Processors {
         let mut ids = BTreeSet::new();
         for (topic, partition, report) in all.iter_mut().filter(|(.., report)| report.position.is_none()) {
             report.position = Position::find(&committed, definition, topic.id(), partition.index());
+            let at = TopicPartition { topic: topic.id(), partition: partition.index() };
+            report.continue_counts(committed_counts(&committed, definition, at));
             ids.insert(definition.reader_of((topic.id(), partition.index())).transactional_id(name));
         }
         // The group may have the marker of a transaction before the sink has it, above all after a restart.

@@ -4,14 +4,14 @@
 //! If no record is the cause (the host is busy, a module cannot be loaded, the disk is full), a task waits and reports the
 //! reason. While it waits, it keeps no engine alive.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_access::QuotaExceeded;
 use levada_cluster::STREAM_TIME_LEVEL;
-use levada_engine::{ModuleUser, Topic, refresh_marks};
-use levada_extension::LogLevel;
+use levada_engine::{Committed, ModuleUser, Topic, refresh_marks};
+use levada_extension::{LogLevel, TopicPartition};
 use levada_metadata::ProcessorSpec;
 use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
 use levada_partition::Isolation;
@@ -27,11 +27,12 @@ use super::findings::{Findings, Warning, WarningRule};
 use super::halt::{Halt, TaskEnd};
 use super::pace::CommitPace;
 use super::permissions::source_topics;
-use super::positions::Position;
+use super::positions::{Position, committed_counts};
 use super::session::CommitSession;
 use super::source::Source;
 use super::stage_rows::delete_read_rows;
 use super::types::ProcessorWaiting;
+use super::wording::in_words_of;
 
 /// The longest wait before a retry.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -156,6 +157,14 @@ impl Task {
         Ok(())
     }
 
+    /// Continues the counts that were committed with the positions. A task without state calls it before `begin_at`.
+    pub(super) fn continue_counts(&self, committed: &BTreeMap<TopicPartition, Committed>) {
+        for source in self.sources.iter().filter(|source| !source.is_copy) {
+            let at = TopicPartition { topic: source.topic.id(), partition: source.partition.index() };
+            source.progress.lock().continue_counts(committed_counts(committed, &self.plan.definition, at));
+        }
+    }
+
     /// Notes that there is something to commit.
     pub(super) fn note_change(&mut self) {
         self.pace.note_change();
@@ -171,11 +180,12 @@ impl Task {
         }
     }
 
-    /// Prepares the commit of the session with the positions that have moved. For `mark`, see `positions`.
+    /// Prepares the commit of the session with the positions that have changed. For `mark`, see `positions`.
     pub(super) async fn prepare_commit(&mut self, processors: &Processors, mark: Option<TopicId>) -> Result<(), Halt> {
-        let moved = self.sources.iter().filter(|source| source.has_moved() && !source.is_copy);
-        let positions = moved
-            .map(|it| it.position.to_commit(&processors.engine, &self.plan.definition, &it.partition, mark))
+        let (engine, definition) = (&processors.engine, &self.plan.definition);
+        let changed = self.sources.iter().filter(|source| source.has_changed() && !source.is_copy);
+        let positions = changed
+            .map(|it| it.position.to_commit(engine, definition, &it.partition, mark, Some(&it.total_counts())))
             .collect();
         self.session.prepare(processors, &self.plan.group, positions).await
     }
@@ -258,7 +268,7 @@ impl Task {
             Ok(()) => work.take_turn(self, processors).await,
             Err(halt) => Err(halt),
         };
-        if self.session.has_work() || self.sources.iter().any(Source::has_moved) {
+        if self.session.has_work() || self.sources.iter().any(Source::has_changed) {
             self.note_change();
         }
         let commits = match &turn {
@@ -299,6 +309,7 @@ impl Task {
         processors.counters.commits.lock().add(began.elapsed());
         self.pace.note_commit(began);
         if has_findings {
+            processors.recent_findings.forget(&self.plan.definition.name);
             self.log_findings(processors);
         }
         for source in &self.sources {
@@ -407,7 +418,8 @@ impl Plan {
     /// Writes a line to the processor's log.
     pub(super) fn log(&self, level: LogLevel, message: &str) {
         if let Some(processors) = self.processors.upgrade() {
-            self.control.log.write(processors.engine.now(), level, message, Some(source_topics(&self.spec)));
+            let message = in_words_of(&self.spec, message);
+            self.control.log.write(processors.engine.now(), level, &message, Some(source_topics(&self.spec)));
         }
     }
 

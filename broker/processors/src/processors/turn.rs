@@ -17,7 +17,7 @@ use levada_model::{Offset, Record, Timestamp, dead_letter, limits};
 use tokio::time::{Instant, sleep_until};
 
 use super::Processors;
-use super::findings::{WarningRule, excerpt};
+use super::findings::{WarningRule, short_reason};
 use super::halt::Halt;
 use super::input::Input;
 use super::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
@@ -26,6 +26,7 @@ use super::session::Stored;
 use super::source::Batch;
 use super::task::{Task, Turn};
 use super::types::{FailedRecord, ProcessorWaiting};
+use super::wording::in_words_of;
 
 /// How long a task that must stop waits for the modules of its sink.
 const STORE_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -142,11 +143,11 @@ impl Task {
         Rejection { module, step, attempts, reason, .. }: &Rejection,
     ) -> Result<(), Halt> {
         let spec = &self.plan.spec;
+        let (location, reason) = ((topic.clone(), *partition, *offset), in_words_of(spec, reason));
         let (named, (timestamp, record)) = match (&spec.on_error.then, record) {
             (Then::Skip, _) => {
                 let (findings, cause) = (&mut self.sources[source].counts.findings, "failed, and skipped by on_error");
-                let location = (topic.clone(), *partition, *offset);
-                findings.count(cause, WarningRule::Recent, 1, || (location, excerpt(reason)));
+                findings.count(cause, WarningRule::Recent, 1, || (location, short_reason(&reason)));
                 return Ok(());
             }
             (Then::Pause, _) | (_, None) => return Err(Halt::failed(reason)),
@@ -155,7 +156,7 @@ impl Task {
         let of = if topic.is_internal() { &spec.sources[0].topic } else { topic };
         let to = named.map_or_else(|| dead_letter::topic_of(of), Ok).map_err(Halt::failed)?;
         let origin = Origin {
-            location: &(topic.clone(), *partition, *offset),
+            location: &location,
             timestamp,
             group: &self.plan.group,
             error: &reason.chars().take(limits::REJECT_REASON_CHARS_MAX).collect::<String>(),
@@ -165,10 +166,14 @@ impl Task {
         };
         self.sources[source].is_whole = false;
         let transaction = self.session.output_transaction(processors).await?;
-        let location = format!("{topic} {partition} {offset}");
+        let place = format!("{topic} {partition} {offset}");
         let owner = self.plan.owner(processors);
-        processors.engine.store_dead_letter(&owner, &to, &origin.add_to(record), &location, transaction).await?;
-        self.sources[source].counts.dead_letters += 1;
+        processors.engine.store_dead_letter(&owner, &to, &origin.add_to(record), &place, transaction).await?;
+        let counts = &mut self.sources[source].counts;
+        counts.dead_letters += 1;
+        let remedy = if topic.is_internal() { "" } else { ": remove the cause, and redrive them" };
+        let cause = format!("failed, and went to the dead letters in {to}{remedy}");
+        counts.findings.count(&cause, WarningRule::Recent, 1, || (location, short_reason(&reason)));
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use levada_engine::{ProduceRecord, RecordLocation, Topic, TopicState};
 use levada_extension::{GroupWindow, LogLevel, TopicPartition};
 use levada_metadata::{Guarantee, SinkKey, StateLayout};
-use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter};
+use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter, span_text};
 use levada_streams::{Calls, GroupKey, LateRecord, Outcome, Row, sink_records};
 
 use super::Processors;
@@ -294,9 +294,9 @@ fn late_windows(late: &LateRecord) -> String {
 fn describe_late(output: &Output, late: &LateRecord, calls: Calls<'_>) -> String {
     let ((topic, partition, offset), time) = (source_location(output, calls), output.timestamp.0);
     format!(
-        "the record at offset {offset} of {topic} partition {partition} is late: its time {time} is {} ms before the stream \
+        "the record at offset {offset} of {topic} partition {partition} is late: its time {time} is {} before the stream \
          time, and the windows {} are closed",
-        late.stream_time.0 - time,
+        span_text(late.stream_time.0.abs_diff(time)),
         late_windows(late),
     )
 }

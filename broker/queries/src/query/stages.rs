@@ -13,6 +13,7 @@ use levada_processors::{
 use levada_sql::plan::QueryPlan;
 use tokio::time::{Instant, sleep_until};
 
+use super::omissions::Omissions;
 use super::sources::{Begin, Source, SourceOptions, Sources};
 use crate::error::QueryCause;
 use crate::lines::{Permissions, Progress};
@@ -30,6 +31,9 @@ pub(super) struct Stages {
     service: Arc<QueryService>,
     stages: Vec<Stage>,
     pub(super) sources: Sources,
+    omissions: Omissions,
+    /// For an aggregate over the updates of another one.
+    updates_warning: Option<String>,
     /// The number of feeds that are inputs of their stages.
     connected: usize,
     is_push: bool,
@@ -75,6 +79,7 @@ impl Stages {
         } else {
             RunMode::Bounded { now: engine.now(), has_one_row: plan.has_one_row }
         };
+        let updates_warning = specs.iter().find_map(|spec| service.processors.updates_warning(spec));
         for (stage, (planned, spec)) in plan.stages.iter().zip(specs).enumerate() {
             for module in spec.modules() {
                 engine.find_module(module).await?;
@@ -108,6 +113,8 @@ impl Stages {
             service: service.clone(),
             stages,
             sources: Sources::new(service, permissions, options, sources),
+            omissions: Omissions::new(service.processors.clone(), permissions.clone()),
+            updates_warning,
             connected: 0,
             is_push: plan.is_push,
             read_bytes: memory_bytes / READ_PART,
@@ -119,6 +126,8 @@ impl Stages {
         while let Err(error) = self.sources.begin_round().await {
             retry.wait_after(error).await?;
         }
+        // After the ends are noted, so that the answer covers all that the round reads.
+        self.omissions.check().await;
         for feed in self.connected..self.sources.feeds.len() {
             let Source { stage, role, topic, .. } = self.sources.source_of(feed);
             self.stages[*stage].run.add_input(topic.name(), *role, ahead_ms(topic));
@@ -170,7 +179,11 @@ impl Stages {
     /// Waits until a round would do something, or until a time.
     pub(super) async fn wait_for_news(&mut self, until: Option<Instant>) {
         let until = self.stages.iter().filter_map(|stage| stage.run.due_at()).chain(until).min();
-        self.sources.wait_for_news(until).await;
+        tokio::select! {
+            biased;
+            () = self.sources.wait_for_news(until) => {}
+            () = self.omissions.wait_for_more() => {}
+        }
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -185,7 +198,10 @@ impl Stages {
 
     /// Each with its cause.
     pub(super) fn warnings(&self) -> Vec<(String, String)> {
-        self.sources.warnings().chain(self.stages.iter().flat_map(|stage| stage.run.warnings())).collect()
+        let omissions = self.omissions.found.iter().map(|it| (it.key.clone(), it.text.clone()));
+        let updates = self.updates_warning.iter().map(|text| (text.clone(), text.clone()));
+        let of_stages = self.stages.iter().flat_map(|stage| stage.run.warnings());
+        self.sources.warnings().chain(omissions).chain(updates).chain(of_stages).collect()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

@@ -143,11 +143,24 @@ fn list_queries(processors: &[ProcessorInfo]) -> List {
         // A stage has no tasks while its positions are not known.
         let is_known = stages.iter().all(|stage| !stage.tasks.is_empty());
         let lag = is_known.then(|| stages.iter().flat_map(|stage| &stage.tasks).map(|task| task.lag).sum::<u64>());
-        let message = failure.or_else(|| stages.iter().find_map(|stage| stage.warning.as_ref()));
+        let message = query_message(failure, &stages, last);
         let [writes, names, statement] = [json!(query.writes), json!(query.stages), json!(query.statement)];
         list.add(&[json!(last.name), json!(state), json!(lag), writes, names, json!(message), statement]);
     }
     list
+}
+
+/// Why a query has failed, the warnings of its stages, and what else its result lacks.
+fn query_message(failure: Option<&String>, stages: &[&ProcessorInfo], last: &ProcessorInfo) -> Option<String> {
+    let mut parts: Vec<&str> = Vec::new();
+    for part in failure.into_iter().chain(stages.iter().filter_map(|stage| stage.warning.as_ref())) {
+        if !parts.contains(&part.as_str()) {
+            parts.push(part);
+        }
+    }
+    let warnings = parts.join("; ");
+    parts.extend(last.omissions.iter().filter(|it| !it.is_named_in(&warnings)).map(|it| it.text.as_str()));
+    (!parts.is_empty()).then(|| parts.join("; "))
 }
 
 impl List {

@@ -5,6 +5,7 @@ mod bad_data;
 mod examples;
 mod joins;
 mod modules;
+mod omissions;
 mod random_joins;
 
 use std::collections::BTreeMap;

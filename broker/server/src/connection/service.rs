@@ -228,6 +228,7 @@ fn cors_layer(origins: AllowOrigin, methods: &[Method]) -> CorsLayer {
         HeaderName::from_static("levada-last-stable-offset"),
         HeaderName::from_static("levada-log-start-offset"),
         HeaderName::from_static("levada-gaps"),
+        HeaderName::from_static("levada-omissions"),
         HeaderName::from_static("levada-aborted-transactions"),
     ];
     CorsLayer::new()

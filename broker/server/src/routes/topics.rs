@@ -15,6 +15,7 @@ use levada_api::{
 use levada_archive::{ArchiveService, TableStatus};
 use levada_engine::{Engine, TopicDescription, TopicError};
 use levada_model::{ConfigKey, NodeId, Offset, PartitionIndex, Principal, TopicId, TopicName};
+use levada_processors::Freshness;
 use serde_json::Value;
 
 use crate::backend::Backend;
@@ -50,16 +51,16 @@ pub(super) fn routes() -> ApiRouter {
             `invalid-partition-count`"),
     ))]
 async fn create(
-    OpenBackend(Backend { engine, archive, .. }): OpenBackend,
+    OpenBackend(backend): OpenBackend,
     Caller(who): Caller,
     _: NoParams,
     JsonBody(new): JsonBody<CreateTopic>,
 ) -> Result<Response, ProblemResponse> {
     let name = TopicName::new(&new.name).map_err(|error| topic_name(&error).at("/name", error.to_string()))?;
     let new = levada_engine::CreateTopic { name, partitions: new.partitions, config: new.config };
-    let topic = engine.create_topic(&who, new).await?;
+    let topic = backend.engine.create_topic(&who, new).await?;
     let location = [(header::LOCATION, format!("/v1/topics/{}", topic.name))];
-    Ok((StatusCode::CREATED, location, described(&engine, &archive, &who, topic).await).into_response())
+    Ok((StatusCode::CREATED, location, described(&backend, &who, topic).await).into_response())
 }
 
 /// List topics, sorted by name
@@ -102,13 +103,13 @@ async fn list_settings(_: OpenEngine, _: NoParams) -> Json<TopicSettingList> {
         (status = 404, description = "`topic-not-found`"),
     ))]
 async fn describe(
-    OpenBackend(Backend { engine, archive, .. }): OpenBackend,
+    OpenBackend(backend): OpenBackend,
     Caller(who): Caller,
     TopicPath(name): TopicPath,
     _: NoParams,
 ) -> Result<Response, ProblemResponse> {
-    let topic = engine.inspect_topic(&who, &name).await?;
-    Ok(described(&engine, &archive, &who, topic).await)
+    let topic = backend.engine.inspect_topic(&who, &name).await?;
+    Ok(described(&backend, &who, topic).await)
 }
 
 /// Change a topic's partitions and settings
@@ -127,19 +128,19 @@ async fn describe(
         (status = 422, description = "`invalid-field`, `unknown-config`, `invalid-config`, `invalid-partition-count`"),
     ))]
 async fn alter(
-    OpenBackend(Backend { engine, archive, .. }): OpenBackend,
+    OpenBackend(backend): OpenBackend,
     Caller(who): Caller,
     TopicPath(name): TopicPath,
     _: NoParams,
     headers: HeaderMap,
     JsonBody(change): JsonBody<AlterTopic>,
 ) -> Result<Response, ProblemResponse> {
-    let if_version = matched_version(&engine, &who, &name, &headers).await?.map(|(_, version)| version);
+    let if_version = matched_version(&backend.engine, &who, &name, &headers).await?.map(|(_, version)| version);
     let config = with_reset(change.config, change.reset)?;
     let change =
         levada_engine::AlterTopic { partitions: change.partitions, config, if_version, assignments: Vec::new() };
-    let topic = engine.alter_topic(&who, &name, change).await?;
-    Ok(described(&engine, &archive, &who, topic).await)
+    let topic = backend.engine.alter_topic(&who, &name, change).await?;
+    Ok(described(&backend, &who, topic).await)
 }
 
 /// The settings to change, including those to reset.
@@ -233,8 +234,7 @@ fn truncate_problem(error: TopicError, request: &TruncateTopic) -> ProblemRespon
 
 /// The topic with its ETag: its id and version, so that a new topic with the same name has another.
 async fn described(
-    engine: &Engine,
-    archive: &ArchiveService,
+    Backend { engine, archive, processors, .. }: &Backend,
     who: &Principal,
     description: TopicDescription,
 ) -> Response {
@@ -242,6 +242,8 @@ async fn described(
     let name = description.name.clone();
     let mut topic = topic(archive, description).await;
     compaction::add_compaction(engine, who, &name, &mut topic).await;
+    let omissions = processors.topic_omissions(who, &name, Freshness::Recent).await;
+    topic.omissions = omissions.into_iter().map(|omission| omission.text).collect();
     ([(header::ETAG, etag)], Json(topic)).into_response()
 }
 
@@ -279,6 +281,7 @@ async fn topic(archive: &ArchiveService, description: TopicDescription) -> Topic
     Topic {
         table: archive.table_status(&description.name).await.map(table),
         warning: has_retiring.then(|| warning.to_owned()),
+        omissions: Vec::new(),
         name: description.name.to_string(),
         id: description.id.to_string(),
         internal: description.internal,

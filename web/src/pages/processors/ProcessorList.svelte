@@ -15,7 +15,7 @@
   import { Resource } from '../../state/resource.svelte';
   import { processorMetric, samples } from '../../state/samples.svelte';
   import { session } from '../../state/session.svelte';
-  import { nextStage, stageThatWrites, statusOf, summaryOf } from './stages';
+  import { causesOf, nextStage, stageThatWrites, statusOf, summaryOf } from './stages';
 
   const resource = new Resource(listProcessors, 2000);
   const failed = $derived(resource.value?.find(({ failure }) => failure));
@@ -63,6 +63,7 @@
             <tbody>
               {#each processors as processor (processor.name)}
                 {const { name, document, tasks, warning } = $derived(processor)}
+                {const causes = $derived(causesOf(processor))}
                 {const rates = $derived(samples.rates(processorMetric(name, 'records_in'), 180))}
                 <tr>
                   <td>
@@ -82,8 +83,12 @@
                   <td><Forecast reader={processor} short /></td>
                   <td>
                     <Status {...statusOf(processor)} />
-                    {#if warning}<a class="wait" href={href('processors', name)} title={warning}>
-                        with a warning
+                    {#if causes.length > 0}<a
+                        class="wait"
+                        href={href('processors', name)}
+                        title={causes.join('\n')}
+                      >
+                        {warning ? 'with a warning' : 'lacks records'}
                       </a>{/if}
                   </td>
                 </tr>

@@ -8,6 +8,7 @@
   import State from '../../components/State.svelte';
   import Status from '../../components/Status.svelte';
   import Tabs from '../../components/Tabs.svelte';
+  import Warnings from '../../components/Warnings.svelte';
   import { formatCount } from '../../format';
   import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
@@ -21,10 +22,9 @@
   import Statement from './Statement.svelte';
   import Tasks from './Tasks.svelte';
   import Topology from './Topology.svelte';
-  import Warning from './Warning.svelte';
   import Editor from './editor/Editor.svelte';
   import { readProcessor } from './requests';
-  import { nextStage, statusOf } from './stages';
+  import { causesOf, nextStage, statusOf } from './stages';
   import Windows from './windows/Windows.svelte';
 
   let { name }: { name: string } = $props();
@@ -83,7 +83,7 @@
         </div>
       {/if}
       <Forecast reader={processor} />
-      {#if processor.warning}<Warning text={processor.warning} />{/if}
+      <Warnings causes={causesOf(processor)} />
       {#if processor.query}<Statement {name} query={processor.query} />{/if}
       <div class="topology">
         <Topology {processor} rate={samples.rate(processorMetric(name, 'records_in'))} />

@@ -119,9 +119,12 @@ export function statusOf({ state, tasks, warning }: Pick<Processor, 'state' | 't
   return { kind: warning ? 'waiting' : 'running', text: 'running' } as const;
 }
 
-/** The causes of a warning. Each begins with its count; after other semicolons comes the remedy of the same cause. */
-export function causesOf(warning: string): string[] {
-  return warning.split(/; (?=\d)/);
+/**
+ * The causes of a warning, and then what else the result lacks. Each cause begins with its count; after other semicolons comes the
+ * remedy of the same cause.
+ */
+export function causesOf({ warning, omissions = [] }: Pick<Processor, 'warning' | 'omissions'>): string[] {
+  return [...(warning?.split(/; (?=\d)/) ?? []), ...omissions];
 }
 
 /** Without tasks, the count is not known. */

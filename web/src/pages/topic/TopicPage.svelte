@@ -6,6 +6,7 @@
   import PageTitle from '../../components/PageTitle.svelte';
   import State from '../../components/State.svelte';
   import Tabs from '../../components/Tabs.svelte';
+  import Warnings from '../../components/Warnings.svelte';
   import { formatBytes, formatDuration, formatRate, plural } from '../../format';
   import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
@@ -69,6 +70,7 @@
 
 <Loaded {resource} what="the topic">
   {#snippet children(topic)}
+    <Warnings causes={topic.omissions ?? []} />
     <Tabs
       label="Topic"
       tabs={{

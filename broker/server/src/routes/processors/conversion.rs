@@ -30,6 +30,8 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
             (ProcessorState::Failed, Some(failure))
         }
     };
+    let warning = info.warning.as_deref().unwrap_or_default();
+    let omissions = info.omissions.into_iter().filter(|it| !it.is_named_in(warning)).map(|it| it.text).collect();
     Processor {
         name: info.name.into(),
         owner: info.owner.as_str().to_owned(),
@@ -44,6 +46,7 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
         state,
         failure,
         warning: info.warning,
+        omissions,
         tasks: info.tasks.into_iter().map(task).collect(),
         catch_up_ms,
         loss_in_ms,

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use levada_api::{ErrorCode, ExplainedModule, ExplainedRecord, Problem, StateEntry, StatePage, WindowExplanation};
 use levada_extension::GroupWindow;
-use levada_model::Timestamp;
-use levada_processors::StateQuery;
+use levada_model::{Principal, ProcessorName, Timestamp};
+use levada_processors::{Freshness, ProcessorService, StateQuery};
 use serde_json::value::RawValue;
 
 use crate::problems::processors::problem;
@@ -46,7 +46,7 @@ pub(super) async fn state(
     let (entries, has_more) = processors.processor_state(&who, &name, query).await.map_err(problem)?;
     let entries: Vec<_> = entries.into_iter().map(entry).collect();
     let next_cursor = entries.last().filter(|_| has_pages && has_more).map(Cursor::after);
-    Ok(Json(StatePage { entries, next_cursor }))
+    Ok(Json(StatePage { entries, next_cursor, omissions: omissions(&processors, &who, &name).await }))
 }
 
 /// Explain a window
@@ -93,6 +93,7 @@ pub(super) async fn explain(
         open,
         recomputed: json_or_null(explained.recomputed),
         matches: explained.matches,
+        omissions: omissions(&processors, &who, &name).await,
         offsets: offsets.collect(),
         modules: modules.collect(),
         truncated: explained.truncated,
@@ -116,6 +117,10 @@ impl TryFrom<String> for Cursor {
         let (key, bounds): (String, Option<(i64, i64)>) = serde_json::from_str(&text)?;
         Ok(Self(key, bounds.map(|(start, end)| GroupWindow { start: Timestamp(start), end: Timestamp(end) })))
     }
+}
+
+async fn omissions(processors: &ProcessorService, who: &Principal, name: &ProcessorName) -> Vec<String> {
+    processors.processor_omissions(who, name, Freshness::Recent).await.into_iter().map(|it| it.text).collect()
 }
 
 fn read_query(mut params: Params) -> Result<StateQuery, Problem> {

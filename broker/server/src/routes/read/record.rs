@@ -5,13 +5,14 @@ use std::time::Duration;
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use http::{HeaderMap, HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use levada_access::Quota;
 use levada_api::media::{JSON, OCTET_STREAM};
 use levada_api::{ErrorCode, FormatWord, IsolationWord, Problem, ReadRecord, Rendering, ValueForm, echo};
 use levada_engine::{FetchError, FetchRequest, Isolation, StartPosition};
 use levada_log::RecordRef;
 use levada_model::{Offset, PartitionIndex, Record};
+use levada_processors::Freshness;
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 
 use super::params::{isolation, value_form};
@@ -30,6 +31,10 @@ const SHOWN: [&str; 8] =
     [OCTET_STREAM, JSON, "text/plain", "text/csv", "image/png", "image/jpeg", "image/gif", "image/webp"];
 /// Forbids everything to a record that a browser shows all the same.
 const SANDBOX: HeaderValue = HeaderValue::from_static("default-src 'none'; sandbox");
+/// Says which records a result lacks.
+const OMISSIONS: HeaderName = HeaderName::from_static("levada-omissions");
+/// Proxies reject a response whose headers have more than 4 KiB together.
+const OMISSIONS_BYTES_MAX: usize = 2_000;
 
 /// Read one record
 ///
@@ -93,7 +98,8 @@ pub(super) async fn read_record(
 ///
 /// Returns the last committed record with this key, in any partition, as a read of one record does. So a compacted topic is a
 /// key-value store. The first look-up at a node reads the whole topic to build an index of its keys. If that takes more than 20
-/// seconds, the response is 503, and the node continues.
+/// seconds, the response is 503, and the node continues. If processors or queries write the topic and it lacks records, the header
+/// `Levada-Omissions` says so, also for a key without a record.
 #[utoipa::path(get, path = "/v1/topics/{topic}/lookup", operation_id = "find_record", tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),
@@ -108,6 +114,8 @@ pub(super) async fn read_record(
         (status = 200, description = "The record, or with `raw` its value", content(
             (ReadRecord = "application/json"),
             (inline(Binary) = "*/*"),
+        ), headers(
+            ("levada-omissions" = String, description = "The late, skipped, failed and lost records that the topic lacks, if any"),
         )),
         (status = 404, description = "`topic-not-found`, `no-record` (the key has no record, or its last one is a tombstone)"),
     ))]
@@ -128,10 +136,32 @@ pub(super) async fn find_record(
     };
     let throttle = Throttle::admit(&backend.engine, &who, Quota::BytesOut)?;
     let fetched = backend.queries.lookup(&who, &topic, &key, wait).await;
-    let mut fetched = fetched.map_err(|error| sql::problem(error, FieldsIn::Url))?.ok_or_else(|| no_key(&key))?;
-    let found =
-        fetched.take_records().next().ok_or_else(|| no_key(&key))?.map_err(|error| fetch::undecodable(&error))?;
-    Ok(throttle.count_response(respond(fetched.partition, found, form)))
+    let fetched = fetched.map_err(|error| sql::problem(error, FieldsIn::Url))?;
+    let freshness = if wait.is_zero() { Freshness::Recent } else { Freshness::Latest };
+    let omissions = backend.processors.topic_omissions(&who, &topic, freshness).await;
+    let omissions: Vec<_> = omissions.into_iter().map(|omission| omission.text).collect();
+    let mut response = match fetched.and_then(|mut it| Some((it.partition, it.take_records().next()?))) {
+        Some((partition, found)) => {
+            throttle.count_response(respond(partition, found.map_err(|error| fetch::undecodable(&error))?, form))
+        }
+        None => ProblemResponse(no_key(&key, &omissions)).into_response(),
+    };
+    if !omissions.is_empty() {
+        response.headers_mut().insert(OMISSIONS, header_text(&omissions.join("; ")));
+    }
+    Ok(response)
+}
+
+/// The start of a text, with escapes for all characters that a header cannot have.
+fn header_text(text: &str) -> HeaderValue {
+    let mut ascii = String::new();
+    for char in text.chars() {
+        if char == ' ' || char.is_ascii_graphic() { ascii.push(char) } else { ascii.extend(char.escape_unicode()) }
+    }
+    if ascii.len() > OMISSIONS_BYTES_MAX {
+        ascii.replace_range(OMISSIONS_BYTES_MAX.., "...");
+    }
+    HeaderValue::try_from(ascii).expect("it has only visible characters and spaces")
 }
 
 /// Reads `raw` and `format` as the last parameters. Without a form, the response is the raw value.
@@ -158,8 +188,11 @@ fn respond(partition: PartitionIndex, found: RecordRef, form: Option<ValueForm>)
     ([(header::CONTENT_TYPE, JSON)], out).into_response()
 }
 
-fn no_key(key: &[u8]) -> Problem {
-    Problem::new(ErrorCode::NoRecord, format!("the key {:?} has no record", echo(&String::from_utf8_lossy(key))))
+/// An omission may be the reason.
+fn no_key(key: &[u8], omissions: &[String]) -> Problem {
+    let mut detail = format!("the key {:?} has no record", echo(&String::from_utf8_lossy(key)));
+    detail.extend(omissions.iter().map(|omission| format!("; {omission}")));
+    Problem::new(ErrorCode::NoRecord, detail)
 }
 
 fn no_record(offset: Offset) -> Problem {

@@ -6,7 +6,8 @@
   import Scroller from '../../../components/Scroller.svelte';
   import { formatCount, plural } from '../../../format';
   import { keyOf, positionOf, valueOf, type StoredRecord } from '../../../records/payload';
-  import Warning from '../Warning.svelte';
+  import Warnings from '../../../components/Warnings.svelte';
+  import { causesOf } from '../stages';
 
   let { run }: { run: Schemas['ProcessorDryRun'] } = $props();
 
@@ -32,7 +33,7 @@
         </span>{/if}
     </div>
   </div>
-  {#if run.warning}<Warning text={run.warning} />{/if}
+  <Warnings causes={causesOf(run)} />
   {#each run.failed.slice(0, 3) as failure, index (index)}<p class="fail">
       Record {positionOf(failure)}: {failure.reason}
     </p>{/each}

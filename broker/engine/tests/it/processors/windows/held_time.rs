@@ -90,7 +90,7 @@ fn a_partition_that_gets_records_holds_time_however_far_it_is_behind_and_is_name
             pass(Duration::from_millis(600)).await;
         }
         assert_eq!((late(&engine).await, rows(&engine).await.len()), (0, 9));
-        let warning = "the times of in partition 1 are 9999910 ms behind the others, and keep windows open";
+        let warning = "the times of in partition 1 are 2 h 47 min behind the others, and keep windows open";
         assert_eq!(info(&engine).await.warning.as_deref(), Some(warning));
         catch_up(&engine).await;
         assert_eq!((rows(&engine).await.len(), info(&engine).await.warning), (10, None));

@@ -107,3 +107,22 @@ async fn a_warning_ends_with_a_new_document_or_a_day_after_a_small_share() {
     assert!(info(&broker).await.warning.is_some_and(|warning| warning.starts_with("2 records skipped")));
     assert_eq!(put(&broker, documented(json!("other"), aggregating(count()))).await.0.warning, None);
 }
+
+#[tokio::test]
+async fn an_aggregate_over_the_updates_of_another_names_final() {
+    let sum = AggregateSpec::Sum("/value".to_owned());
+    let cases = [
+        (count(), sum.clone(), Some(r#"set "emit":"final""#)),
+        (AggregationSpec { window: None, ..count() }, sum.clone(), Some("read them as a table")),
+        (final_count(), sum, None),
+        (count(), AggregateSpec::Max("/value".to_owned()), None),
+    ];
+    for (earlier, aggregate, remedy) in cases {
+        let broker = Broker::running(aggregating(earlier)).await;
+        let mut later = ProcessorSpec { sink: name("late"), ..aggregating(AggregationSpec { aggregate, ..count() }) };
+        later.sources[0].topic = name("out");
+        let warning = put_as(&broker, "later", later).await.0.warning;
+        assert_eq!(warning.is_some(), remedy.is_some(), "{warning:?}");
+        assert!(warning.zip(remedy).is_none_or(|(warning, remedy)| warning.contains(remedy)));
+    }
+}

@@ -1,0 +1,43 @@
+//! The warnings of a statement about the results of other queries and processors that it names. Not here: those that come from the
+//! records themselves (`warnings`).
+
+use levada_model::{Resource, TopicName};
+use levada_processors::{Freshness, to_spec};
+use levada_sql::plan::{PersistentQuery, Plan};
+use levada_threads::boxed;
+
+use super::Attempt;
+
+impl Attempt<'_> {
+    /// What the topics of a statement lack, and whether its query counts their updates.
+    #[boxed]
+    pub(super) async fn result_warnings(&self, plan: &Plan) -> Vec<String> {
+        match plan {
+            Plan::Create(plan) => match &plan.query {
+                Some(query) => self.source_warnings(query).await,
+                None => self.omissions(&plan.declaration.topic).await,
+            },
+            Plan::InsertQuery { query, .. } => self.source_warnings(query).await,
+            Plan::Describe { declaration, .. } => self.omissions(&declaration.topic).await,
+            _ => Vec::new(),
+        }
+    }
+
+    async fn source_warnings(&self, PersistentQuery { stages, sources }: &PersistentQuery) -> Vec<String> {
+        let specs = stages.iter().filter_map(|stage| to_spec(&stage.document, String::new()).ok());
+        let mut warnings: Vec<_> = specs.filter_map(|spec| self.service.processors.updates_warning(&spec)).collect();
+        for (index, source) in sources.iter().enumerate() {
+            if sources[..index].iter().all(|earlier| earlier.topic != source.topic) {
+                warnings.extend(self.omissions(&source.topic).await);
+            }
+        }
+        warnings
+    }
+
+    async fn omissions(&self, topic: &str) -> Vec<String> {
+        let topic = TopicName::new(topic).ok().filter(|topic| self.catalog().sees(Resource::Topic(topic)));
+        let Some(topic) = topic else { return Vec::new() };
+        let omissions = self.service.processors.topic_omissions(self.who, &topic, Freshness::Latest).await;
+        omissions.into_iter().map(|omission| omission.text).collect()
+    }
+}
