@@ -1,6 +1,8 @@
 //! What the fuzz target checks of each input. A property test runs it too.
 
-use levada_access::{Invitation, JwtAlgorithm, JwtIssuer, JwtRules, JwtVerifier, SecretKind, Subject, TicketKey};
+use levada_access::{
+    Invitation, JwtAlgorithm, JwtIssuer, JwtRules, JwtVerifier, SecretKind, Subject, TicketKey, UserClaims,
+};
 use levada_model::Timestamp;
 
 /// The public key of RFC 8037, A.2.
@@ -17,8 +19,8 @@ pub(crate) fn parse(bytes: &[u8]) {
     if let Ok(Some(invitation)) = Invitation::parse(&text) {
         assert_eq!(Invitation::parse(invitation.to_text().expose()), Ok(Some(invitation)));
     }
-    let [issuer, audience, groups_claim] = ["i", "a", "g"].map(str::to_owned);
-    let rules = JwtRules { issuer, audience, algorithms: JwtAlgorithm::ALL.into(), groups_claim };
+    let [issuer, audience] = ["i", "a"].map(str::to_owned);
+    let rules = JwtRules { issuer, audience, algorithms: JwtAlgorithm::ALL.into(), claims: UserClaims::default() };
     drop(JwtIssuer::new(bytes, rules.clone()));
     assert!(JwtIssuer::new(KEYS, rules).expect("the key is valid").verify(&text, Timestamp(0)).is_err());
 }

@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use levada_model::limits::CREDENTIAL_BYTES_MAX;
 use levada_model::{DenialCause, Timestamp};
 use thiserror::Error;
 
@@ -14,6 +15,8 @@ pub struct ExternalIdentity {
     pub principal: Subject,
     /// The groups that the issuer names.
     pub groups: Vec<Subject>,
+    /// Whether the issuer has left out the groups, because they are too many for its JWTs.
+    pub lacks_groups: bool,
     /// When the login ends.
     pub expires: Option<Timestamp>,
 }
@@ -33,6 +36,18 @@ pub enum LoginError {
     /// The text is no token, or only a part of one.
     #[error("the token is incomplete or mistyped; expected 93 characters that begin with lvd_")]
     MalformedToken,
+    /// The text does not even begin like a token or a JWT.
+    #[error(
+        "the credential is neither a token nor a JWT; a token begins with lvd_, and a password from kafka-configs works \
+         only with SCRAM"
+    )]
+    NoToken,
+    /// The text is longer than any credential may be.
+    #[error(
+        "the credential is too long; the limit is {} KiB, so let the issuer of a JWT leave out groups or other claims",
+        CREDENTIAL_BYTES_MAX >> 10
+    )]
+    TooLong,
     /// No such token is stored.
     #[error("the token is unknown or was revoked; an operator token works only at its node, until that restarts")]
     UnknownToken,
@@ -53,7 +68,11 @@ pub enum LoginError {
     InvalidCertificate(String),
     /// The user or the proof of SCRAM is wrong.
     #[error("the user or the password is wrong; the user of a token is its id")]
-    WrongPassword,
+    WrongPassword {
+        /// The mechanism, and what the broker has of the user. It is for the log and the audit topic: a client must not learn
+        /// which users exist.
+        detail: String,
+    },
     /// The credential has expired.
     #[error("the credential has expired; get a new one")]
     Expired,
@@ -63,6 +82,12 @@ pub enum LoginError {
     /// A connection tried to continue as another principal.
     #[error("the credential belongs to another principal than this connection; open a new connection")]
     OtherPrincipal,
+}
+
+impl ExternalIdentity {
+    /// The warning for an identity that [lacks its groups](Self::lacks_groups).
+    pub const LACKS_GROUPS: &str = "a JWT has no groups, because its user has too many; let the issuer name only the groups \
+                                    of this application";
 }
 
 impl From<DenialCause> for LoginError {

@@ -7,7 +7,7 @@ use levada_model::{CredentialId, Login, Principal};
 use serde::{Deserialize, Serialize};
 
 use crate::subject::EVERYONE;
-use crate::{Credential, Grant, Quotas, Subject, TicketKey};
+use crate::{Credential, Grant, Quotas, ScramKeys, ScramMechanism, Subject, TicketKey, Verifier};
 
 /// Who may do what, at one moment. A change copies the one map that it changes, but not its rows.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -50,6 +50,15 @@ impl AccessImage {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         !self.has_principals() && self.credentials.is_empty() && *self.settings == AccessSettings::default()
+    }
+
+    /// The keys of the password that Kafka's tools have given to a principal.
+    #[must_use]
+    pub fn password(&self, user: &str, mechanism: ScramMechanism) -> Option<&ScramKeys> {
+        match &**self.credentials.get(&Credential::id_of_password(user, mechanism))? {
+            Credential { principal, verifier: Verifier::Scram(keys), .. } if principal == user => Some(keys),
+            _ => None,
+        }
     }
 
     /// Whether a principal, a grant or a quota of principals is stored. From then on every client has to log in.

@@ -1,7 +1,7 @@
 //! JWTs (RFC 7519) of another issuer, and that issuer's public keys (RFC 7517). Not here: where the keys come from.
 //!
-//! Only `sub` identifies a user: other claims, such as an e-mail address, can often be changed by the user. The header of a JWT
-//! only selects among the given keys and algorithms; keys and URLs in it are ignored (RFC 8725).
+//! One claim identifies a user, by default `sub`: others, such as an e-mail address, can often be changed by the user. The header of
+//! a JWT only selects among the given keys and algorithms; keys and URLs in it are ignored (RFC 8725).
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,8 +15,8 @@ use thiserror::Error;
 
 use crate::{ExternalIdentity, JwtVerifier, LoginError, Subject};
 
-/// The sizes of an RSA modulus that aws-lc accepts, in Base64 characters: 2,048 to 8,192 bits.
-const RSA_MODULUS_CHARS: std::ops::RangeInclusive<usize> = 342..=1_367;
+/// The sizes of an RSA modulus that aws-lc accepts: 2,048 to 8,192 bits.
+const RSA_MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1_024;
 
 /// An algorithm with public keys. There is none with a shared secret, and none without a signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,8 +36,17 @@ pub struct JwtRules {
     pub audience: String,
     /// The allowed values of `alg`.
     pub algorithms: Vec<JwtAlgorithm>,
-    /// The claim with the names of groups, or a path to it, such as `realm_access.roles`.
-    pub groups_claim: String,
+    /// Where it names its user.
+    pub claims: UserClaims,
+}
+
+/// The claims about a user. Each is a name, or a path such as `realm_access.roles`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserClaims {
+    /// The claim that identifies the user.
+    pub subject: String,
+    /// The claim with the names of groups.
+    pub groups: String,
 }
 
 /// The keys of an issuer, with the rules for its JWTs.
@@ -45,6 +54,7 @@ pub struct JwtRules {
 pub struct JwtIssuer {
     rules: JwtRules,
     keys: Vec<Key>,
+    unusable_keys: Vec<String>,
 }
 
 /// Why a text is no usable JWKS document. The message contains no part of a key.
@@ -58,6 +68,12 @@ struct Key {
     /// The allowed algorithms that fit it; at least one.
     algorithms: Vec<JwtAlgorithm>,
     key: DecodingKey,
+}
+
+impl Default for UserClaims {
+    fn default() -> Self {
+        Self { subject: "sub".to_owned(), groups: "groups".to_owned() }
+    }
 }
 
 impl JwtAlgorithm {
@@ -95,7 +111,7 @@ impl fmt::Display for JwtAlgorithm {
 }
 
 impl JwtIssuer {
-    /// Reads a JWKS document. Keys for other uses and algorithms are skipped.
+    /// Reads a JWKS document. Keys for other uses and algorithms are skipped, and so are unusable ones (RFC 7517 §5).
     ///
     /// # Errors
     /// When it is malformed, or has no key for the allowed algorithms.
@@ -104,14 +120,24 @@ impl JwtIssuer {
         let document: Value =
             serde_json::from_slice(jwks).map_err(|error| JwksError(format!("it is not JSON ({error}); {form}")))?;
         let listed = document["keys"].as_array().ok_or_else(|| JwksError(form.to_owned()))?;
-        let mut keys = Vec::new();
+        let (mut keys, mut unusable_keys) = (Vec::new(), Vec::new());
         for (index, key) in listed.iter().enumerate() {
-            keys.extend(read_key(key, &rules).map_err(|rule| JwksError(format!("/keys/{index}: {rule}")))?);
+            match read_key(key, &rules) {
+                Ok(key) => keys.extend(key),
+                Err(rule) => unusable_keys.push(format!("/keys/{index}: {rule}")),
+            }
         }
         if keys.is_empty() {
-            return Err(JwksError(format!("it has no public key for signatures with {}", names(&rules.algorithms))));
+            let none = format!("it has no public key for signatures with {}", names(&rules.algorithms));
+            return Err(JwksError(unusable_keys.into_iter().next().unwrap_or(none)));
         }
-        Ok(Self { rules, keys })
+        Ok(Self { rules, keys, unusable_keys })
+    }
+
+    /// The place and the fault of each key that was skipped because it cannot be used. The texts contain no part of a key.
+    #[must_use]
+    pub fn unusable_keys(&self) -> &[String] {
+        &self.unusable_keys
     }
 
     /// The identity in an ID token of OpenID Connect (Core 1.0 §3.1.3.7), for the login that was begun with `nonce`.
@@ -142,6 +168,9 @@ impl JwtIssuer {
         if header.get("crit").is_some() {
             return Err(invalid("it needs an extension (crit) that the broker does not know"));
         }
+        if header["typ"].as_str().is_some_and(is_foreign_type) {
+            return Err(invalid("its typ says that it is made for another purpose; expected JWT or at+jwt"));
+        }
         let key = self.find_key(*algorithm, header["kid"].as_str());
         let key = key.ok_or_else(|| invalid("its kid and alg select no key of the issuer"))?;
         match jsonwebtoken::crypto::verify(signature, message.as_bytes(), key, algorithm.algorithm) {
@@ -160,9 +189,13 @@ impl JwtIssuer {
     }
 
     fn identity(&self, claims: &Value, now: Timestamp) -> Result<ExternalIdentity, LoginError> {
-        let JwtRules { issuer, audience, groups_claim, .. } = &self.rules;
+        let JwtRules { issuer, audience, claims: user, .. } = &self.rules;
         if claims["iss"] != *issuer {
             return Err(invalid(format!("its iss is not {issuer}")));
+        }
+        // A provider sends such a token to end a session (OpenID Connect Back-Channel Logout 1.0 §2.4). It needs no `typ`.
+        if claims["events"].get("http://schemas.openid.net/event/backchannel-logout").is_some() {
+            return Err(invalid("it is a logout token"));
         }
         if !texts(&claims["aud"]).any(|own| own == audience) {
             return Err(invalid(format!("its aud does not contain {audience}")));
@@ -175,10 +208,13 @@ impl JwtIssuer {
         if claims.get("nbf").is_some_and(|start| time(start).is_none_or(|start| start.0 > latest_start)) {
             return Err(invalid("it is not valid yet (nbf); compare the clocks of the issuer and the broker"));
         }
-        let principal = claims["sub"].as_str().and_then(|sub| Subject::of_jwt(sub).ok());
-        let principal = principal.ok_or_else(|| invalid("it has no sub that can be the name of a principal"))?;
-        let listed =
-            claims.get(groups_claim).unwrap_or_else(|| groups_claim.split('.').fold(claims, |at, name| &at[name]));
+        let principal = claim(claims, &user.subject).as_str().and_then(|name| Subject::of_jwt(name).ok());
+        let principal = principal
+            .ok_or_else(|| invalid(format!("it has no {} that can be the name of a principal", user.subject)))?;
+        let listed = claim(claims, &user.groups);
+        // Entra ID writes one of these claims in place of more groups than it puts into a token.
+        let lacks_groups =
+            listed.is_null() && (claims["_claim_names"].get(&user.groups).is_some() || claims["hasgroups"] == true);
         // No grant can name a group with an invalid name, so it is left out.
         let groups: Vec<_> = texts(listed).filter_map(|name| Subject::group(name).ok()).collect();
         if groups.len() > PRINCIPAL_GROUPS_MAX {
@@ -186,7 +222,7 @@ impl JwtIssuer {
                 "it names more than {PRINCIPAL_GROUPS_MAX} groups; let the issuer filter them"
             )));
         }
-        Ok(ExternalIdentity { principal, groups, expires: Some(expires) })
+        Ok(ExternalIdentity { principal, groups, lacks_groups, expires: Some(expires) })
     }
 }
 
@@ -208,15 +244,49 @@ fn read_key(key: &Value, rules: &JwtRules) -> Result<Option<Key>, String> {
         return Err("it is a private key; give the broker only the public part".to_owned());
     }
     let decoded = match kind {
-        "RSA" if !RSA_MODULUS_CHARS.contains(&text(key, "n")?.len()) => {
-            return Err("expected an RSA key of 2,048 to 8,192 bits".to_owned());
+        "RSA" => {
+            let modulus = number(key, "n")?;
+            if !RSA_MODULUS_BYTES.contains(&modulus.len()) {
+                return Err("expected an RSA key of 2,048 to 8,192 bits".to_owned());
+            }
+            Ok(DecodingKey::from_rsa_raw_components(&modulus, &number(key, "e")?))
         }
-        "RSA" => DecodingKey::from_rsa_components(text(key, "n")?, text(key, "e")?),
-        "Ed25519" => DecodingKey::from_ed_components(text(key, "x")?),
-        _ => DecodingKey::from_ec_components(text(key, "x")?, text(key, "y")?),
+        "Ed25519" => DecodingKey::from_ed_components(&coordinate(key, "x", 32)?),
+        _ => {
+            let bytes = if kind == "P-256" { 32 } else { 48 };
+            DecodingKey::from_ec_components(&coordinate(key, "x", bytes)?, &coordinate(key, "y", bytes)?)
+        }
     };
-    let decoded = decoded.map_err(|_| "its numbers are not Base64 for URLs, without padding".to_owned())?;
+    let decoded = decoded.map_err(|_| format!("it is no key of {kind}"))?;
     Ok(Some(Key { id: key["kid"].as_str().map(str::to_owned), algorithms, key: decoded }))
+}
+
+/// A number of a key, without leading zeros. Some issuers write these zeros, padding, or the other alphabet of Base64, although
+/// RFC 7518 §6.3.1.1 forbids it.
+fn number(key: &Value, name: &str) -> Result<Vec<u8>, String> {
+    let base64 = text(key, name)?.trim_end_matches('=').replace('+', "-").replace('/', "_");
+    let bytes = BASE64_URL_SAFE_NO_PAD.decode(base64).map_err(|_| format!("the field {name} is not Base64"))?;
+    Ok(bytes.into_iter().skip_while(|byte| *byte == 0).collect())
+}
+
+/// A number of a key with exactly so many bytes, in Base64 for URLs.
+fn coordinate(key: &Value, name: &str, bytes: usize) -> Result<String, String> {
+    let number = number(key, name)?;
+    let zeros = bytes.checked_sub(number.len()).ok_or_else(|| format!("expected {bytes} bytes in the field {name}"))?;
+    Ok(BASE64_URL_SAFE_NO_PAD.encode([vec![0; zeros], number].concat()))
+}
+
+/// Whether a `typ` names a kind of JWT that is neither an access token nor an ID token, such as `logout+jwt` (RFC 8725 §3.11).
+/// Some providers put their name before the kind.
+fn is_foreign_type(typ: &str) -> bool {
+    let typ = typ.to_ascii_lowercase();
+    let kind = typ.strip_suffix("+jwt").and_then(|kind| kind.rsplit(['/', '-', '.']).next());
+    kind.is_some_and(|kind| !matches!(kind, "at" | "id_token"))
+}
+
+/// The claim with this name, or at this path.
+fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {
+    claims.get(name).unwrap_or_else(|| name.split('.').fold(claims, |at, name| &at[name]))
 }
 
 fn text<'a>(key: &'a Value, name: &str) -> Result<&'a str, String> {

@@ -23,7 +23,7 @@ pub use change::{AccessChange, AccessRefusal};
 pub use credential::{Credential, OriginalToken, Secret, SecretKind, Token, Verifier};
 pub use grant::{Grant, Pattern, Preset};
 pub use image::{AccessImage, AccessSettings, SubjectImage};
-pub use jwt::{JwksError, JwtAlgorithm, JwtIssuer, JwtRules};
+pub use jwt::{JwksError, JwtAlgorithm, JwtIssuer, JwtRules, UserClaims};
 pub use quota::{Balances, Quota, QuotaExceeded, Quotas};
 pub use scram::{SCRAM_ITERATIONS, ScramKeys, ScramMechanism};
 pub use subject::{Subject, SubjectError, SubjectKind};

@@ -16,6 +16,9 @@ pub struct Principal {
     pub groups: Vec<String>,
     /// Whether it can neither log in nor run processors.
     pub disabled: bool,
+    /// The mechanisms for which Kafka's tools have given it a password, such as `SCRAM-SHA-512`; absent if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub passwords: Vec<String>,
 }
 
 /// A page of principals, by name.

@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
+use levada_access::UserClaims;
 use levada_node::NodeOptions;
 use serde::{Deserialize, Serialize};
 use toml::Table;
 
 use crate::failure::Usage;
 use crate::host::Limits;
+use crate::mistakes::in_plain_words;
 
 /// The heading of the options for clusters.
 const CLUSTER: &str = "Cluster";
@@ -256,6 +258,10 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_ALGORITHMS", value_name = "NAME", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_algorithms: Option<Vec<String>>,
+    /// The claim that names the principal of a JWT, such as `oid` for Entra ID. Users must not be able to change it. [default: sub]
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_SUBJECT_CLAIM", value_name = "CLAIM")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    jwt_subject_claim: Option<String>,
     /// The claim with the groups of a user, also in the company login of the dashboard. It can be a path, such as
     /// `realm_access.roles`. [default: groups]
     #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_GROUPS_CLAIM", value_name = "CLAIM")]
@@ -273,6 +279,15 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_CLIENT_SECRET_FILE", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     oidc_client_secret_file: Option<PathBuf>,
+    /// The scopes to ask that provider for besides `openid`, separated by commas, such as `profile`. Without it, the broker asks for
+    /// `groups` if the provider lists that scope.
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_SCOPES", value_name = "SCOPE", value_delimiter = ',')]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oidc_scopes: Option<Vec<String>>,
+    /// The claim that names the principal in that provider's ID tokens, if it is not that of --jwt-subject-claim.
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_SUBJECT_CLAIM", value_name = "CLAIM")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oidc_subject_claim: Option<String>,
     /// Use TLS for HTTP and Kafka clients without certificate files.
     #[arg(long, help_heading = TLS, env = "LEVADA_TLS", value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -413,10 +428,13 @@ pub(crate) struct ServeConfig {
     pub(crate) jwt_issuer: Option<String>,
     pub(crate) jwt_audience: Option<String>,
     pub(crate) jwt_algorithms: Vec<String>,
+    pub(crate) jwt_subject_claim: String,
     pub(crate) jwt_groups_claim: String,
     pub(crate) oidc_issuer: Option<String>,
     pub(crate) oidc_client_id: Option<String>,
     pub(crate) oidc_client_secret_file: Option<PathBuf>,
+    pub(crate) oidc_scopes: Option<Vec<String>>,
+    pub(crate) oidc_subject_claim: Option<String>,
     pub(crate) tls: Option<Tls>,
     pub(crate) tls_cert: Option<PathBuf>,
     pub(crate) tls_key: Option<PathBuf>,
@@ -490,10 +508,13 @@ impl Default for ServeConfig {
             jwt_issuer: None,
             jwt_audience: None,
             jwt_algorithms: ["RS256", "ES256", "EdDSA"].map(str::to_owned).into(),
-            jwt_groups_claim: "groups".to_owned(),
+            jwt_subject_claim: UserClaims::default().subject,
+            jwt_groups_claim: UserClaims::default().groups,
             oidc_issuer: None,
             oidc_client_id: None,
             oidc_client_secret_file: None,
+            oidc_scopes: None,
+            oidc_subject_claim: None,
             tls: None,
             tls_cert: None,
             tls_key: None,
@@ -529,10 +550,19 @@ impl ServeConfig {
             Some(path) => read(path).map_err(|error| Usage(format!("{}: {error:#}", path.display())))?,
             None => Table::new(),
         };
-        settings.extend(Table::try_from(flags).map_err(|error| Usage(error.to_string()))?);
+        settings.extend(Table::try_from(flags).map_err(|error| flags.too_large().unwrap_or(Usage(error.to_string())))?);
         let mut config: Self = settings.try_into().map_err(|error| Usage(error.to_string()))?;
         config.auto_create_topics = Some(config.options().creates_topics());
         Ok(config)
+    }
+}
+
+impl ServeFlags {
+    /// The error for a number that TOML cannot have.
+    fn too_large(&self) -> Option<Usage> {
+        let flags = serde_json::to_value(self).ok()?;
+        let (name, value) = flags.as_object()?.iter().find(|(_, value)| value.is_u64() && !value.is_i64())?;
+        Some(Usage(format!("invalid value {value} for --{name}: the number is too large")))
     }
 }
 
@@ -552,7 +582,7 @@ fn read(path: &Path) -> anyhow::Result<Table> {
             (before.split('\n').count(), before.chars().rev().take_while(|it| *it != '\n').count() + 1);
         let is_curly = text[before.len()..].starts_with(['‘', '’', '“', '”', '„']);
         let cause = if is_curly { "TOML has no curly quotes; use straight ones".to_owned() } else { error.to_string() };
-        anyhow::bail!("line {line}, column {column}: {}", cause.trim_end());
+        anyhow::bail!("line {line}, column {column}: {}", in_plain_words(cause.trim_end()));
     }
     Ok(toml::from_str(&text)?)
 }

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use levada_api::ErrorCode;
-use levada_client::{ClientError, TlsError};
+use levada_client::ClientError;
 
 use crate::output::note;
 
@@ -57,24 +57,18 @@ fn context(error: &anyhow::Error) -> String {
     error.chain().take_while(|cause| client_error(*cause).is_none()).map(|cause| format!("{cause}: ")).collect()
 }
 
-fn hint(error: &ClientError) -> Option<&'static str> {
+fn hint(error: &ClientError) -> Option<String> {
+    match error {
+        ClientError::Tls { reason, .. } => Some(reason.remedy("--ca-file or LEVADA_CA_FILE", "--url")),
+        error => fixed_hint(error).map(str::to_owned),
+    }
+}
+
+fn fixed_hint(error: &ClientError) -> Option<&'static str> {
     match error {
         ClientError::Unreachable { .. } => {
             Some("start a broker with `levada serve`, or name the address of another one with --url or LEVADA_URL")
         }
-        ClientError::Tls { reason, .. } => match reason {
-            TlsError::UnknownAuthority => {
-                Some("if you trust the server, name the certificate of its authority with --ca-file or LEVADA_CA_FILE")
-            }
-            TlsError::WrongName { .. } => Some("use a name from the certificate in --url"),
-            TlsError::Expired => Some("renew the server's certificate, or correct the clock of this computer"),
-            TlsError::AuthorityAsServer => Some(
-                "create the server's certificate with CA:FALSE; for `openssl req -x509` this is -addext \
-                 basicConstraints=critical,CA:FALSE",
-            ),
-            TlsError::PlainServer => Some("use http:// instead of https:// in --url"),
-            TlsError::Other(_) => None,
-        },
         ClientError::Broken { url, .. } if url.starts_with("http:") => {
             Some("check that the broker is still running; if its address needs TLS, use https:// in --url")
         }

@@ -16,6 +16,7 @@ mod group;
 mod host;
 mod input;
 mod log;
+mod mistakes;
 mod module;
 mod output;
 mod processor;
@@ -36,6 +37,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::builder::{EnumValueParser, TypedValueParser as _};
+use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 use connection::{Connection, GLOBAL};
@@ -116,7 +118,14 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = match Cli::try_parse() {
+        Ok(cli) => cli,
+        Err(error) if error.kind() == ErrorKind::ValueValidation => {
+            mistakes::in_plain_words(&error.to_string()).lines().for_each(output::note);
+            return ExitCode::from(2);
+        }
+        Err(error) => error.exit(),
+    };
     if let Command::CompileModule(command) = &cli.command {
         return command.run();
     }

@@ -23,11 +23,12 @@ use levada_node::{
 use levada_store::OptionsError;
 use tracing::info;
 
-use self::log::Log;
+use self::log::{Log, LogFilter};
 use crate::config::{Auth, ServeConfig, ServeFlags};
 use crate::demo;
 use crate::failure::Usage;
 use crate::host::{self, Limits};
+use crate::mistakes::check_variables;
 use crate::output::{Printer, note};
 use crate::signals::Signals;
 
@@ -60,7 +61,9 @@ pub(crate) struct ServeCommand {
 }
 
 pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::Result<ExitCode> {
+    check_variables(&ServeCommand::augment_args(clap::Command::new("serve")))?;
     let config = ServeConfig::resolve(&command.flags, command.config.as_deref())?;
+    let log_filter = LogFilter::new(&config.log_level)?;
     let store = config.store().map_err(|error| Usage(error.to_string()))?;
     // This comes first, so that a URL with keys in it is never printed.
     store.check(&config.data_dir).map_err(Usage)?;
@@ -69,7 +72,7 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
         printer.result(&config, text.trim_end())?;
         return Ok(ExitCode::SUCCESS);
     }
-    let _log = Log::start(&config.log_level, config.log_format)?;
+    let _log = Log::start(log_filter, config.log_format)?;
     let mut signals = Signals::new().context("cannot listen for signals")?;
     let limits = Limits {
         memory_bytes: config.modules_memory_bytes,

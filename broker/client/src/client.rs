@@ -12,7 +12,7 @@ use reqwest::{Certificate, Identity, Method, RequestBuilder, Response, Url};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 
-use crate::error::root_cause;
+use crate::error::{TlsError, root_cause};
 use crate::{Backoff, ClientError};
 
 /// Longest silence within a response: above the longest `wait_ms` and several heartbeats of a live stream.
@@ -202,10 +202,14 @@ impl Client {
 
     /// What it means that a request failed without a complete response.
     pub(crate) fn failure(&self, error: reqwest::Error) -> ClientError {
-        if error.is_connect() {
-            return ClientError::connecting(self.url(), &error);
+        let url = self.url().to_owned();
+        match TlsError::find(&error) {
+            // With TLS 1.3 a server rejects the client's certificate only after the client has connected.
+            Some(reason) if error.is_connect() || reason == TlsError::Rejected => ClientError::Tls { url, reason },
+            Some(_) => self.broken("a message of TLS is invalid"),
+            None if error.is_connect() => ClientError::Unreachable { url, detail: root_cause(&error) },
+            None => self.broken(&root_cause(&error)),
         }
-        self.broken(&root_cause(&error))
     }
 
     pub(crate) fn broken(&self, detail: &str) -> ClientError {
@@ -270,8 +274,7 @@ fn without_password(url: &str) -> String {
 }
 
 fn parse_authorities(certificates: &[u8]) -> Result<Vec<Certificate>, ClientError> {
-    let authorities = Certificate::from_pem_bundle(certificates)
-        .map_err(|error| ClientError::Authorities { detail: root_cause(&error) })?;
+    let authorities = Certificate::from_pem_bundle(certificates).unwrap_or_default();
     if authorities.is_empty() {
         let detail = "expected text with -----BEGIN CERTIFICATE----- (PEM)".to_owned();
         return Err(ClientError::Authorities { detail });
@@ -305,13 +308,24 @@ fn http_client(base: &Url, options: ClientOptions<'_>, silence_max: Duration) ->
     if let Some(authorities) = authorities.or_else(|| (base.scheme() == "http").then(Vec::new)) {
         builder = builder.tls_certs_only(authorities);
     }
-    builder.build().map_err(|error| match root_cause(&error) {
-        detail if detail.contains("KeyMismatch") => {
-            ClientError::Identity { detail: "the key belongs to another certificate".to_owned() }
+    builder.build().map_err(|error| setup_error(&error, options))
+}
+
+/// Says which of the certificates the library has rejected.
+fn setup_error(error: &reqwest::Error, options: ClientOptions<'_>) -> ClientError {
+    let cause = root_cause(error);
+    let detail = match TlsError::find(error) {
+        _ if cause.contains("KeyMismatch") => "the key belongs to another certificate".to_owned(),
+        Some(old @ TlsError::OldVersion) if options.identity.is_some() => format!("{old}; {}", old.remedy("", "")),
+        _ if options.identity.is_some() && cause.contains("key") => {
+            "expected a key for ECDSA, Ed25519, or RSA with 2048 bits or more".to_owned()
         }
-        detail if options.identity.is_some() && detail.contains("key") => ClientError::Identity { detail },
-        detail => ClientError::Authorities { detail },
-    })
+        Some(TlsError::Unusable(_)) => {
+            return ClientError::Authorities { detail: "one of them is damaged; copy the whole file again".to_owned() };
+        }
+        _ => return ClientError::Authorities { detail: cause },
+    };
+    ClientError::Identity { detail }
 }
 
 #[cfg(test)]

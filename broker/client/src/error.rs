@@ -1,11 +1,9 @@
 //! The errors of all requests: what the server reported, or why there is no response.
 
-use std::error::Error as _;
-use std::io;
 use std::time::Duration;
 
 use levada_api::{ErrorCode, Problem};
-use rustls::CertificateError;
+pub use levada_tls::HandshakeError as TlsError;
 use thiserror::Error;
 
 /// Most wrong fields of a problem that its text lists.
@@ -104,42 +102,7 @@ pub enum ClientError {
     Encode(#[from] serde_json::Error),
 }
 
-/// Why there is no secure connection.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum TlsError {
-    /// No trusted authority has signed the server's certificate.
-    #[error("its certificate is not signed by a trusted authority")]
-    UnknownAuthority,
-    /// The server's certificate is for other names.
-    #[error("its certificate is for another name (it is for {names})")]
-    WrongName {
-        /// The names in the certificate.
-        names: String,
-    },
-    /// The server's certificate has expired, or is not valid yet.
-    #[error("its certificate has expired or is not valid yet")]
-    Expired,
-    /// The certificate belongs to an authority. Such a certificate signs others, and no server may use it.
-    #[error("its certificate is that of an authority (CA:TRUE), not of a server")]
-    AuthorityAsServer,
-    /// The server speaks plain HTTP.
-    #[error("the server does not use TLS")]
-    PlainServer,
-    /// Another error of TLS.
-    #[error("{0}")]
-    Other(String),
-}
-
 impl ClientError {
-    /// What a failed attempt to connect to `url` means.
-    pub(crate) fn connecting(url: &str, error: &reqwest::Error) -> Self {
-        let url = url.to_owned();
-        match TlsError::find(error) {
-            Some(reason) => Self::Tls { url, reason },
-            None => Self::Unreachable { url, detail: root_cause(error) },
-        }
-    }
-
     /// The server's problem, if it returned one.
     #[must_use]
     pub fn problem(&self) -> Option<&Problem> {
@@ -170,55 +133,6 @@ impl ClientError {
     }
 }
 
-impl TlsError {
-    /// The error of TLS that made a connection fail, if it was one.
-    fn find(error: &reqwest::Error) -> Option<Self> {
-        let mut cause = error.source();
-        while let Some(error) = cause {
-            if let Some(error) = error.downcast_ref() {
-                return Some(Self::new(error));
-            }
-            let io_error = error.downcast_ref::<io::Error>();
-            if io_error.is_some_and(|error| error.to_string() == HANDSHAKE_EOF) {
-                return Some(Self::PlainServer);
-            }
-            // `source` of an I/O error skips the error that it wraps.
-            let wrapped = io_error.and_then(io::Error::get_ref);
-            cause = wrapped.map(|error| error as &dyn std::error::Error).or_else(|| error.source());
-        }
-        None
-    }
-
-    fn new(error: &rustls::Error) -> Self {
-        match error {
-            // The response of a plain server is not a message of TLS.
-            rustls::Error::InvalidMessage(_) => Self::PlainServer,
-            // The signature is wrong if an authority has a new key under the same name.
-            rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
-                Self::UnknownAuthority
-            }
-            rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }) => {
-                Self::WrongName { names: presented.join(", ") }
-            }
-            rustls::Error::InvalidCertificate(
-                CertificateError::Expired
-                | CertificateError::ExpiredContext { .. }
-                | CertificateError::NotValidYet
-                | CertificateError::NotValidYetContext { .. },
-            ) => Self::Expired,
-            rustls::Error::InvalidCertificate(CertificateError::Other(other))
-                if other.to_string().contains("CaUsedAsEndEntity") =>
-            {
-                Self::AuthorityAsServer
-            }
-            other => Self::Other(other.to_string()),
-        }
-    }
-}
-
-/// The text of tokio-rustls for a server that closes the connection instead of starting TLS.
-const HANDSHAKE_EOF: &str = "tls handshake eof";
-
 /// The innermost cause, which names what happened.
 pub(crate) fn root_cause(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
@@ -228,11 +142,14 @@ pub(crate) fn root_cause(error: &reqwest::Error) -> String {
     cause.to_string()
 }
 
-/// The detail of a problem with its code, and below it the fields that are wrong.
+/// The detail of a problem with its code, and below it the wrong fields that the detail does not name.
 fn describe(problem: &Problem) -> String {
     let mut text = if problem.detail.is_empty() { problem.title.to_string() } else { problem.detail.clone() };
     text.push_str(&format!(" ({})", problem.code));
     for error in problem.errors.iter().take(FIELDS_SHOWN_MAX) {
+        if problem.detail.contains(&error.pointer) && problem.detail.contains(&error.detail) {
+            continue;
+        }
         let pointer = if error.pointer.is_empty() { "the body" } else { &error.pointer };
         text.push_str(&format!("\n  {pointer}: {}", error.detail));
     }

@@ -123,7 +123,7 @@ async fn open(shared: &Shared, socket: TcpStream, deadline: Instant) -> Result<S
         return Err(ConnectionError::NoTls);
     }
     let accepted = timeout_at(deadline, acceptor.accept(socket)).await;
-    accepted.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(ConnectionError::Handshake)
+    accepted.map_err(|_| ConnectionError::LoginTooSlow)?.map_err(ConnectionError::Handshake)
 }
 
 async fn exchange_frames(

@@ -39,7 +39,7 @@ pub(crate) enum ConnectionError {
     Tls,
     #[error("the client did not begin TLS, but this port needs it; set security.protocol=SASL_SSL or SSL")]
     NoTls,
-    #[error("the handshake of TLS failed: {0}")]
+    #[error("the handshake of TLS with the client failed: {0}")]
     Handshake(io::Error),
     #[error("the client's certificate is rejected: {0}")]
     Certificate(LoginError),
@@ -47,7 +47,7 @@ pub(crate) enum ConnectionError {
     NoLogin { request: &'static str, protocol: &'static str },
     #[error("the client did not log in within the time of --body-timeout-ms")]
     LoginTooSlow,
-    #[error("the login failed: {0}")]
+    #[error("the login failed: {}", .0.for_operator())]
     Login(#[from] LoginFailure),
     #[error(transparent)]
     LoginEnded(Denied),

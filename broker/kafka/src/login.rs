@@ -72,6 +72,7 @@ enum Step {
     },
     /// There are no keys if the user is unknown.
     Challenged {
+        mechanism: ScramMechanism,
         challenge: Box<ScramChallenge>,
         keys: Option<ScramKeys>,
         is_raw: bool,
@@ -162,13 +163,12 @@ impl ClientLogin {
                 Step::Selected { mechanism: Mechanism::Scram(mechanism), is_raw } => {
                     let (challenge, keys) = challenge(engine, mechanism, ScramStart::parse(message)?);
                     let reply = Reply { message: challenge.message.clone().into(), is_last: false };
-                    return Ok((Step::Challenged { challenge: Box::new(challenge), keys, is_raw }, reply));
+                    return Ok((Step::Challenged { mechanism, challenge: Box::new(challenge), keys, is_raw }, reply));
                 }
-                Step::Challenged { challenge, keys, .. } => {
-                    let (who, reply) = self.verify(engine, &challenge, keys.as_ref(), message)?;
+                Step::Challenged { mechanism, challenge, keys, .. } => {
+                    let (who, reply) = self.verify(engine, mechanism, &challenge, keys.as_ref(), message)?;
                     let user = challenge.start.user;
-                    let password =
-                        keys.map(|keys| ProvenPassword { user, mechanism: keys.mechanism, known: [Some(keys), None] });
+                    let password = keys.map(|keys| ProvenPassword { user, mechanism, known: [Some(keys), None] });
                     (who, reply, password)
                 }
                 Step::Idle | Step::Failed(_) => return Err(LoginFailure::Order),
@@ -235,6 +235,7 @@ impl ClientLogin {
     fn verify(
         &self,
         engine: &Engine,
+        mechanism: ScramMechanism,
         challenge: &ScramChallenge,
         keys: Option<&ScramKeys>,
         message: &[u8],
@@ -244,7 +245,7 @@ impl ClientLogin {
             keys.zip(proof.as_ref().ok()).and_then(|(keys, proof)| keys.verify(proof.signed.as_bytes(), &proof.proof));
         // Also after an invalid message, so that the audit topic has the attempt.
         let proven = keys.filter(|_| signature.is_some());
-        let who = engine.authenticate_scram(&challenge.start.user, proven, self.first.source().clone());
+        let who = engine.authenticate_scram(&challenge.start.user, mechanism, proven, self.first.source().clone());
         proof?;
         Ok((who?, sasl::scram_end(&signature.unwrap_or_default())))
     }

@@ -1,11 +1,14 @@
 //! The keys that check JWTs: a JWKS file, which is read again while the node runs. Not here: the checks (`levada_access`).
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use levada_access::{ExternalIdentity, JwtIssuer, JwtRules, JwtVerifier, LoginError};
+use levada_access::{
+    ExternalIdentity, JwtAlgorithm, JwtIssuer, JwtRules, JwtVerifier, LoginError, Subject, UserClaims,
+};
 use levada_model::Timestamp;
 use levada_model::limits::KEY_RELOAD_INTERVAL_MS;
 use levada_server::OptionError;
@@ -22,9 +25,9 @@ pub struct JwtSettings {
     /// The value of `aud`.
     pub audience: String,
     /// The allowed values of `alg`.
-    pub algorithms: Vec<String>,
-    /// The claim with the names of groups.
-    pub groups_claim: String,
+    pub algorithms: Vec<JwtAlgorithm>,
+    /// Where a JWT names its user.
+    pub claims: UserClaims,
 }
 
 /// The last valid keys of the file.
@@ -34,25 +37,26 @@ pub(crate) struct JwtKeys {
     rules: JwtRules,
     /// With the text that it was read from.
     current: RwLock<(String, JwtIssuer)>,
+    /// The principals whose missing groups are in the log. Only the issuer can add one.
+    reported: Mutex<BTreeSet<Subject>>,
 }
 
 impl JwtSettings {
     pub(crate) fn rules(&self) -> Result<JwtRules, OptionError> {
-        let Self { issuer, audience, groups_claim, .. } = self.clone();
-        let given = [issuer.as_str(), &audience, &self.algorithms.concat()];
-        for (flag, value) in ["--jwt-issuer", "--jwt-audience", "--jwt-algorithms"].into_iter().zip(given) {
-            if value.is_empty() {
-                return Err(OptionError::new(
-                    flag,
-                    value,
-                    "--jwt-keys needs it, to reject the JWTs that are meant for others",
-                ));
-            }
+        let Self { issuer, audience, algorithms, claims, .. } = self.clone();
+        let given = [
+            ("--jwt-issuer", issuer.is_empty()),
+            ("--jwt-audience", audience.is_empty()),
+            ("--jwt-algorithms", algorithms.is_empty()),
+        ];
+        if let Some((flag, _)) = given.into_iter().find(|(_, is_empty)| *is_empty) {
+            return Err(OptionError::new(
+                flag,
+                "",
+                "--jwt-keys needs it, to reject the JWTs that are meant for others",
+            ));
         }
-        let algorithms = self.algorithms.iter();
-        let algorithms = algorithms
-            .map(|name| name.parse().map_err(|rule: String| OptionError::new("--jwt-algorithms", name, rule)));
-        Ok(JwtRules { issuer, audience, algorithms: algorithms.collect::<Result<_, _>>()?, groups_claim })
+        Ok(JwtRules { issuer, audience, algorithms, claims })
     }
 }
 
@@ -61,7 +65,8 @@ impl JwtKeys {
     pub(crate) fn open(settings: &JwtSettings) -> Result<Self, OptionError> {
         let (path, rules) = (settings.keys.clone(), settings.rules()?);
         let current = read(&path, &rules).map_err(|rule| OptionError::new("--jwt-keys", path.display(), rule))?;
-        Ok(Self { path, rules, current: RwLock::new(current) })
+        warn_of_unusable_keys(&path, &current.1);
+        Ok(Self { path, rules, current: RwLock::new(current), reported: Mutex::default() })
     }
 
     /// Follows the changes of the file for ever. It logs each fault once.
@@ -82,6 +87,7 @@ impl JwtKeys {
         let new = read(&self.path, &self.rules)?;
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         if current.0 != new.0 {
+            warn_of_unusable_keys(&self.path, &new.1);
             *current = new;
             tracing::info!(path = %self.path.display(), "read new keys for JWTs");
         }
@@ -91,7 +97,19 @@ impl JwtKeys {
 
 impl JwtVerifier for JwtKeys {
     fn verify(&self, jwt: &str, now: Timestamp) -> Result<ExternalIdentity, LoginError> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).1.verify(jwt, now)
+        let identity = self.current.read().unwrap_or_else(PoisonError::into_inner).1.verify(jwt, now)?;
+        if identity.lacks_groups
+            && self.reported.lock().unwrap_or_else(PoisonError::into_inner).insert(identity.principal.clone())
+        {
+            tracing::warn!(principal = %identity.principal, "{}", ExternalIdentity::LACKS_GROUPS);
+        }
+        Ok(identity)
+    }
+}
+
+fn warn_of_unusable_keys(path: &std::path::Path, issuer: &JwtIssuer) {
+    for key in issuer.unusable_keys() {
+        tracing::warn!(path = %path.display(), key, "a key of --jwt-keys cannot be used, and is skipped");
     }
 }
 
@@ -141,9 +159,9 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("jwks.json");
         save(&path, &jwks(ISSUED[0].0));
-        let [issuer, audience, algorithm, groups_claim] =
-            ["https://login.example", "levada", "EdDSA", "groups"].map(str::to_owned);
-        let settings = JwtSettings { keys: path.clone(), issuer, audience, algorithms: vec![algorithm], groups_claim };
+        let [issuer, audience] = ["https://login.example", "levada"].map(str::to_owned);
+        let algorithms = JwtAlgorithm::ALL.into();
+        let settings = JwtSettings { keys: path.clone(), issuer, audience, algorithms, claims: UserClaims::default() };
         let keys = Arc::new(JwtKeys::open(&settings).expect("it is valid"));
         tokio::spawn(Arc::clone(&keys).follow());
         for (text, expected) in [("{\"keys\":[".to_owned(), [true, false]), (jwks(ISSUED[1].0), [false, true])] {

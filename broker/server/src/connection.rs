@@ -210,7 +210,15 @@ impl Acceptor {
     /// Waits for the first bytes, and runs the TLS that they ask for. HTTP rejects a TLS that the server does not have.
     async fn handshake(&self, stream: TcpStream) -> io::Result<Stream> {
         match (Protocol::peek(&stream).await?, &self.tls, &self.node_tls) {
-            (Protocol::Tls, Some(tls), _) => tls.accept(stream).await,
+            (Protocol::Tls, Some(tls), _) => {
+                let peer = stream.peer_addr()?;
+                tls.accept(stream).await.inspect_err(|reason| {
+                    // The client learns only that it was rejected.
+                    if reason.kind() == io::ErrorKind::PermissionDenied {
+                        tracing::warn!(%peer, %reason, "rejected the certificate of a client");
+                    }
+                })
+            }
             (Protocol::Peer, _, Some(tls)) => Arc::clone(tls).accept(stream).await,
             _ => Ok(Stream::Plain(stream)),
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::HeaderValue;
 use http::uri::Authority;
-use levada_access::Secret;
+use levada_access::{Secret, UserClaims};
 use levada_model::limits::{BODY_BYTES_MAX, MODULE_BYTES_MAX};
 use levada_tls::{Acceptor, NodeTls};
 use reqwest::Url;
@@ -138,8 +138,10 @@ pub struct OidcOptions {
     pub client_id: String,
     /// Its secret there; none for a public client.
     pub client_secret: Option<Secret>,
-    /// The claim of the ID token with the user's groups.
-    pub groups_claim: String,
+    /// The scopes to ask for besides `openid`; none: `groups`, if the provider lists it.
+    pub scopes: Option<Vec<String>>,
+    /// Where the ID token names its user.
+    pub claims: UserClaims,
 }
 
 /// The options of the HTTP server.
@@ -269,6 +271,11 @@ impl OidcOptions {
         }
         if self.client_id.is_empty() {
             return Err(OptionError::new("--oidc-client-id", "", "expected the broker's id at the provider"));
+        }
+        // RFC 6749 §3.3.
+        let mut scopes = self.scopes.iter().flatten();
+        if let Some(scope) = scopes.find(|it| it.contains(|c: char| !c.is_ascii_graphic() || matches!(c, '"' | '\\'))) {
+            return Err(OptionError::new("--oidc-scopes", scope, "expected names such as openid,profile"));
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use crate::authority::{Authority, DAY};
 use crate::certificate::expiry;
 use crate::files::{PemFile, TlsError};
-use crate::{Stream, provider};
+use crate::{HandshakeError, Stream, provider};
 
 /// A self-signed certificate is replaced so many days before its end.
 const RENEWAL_DAYS: i64 = 30;
@@ -115,9 +115,11 @@ impl Acceptor {
     /// Runs the handshake. It has no time-out.
     ///
     /// # Errors
-    /// When the handshake fails.
+    /// When the handshake fails, with the cause and the remedy. If the client's certificate is rejected, its kind is
+    /// [`PermissionDenied`](io::ErrorKind::PermissionDenied).
     pub fn accept(&self, stream: TcpStream) -> impl Future<Output = io::Result<Stream>> + Send + use<> {
-        Stream::accept(stream, self.loaded().config.clone())
+        let handshake = Stream::accept(stream, self.loaded().config.clone());
+        async { handshake.await.map_err(explain) }
     }
 
     fn loaded(&self) -> Arc<Loaded> {
@@ -131,6 +133,17 @@ impl fmt::Debug for Acceptor {
     }
 }
 
+fn explain(error: io::Error) -> io::Error {
+    match HandshakeError::find(&error) {
+        None => error,
+        Some(HandshakeError::PlainServer) => io::Error::other("it has closed the connection, or does not speak TLS"),
+        Some(cause) => {
+            let kind = if cause.is_of_certificate() { io::ErrorKind::PermissionDenied } else { error.kind() };
+            io::Error::new(kind, format!("{cause}; {}", cause.remedy("--tls-client-ca", "its settings")))
+        }
+    }
+}
+
 fn from_files(
     chain_file: &PemFile,
     key_file: &PemFile,
@@ -138,8 +151,11 @@ fn from_files(
     now: Timestamp,
 ) -> Result<(ServerConfig, Timestamp), TlsError> {
     let (chain, key) = (chain_file.certificates()?, key_file.key()?);
-    let expires =
-        expiry(&chain[0]).ok_or_else(|| chain_file.error("its first certificate is damaged, or is no X.509 v3"))?;
+    let expires = expiry(&chain[0]).ok_or_else(|| {
+        chain_file.error(
+            "its first certificate is damaged, or has version 1; expected version 3 with a subject alternative name",
+        )
+    })?;
     if expires <= now {
         let days = (now.0 - expires.0).unsigned_abs() / 1000 / DAY.as_secs();
         return Err(chain_file.error(format!("the certificate has expired {days} days ago; renew it")));

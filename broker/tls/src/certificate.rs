@@ -7,17 +7,23 @@ use levada_model::Timestamp;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage};
 
-/// The identity in a client's certificate, whose chain is checked: its only DNS name or URI.
+/// The identity in a client's certificate, whose chain is checked: its only URI, or without a URI its only DNS name. SPIFFE's
+/// certificates have one URI, and often DNS names beside it.
 pub(crate) fn identity(certificate: &CertificateDer<'_>) -> Result<ExternalIdentity, LoginError> {
     let parsed =
-        EndEntityCert::try_from(certificate).map_err(|error| LoginError::InvalidCertificate(error.to_string()))?;
-    let names: Vec<_> = parsed.valid_dns_names().chain(parsed.valid_uri_names()).collect();
+        EndEntityCert::try_from(certificate).map_err(|_| LoginError::InvalidCertificate("it is damaged".to_owned()))?;
+    let mut names: Vec<_> = parsed.valid_uri_names().collect();
+    if names.is_empty() {
+        names.extend(parsed.valid_dns_names());
+    }
     let [name] = names[..] else {
-        let reason = format!("expected one DNS name or URI as its subject alternative name, not {}", names.len());
-        return Err(LoginError::InvalidCertificate(reason));
+        return Err(LoginError::InvalidCertificate(format!(
+            "expected one DNS name or URI as its subject alternative name, not {}; a common name (CN) does not count",
+            names.len()
+        )));
     };
     let principal = Subject::of_certificate(name).map_err(|error| LoginError::InvalidCertificate(error.to_string()))?;
-    Ok(ExternalIdentity { principal, groups: Vec::new(), expires: expiry(certificate) })
+    Ok(ExternalIdentity { principal, groups: Vec::new(), lacks_groups: false, expires: expiry(certificate) })
 }
 
 /// When a certificate ends; none if it cannot be read.

@@ -6,6 +6,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use levada_model::is_blank;
 use levada_model::limits::PEM_FILE_BYTES_MAX;
 use rcgen::KeyPair;
 use rustls::pki_types::pem::{self, PemObject};
@@ -47,7 +48,7 @@ impl PemFile {
             _ => {
                 let text = String::from_utf8_lossy(&bytes);
                 // A file that was put together from several has their marks of byte order in the middle.
-                let lines = text.split(['\r', '\n']).map(|line| line.trim_start_matches('\u{feff}').trim());
+                let lines = text.split(['\r', '\n']).map(|line| line.trim_matches(is_blank));
                 return Ok(Self { path: path.to_owned(), text: lines.collect::<Vec<_>>().join("\n") });
             }
         };

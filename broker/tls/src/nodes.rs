@@ -27,7 +27,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::files::{TlsError, read_or_create_key};
 use crate::stream::PEER_PROTOCOL;
-use crate::{Stream, provider};
+use crate::{HandshakeError, Stream, provider};
 
 /// A handshake on its way.
 type Handshake = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send>>;
@@ -104,8 +104,7 @@ impl NodeTls {
             // An address as the name sends none.
             let handshake =
                 TlsConnector::from(self.loaded()?.client.clone()).connect(Ipv4Addr::UNSPECIFIED.into(), stream);
-            let failed = |error| io::Error::other(format!("no node answers there with TLS ({error})"));
-            let stream = Stream::Tls(Box::new(handshake.await.map_err(failed)?.into()));
+            let stream = Stream::Tls(Box::new(handshake.await.map_err(no_node)?.into()));
             match stream.node_key().filter(|key| self.keys().contains(key)) {
                 Some(_) => Ok(stream),
                 None => Err(io::Error::other("the key of the other end is not that of a node of this cluster")),
@@ -147,6 +146,11 @@ impl OwnKey {
         (server.send_tls13_tickets, client.resumption) = (0, Resumption::disabled());
         Ok(Self { fingerprint, server: Arc::new(server), client: Arc::new(client) })
     }
+}
+
+fn no_node(error: io::Error) -> io::Error {
+    let cause = HandshakeError::find(&error).map_or_else(|| error.to_string(), |cause| cause.to_string());
+    io::Error::other(format!("no node answers there with TLS ({cause})"))
 }
 
 /// The methods that the verifiers of both ends have.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use levada_model::{Clock, SystemClock, Timestamp};
 use rcgen::{KeyPair, SanType};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -14,6 +15,16 @@ use tokio_rustls::TlsConnector;
 use crate::authority::{AUTHORITY_FILE, Authority, params};
 use crate::files::{PemFile, write_private_file};
 use crate::{Acceptor, CertificateSource, Stream, provider};
+
+/// What `openssl x509 -req` of OpenSSL 3.0 makes without extensions.
+const VERSION_1: &str = "-----BEGIN CERTIFICATE-----
+MIHcMIGPAhQpNWQlmzOD7EU6M5isgoWCKuCDejAFBgMrZXAwETEPMA0GA1UEAwwG
+c2Vuc29yMB4XDTI2MTIyOTAxNDIwM1oXDTI2MTIzMDAxNDIwM1owETEPMA0GA1UE
+AwwGc2Vuc29yMCowBQYDK2VwAyEA0v+muedbSoj6vOT7N7QebTjGPEzVdRN3gcHC
+N1FVu3EwBQYDK2VwA0EAeJXYltvI1usk7KQnuDsv/Ef5npOQWOIKu74u/sWMuKNw
+y9xaJm2A7EyQddUBbWam+/eN0hq6IhoohX1HsgyvDw==
+-----END CERTIFICATE-----
+";
 
 /// An authority that signs for servers and clients.
 pub struct TestAuthority {
@@ -54,6 +65,14 @@ impl TestAuthority {
         path
     }
 
+    /// Writes a certificate of version 1, and a key. The other end rejects the version before it checks anything else.
+    #[must_use]
+    pub fn issue_version_1(&self, file: &str) -> PathBuf {
+        let (path, key) = (self.folder.join(file), KeyPair::generate().expect("a key").serialize_pem());
+        write_private_file(&path, [VERSION_1, &key].concat().as_bytes()).expect("the folder takes it");
+        path
+    }
+
     /// A server for 127.0.0.1 that accepts the clients of this authority.
     #[must_use]
     pub fn acceptor(&self) -> Acceptor {
@@ -75,7 +94,9 @@ impl TestAuthority {
         let config = match certificate.map(|path| PemFile::read(path).expect("it exists")) {
             Some(file) => {
                 let (chain, key) = (file.certificates().expect("valid"), file.key().expect("valid"));
-                builder.with_client_auth_cert(chain, key).expect("they fit")
+                // Unchecked, so that it also sends a certificate that rustls cannot read.
+                let key = CertifiedKey::new(chain, provider().key_provider.load_private_key(key).expect("a key"));
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)))
             }
             None => builder.with_no_client_auth(),
         };

@@ -2,8 +2,8 @@
 
 use aws_lc_rs::hmac;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use levada_access::{ExternalIdentity, JwtAlgorithm, JwtIssuer, JwtRules, JwtVerifier, LoginError};
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+use levada_access::{ExternalIdentity, JwtAlgorithm, JwtIssuer, JwtRules, JwtVerifier, LoginError, UserClaims};
 use levada_model::Timestamp;
 use proptest::prelude::{any, prop_assert, proptest};
 use proptest::sample::Index;
@@ -15,8 +15,8 @@ const NOW: Timestamp = Timestamp(1_000_000);
 const VECTORS: &[u8] = include_bytes!("../data/jwts.json");
 
 fn rules() -> JwtRules {
-    let [issuer, audience, groups_claim] = ["https://issuer.test", "levada", "groups"].map(str::to_owned);
-    JwtRules { issuer, audience, algorithms: JwtAlgorithm::ALL.into(), groups_claim }
+    let [issuer, audience] = ["https://issuer.test", "levada"].map(str::to_owned);
+    JwtRules { issuer, audience, algorithms: JwtAlgorithm::ALL.into(), claims: UserClaims::default() }
 }
 
 fn pair(seed: u8) -> Ed25519KeyPair {
@@ -63,8 +63,12 @@ fn assert_rejected(result: Result<ExternalIdentity, LoginError>, words: &str) {
 #[test]
 fn each_algorithm_accepts_the_jwt_of_another_library_if_it_is_allowed() {
     let vectors: Value = serde_json::from_slice(VECTORS).expect("JSON");
-    let expected =
-        ExternalIdentity { principal: subject("jwt:ada"), groups: Vec::new(), expires: Some(Timestamp(2_000_000)) };
+    let expected = ExternalIdentity {
+        principal: subject("jwt:ada"),
+        groups: Vec::new(),
+        lacks_groups: false,
+        expires: Some(Timestamp(2_000_000)),
+    };
     for allowed in JwtAlgorithm::ALL {
         assert_eq!(allowed.to_string().parse(), Ok(allowed));
         let issuer = JwtIssuer::new(VECTORS, JwtRules { algorithms: vec![allowed], ..rules() }).expect("a key set");
@@ -145,11 +149,69 @@ fn groups_come_from_the_configured_claim() {
         ("https://x.test/groups", Some("d")),
         ("one.two", None),
     ] {
-        let identity = issuer(&[1], JwtRules { groups_claim: claim.to_owned(), ..rules() }).verify(&jwt(&claims), NOW);
+        let user = UserClaims { groups: claim.to_owned(), ..UserClaims::default() };
+        let identity = issuer(&[1], JwtRules { claims: user, ..rules() }).verify(&jwt(&claims), NOW);
         assert_eq!(
             identity.expect("valid").groups,
             Vec::from_iter(group.map(|name| subject(&format!("group:{name}"))))
         );
+    }
+}
+
+#[test]
+fn another_claim_can_identify_the_user_and_sub_then_does_not() {
+    let user = UserClaims { subject: "oid".to_owned(), ..UserClaims::default() };
+    let issuer = issuer(&[1], JwtRules { claims: user, ..rules() });
+    assert_eq!(issuer.verify(&jwt(&json!({ "oid": "7" })), NOW).expect("valid").principal, subject("jwt:7"));
+    assert_rejected(issuer.verify(&jwt(&json!({})), NOW), "it has no oid");
+}
+
+#[test]
+fn groups_that_the_issuer_has_left_out_are_noticed() {
+    for (claims, lacks_groups) in [
+        (json!({ "_claim_names": { "groups": "src1" } }), true),
+        (json!({ "hasgroups": true }), true),
+        (json!({ "hasgroups": true, "groups": ["a"] }), false),
+        (json!({ "_claim_names": { "address": "src1" } }), false),
+        (json!({}), false),
+    ] {
+        assert_eq!(verify(&claims).expect("valid").lacks_groups, lacks_groups, "{claims}");
+    }
+}
+
+#[test]
+fn a_jwt_for_another_purpose_is_no_login() {
+    let with_type =
+        |typ| issuer(&[1], rules()).verify(&signed(1, &json!({ "alg": "EdDSA", "typ": typ }), &json!({})), NOW);
+    for typ in ["JWT", "JOSE", "at+jwt", "application/AT+JWT", "application/okta-internal-at+jwt", "id_token+jwt"] {
+        with_type(typ).expect(typ);
+    }
+    for typ in ["logout+jwt", "application/Logout+JWT", "secevent+jwt", "dpop+jwt", "token-introspection+jwt"] {
+        assert_rejected(with_type(typ), "its typ");
+    }
+    assert_rejected(
+        verify(&json!({ "events": { "http://schemas.openid.net/event/backchannel-logout": {} } })),
+        "logout",
+    );
+}
+
+#[test]
+fn unusable_keys_are_skipped_and_numbers_may_have_leading_zeros_and_padding() {
+    let mut vectors: Value = serde_json::from_slice(VECTORS).expect("JSON");
+    let keys = vectors["keys"].as_array_mut().expect("a list");
+    for key in keys.iter_mut().filter_map(Value::as_object_mut) {
+        for (_, number) in key.iter_mut().filter(|(name, _)| ["n", "e", "x", "y"].contains(&name.as_str())) {
+            let bytes = BASE64_URL_SAFE_NO_PAD.decode(number.as_str().expect("text")).expect("Base64");
+            *number = json!(BASE64_STANDARD.encode([vec![0], bytes].concat()));
+        }
+    }
+    let short = json!({ "kty": "RSA", "kid": "old", "n": BASE64_URL_SAFE_NO_PAD.encode([255; 128]), "e": "AQAB" });
+    keys.splice(0..0, [short, json!({ "kty": "EC", "crv": "P-256" }), json!({ "kty": "oct" })]);
+    let issuer = JwtIssuer::new(vectors.to_string().as_bytes(), rules()).expect("it has usable keys");
+    let faults = ["/keys/0: expected an RSA key of 2,048 to 8,192 bits", "/keys/1: expected a text in the field x"];
+    assert_eq!(issuer.unusable_keys(), faults);
+    for (algorithm, jwt) in vectors["jwts"].as_object().expect("an object") {
+        issuer.verify(jwt.as_str().expect("a JWT"), NOW).expect(algorithm);
     }
 }
 

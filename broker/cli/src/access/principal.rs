@@ -60,8 +60,12 @@ pub(super) async fn run(command: PrincipalCommand, client: &Client, printer: &mu
 }
 
 fn text(principals: &[Principal]) -> String {
-    let rows = principals.iter().map(|Principal { name, groups, disabled }| {
-        [name.clone(), if *disabled { "disabled" } else { "enabled" }.to_owned(), groups.join(", ")]
+    let rows = principals.iter().map(|Principal { name, groups, disabled, passwords }| {
+        let mut state = if *disabled { "disabled" } else { "enabled" }.to_owned();
+        if !passwords.is_empty() {
+            state += &format!(", password for {}", passwords.join(" and "));
+        }
+        [name.clone(), state, groups.join(", ")]
     });
     if principals.is_empty() { "no principals".to_owned() } else { table(["PRINCIPAL", "STATE", "GROUPS"], rows) }
 }

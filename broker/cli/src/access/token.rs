@@ -79,7 +79,20 @@ pub(super) async fn run(command: TokenCommand, client: &Client, printer: &mut Pr
                 );
             }
         }
-        TokenCommand::List { name } => list(client.tokens(name.as_deref().map(subject).transpose()?).await?, printer)?,
+        TokenCommand::List { name } => {
+            list(client.tokens(name.as_deref().map(subject).transpose()?).await?, printer)?;
+            // A principal that lists its own tokens may not describe principals.
+            if let Some(name) = name
+                && let Ok(principal) = client.principal(&name).await
+                && !principal.passwords.is_empty()
+            {
+                let mechanisms = principal.passwords.join(" and ");
+                explain(
+                    printer,
+                    format!("{name} can log in with a password for {mechanisms}; kafka-configs removes it"),
+                );
+            }
+        }
         TokenCommand::Rotate { id, grace } => {
             let id = token_id(&id)?;
             let created = client.rotate_token(&id, RotateToken { grace_ms: Some(grace) }).await?;

@@ -3,6 +3,8 @@
 use std::env;
 use std::path::Path;
 
+use levada_model::is_blank;
+
 use super::read_secret;
 use crate::failure::Usage;
 
@@ -45,9 +47,9 @@ pub(super) fn only_word(text: &str) -> Result<&str, String> {
     }
 }
 
-/// Also what editors and web pages add: a byte order mark, a space without width, the end-of-file mark of DOS.
+/// Also the end-of-file mark of DOS.
 fn is_invisible(char: char) -> bool {
-    char.is_whitespace() || matches!(char, '\u{feff}' | '\u{200b}' | '\u{1a}' | '\0')
+    is_blank(char) || matches!(char, '\u{1a}' | '\0')
 }
 
 /// Tokens, JWTs and tickets have only the characters of base64url, and dots.

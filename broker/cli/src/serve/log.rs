@@ -6,6 +6,8 @@ use std::panic::{self, PanicHookInfo};
 use std::{fmt, process, thread};
 
 use levada_model::Vital;
+use levada_node::OptionError;
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
@@ -18,6 +20,36 @@ use crate::output::{note, one_line, safe_json, stderr};
 /// The target of panics, which are logged at every level.
 const PANIC: &str = "levada::panic";
 
+const LEVELS: &str =
+    "expected error, warn, info, debug, trace or off, or levels per module such as warn,levada_server=debug";
+/// The crates that log. A target is one of them, or a module in one.
+const CRATES: [&str; 17] = [
+    "levada",
+    "levada_archive",
+    "levada_engine",
+    "levada_host",
+    "levada_kafka",
+    "levada_log",
+    "levada_membership",
+    "levada_node",
+    "levada_partition",
+    "levada_processors",
+    "levada_queries",
+    "levada_replicas",
+    "levada_server",
+    "levada_store",
+    "h2",
+    "hyper_util",
+    "object_store",
+];
+/// The Raft library. It logs an error for each missed heartbeat, so it is off unless the filter names it.
+const RAFT: &str = "openraft";
+/// The targets below `levada`: the log of requests, and the modules of the program.
+const OWN_TARGETS: [&str; 5] = ["levada::access", "levada::demo", "levada::output", PANIC, "levada::serve"];
+
+/// A checked value of `--log-level`.
+pub(super) struct LogFilter(EnvFilter);
+
 /// The running log. Dropping it waits a short time for the last lines.
 pub(super) struct Log;
 
@@ -27,12 +59,21 @@ struct OneLineFields;
 /// Takes each event as a whole, and never fails or waits.
 struct EventWriter(LogFormat);
 
+impl LogFilter {
+    /// The library reads each unknown word as the name of a module, and then logs nothing else.
+    pub(super) fn new(text: &str) -> Result<Self, Usage> {
+        let invalid = |rule: String| Usage(OptionError::new("--log-level", text, rule).to_string());
+        let directives: Vec<_> = text.trim_end_matches(',').split(',').map(str::trim).collect();
+        directives.iter().try_for_each(|directive| check_directive(directive)).map_err(invalid)?;
+        // A later directive replaces an earlier one.
+        let filter = EnvFilter::try_new(format!("{RAFT}=off,{},{PANIC}=error", directives.join(",")));
+        filter.map(Self).map_err(|_| invalid(LEVELS.to_owned()))
+    }
+}
+
 impl Log {
     /// Starts the log. From then on, a panic of a [`Vital`] task ends the process.
-    pub(super) fn start(level: &str, format: LogFormat) -> anyhow::Result<Self> {
-        // The Raft library logs an error for each missed heartbeat. A later directive replaces this one.
-        let filter = EnvFilter::try_new(format!("openraft=off,{level},{PANIC}=error"))
-            .map_err(|error| Usage(format!("invalid value {level:?} for --log-level: {error}")))?;
+    pub(super) fn start(LogFilter(filter): LogFilter, format: LogFormat) -> anyhow::Result<Self> {
         stderr::start_queue()?;
         let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(move || EventWriter(format));
         match format {
@@ -73,6 +114,28 @@ impl io::Write for EventWriter {
     }
 }
 
+/// `LEVEL`, `TARGET=LEVEL`, or a target alone, which logs everything.
+fn check_directive(directive: &str) -> Result<(), String> {
+    match directive.split_once('=') {
+        None if is_level(directive) || check_target(directive).is_ok() => Ok(()),
+        Some((target, level)) if is_level(level) => check_target(target),
+        _ => Err(LEVELS.to_owned()),
+    }
+}
+
+fn is_level(text: &str) -> bool {
+    !text.is_empty() && text.parse::<LevelFilter>().is_ok()
+}
+
+fn check_target(target: &str) -> Result<(), String> {
+    let known = if target.starts_with("levada::") { OWN_TARGETS.to_vec() } else { [&CRATES[..], &[RAFT]].concat() };
+    let mut rests = known.iter().filter_map(|name| target.strip_prefix(name));
+    if rests.any(|rest| rest.is_empty() || rest.starts_with("::")) {
+        return Ok(());
+    }
+    Err(format!("no module {target} logs; expected one of {}", known.join(", ")))
+}
+
 fn log_panic(panic: &PanicHookInfo<'_>) {
     let backtrace = Some(Backtrace::capture()).filter(|backtrace| backtrace.status() == BacktraceStatus::Captured);
     tracing::error!(
@@ -101,10 +164,44 @@ mod tests {
     /// The test starts itself with this variable, because it ends its process.
     const IS_CHILD: &str = "LEVADA_TEST_CHILD";
 
+    #[test]
+    fn each_crate_of_the_broker_that_logs_is_a_target() {
+        let lock: toml::Table = toml::from_str(include_str!("../../../../Cargo.lock")).expect("TOML");
+        for package in lock["package"].as_array().expect("a list") {
+            let name = package["name"].as_str().expect("text").replace("-cli", "").replace('-', "_");
+            let needs = package.get("dependencies").and_then(toml::Value::as_array);
+            if name.starts_with("levada") && needs.is_some_and(|all| all.contains(&"tracing".into())) {
+                assert_eq!(check_target(&name), Ok(()));
+            }
+        }
+    }
+
+    #[test]
+    fn a_filter_has_only_known_levels_and_targets() {
+        for text in
+            ["WARN", "off", "warn, levada_kafka::login=debug,", "levada::access=off,info", "openraft", "levada=5"]
+        {
+            assert!(LogFilter::new(text).is_ok(), "{text}");
+        }
+        for (texts, words) in [
+            (
+                &["", ",", "warning", "verbose", "warn.", "warn debug", "levada=", "levada=loud"][..],
+                "error, warn, info",
+            ),
+            (&["warn,levada_sever=debug", "levada-server=info", "server=info", "=info"], "levada_server, levada_store"),
+            (&["info,levada::acess=off"], "no module levada::acess logs; expected one of levada::access"),
+        ] {
+            for text in texts {
+                let error = LogFilter::new(text).err().expect(text).0;
+                assert!(error.contains(words) && error.contains("--log-level"), "{error}");
+            }
+        }
+    }
+
     #[tokio::test]
     async fn each_panic_is_logged_and_only_that_of_a_vital_task_ends_the_process() {
         if env::var_os(IS_CHILD).is_some() {
-            let _log = Log::start("off", LogFormat::Text).expect("it starts");
+            let _log = Log::start(LogFilter::new("off").expect("a level"), LogFormat::Text).expect("it starts");
             drop(tokio::spawn(async { panic!("first\nbug") }).await);
             let vital = tokio::spawn(async {
                 let _vital = Vital;

@@ -45,6 +45,7 @@ const SETTINGS: &[(&str, &str, &str)] = &[
     ("ws-ping-interval-ms", "1", "2"),
     ("ws-slow-reader-timeout-ms", "1", "2"),
     ("jwt-algorithms", "ES384,PS256", "RS512"),
+    ("jwt-subject-claim", "oid", "uid"),
     ("jwt-groups-claim", "roles", "a.b"),
     ("join", "a.example:1,b.example:2", "c.example:3"),
     ("voters", "5", "5"),
@@ -175,8 +176,8 @@ fn an_error_in_a_file_has_its_name_and_line() {
     for (text, hint) in [
         ("linger-ms = 1\nmax-body-byte = 5\n", "unknown field `max-body-byte`"),
         ("\nlinger-ms = \"5\"\n", "line 2"),
-        ("listen = \"nowhere\"\n", "socket address"),
-        ("log-format = \"xml\"\n", "unknown variant `xml`"),
+        ("listen = \"nowhere\"\n", "expected an IP address and a port"),
+        ("log-format = \"xml\"\n", "unknown value `xml`"),
         ("linger-ms = \n", "line 1"),
         ("store-url = “file:///store”\n", "line 1, column 13: TOML has no curly quotes"),
     ] {
@@ -217,6 +218,45 @@ fn wrong_values_are_usage_errors() {
         let error = run(serve().args(flags).args(free_port), b"").failed(2);
         assert!(error.contains(hint), "{error}");
     }
+}
+
+/// The settings that take any text.
+const FREE_TEXTS: [&str; 3] = ["data-dir", "jwt-groups-claim", "rack"];
+
+#[test]
+fn a_mistyped_value_of_each_setting_is_rejected_in_words_as_flag_variable_and_in_the_file() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let (file, wrong) = (dir.path().join("levada.toml"), "1 MB");
+    let defaults = printed(&mut serve());
+    let without_default = ["kafka-listen", "kafka-advertise", "public-url", "tls", "advertise", "store-credentials"];
+    for name in defaults.keys().map(String::as_str).chain(without_default).filter(|name| !FREE_TEXTS.contains(name)) {
+        write_file(&file, format!("{name} = \"{wrong}\""));
+        let mut doors = [serve(), serve(), serve()];
+        if name != "listen" {
+            doors.iter_mut().for_each(|door| _ = door.arg("--listen=127.0.0.1:0"));
+        }
+        doors[0].arg(format!("--{name}={wrong}"));
+        doors[1].env(format!("LEVADA_{}", name.to_ascii_uppercase().replace('-', "_")), wrong);
+        doors[2].arg("--config").arg(&file);
+        for door in &mut doors {
+            let error = run(door.current_dir(dir.path()), b"").failed(2);
+            let has_rusts_words =
+                ["digit", "u64", "u32", "usize", "variant", "socket"].map(|word| error.contains(word));
+            assert!(error.contains(name) && !has_rusts_words.contains(&true), "{name}: {error}");
+        }
+    }
+    let error = run(serve().args(["--print-config", "--linger-ms", &u64::MAX.to_string()]), b"").failed(2);
+    assert!(error.contains("--linger-ms: the number is too large"), "{error}");
+}
+
+#[test]
+fn a_mistyped_variable_is_rejected_and_those_of_others_are_not() {
+    for (wrong, meant) in [("LEVADA_AUHT", "LEVADA_AUTH"), ("LEVADA_LOGLEVEL", "LEVADA_LOG_LEVEL")] {
+        let error = run(serve().arg("--print-config").env(wrong, "on"), b"").failed(2);
+        assert!(error.contains(wrong) && error.contains(meant), "{error}");
+    }
+    let others = ["PORT", "SERVICE_HOST", "PORT_8080_TCP", "DATA_DIR_2", "TOKEN", "TOKEN_FILE", "URL", "CLIENT_KEY"];
+    printed(serve().envs(others.map(|name| (format!("LEVADA_{name}"), "1"))));
 }
 
 #[test]

@@ -134,7 +134,14 @@ fn a_server_is_rejected_unless_its_certificate_is_valid() {
     assert!(error.contains("is not signed by a trusted authority") && error.contains("--ca-file"), "{error}");
 
     let error = topic_list(&format!("https://127.0.0.1:{}", proxy.port), &authority).failed(1);
-    assert!(error.contains("for another name") && error.contains("localhost") && error.contains("--url"), "{error}");
+    assert!(error.contains("for another name (it is for localhost)") && error.contains("--url"), "{error}");
+
+    let mut of_client = localhost();
+    of_client.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
+    for (params, words) in [(of_client, "a server needs serverAuth"), (CertificateParams::default(), "(CN) does not")] {
+        let error = topic_list(&authority.proxy(&server, params).url(), &authority).failed(1);
+        assert!(error.contains(words), "{error}");
+    }
 
     let mut expired = localhost();
     (expired.not_before, expired.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2021, 1, 1));
@@ -163,6 +170,28 @@ fn without_a_ca_file_the_authorities_of_the_system_are_trusted() {
     };
     list(&authority).ok();
     assert!(list(&other).failed(1).contains("is not signed by a trusted authority"));
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_company_login_says_why_it_does_not_trust_its_provider() {
+    let (server, authority, other) = (Server::new(&[]), Authority::new(), Authority::new());
+    let (trusted, unknown) = (authority.proxy(&server, localhost()), other.proxy(&server, localhost()));
+    for (issuer, words) in [
+        (unknown.url(), "SSL_CERT_FILE"),
+        (format!("https://127.0.0.1:{}", trusted.port), "use a name from the certificate in --oidc-issuer"),
+        (server.url.replace("http:", "https:"), "does not use TLS"),
+    ] {
+        let (dir, mut serve) = (TempDir::new().expect("a temporary directory"), program());
+        serve.env("SSL_CERT_FILE", authority.file()).env_remove("SSL_CERT_DIR").env("NO_PROXY", "*");
+        let flags = ["--modules=false", "--oidc-client-id=levada", "--oidc-issuer", &issuer];
+        let broker = Server::by(&mut serve, dir.path(), 0, &flags);
+        let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
+        let login = async { client.build()?.get(format!("{}/v1/session/oidc", broker.url)).send().await };
+        let response = Runtime::new().expect("a runtime").block_on(login).expect("a response");
+        let shown = response.headers()["location"].to_str().expect("text").replace("%20", " ");
+        assert!(shown.contains(words), "{shown}");
+    }
 }
 
 #[test]

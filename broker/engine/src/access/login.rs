@@ -47,15 +47,16 @@ impl Access {
     pub(crate) fn authenticate_scram(
         &self,
         user: &str,
+        mechanism: ScramMechanism,
         proven: Option<&ScramKeys>,
         source: RequestSource,
     ) -> Result<Principal, LoginError> {
         let found = proven.and_then(|keys| {
-            let (id, credential) = self.scram_credential(user, keys.mechanism)?;
-            let is_unchanged = credential.scram_keys(keys.mechanism) == Some(keys);
+            let (id, credential) = self.scram_credential(user, mechanism)?;
+            let is_unchanged = credential.scram_keys(mechanism) == Some(keys);
             is_unchanged.then(|| (credential.principal.clone(), self.login_of(id, &credential)))
         });
-        self.log_in(found.ok_or(LoginError::WrongPassword), source)
+        self.log_in(found.ok_or_else(|| self.wrong_password(user, mechanism)), source)
     }
 
     /// Lets the connection of `who` continue with the login of `new`.
@@ -98,11 +99,10 @@ impl Access {
     fn find(&self, presented: Presented<'_>) -> Result<Found, LoginError> {
         match presented {
             Presented::Bearer(text) | Presented::Ticket(text) if text.len() > CREDENTIAL_BYTES_MAX => {
-                Err(LoginError::MalformedToken)
+                Err(LoginError::TooLong)
             }
             Presented::Bearer(text) if Ticket::looks_like(text) => self.find_ticket(text),
-            Presented::Bearer(text) if text.contains('.') && !text.starts_with("lvd_") => self.find_jwt(text),
-            Presented::Bearer(text) => self.find_secret(SecretKind::Token, text),
+            Presented::Bearer(text) => self.find_bearer(text),
             Presented::Ticket(text) => self.find_ticket(text),
             Presented::Session(text) => self.find_secret(SecretKind::Session, text),
             Presented::LoginCode(text) => self.take_login_code(text),
@@ -142,6 +142,15 @@ impl Access {
         self.operator.as_ref().is_some_and(|(own, _)| *own == id)
     }
 
+    fn find_bearer(&self, text: &str) -> Result<Found, LoginError> {
+        if text.starts_with("lvd_") {
+            return self.find_secret(SecretKind::Token, text);
+        }
+        // A JWT has three parts, and nearly each begins with the Base64 of `{"`. A password may have a dot too.
+        let is_jwt = text.starts_with("eyJ") || text.split('.').count() == 3;
+        if is_jwt { self.find_jwt(text) } else { Err(LoginError::NoToken) }
+    }
+
     fn find_secret(&self, kind: SecretKind, text: &str) -> Result<Found, LoginError> {
         let found = kind.id_in(text).and_then(|id| Some((id, self.credential(id)?)));
         let (id, credential) = found.filter(|(_, found)| found.matches(text)).ok_or_else(|| kind.error_for(text))?;
@@ -175,6 +184,18 @@ impl Access {
             }
             _ => Err(LoginError::UnknownCode),
         }
+    }
+
+    /// It names only a user that exists: any other text may be a secret in the wrong field.
+    fn wrong_password(&self, user: &str, mechanism: ScramMechanism) -> LoginError {
+        let mut all = [mechanism].into_iter().chain(ScramMechanism::ALL);
+        let cause = match all.find(|it| self.scram_credential(user, *it).is_some()) {
+            Some(own) if own == mechanism => format!("the user {user} has another password"),
+            Some(other) => format!("the user {user} has a password only for {}", other.as_str()),
+            None if self.image().subject(user).is_some() => format!("the principal {user} has no password"),
+            None => "the user is unknown".to_owned(),
+        };
+        LoginError::WrongPassword { detail: format!("{}: {cause}", mechanism.as_str()) }
     }
 
     fn scram_credential(&self, user: &str, mechanism: ScramMechanism) -> Option<(CredentialId, Arc<Credential>)> {

@@ -128,11 +128,12 @@ impl Access {
         who
     }
 
-    /// Notes a failed login, and returns its error. The entry has nothing that the client has sent.
+    /// Notes a failed login, and returns its error. The entry has no secret that the client has sent.
     pub(super) fn note_failed_login(&self, source: RequestSource, error: LoginError) -> LoginError {
         let nobody = Principal::new("", levada_model::Login::default(), source);
         let reason = match &error {
             LoginError::InvalidJwt(_) => "the JWT is invalid".to_owned(),
+            LoginError::WrongPassword { detail } => detail.clone(),
             error => error.to_string().split(';').next().unwrap_or_default().to_owned(),
         };
         self.note(TallyKind::FailedLogin, &nobody, &reason, &|| AuditEntry {

@@ -51,10 +51,11 @@ impl Engine {
     pub fn authenticate_scram(
         &self,
         user: &str,
+        mechanism: ScramMechanism,
         proven: Option<&ScramKeys>,
         source: RequestSource,
     ) -> Result<Principal, LoginError> {
-        self.parts.context.access.authenticate_scram(user, proven, source)
+        self.parts.context.access.authenticate_scram(user, mechanism, proven, source)
     }
 
     /// Lets `who` and all its clones continue with the login of `new`, so that a connection outlives its first credential.

@@ -20,20 +20,28 @@ const MECHANISMS: [(i8, ScramMechanism); 2] = [(1, ScramMechanism::Sha256), (2, 
 type Changes<'a> = Vec<(i8, Option<&'a alter::ScramCredentialUpsertion>)>;
 
 pub(super) async fn describe_user_scram_credentials(call: &Call<'_>, request: describe::Request) -> describe::Response {
+    let mut users: Vec<_> = request.users.into_iter().flatten().map(|user| user.name).collect();
     let image = match describe_access(call).await {
         Ok(image) => image,
         Err(Failure { code, message }) => {
-            return describe::Response { error_code: code, error_message: Some(message), ..Default::default() };
+            // As in Kafka, each requested user gets the error too.
+            let entry = describe::ResponseEntry { error_code: code, ..Default::default() };
+            let results = users.into_iter().map(|user| describe::ResponseEntry { user, ..entry.clone() }).collect();
+            return describe::Response {
+                error_code: code,
+                error_message: Some(message),
+                results,
+                ..Default::default()
+            };
         }
     };
-    let mut users: Vec<_> = request.users.into_iter().flatten().map(|user| user.name).collect();
     if users.is_empty() {
         let passwords = image.credentials.values().filter(|stored| matches!(stored.verifier, Verifier::Scram(_)));
         users.extend(passwords.map(|stored| stored.principal.clone()));
     }
     let results = distinct(users).into_iter().map(|user| {
         let infos = MECHANISMS.into_iter().filter_map(|(number, mechanism)| {
-            let iterations = password(&image, &user, mechanism)?.iterations.get().cast_signed();
+            let iterations = image.password(&user, mechanism)?.iterations.get().cast_signed();
             Some(describe::CredentialInfo { mechanism: number, iterations })
         });
         let credential_infos: Vec<_> = infos.collect();
@@ -82,7 +90,7 @@ fn plan(call: &Call<'_>, image: &AccessImage, user: &str, changes: &Changes<'_>)
                 let credential = Credential { principal: user.to_owned(), created_at, expires: None, verifier };
                 AccessChange::PutCredential(id, Arc::new(credential))
             }
-            None if password(image, user, mechanism).is_some() => AccessChange::RevokeCredential(id),
+            None if image.password(user, mechanism).is_some() => AccessChange::RevokeCredential(id),
             None => return Err(no_password()),
         });
     }
@@ -102,13 +110,6 @@ fn keys(mechanism: ScramMechanism, new: &alter::ScramCredentialUpsertion) -> Res
         return Err(unacceptable(format!("expected a salt of {min} to {max} bytes, and a digest of {digest_bytes}")));
     }
     Ok(ScramKeys::new(mechanism, new.salt.clone(), iterations, &new.salted_password))
-}
-
-fn password<'a>(image: &'a AccessImage, user: &str, mechanism: ScramMechanism) -> Option<&'a ScramKeys> {
-    match &**image.credentials.get(&Credential::id_of_password(user, mechanism))? {
-        Credential { principal, verifier: Verifier::Scram(keys), .. } if principal == user => Some(keys),
-        _ => None,
-    }
 }
 
 fn no_password() -> Failure {

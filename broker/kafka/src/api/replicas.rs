@@ -24,12 +24,16 @@ pub(super) async fn elect_leaders(call: &Call<'_>, request: elect::Request) -> e
         _ => return elect::Response { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() },
     };
     let Some(topics) = request.topic_partitions else { return elect_all(call, election).await };
-    let mut response = elect::Response::default();
+    // As in Kafka, a denial is at the top and in each partition.
+    let allowed = call.authorize(Operation::Alter, Resource::Cluster);
+    let mut response = elect::Response { error_code: code_and_message(&allowed).0, ..Default::default() };
     for elect::TopicPartitions { topic, partitions } in topics {
         let mut partition_result = Vec::with_capacity(partitions.len());
         for partition in partitions {
             consume_budget().await;
-            partition_result.push(election_entry(partition, &elect_one(call, election, &topic, partition).await));
+            let result =
+                if allowed.is_ok() { elect_one(call, election, &topic, partition).await } else { allowed.clone() };
+            partition_result.push(election_entry(partition, &result));
         }
         response.replica_election_results.push(elect::ReplicaElectionResult { topic, partition_result });
     }

@@ -26,6 +26,16 @@ pub(crate) enum LoginFailure {
     Credential(#[from] LoginError),
 }
 
+impl LoginFailure {
+    /// The text for the log, with what the client must not learn.
+    pub(super) fn for_operator(&self) -> String {
+        match self {
+            Self::Credential(LoginError::WrongPassword { detail }) => format!("{self} ({detail})"),
+            _ => self.to_string(),
+        }
+    }
+}
+
 impl From<LoginFailure> for Failure {
     fn from(failure: LoginFailure) -> Self {
         let code = match failure {

@@ -250,6 +250,20 @@ async fn a_password_logs_in_with_its_mechanism_until_it_is_replaced_or_deleted()
 }
 
 #[tokio::test]
+async fn a_denial_of_passwords_or_elections_is_at_the_top_and_in_each_entry() {
+    use levada_kafka::messages::elect_leaders as elect;
+    let denied = levada_kafka::ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+    let (broker, _admin) = start().await;
+    let (mut client, _) = broker.user("ada", &[]).await;
+    let users = Some(vec![describe_passwords::UserName { name: "bob".into() }]);
+    let described = client.call(&describe_passwords::Request { users }).await;
+    assert_eq!([described.error_code, described.results[0].error_code], [denied; 2]);
+    let topic_partitions = Some(vec![elect::TopicPartitions { topic: "t".into(), partitions: vec![0] }]);
+    let elected = client.call(&elect::Request { topic_partitions, ..Default::default() }).await;
+    assert_eq!([elected.error_code, elected.replica_election_results[0].partition_result[0].error_code], [denied; 2]);
+}
+
+#[tokio::test]
 async fn a_new_password_closes_the_connections_of_the_old_one_except_that_which_sets_it() {
     let (broker, mut admin) = start().await;
     assert_eq!(admin.call(&set_password("ada", "old", 4_096)).await.results[0].error_code, NONE);

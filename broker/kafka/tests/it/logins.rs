@@ -32,7 +32,8 @@ struct OneJwt;
 impl JwtVerifier for OneJwt {
     fn verify(&self, jwt: &str, _: Timestamp) -> Result<ExternalIdentity, LoginError> {
         let expires = Some(Timestamp(START.0 + 60_000));
-        let identity = ExternalIdentity { principal: subject("jwt:ada"), groups: Vec::new(), expires };
+        let identity =
+            ExternalIdentity { principal: subject("jwt:ada"), groups: Vec::new(), lacks_groups: false, expires };
         (jwt == "a.b.c").then_some(identity).ok_or_else(|| LoginError::InvalidJwt("its signature is wrong".into()))
     }
 }
@@ -210,7 +211,7 @@ async fn scram_does_not_reveal_whether_a_user_exists() {
         let begun = Scram::begin(&mut client, ScramMechanism::Sha256, user).await;
         let response = begun.prove(&mut client, "wrong", begun.field("r=")).await;
         assert_eq!((begun.field("i="), response.error_code), ("4096", FAILED));
-        assert_eq!(response.error_message, Some(LoginError::WrongPassword.to_string()));
+        assert_eq!(response.error_message, Some(LoginError::WrongPassword { detail: String::new() }.to_string()));
         seen.push(BASE64_STANDARD.decode(begun.field("s=")).expect("Base64"));
     }
     assert_eq!((&seen[0][..], &seen[1][..]), (id.as_bytes(), &b"0123456789abcdef"[..]));

@@ -22,7 +22,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levada-threads", &["levada-boxed"]),
     ("levada-quorum", &["levada-cluster", "levada-model", "levada-threads"]),
     ("levada-log", &["levada-model"]),
-    ("levada-store", &["levada-log", "levada-model", "levada-threads"]),
+    ("levada-store", &["levada-log", "levada-model", "levada-threads", "levada-tls"]),
     ("levada-table", &["levada-model"]),
     ("levada-partition", &["levada-cluster", "levada-log", "levada-model", "levada-threads"]),
     ("levada-peers", &["levada-access", "levada-model"]),
@@ -127,7 +127,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-threads",
         ],
     ),
-    ("levada-client", &["levada-api", "levada-boxed", "levada-model"]),
+    ("levada-client", &["levada-api", "levada-boxed", "levada-model", "levada-tls"]),
     (
         "levada-server",
         &[

@@ -12,6 +12,7 @@ use levada_access::{ExternalIdentity, Fingerprint, JwtAlgorithm, JwtIssuer, JwtR
 use levada_api::echo;
 use levada_model::Timestamp;
 use levada_model::limits::{OIDC_PROVIDER_TIMEOUT_MS, OIDC_RESPONSE_BYTES_MAX};
+use levada_tls::HandshakeError;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::redirect::Policy;
 use reqwest::{RequestBuilder, Url};
@@ -53,7 +54,7 @@ struct Discovered {
 struct Provider {
     authorization_endpoint: Url,
     token_endpoint: Url,
-    scope: &'static str,
+    scope: String,
     accepts_basic: bool,
     issuer: JwtIssuer,
 }
@@ -108,7 +109,7 @@ impl Oidc {
             ("response_type", "code"),
             ("client_id", &self.options.client_id),
             ("redirect_uri", callback),
-            ("scope", provider.scope),
+            ("scope", &provider.scope),
             ("state", &attempt.state()),
             ("nonce", &attempt.derive("nonce")),
             ("code_challenge", &digest(&attempt.derive("verifier"))),
@@ -137,6 +138,9 @@ impl Oidc {
             Err(_) => self.provider(PROVIDER_AGE_MS_MIN, now).await?.issuer.verify_id_token(id_token, &nonce, now),
         };
         let identity = identity.map_err(|error| format!("the provider's ID token is rejected: {error}"))?;
+        if identity.lacks_groups {
+            tracing::warn!(principal = %identity.principal, "{}", ExternalIdentity::LACKS_GROUPS);
+        }
         // An ID token lives for minutes, and its end does not limit the session (Core 1.0 §2).
         Ok(ExternalIdentity { expires: None, ..identity })
     }
@@ -178,7 +182,7 @@ impl Oidc {
     }
 
     async fn discover(&self) -> Result<Provider, String> {
-        let OidcOptions { issuer, client_id, groups_claim, .. } = &self.options;
+        let OidcOptions { issuer, client_id, claims, .. } = &self.options;
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         let description = fetch_json(self.http.get(url), "discovery document").await?;
         if description["issuer"] != *issuer {
@@ -190,18 +194,32 @@ impl Oidc {
             issuer: issuer.clone(),
             audience: client_id.clone(),
             algorithms: JwtAlgorithm::ALL.into(),
-            groups_claim: groups_claim.clone(),
+            claims: claims.clone(),
         };
+        let issuer = JwtIssuer::new(keys.to_string().as_bytes(), rules)
+            .map_err(|error| format!("the provider's keys cannot be used: {error}"))?;
+        for key in issuer.unusable_keys() {
+            tracing::warn!(key, "a key of the provider of the company login cannot be used, and is skipped");
+        }
         let methods = &description["token_endpoint_auth_methods_supported"];
         Ok(Provider {
             authorization_endpoint: self.endpoint(&description, "authorization_endpoint")?,
             token_endpoint: self.endpoint(&description, "token_endpoint")?,
-            // Some providers name groups only for this scope, and others reject a scope that they do not know.
-            scope: if lists(&description["scopes_supported"], "groups") { "openid groups" } else { "openid" },
+            scope: self.scope(&description),
             accepts_basic: methods.is_null() || lists(methods, "client_secret_basic"),
-            issuer: JwtIssuer::new(keys.to_string().as_bytes(), rules)
-                .map_err(|error| format!("the provider's keys cannot be used: {error}"))?,
+            issuer,
         })
+    }
+
+    fn scope(&self, description: &Value) -> String {
+        let mut scopes = vec!["openid"];
+        match &self.options.scopes {
+            Some(named) => scopes.extend(named.iter().map(String::as_str).filter(|scope| *scope != "openid")),
+            // Some providers name groups only for this scope, and others reject a scope that they do not know.
+            None if lists(&description["scopes_supported"], "groups") => scopes.push("groups"),
+            None => {}
+        }
+        scopes.join(" ")
     }
 
     /// Only a provider on this machine may name an endpoint without https.
@@ -240,8 +258,11 @@ async fn fetch_json(request: RequestBuilder, what: &str) -> Result<Value, String
     json.ok_or_else(|| format!("the provider's {what} has not returned JSON"))
 }
 
-/// The last error of the chain, which says what to repair.
+/// What to repair: the error of TLS, or else the last error of the chain.
 fn cause(error: &reqwest::Error) -> String {
+    if let Some(cause) = HandshakeError::find(error).filter(|_| !error.is_builder()) {
+        return format!("{cause}; {}", cause.remedy("the broker's variable SSL_CERT_FILE", "--oidc-issuer"));
+    }
     let chain = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
     chain.last().expect("the chain begins with the error").to_string()
 }

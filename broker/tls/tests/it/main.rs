@@ -104,13 +104,13 @@ async fn the_identity_of_a_client_is_the_only_name_of_a_certificate_that_the_aut
     let [ours, other] = ["ours", "other"].map(|name| TestAuthority::open(&dir.path().join(name)));
     let server = ours.acceptor();
     assert_eq!(handshake(&server, &ours, None).await.unwrap().client_identity(), None);
-    for name in ["sensor.example", "spiffe://example/sensor"] {
-        let stream = handshake(&server, &ours, Some(&ours.issue("client.pem", &[name, "192.0.2.1"]))).await.unwrap();
+    for names @ [name, _] in [["sensor.example", "192.0.2.1"], ["spiffe://example/sensor", "sensor.example"]] {
+        let stream = handshake(&server, &ours, Some(&ours.issue("client.pem", &names))).await.unwrap();
         let ExternalIdentity { principal, expires, .. } = stream.client_identity().unwrap().unwrap();
         assert_eq!((principal.as_str(), stream.node_key()), (&*format!("cert:{name}"), None));
         assert!((in_days(0)..=in_days(1)).contains(&expires.unwrap()));
     }
-    for names in [&[][..], &["a.example", "b.example"]] {
+    for names in [&[][..], &["a.example", "b.example"], &["spiffe://a", "spiffe://b", "a.example"]] {
         let stream = handshake(&server, &ours, Some(&ours.issue("client.pem", names))).await.unwrap();
         assert!(matches!(stream.client_identity(), Some(Err(LoginError::InvalidCertificate(_)))));
     }

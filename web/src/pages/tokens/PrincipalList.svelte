@@ -90,6 +90,9 @@
                     kind={principal.disabled ? 'idle' : 'running'}
                     text={principal.disabled ? 'disabled' : 'enabled'}
                   />
+                  {#if principal.passwords}
+                    <div class="dim">Password for {principal.passwords.join(' and ')}</div>
+                  {/if}
                 </td>
                 <td class="buttons">
                   {#if session.mayManage}

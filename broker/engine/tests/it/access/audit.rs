@@ -102,7 +102,7 @@ fn logins_and_rejections_are_summed_for_a_minute_and_written_at_the_close_too() 
         assert_eq!(stored(&node, "__audit").await.len(), 1);
         pass(Duration::from_secs(2)).await;
         assert_eq!(stored(&node, "__audit").await.len(), 4);
-        assert!(node.authenticate_scram("a", None, from_address(1)).is_err());
+        assert!(node.authenticate_scram("a", levada_access::ScramMechanism::Sha256, None, from_address(1)).is_err());
         node.close().await.expect("it closes");
 
         let entries = audit(&Node::open(options(&bench)).expect("the engine opens")).await;
@@ -112,7 +112,7 @@ fn logins_and_rejections_are_summed_for_a_minute_and_written_at_the_close_too() 
             (Some("a"), "log in", "", AuditOutcome::Done, 3),
             (None, "log in", "the token is incomplete or mistyped", AuditOutcome::Denied, 3),
             (Some("a"), "write", "topic t", AuditOutcome::Denied, 3),
-            (None, "log in", "the user or the password is wrong", AuditOutcome::Denied, 1),
+            (None, "log in", "SCRAM-SHA-256: the principal a has no password", AuditOutcome::Denied, 1),
         ];
         assert_eq!(sums.collect::<Vec<_>>(), expected);
     });

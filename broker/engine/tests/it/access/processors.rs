@@ -98,8 +98,12 @@ fn a_put_needs_the_permissions_of_the_owner_and_the_groups_of_a_jwt_do_not_count
     simulate(1, async {
         let (node, _) = open(&["in", "out", "other"]).await;
         grant(&node, "group:dev", &format!("{NEEDS}, create processor p")).await;
-        let identity =
-            ExternalIdentity { principal: subject("jwt:u"), groups: vec![subject("group:dev")], expires: None };
+        let identity = ExternalIdentity {
+            principal: subject("jwt:u"),
+            lacks_groups: false,
+            groups: vec![subject("group:dev")],
+            expires: None,
+        };
         let who = node.authenticate(Presented::External(&identity), RequestSource::default()).expect("a login");
         assert_denied(put(&node, &who).await, "the groups of a JWT do not count");
         grant(&node, "jwt:u", NEEDS).await;

@@ -87,8 +87,11 @@ async fn log_in(
         return Err("the redirect comes from another provider than --oidc-issuer".to_owned());
     }
     let Some(code) = params.text("code") else {
-        let reason = params.text("error_description").or_else(|| params.text("error")).unwrap_or_default();
-        return Err(format!("the provider has not logged you in: {:?}", echo(&reason)));
+        let error = params.text("error");
+        let is_scope_wrong = error.as_deref() == Some("invalid_scope");
+        let reason = params.text("error_description").or(error).unwrap_or_default();
+        let remedy = if is_scope_wrong { "; an operator can name other scopes with --oidc-scopes" } else { "" };
+        return Err(format!("the provider has not logged you in: {:?}{remedy}", echo(&reason)));
     };
     let identity = oidc.identify(&attempt, &code, &callback_url(visitor, headers), engine.now()).await;
     let identity = identity.inspect_err(|_| state.metrics().login_failed())?;

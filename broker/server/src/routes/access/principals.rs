@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use http::StatusCode;
-use levada_access::{AccessChange, AccessImage, Subject, SubjectImage};
+use levada_access::{AccessChange, AccessImage, ScramMechanism, Subject, SubjectImage};
 use levada_api::{AlterPrincipal, ErrorCode, Principal, PrincipalList, Problem};
 
 use super::conversion::{cut_page, group_names, groups, subjects_from};
@@ -28,7 +28,7 @@ pub(super) async fn list(
     let rows = subjects_from(&image, after.map_or(Bound::Included(&prefix), Bound::Excluded));
     let rows = rows.take_while(|(name, _)| name.as_str().starts_with(&prefix));
     let rows = rows.filter(|(name, _)| name.is_principal()).take(limit + 1);
-    let mut principals: Vec<_> = rows.map(|(name, row)| principal(name, row)).collect();
+    let mut principals: Vec<_> = rows.map(|(name, row)| principal(&image, name, row)).collect();
     let next_cursor = cut_page(&mut principals, limit, |principal| principal.name.clone());
     Ok(Json(PrincipalList { principals, next_cursor }))
 }
@@ -91,11 +91,13 @@ pub(super) async fn delete(
 
 fn find(image: &AccessImage, name: &Subject) -> Result<Json<Principal>, ProblemResponse> {
     match image.subject(name.as_str()).filter(|_| name.is_principal()) {
-        Some(row) => Ok(Json(principal(name, row))),
+        Some(row) => Ok(Json(principal(image, name, row))),
         None => Err(Problem::new(ErrorCode::PrincipalNotFound, format!("there is no principal {name}")).into()),
     }
 }
 
-fn principal(name: &Subject, row: &SubjectImage) -> Principal {
-    Principal { name: name.to_string(), groups: group_names(&row.groups), disabled: row.disabled }
+fn principal(image: &AccessImage, name: &Subject, row: &SubjectImage) -> Principal {
+    let mechanisms = ScramMechanism::ALL.into_iter().filter(|it| image.password(name.as_str(), *it).is_some());
+    let passwords = mechanisms.map(|mechanism| mechanism.as_str().to_owned()).collect();
+    Principal { name: name.to_string(), groups: group_names(&row.groups), disabled: row.disabled, passwords }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
-use levada_access::{JwtAlgorithm, JwtIssuer, JwtRules, Secret};
+use levada_access::{JwtAlgorithm, JwtIssuer, JwtRules, Secret, UserClaims};
 use levada_model::Clock;
 use levada_node::ServerOptions;
 use levada_server::OidcOptions;
@@ -51,8 +51,8 @@ fn claims(broker: &Secured, issuer: &str, more: &Value) -> Value {
 }
 
 async fn start_with_jwts() -> Secured {
-    let [issuer, audience, groups_claim] = ["issuer", "levada", "groups"].map(str::to_owned);
-    let rules = JwtRules { issuer, audience, algorithms: JwtAlgorithm::ALL.into(), groups_claim };
+    let [issuer, audience] = ["issuer", "levada"].map(str::to_owned);
+    let rules = JwtRules { issuer, audience, algorithms: JwtAlgorithm::ALL.into(), claims: UserClaims::default() };
     let issuer = Arc::new(JwtIssuer::new(jwks(1).to_string().as_bytes(), rules).expect("a key set"));
     Secured::start_under(Arc::new(Contract::load()), |_| {}, |engine| engine.access.jwt = Some(issuer)).await
 }
@@ -182,8 +182,14 @@ async fn serve(listener: TcpListener, state: Arc<Mutex<ProviderState>>) {
 }
 
 fn options(issuer: &str) -> OidcOptions {
-    let [issuer, client_id, secret, groups_claim] = [issuer, "levada", "s+cret", "groups"].map(str::to_owned);
-    OidcOptions { issuer, client_id, client_secret: Some(Secret::new(secret)), groups_claim }
+    let [issuer, client_id, secret] = [issuer, "levada", "s+cret"].map(str::to_owned);
+    OidcOptions {
+        issuer,
+        client_id,
+        client_secret: Some(Secret::new(secret)),
+        scopes: None,
+        claims: UserClaims::default(),
+    }
 }
 
 fn query_of(url: &str) -> BTreeMap<String, String> {
@@ -274,6 +280,40 @@ async fn a_provider_that_cannot_be_used_is_shown_and_asked_again_later() {
         broker.clock.advance(5_000);
     }
     assert_eq!(provider.log_in(&broker, &json!({})).await.header("location"), "/");
+}
+
+#[tokio::test]
+async fn the_options_name_the_scopes_and_the_claim_of_the_principal() {
+    let provider = Provider::start().await;
+    provider.state.lock().discovery["scopes_supported"] = json!(["openid", "profile", "groups"]);
+    for (scopes, sent) in [
+        (None, "openid groups"),
+        (Some(&["openid"][..]), "openid"),
+        (Some(&["profile", "email"]), "openid profile email"),
+    ] {
+        let scopes = scopes.map(|scopes| scopes.iter().copied().map(str::to_owned).collect());
+        let claims = UserClaims { subject: "oid".to_owned(), ..UserClaims::default() };
+        let oidc = Some(OidcOptions { scopes, claims, ..options(&provider.issuer) });
+        let broker = Secured::start(|options| options.server.oidc = oidc).await;
+        let attempt = begin(&broker).await;
+        assert_eq!(attempt.query["scope"], sent);
+        let declined = format!("{CALLBACK}?state={}&error=invalid_scope&error_description=no", attempt.query["state"]);
+        assert_shows(&get_with(&broker, &declined, &[("cookie", &attempt.cookie)]).await, "--oidc-scopes");
+        let cookie = cookie_of(&provider.log_in(&broker, &json!({ "oid": "7" })).await);
+        assert_eq!(whoami(&broker, &[("cookie", &cookie)]).await, "jwt:7");
+    }
+}
+
+#[tokio::test]
+async fn a_credential_of_the_wrong_kind_or_length_gets_its_own_cause() {
+    let broker = start_with_jwts().await;
+    let long = sign(1, "EdDSA", &claims(&broker, "issuer", &json!({ "padding": "x".repeat(13_000) })));
+    for (secret, words) in
+        [(&*long, "too long; the limit is 16 KiB"), ("secret", "only with SCRAM"), ("my.secret", "only with SCRAM")]
+    {
+        let detail = super::detail(&broker.get_as(secret, "/v1/whoami").await.expect(401));
+        assert!(detail.contains(words), "{detail}");
+    }
 }
 
 #[test]

@@ -1,0 +1,51 @@
+//! Mistakes in flags, variables and the configuration file that the parsers report in Rust's words, or not at all. Not here: the
+//! rules of single settings (`levada_node`).
+
+use std::env;
+
+use levada_sql::syntax::closest;
+
+use crate::failure::Usage;
+
+const PREFIX: &str = "LEVADA_";
+const NUMBER: &str = "expected a whole number from 0, without a unit";
+const ADDRESS: &str = "expected an IP address and a port, such as 127.0.0.1:8080";
+
+/// What the standard library, serde and toml say, and what the user reads instead.
+const TRANSLATIONS: [(&str, &str); 15] = [
+    ("invalid digit found in string", NUMBER),
+    ("cannot parse integer from empty string", NUMBER),
+    ("expected u32", "expected a whole number from 0 to 4294967295"),
+    ("expected u64", NUMBER),
+    ("expected usize", NUMBER),
+    ("number too large to fit in target type", "the number is too large"),
+    ("number too small to fit in target type", "the number is too small"),
+    ("number would be zero for non-zero type", "expected 1 or more"),
+    ("invalid float literal", "expected a number"),
+    ("invalid socket address syntax", ADDRESS),
+    ("expected socket address", ADDRESS),
+    ("expected a sequence", r#"expected a list, such as ["a", "b"]"#),
+    ("expected a boolean", "expected true or false, without quotes"),
+    ("wanted string or table", "expected a word in quotes"),
+    ("unknown variant", "unknown value"),
+];
+
+/// The message of a parser, without Rust's words.
+pub(crate) fn in_plain_words(message: &str) -> String {
+    TRANSLATIONS.iter().fold(message.to_owned(), |message, (theirs, ours)| message.replace(theirs, ours))
+}
+
+/// Rejects a variable whose name is nearly that of a flag of this command. Other names pass: Kubernetes sets `LEVADA_PORT` for a
+/// service of that name, and a script may have `LEVADA_DATA_DIR_2`.
+pub(crate) fn check_variables(command: &clap::Command) -> Result<(), Usage> {
+    let known = command.get_arguments().filter_map(|flag| flag.get_env()?.to_str()?.strip_prefix(PREFIX));
+    let known: Vec<_> = known.collect();
+    for (variable, _) in env::vars_os() {
+        let Some(name) = variable.to_str().and_then(|name| name.strip_prefix(PREFIX)) else { continue };
+        let Some(meant) = closest(name, &known).filter(|meant| *meant != name) else { continue };
+        if !name.strip_prefix(meant).is_some_and(|rest| rest.starts_with(|c: char| c == '_' || c.is_ascii_digit())) {
+            return Err(Usage(format!("there is no variable {PREFIX}{name}: write {PREFIX}{meant}, or remove it")));
+        }
+    }
+    Ok(())
+}
