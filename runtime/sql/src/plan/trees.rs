@@ -4,7 +4,7 @@ use serde_json::value::RawValue;
 
 use crate::error::{Span, SqlError};
 use crate::json;
-use crate::limits::SQL_DEPTH_MAX;
+use crate::limits::SQL_PARAMETER_DEPTH_MAX;
 use crate::syntax::{Expr, ExprKind, Name};
 use crate::types::Type;
 
@@ -87,11 +87,11 @@ pub(super) fn parameter(index: usize, params: &[Box<RawValue>], span: Span) -> R
     };
     // The text is JSON, so only its depth can fail. Each level of the value needs two in the tree.
     let text = json::check(value.get().as_bytes()).map_err(|_| too_deep(span))?;
-    literal(text, SQL_DEPTH_MAX / 4, span)
+    literal(text, SQL_PARAMETER_DEPTH_MAX, span)
 }
 
 fn too_deep(span: Span) -> SqlError {
-    let detail = format!("the value of this ? is nested too deeply: give at most {} levels", SQL_DEPTH_MAX / 4);
+    let detail = format!("the value of this ? is nested too deeply: give at most {SQL_PARAMETER_DEPTH_MAX} levels");
     SqlError::too_large(span, detail)
 }
 
