@@ -43,6 +43,7 @@ pub(crate) struct Compaction {
 /// The work of the task. It does not keep an engine alive.
 #[derive(Default)]
 struct Cleaner {
+    context: Weak<Context>,
     work: Mutex<Work>,
     woken: Notify,
     /// Held during a pass.
@@ -59,10 +60,10 @@ impl Compaction {
     /// Starts the task, if there is a runtime. It ends when the compaction is stopped or dropped; during a pass it keeps
     /// only the partition alive.
     pub(crate) fn start(context: &Arc<Context>, interval: Duration) -> Self {
-        let cleaner = Arc::<Cleaner>::default();
+        let cleaner = Arc::new(Cleaner { context: Arc::downgrade(context), ..Cleaner::default() });
         match Handle::try_current() {
             Ok(runtime) => {
-                spawn_task(&runtime, compact_until_stopped(cleaner.clone(), Arc::downgrade(context), interval));
+                spawn_task(&runtime, compact_until_stopped(cleaner.clone(), interval));
             }
             Err(_) => tracing::debug!("without a runtime, logs are compacted only on demand"),
         }
@@ -208,25 +209,28 @@ impl Cleaner {
             if self.is_stopping() {
                 return;
             }
-            let _pass = self.pass.lock();
             // The partition keeps a failure, and is retried after a wait.
-            let _ = partition.compact(false);
+            let _ = self.run_pass(&partition, false);
         }
     }
 
     fn compact_requested(&self) {
         loop {
             let Some((partition, result)) = self.work.lock().requests.pop() else { return };
-            let cleaned = {
-                let _pass = self.pass.lock();
-                partition.compact(true)
-            };
-            result.send_replace(Some(cleaned));
+            result.send_replace(Some(self.run_pass(&partition, true)));
         }
+    }
+
+    /// Tombstones wait for the topic's table, as retention does. Otherwise the table would keep the row of a deleted key.
+    fn run_pass(&self, partition: &Partition, forced: bool) -> PassResult {
+        let _pass = self.pass.lock();
+        let (topic, index) = partition.key();
+        let kept_from = self.context.upgrade().ok_or(CompactError::Gone)?.metadata.image().kept_from(topic, index);
+        partition.compact(forced, kept_from)
     }
 }
 
-async fn compact_until_stopped(cleaner: Arc<Cleaner>, context: Weak<Context>, interval: Duration) {
+async fn compact_until_stopped(cleaner: Arc<Cleaner>, interval: Duration) {
     let _vital = Vital;
     let mut next = Instant::now() + interval;
     loop {
@@ -234,16 +238,16 @@ async fn compact_until_stopped(cleaner: Arc<Cleaner>, context: Weak<Context>, in
         if cleaner.is_stopping() {
             return;
         }
-        let (cleaner, context) = (cleaner.clone(), context.clone());
+        let cleaner = cleaner.clone();
         if is_requested {
             run_blocking(move || cleaner.compact_requested()).await;
             continue;
         }
         let retry_in = run_blocking(move || {
             cleaner.compact_requested();
-            let logs = logs_to_compact(&*context.upgrade()?);
+            let logs = logs_to_compact(&*cleaner.context.upgrade()?);
             cleaner.compact(logs);
-            Some(retry_in(&*context.upgrade()?))
+            Some(retry_in(&*cleaner.context.upgrade()?))
         });
         let Some(retry_in) = retry_in.await else { return };
         next = Instant::now() + interval.min(retry_in.unwrap_or(interval));

@@ -83,12 +83,12 @@ pub enum CompactError {
 impl Partition {
     /// Compacts the log if that is due, in as many passes as the memory for keys requires. With `forced` the active segment is
     /// rolled, and clean segments are compacted again. Returns none if no pass was needed, or compaction is paused.
-    /// Blocks for the whole time.
-    pub fn compact(&self, forced: bool) -> Result<Option<CompactionPass>, CompactError> {
+    /// Tombstones from `kept_from` on stay, also when their time is over. Blocks for the whole time.
+    pub fn compact(&self, forced: bool, kept_from: Offset) -> Result<Option<CompactionPass>, CompactError> {
         self.check_available().map_err(CompactError::Unavailable)?;
         let Some(_running) = self.compaction.begin(forced)? else { return Ok(None) };
         let accepts_loss = forced && self.compaction.accepts_loss.swap(false, Ordering::AcqRel);
-        let cleaned = self.passes(forced, accepts_loss);
+        let cleaned = self.passes(forced, accepts_loss, kept_from);
         match &cleaned {
             Ok(_) => self.compaction.passes.lock().failure = None,
             Err(CompactError::Failed(reason)) => self.note_failure(reason),
@@ -158,10 +158,15 @@ impl Partition {
         }
     }
 
-    fn passes(&self, forced: bool, accepts_loss: bool) -> Result<Option<CompactionPass>, CompactError> {
+    fn passes(
+        &self,
+        forced: bool,
+        accepts_loss: bool,
+        kept_from: Offset,
+    ) -> Result<Option<CompactionPass>, CompactError> {
         let mut whole: Option<CompactionPass> = None;
         // What a pass leaves because of its memory is still dirty, so only the first pass has to be forced.
-        while let Some(pass) = self.pass(forced && whole.is_none(), accepts_loss)? {
+        while let Some(pass) = self.pass(forced && whole.is_none(), accepts_loss, kept_from)? {
             let done = pass.is_done;
             whole = Some(match whole {
                 Some(before) => joined(before, pass),
@@ -174,7 +179,12 @@ impl Partition {
         Ok(whole)
     }
 
-    fn pass(&self, forced: bool, accepts_loss: bool) -> Result<Option<CompactionPass>, CompactError> {
+    fn pass(
+        &self,
+        forced: bool,
+        accepts_loss: bool,
+        kept_from: Offset,
+    ) -> Result<Option<CompactionPass>, CompactError> {
         loop {
             let (now, bound) = (self.directory.time_range(), self.last_stable_offset());
             // Without a readable state no pass would be planned, as if none were needed.
@@ -182,10 +192,9 @@ impl Partition {
                 .compaction_state(now.earliest, bound)
                 .map_err(|error| CompactError::Failed(error.to_string().into()))?;
             let plan = self.holding(|log| log.plan_compaction(now, bound, forced))?;
-            let Some(mut plan) = plan else { return Ok(None) };
-            if let Some(from) = self.replica.lock().leader().and_then(Leader::compaction_bound) {
-                plan = plan.keep_deletions_from(from);
-            }
+            let Some(plan) = plan else { return Ok(None) };
+            let followers_need = self.replica.lock().leader().and_then(Leader::compaction_bound);
+            let plan = plan.keep_deletions_from(followers_need.map_or(kept_from, |from| from.min(kept_from)));
             let mut compacted = self.run(if accepts_loss { plan.accept_loss() } else { plan })?;
             let Some(_dropping) = self.begin_dropping(compacted.dropped_end()) else { continue };
             // Each segment needs some syncs. Appends run between them.

@@ -98,6 +98,32 @@ fn during_an_outage_retention_waits_for_the_table_and_truncation_counts_as_skipp
 }
 
 #[test]
+fn a_tombstone_stays_until_the_table_has_it() {
+    on_site(1, async |site| {
+        let node = site.node(1);
+        create_table(&node, 1, &[("cleanup.policy", json!("compact")), ("delete.retention.ms", json!(1))]).await;
+        produce(&node, "t", vec![record("gone", r#"{"n":1}"#)]).await;
+        caught_up(&node).await;
+        site.bucket.set_faults(DOWN);
+        let mut tombstone = record("gone", "");
+        tombstone.record.value = None;
+        produce(&node, "t", vec![tombstone]).await;
+        for _ in 0..3 {
+            node.compact_topic(&me(), &name("t"), LONG, false).await.expect("it is compacted");
+            pass(SECOND).await;
+        }
+        // The first failed commit has read it, and is given up.
+        fails_with(&node, "s3://sim").await;
+        site.bucket.set_faults(Faults::default());
+        caught_up(&node).await;
+        let rows = whole_rows(&site, &node).await;
+        assert_eq!(Vec::from_iter(rows.iter().map(|row| row["n"].as_u64())), [Some(1), None]);
+        node.compact_topic(&me(), &name("t"), LONG, false).await.expect("it is compacted");
+        assert_eq!(all(&node, "t", 0, 0).await, []);
+    });
+}
+
+#[test]
 fn files_in_a_directory_that_is_not_mounted_are_never_committed() {
     on_site(1, async |site| {
         let node = site.node(1);
