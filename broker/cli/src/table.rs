@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use levada_api::AlterTopic;
+use levada_api::{AlterTopic, Topic};
 use levada_client::Client;
 use levada_model::TableSchema;
 use levada_table::Inference;
@@ -49,18 +49,22 @@ pub(crate) struct Enable {
     /// A file with a JSON Schema, or `-` for standard input. Each of its properties becomes a column.
     #[arg(long, value_name = "FILE", group = "columns")]
     schema: Option<PathBuf>,
-    /// Infer the columns from the last 1,000 records. The type of a column cannot be changed later.
+    /// Infer the columns from the last 1,000 records. The type of a column cannot be changed later, so whole numbers get the type
+    /// `number`, except for ids.
     #[arg(long, group = "columns")]
     infer: bool,
     /// Take the columns that this stream or table of SQL has now.
     #[arg(long, value_name = "NAME", group = "columns")]
     stream: Option<String>,
+    /// Remove the columns that the new schema lacks. Their values are lost, also if a column is added again.
+    #[arg(long, requires = "columns")]
+    accept_loss: bool,
 }
 
 pub(crate) async fn run(command: TableCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
     match command {
         TableCommand::Infer(Infer { topic, stream }) => {
-            let schema = find_schema(client, &topic, stream.as_deref()).await?;
+            let schema = find_schema(client, &client.topic(&topic).await?, stream.as_deref()).await?;
             printer.result(&schema, format_args!("{schema:#}"))?;
         }
         TableCommand::Enable(command) => enable(command, client, &mut printer).await?,
@@ -69,42 +73,85 @@ pub(crate) async fn run(command: TableCommand, client: &Client, mut printer: Pri
 }
 
 async fn enable(command: Enable, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
-    let Enable { topic: name, schema, infer, stream } = command;
+    let Enable { topic: name, schema, infer, stream, accept_loss } = command;
     let mut config = BTreeMap::from([("iceberg.enable".to_owned(), Some(Value::Bool(true)))]);
+    let before = client.topic(&name).await?;
     let schema = match schema {
         Some(path) => Some(read_schema(&path)?),
-        None if infer || stream.is_some() => Some(find_schema(client, &name, stream.as_deref()).await?),
+        None if infer || stream.is_some() => Some(find_schema(client, &before, stream.as_deref()).await?),
         None => None,
     };
+    // The broker says what is wrong with an invalid schema.
+    if !accept_loss
+        && let Some(Ok(new)) = schema.as_ref().map(TableSchema::parse)
+        && let Some(dropped) = dropped_columns(&before, &new)
+    {
+        bail!(
+            "the new schema lacks columns of the table: {dropped}; their values would be lost, also if you add them again; \
+             keep them in the file of --schema, or remove them with --accept-loss"
+        );
+    }
     config.extend(schema.map(|schema| ("iceberg.schema".to_owned(), Some(schema))));
     let topic = client.alter_topic(&name, &AlterTopic { partitions: None, config, reset: Vec::new() }, None).await?;
-    let schema =
-        topic.config.get("iceberg.schema").and_then(|schema| TableSchema::parse(schema).ok()).unwrap_or_default();
-    let columns = match schema.columns() {
+    note_dropped_columns(&before, &topic);
+    let columns = match columns_of(&topic).columns() {
         [] => "it has no columns of its own; the column record_value has each value".to_owned(),
         columns => table(["COLUMN", "TYPE"], columns.iter().map(|it| [it.name.clone(), it.kind.to_string()])),
     };
-    let text = format!("topic {name} is the table topics.{name} of the Iceberg catalog at /iceberg\n\n{columns}");
+    let text =
+        format!("topic {name} is a table of the Iceberg catalog at /iceberg: {}\n\n{columns}", names_in_engines(&name));
     Ok(printer.result(&topic, text)?)
+}
+
+/// Says which columns a change of settings has removed from a table that continues.
+pub(crate) fn note_dropped_columns(before: &Topic, after: &Topic) {
+    if after.table.is_some()
+        && let Some(dropped) = dropped_columns(before, &columns_of(after))
+    {
+        note(format!("the table has lost these columns, with their values: {dropped}"));
+    }
+}
+
+/// The names of the columns that a topic's table has and a schema lacks, if there are any.
+fn dropped_columns(topic: &Topic, new: &TableSchema) -> Option<String> {
+    let present = columns_of(topic);
+    let dropped = present.columns().iter().filter(|column| new.column(&column.name).is_none());
+    dropped.map(|column| format!("{:?}", column.name)).reduce(|all, name| format!("{all}, {name}"))
+}
+
+/// The columns of a topic's table. It has none while it is off.
+fn columns_of(topic: &Topic) -> TableSchema {
+    let schema = topic.table.as_ref().and(topic.config.get("iceberg.schema"));
+    schema.and_then(|schema| TableSchema::parse_stored(schema).ok()).unwrap_or_default()
+}
+
+/// Engines split a name at its dots, and SQL takes few other names without quotes.
+fn names_in_engines(topic: &str) -> String {
+    if topic.contains(['.', '-']) || topic.starts_with(|first: char| first.is_ascii_digit()) {
+        format!(r#"topics."{topic}" in DuckDB, topics.`{topic}` in Spark, ("topics", "{topic}") in pyiceberg"#)
+    } else {
+        format!("topics.{topic}")
+    }
 }
 
 fn read_schema(path: &Path) -> anyhow::Result<Value> {
     parse_json(&read_text(path)?).with_context(|| format!("{} is not JSON", path.display()))
 }
 
-async fn find_schema(client: &Client, topic: &str, stream: Option<&str>) -> anyhow::Result<Value> {
+async fn find_schema(client: &Client, topic: &Topic, stream: Option<&str>) -> anyhow::Result<Value> {
     let schema = match stream {
-        Some(stream) => stream::schema(client, topic, stream).await?,
+        Some(stream) => stream::schema(client, &topic.name, stream, &columns_of(topic)).await?,
         None => infer(client, topic).await?,
     };
     Ok(schema.to_json())
 }
 
-async fn infer(client: &Client, topic: &str) -> anyhow::Result<TableSchema> {
-    let partitions = client.topic(topic).await?.partitions;
+async fn infer(client: &Client, topic: &Topic) -> anyhow::Result<TableSchema> {
+    let mut inference = Inference::new(columns_of(topic));
+    let Topic { name: topic, partitions, .. } = topic;
     let sizes: Vec<_> = partitions.iter().map(|it| it.last_stable_offset.saturating_sub(it.log_start_offset)).collect();
     let tail = tail_for(&sizes);
-    let (mut inference, mut from, mut left) = (Inference::default(), format!("tail:{tail}"), records_in(&sizes, tail));
+    let (mut from, mut left) = (format!("tail:{tail}"), records_in(&sizes, tail));
     while left > 0 {
         let page = client.fetch_topic(topic, &from, Some(left), 0).await?;
         if page.records.is_empty() {

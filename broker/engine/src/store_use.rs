@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_cluster::STORE_LEVEL;
+use levada_cluster::{STORE_LEVEL, TABLE_FORMS_LEVEL};
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Image, Refusal, StoreChange, StoreImage};
 use levada_model::{ConfigKey, StoreId, TableConfig, TierConfig, TopicConfig, TopicName};
@@ -34,6 +34,11 @@ impl Context {
         if let Some((name, _)) = new.iter().find(|(name, value)| ConfigKey::needs_store_level(name, value)) {
             check_level(&self.metadata.image())
                 .map_err(|cause| TopicError::StoreRequired(format!("{name}: {cause}")))?;
+        }
+        if self.metadata.image().nodes.feature_level() < TABLE_FORMS_LEVEL && TableConfig::needs_forms_level(old, new) {
+            let message = "iceberg.schema: a node runs a version that finds other columns in it; upgrade all nodes first, or \
+                give each property one \"type\"";
+            return Err(TopicError::StoreRequired(message.to_owned()));
         }
         let turned_on = if config.tier.is_some() && !old.is_some_and(TierConfig::is_on) {
             TierConfig::ENABLE

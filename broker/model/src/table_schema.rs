@@ -2,15 +2,21 @@
 //!
 //! Not here: field ids, and how values become rows (`levada_table`).
 
+mod forms;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde_json::{Map, Value, json};
 
+use crate::json::differs_only_by_case;
 use crate::limits::{ECHO_CHARS_MAX, TABLE_COLUMNS_MAX, TABLE_SCHEMA_BYTES_MAX};
 
 /// The start of the names of the columns that every table has.
 const RESERVED_PREFIX: &str = "record_";
+/// The columns that Iceberg adds to each table. Spark cannot select a column with such a name.
+const ICEBERG_COLUMNS: [&str; 7] =
+    ["_deleted", "_file", "_last_updated_sequence_number", "_partition", "_pos", "_row_id", "_spec_id"];
 const EXAMPLE: &str = r#"{"properties": {"id": {"type": "integer"}}}"#;
 
 /// Why a schema was rejected, with the remedy.
@@ -61,7 +67,7 @@ impl TableSchema {
         }
         let mut names = BTreeMap::new();
         for TableColumn { name, .. } in &columns {
-            Self::check_name(name)?;
+            check_stored_name(name)?;
             if let Some(other) = names.insert(name.to_lowercase(), name.clone()) {
                 let other = shorten(&other);
                 return Err(invalid(name, &format!("differs from {other:?} only in case: remove one of them")));
@@ -70,41 +76,56 @@ impl TableSchema {
         Ok(Self { columns })
     }
 
-    /// The columns of a JSON Schema: one for each of its top-level `properties`.
+    /// The columns of a JSON Schema: one for each property of the objects that it describes.
     ///
     /// # Errors
-    /// If it is too large, does not describe objects, or has a name or a type that is not allowed.
+    /// If it is too large, does not describe objects, or has a name, a type or a reference that is not allowed.
     pub fn parse(schema: &Value) -> Result<Self, SchemaError> {
         let bytes = schema.to_string().len();
         if bytes > TABLE_SCHEMA_BYTES_MAX {
             return Err(SchemaError(format!("it has {bytes} bytes: shorten it to {TABLE_SCHEMA_BYTES_MAX}")));
         }
-        let properties = match schema.as_object().map(|keywords| (keywords, keywords.get("properties"))) {
-            Some((_, Some(Value::Object(properties)))) => properties,
-            // With other keywords, the author expects columns.
-            Some((keywords, None)) if keywords.is_empty() || *schema == json!({"type": "object"}) => &Map::new(),
-            _ => return Err(SchemaError(format!("it has no object \"properties\": write it like {EXAMPLE}"))),
-        };
-        let mut columns = Vec::new();
-        for (name, property) in properties {
-            let kind = ColumnType::of_property(property).map_err(|cause| invalid(name, &cause))?;
-            columns.push(TableColumn { name: name.clone(), kind });
+        // With other keywords, the author expects columns.
+        if *schema == json!({}) || *schema == json!({"type": "object"}) {
+            return Ok(Self::default());
         }
-        Self::new(columns)
+        let columns = forms::columns(schema)?.into_iter();
+        Self::new(columns.map(|(name, kind)| TableColumn { name: name.to_owned(), kind }).collect())
     }
 
-    /// Checks the name of one column.
+    /// The columns of a schema that a topic has. An earlier release may have accepted it without following its references.
     ///
     /// # Errors
-    /// If it is empty or reserved.
-    pub fn check_name(name: &str) -> Result<(), SchemaError> {
-        if name.is_empty() {
-            Err(invalid(name, "has no name: remove it"))
-        } else if name.to_lowercase().starts_with(RESERVED_PREFIX) {
-            Err(invalid(name, "begins with \"record_\", as the broker's own columns do: remove it"))
-        } else {
-            Ok(())
+    /// As for [`parse`](Self::parse).
+    pub fn parse_stored(schema: &Value) -> Result<Self, SchemaError> {
+        Self::parse(schema).or_else(|error| Self::parse_plain(schema).ok_or(error))
+    }
+
+    /// The columns that nodes below feature level 9 find: only the schema's own properties, with their own types. None if it has
+    /// no such properties, or they reject it.
+    pub fn parse_plain(schema: &Value) -> Option<Self> {
+        let properties =
+            schema["properties"].as_object().filter(|_| schema.to_string().len() <= TABLE_SCHEMA_BYTES_MAX)?;
+        let columns = properties.iter().map(|(name, property)| {
+            Some(TableColumn { name: name.clone(), kind: ColumnType::of_plain(property).ok()? })
+        });
+        Self::new(columns.collect::<Option<_>>()?).ok()
+    }
+
+    /// Checks that a table with this schema can have a column with this name.
+    ///
+    /// # Errors
+    /// If it is empty or reserved. A table keeps a column that an earlier release has allowed.
+    pub fn check_name(&self, name: &str) -> Result<(), SchemaError> {
+        if ICEBERG_COLUMNS.iter().any(|own| own.eq_ignore_ascii_case(name)) && self.column(name).is_none() {
+            return Err(invalid(name, "is a column of Iceberg itself, so Spark could not read the table: remove it"));
         }
+        check_stored_name(name)
+    }
+
+    /// The column with this name, in any case.
+    pub fn column(&self, name: &str) -> Option<&TableColumn> {
+        self.columns.iter().find(|column| differs_only_by_case(&column.name, name))
     }
 
     /// The columns.
@@ -129,14 +150,11 @@ impl TableSchema {
     /// Checks that a table with this schema can continue with a new one.
     ///
     /// # Errors
-    /// If a column gets another type or another case.
+    /// If a column gets another type or another case, or a new one has a reserved name.
     pub fn check_change(&self, new: &Self) -> Result<(), SchemaError> {
-        let names: Vec<_> = self.columns.iter().map(|column| column.name.to_lowercase()).collect();
         for column in &new.columns {
-            let name = column.name.to_lowercase();
-            let Some(old) = names.iter().position(|old| *old == name).map(|index| &self.columns[index]) else {
-                continue;
-            };
+            self.check_name(&column.name)?;
+            let Some(old) = self.column(&column.name) else { continue };
             let change = if old.kind != column.kind {
                 format!("has the type {} in the table, not {}", old.kind, column.kind)
             } else if old.name != column.name {
@@ -144,7 +162,8 @@ impl TableSchema {
             } else {
                 continue;
             };
-            let remedy = "keep that, or turn iceberg.enable off and on to build the table again";
+            let remedy = "keep that, or turn iceberg.enable off and on, which builds the table again from only the records \
+                that the topic still has";
             return Err(invalid(&column.name, &format!("{change}: {remedy}")));
         }
         Ok(())
@@ -152,41 +171,65 @@ impl TableSchema {
 }
 
 impl ColumnType {
-    /// Every column can be null, so `null` among the types of a property is ignored.
-    fn of_property(property: &Value) -> Result<Self, String> {
+    /// The narrowest type that takes the values of both.
+    #[must_use]
+    pub fn widen(self, other: Self) -> Self {
+        match (self, other) {
+            _ if self == other => self,
+            (Self::Integer | Self::Number, Self::Integer | Self::Number) => Self::Number,
+            (Self::DateTime | Self::String, Self::DateTime | Self::String) => Self::String,
+            _ => Self::Json,
+        }
+    }
+
+    /// The type of a property that names just one. Every column can be null, so `null` among its types is ignored.
+    fn of_plain(property: &Value) -> Result<Self, String> {
         if !property.is_object() && !property.is_boolean() {
             return Err(r#"is no schema: write it like {"type": "string"}"#.to_owned());
         }
         // Generators write an optional value in this way.
         match property.get("anyOf").or(property.get("oneOf")).map(as_list) {
-            Some([null, other] | [other, null]) if null["type"] == "null" => return Self::of_property(other),
+            Some([null, other] | [other, null]) if null["type"] == "null" => return Self::of_plain(other),
             _ => {}
         }
         let mut kinds = Vec::new();
         for name in property.get("type").map(as_list).unwrap_or_default() {
-            kinds.push(match name.as_str() {
-                Some("null") => continue,
-                Some("string") if property["format"] == "date-time" => Self::DateTime,
-                Some("string") => Self::String,
-                Some("integer") => Self::Integer,
-                Some("number") => Self::Number,
-                Some("boolean") => Self::Boolean,
-                Some("object" | "array") => Self::Json,
-                _ => {
-                    let name = shorten(&name.to_string());
-                    return Err(format!(
-                        "has the type {name}: write string, integer, number, boolean, object or array"
-                    ));
-                }
-            });
+            kinds.extend(Self::named(name, property)?);
         }
         Ok(if let [kind] = kinds[..] { kind } else { Self::Json })
+    }
+
+    /// One of the types of a property. None for `null`.
+    fn named(name: &Value, property: &Value) -> Result<Option<Self>, String> {
+        Ok(Some(match name.as_str() {
+            Some("null") => return Ok(None),
+            Some("string") if property["format"] == "date-time" => Self::DateTime,
+            Some("string") => Self::String,
+            Some("integer") => Self::Integer,
+            Some("number") => Self::Number,
+            Some("boolean") => Self::Boolean,
+            Some("object" | "array") => Self::Json,
+            _ => {
+                let name = shorten(&name.to_string());
+                return Err(format!("has the type {name}: write string, integer, number, boolean, object or array"));
+            }
+        }))
     }
 }
 
 impl fmt::Display for ColumnType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(["string", "integer", "number", "boolean", "date-time", "JSON text"][*self as usize])
+    }
+}
+
+fn check_stored_name(name: &str) -> Result<(), SchemaError> {
+    if name.is_empty() {
+        Err(invalid(name, "has no name: remove it"))
+    } else if name.to_lowercase().starts_with(RESERVED_PREFIX) {
+        Err(invalid(name, "begins with \"record_\", as the broker's own columns do: remove it"))
+    } else {
+        Ok(())
     }
 }
 
@@ -231,6 +274,59 @@ mod tests {
     }
 
     #[test]
+    fn the_forms_of_generators_give_the_types_of_their_values() {
+        let (state, null) = (json!({"$ref": "#/$defs/State"}), json!({"type": "null"}));
+        let definitions = json!({
+            "State": {"type": "string", "enum": ["open", "paid"], "$anchor": "state"},
+            "Id<é/x>": {"type": "integer", "$id": "urn:id"},
+            "Time": {"type": "string", "format": "date-time"},
+            "Circle": {"allOf": [{"$ref": "#/$defs/Circle"}, {"$ref": "#/$defs/Circle"}]},
+        });
+        for (property, kind) in [
+            (state.clone(), ColumnType::String),
+            (json!({"$ref": "#state"}), ColumnType::String),
+            (json!({"$ref": "#/$defs/Id%3C%C3%A9~1x%3E"}), ColumnType::Integer),
+            (json!({"$ref": "urn:id"}), ColumnType::Integer),
+            (json!({"allOf": [{"description": "when"}, {"$ref": "#/$defs/Time"}]}), ColumnType::DateTime),
+            (json!({"allOf": [state], "format": "date-time"}), ColumnType::DateTime),
+            (json!({"anyOf": [state, null]}), ColumnType::String),
+            (json!({"anyOf": [{"not": {}}, {"type": "integer"}, {"type": "number"}, null]}), ColumnType::Number),
+            (json!({"oneOf": [{"const": "S"}, {"const": "M"}]}), ColumnType::String),
+            (json!({"enum": ["S", "M", null]}), ColumnType::String),
+            (json!({"enum": [1, 2.5]}), ColumnType::Number),
+            (json!({"const": true}), ColumnType::Boolean),
+            (json!({"type": ["number", "integer", "null"]}), ColumnType::Number),
+            (json!({"type": "number", "enum": [1, 2]}), ColumnType::Number),
+            (json!({"enum": ["S", 1]}), ColumnType::Json),
+            (json!({"anyOf": [state, {"type": "array"}]}), ColumnType::Json),
+            (json!({"$ref": "#"}), ColumnType::Json),
+            (json!({"$ref": "#/$defs/Circle"}), ColumnType::Json),
+            (json!({"$ref": "https://example.org/state.json"}), ColumnType::Json),
+        ] {
+            let schema = TableSchema::parse(&json!({"$defs": definitions, "properties": {"a": property}}));
+            assert_eq!(schema.expect("valid").columns(), [TableColumn { name: "a".to_owned(), kind }], "{property}");
+        }
+    }
+
+    #[test]
+    fn a_schema_has_the_properties_of_all_its_parts() {
+        let [id, price] = [json!({"id": {"type": "integer"}}), json!({"price": {"type": "number"}})];
+        let (base, order) = (json!({"$ref": "#/definitions/Base"}), json!({"$ref": "#/definitions/Order"}));
+        let definitions = json!({"Base": {"properties": id}, "Order": {"allOf": [base, order, {"properties": price}]}});
+        let expected = parse(&json!({"id": id["id"], "price": price["price"]}));
+        for mut schema in [
+            order.clone(),
+            json!({"allOf": [order, {"properties": {"id": {}}}]}),
+            json!({"allOf": [base], "properties": price}),
+            json!({"allOf": [{"properties": {"id": {"type": "number"}}}, order], "properties": id}),
+            json!({"oneOf": [{"properties": {"price": {"type": "integer"}}}, order, {"type": "null"}]}),
+        ] {
+            schema["definitions"] = definitions.clone();
+            assert_eq!(TableSchema::parse(&schema), expected, "{schema}");
+        }
+    }
+
+    #[test]
     fn a_wrong_schema_is_rejected_with_its_cause() {
         let many: Map<_, _> = (0..=TABLE_COLUMNS_MAX).map(|index| (index.to_string(), json!({}))).collect();
         for (result, cause) in [
@@ -238,6 +334,12 @@ mod tests {
             (TableSchema::parse(&json!("{}")), "no object \"properties\""),
             (parse(&json!({"id": "integer"})), "\"id\" is no schema"),
             (parse(&json!({"id": {"type": "int"}})), "has the type \"int\""),
+            (
+                parse(&json!({"id": {"$ref": "#/$defs/Id"}})),
+                "\"id\" refers to \"#/$defs/Id\", which the schema does not",
+            ),
+            (TableSchema::parse(&json!({"$ref": "#/$defs/Order"})), "it refers to"),
+            (TableSchema::parse(&json!({"$ref": "order.json"})), "no object \"properties\""),
             (parse(&json!({"id": {}, "ID": {}})), "only in case"),
             (parse(&json!({"Record_id": {}})), "begins with"),
             (parse(&json!({"": {}})), "has no name"),

@@ -11,10 +11,20 @@ use flate2::write::DeflateEncoder;
 const MAGIC: &[u8] = b"Obj\x01";
 /// It ends the header and each block. Readers search it only to split a file with several blocks.
 const SYNC_MARKER: &[u8; 16] = b"levada-avro-sync";
-/// The entry of the header with the number of our layout of the fields. Another layout needs another number.
-const LAYOUT: (&str, &str) = ("levada.layout", "1");
+/// The entry of the header with the number of the [`Layout`].
+const LAYOUT: &str = "levada.layout";
 /// Far above any manifest or list.
 const BLOCK_BYTES_MAX: u64 = 256 << 20;
+
+/// Which fields the records of a file have. A release reads only the layouts that it knows.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Layout {
+    /// All releases read it.
+    First,
+    /// A manifest also has `column_sizes`, which the specification makes optional and pyiceberg's `inspect.entries()` needs.
+    #[default]
+    ColumnSizes,
+}
 
 /// Writes values. An int is written as a long, and a string as bytes.
 #[derive(Default)]
@@ -22,6 +32,12 @@ pub(crate) struct Encoder(Vec<u8>);
 
 /// Reads values. Each call returns none if the bytes end.
 pub(crate) struct Decoder<'a>(&'a [u8]);
+
+impl Layout {
+    fn number(self) -> &'static str {
+        ["1", "2"][self as usize]
+    }
+}
 
 impl Encoder {
     pub(crate) fn long(&mut self, value: i64) -> &mut Self {
@@ -49,8 +65,8 @@ impl Encoder {
     }
 
     /// The file with these records.
-    pub(crate) fn into_file(self, records: usize, schema: &str, header: &[(&str, &str)]) -> Vec<u8> {
-        let own = [("avro.schema", schema), ("avro.codec", "deflate"), LAYOUT];
+    pub(crate) fn into_file(self, records: usize, layout: Layout, schema: &str, header: &[(&str, &str)]) -> Vec<u8> {
+        let own = [("avro.schema", schema), ("avro.codec", "deflate"), (LAYOUT, layout.number())];
         let mut file = Self(MAGIC.to_vec());
         file.count((own.len() + header.len()) as u64);
         for (key, value) in own.iter().chain(header) {
@@ -66,10 +82,10 @@ impl Encoder {
 
 impl<'a> Decoder<'a> {
     /// The records of a file. None if it is not one of ours.
-    pub(crate) fn read_file<T>(file: &[u8], record: fn(&mut Decoder<'_>) -> Option<T>) -> Option<Vec<T>> {
-        let (records, block) = Decoder(file.strip_prefix(MAGIC)?).read_block()?;
+    pub(crate) fn read_file<T>(file: &[u8], record: fn(&mut Decoder<'_>, Layout) -> Option<T>) -> Option<Vec<T>> {
+        let (layout, records, block) = Decoder(file.strip_prefix(MAGIC)?).read_block()?;
         let mut block = Decoder(&block);
-        (0..records).map(|_| record(&mut block)).collect()
+        (0..records).map(|_| record(&mut block, layout)).collect()
     }
 
     pub(crate) fn long(&mut self) -> Option<i64> {
@@ -102,14 +118,16 @@ impl<'a> Decoder<'a> {
         (0..longs).all(|_| self.long().is_some()).then_some(self)
     }
 
-    fn read_block(mut self) -> Option<(u64, Vec<u8>)> {
-        let mut has_layout = false;
+    fn read_block(mut self) -> Option<(Layout, u64, Vec<u8>)> {
+        let mut layout = None;
         for _ in 0..self.count()? {
-            has_layout |= (self.text()?, self.text()?) == LAYOUT;
+            if let (LAYOUT, number) = (self.text()?, self.text()?) {
+                layout = [Layout::First, Layout::ColumnSizes].into_iter().find(|known| known.number() == number);
+            }
         }
-        self.0 = self.skip(1)?.0.strip_prefix(SYNC_MARKER).filter(|_| has_layout)?;
+        self.0 = self.skip(1)?.0.strip_prefix(SYNC_MARKER)?;
         let (records, mut block) = (self.count()?, Vec::new());
         DeflateDecoder::new(self.bytes()?).take(BLOCK_BYTES_MAX).read_to_end(&mut block).ok()?;
-        Some((records, block))
+        Some((layout?, records, block))
     }
 }

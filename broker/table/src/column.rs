@@ -47,13 +47,9 @@ impl Column {
         self.levels.push(1);
     }
 
-    /// Ends the column after so many rows: adds nulls, or removes the last rows.
-    pub(crate) fn resize(&mut self, rows: usize) {
-        let removed = self.levels.iter().skip(rows).filter(|level| **level == 1).count();
+    /// Adds nulls until the column has so many rows.
+    pub(crate) fn fill_up(&mut self, rows: usize) {
         self.levels.resize(rows, 0);
-        self.numbers.truncate(self.numbers.len() - removed);
-        // A column of numbers has no bytes.
-        self.bytes.truncate(self.numbers.last().map_or(0, |end| *end as usize));
     }
 
     pub(crate) fn rows(&self) -> usize {

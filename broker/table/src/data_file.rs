@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use parquet::basic::{Compression, ZstdLevel};
-use parquet::errors::Result;
+use parquet::errors::{ParquetError, Result};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 use parquet::file::writer::SerializedFileWriter;
@@ -22,6 +22,11 @@ const PAGE_BYTES: usize = 256 << 10;
 const FILE_BYTES_MAX: usize = 64 << 20;
 /// Ends a file of records that compress very well. Each row group stays in memory as a part of the footer.
 const ROW_GROUPS_MAX: usize = 128;
+/// The order of a column's statistics in the footer, in Thrift's compact form.
+const TYPE_ORDER: [u8; 3] = [0x1c, 0, 0];
+const IEEE_754_TOTAL_ORDER: [u8; 3] = [0x2c, 0, 0];
+/// What follows the orders of the columns: the end of the footer, its length, and `PAR1`.
+const TRAILER_BYTES: usize = 9;
 
 /// A Parquet file in memory.
 pub(crate) struct FileBuilder {
@@ -80,7 +85,9 @@ impl FileBuilder {
         if self.columns[0].rows() > 0 {
             self.end_row_group()?;
         }
-        self.file.into_inner()
+        let mut file = self.file.into_inner()?;
+        set_type_order(&mut file, self.columns.len())?;
+        Ok(file)
     }
 
     fn open_bytes(&self) -> usize {
@@ -95,7 +102,7 @@ impl FileBuilder {
             if let Some(index) = ids.iter().position(|stored| stored == id) {
                 column.read(group.get_column_reader(index)?)?;
             }
-            column.resize(rows);
+            column.fill_up(rows);
         }
         Ok(())
     }
@@ -141,6 +148,19 @@ fn read_row_group(group: &dyn RowGroupReader) -> Result<Vec<Map<String, Value>>>
         }
     }
     Ok(rows)
+}
+
+/// The library gives each double a new order, and has no option for that. Polars up to 1.42 and DataFusion 50 then reject the whole
+/// file. The two orders differ in NaN, which JSON does not have, and in the sign of zero, which readers of `TYPE_ORDER` ignore.
+fn set_type_order(file: &mut [u8], columns: usize) -> Result<()> {
+    let footer_end = file.len() - TRAILER_BYTES;
+    for order in file[..footer_end].as_rchunks_mut().1.iter_mut().rev().take(columns) {
+        if ![TYPE_ORDER, IEEE_754_TOTAL_ORDER].contains(order) {
+            return Err(ParquetError::General("its footer does not end with the orders of its columns".to_owned()));
+        }
+        *order = TYPE_ORDER;
+    }
+    Ok(())
 }
 
 fn open(path: &str, content: Bytes) -> Result<SerializedFileReader<Bytes>, TableError> {

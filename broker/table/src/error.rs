@@ -21,17 +21,6 @@ pub enum TableError {
         /// What is wrong.
         cause: String,
     },
-    /// The files of an Iceberg table name each other by absolute URLs.
-    #[error(
-        "the table was written at {stored}, and its store is at {current}; move the store back, or turn iceberg.enable off and on \
-         to build the table again"
-    )]
-    Moved {
-        /// The location in the metadata.
-        stored: String,
-        /// The location from which it was read.
-        current: String,
-    },
     /// The Parquet library has failed.
     #[error("cannot write a data file of the table: {0}")]
     Write(String),

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use levada_model::limits::{ECHO_CHARS_MAX, TABLE_COLUMNS_MAX, TABLE_SCHEMA_BYTES_MAX};
-use levada_model::{ColumnType, TableColumn, TableSchema};
+use levada_model::{ColumnType, TableColumn, TableSchema, json};
 use serde_json::Value;
 
-use crate::json;
+use crate::conversion::{double, scan_object, time};
 
 /// At least the bytes that a property has in a schema beside its name, and those of a schema without properties.
 const PROPERTY_BYTES: usize = 42;
@@ -15,12 +15,23 @@ const LEFT_OUT_MAX: usize = 20;
 /// Collects the members of values.
 #[derive(Default)]
 pub struct Inference {
-    /// By the name in lower case. The type is none while all values were null.
-    members: BTreeMap<String, (String, Option<ColumnType>)>,
+    /// The columns that the topic's table has now.
+    present: TableSchema,
+    /// By the name in lower case.
+    members: BTreeMap<String, Seen>,
     schema_bytes: usize,
     objects: usize,
     others: usize,
     left_out: Vec<String>,
+}
+
+/// The values of one member.
+struct Seen {
+    name: String,
+    /// The narrowest type for them; none while all were null.
+    kind: Option<ColumnType>,
+    /// Whether a double would lose a digit of one.
+    has_long_number: bool,
 }
 
 /// A proposed schema.
@@ -37,49 +48,69 @@ pub struct Inferred {
 }
 
 impl Inference {
+    /// For a table that has these columns. Each keeps its type if that takes the values.
+    pub fn new(present: TableSchema) -> Self {
+        Self { present, ..Self::default() }
+    }
+
     /// Adds the value of a record.
     pub fn add(&mut self, value: &[u8]) {
-        // The members before an error do not count.
-        let Ok(text) = json::text(value).and_then(|text| json::visit_members(text, &mut |_, _| ()).map(|()| text))
-        else {
+        let Ok(object) = scan_object(value, &mut |_| ()) else {
             self.others += 1;
             return;
         };
         self.objects += 1;
-        json::visit_members(text, &mut |name, member| {
-            if let Err(cause) = self.add_member(name, type_of(member))
-                && self.left_out.len() < LEFT_OUT_MAX
-            {
+        for (name, member) in json::members(object) {
+            if let Err(cause) = self.add_member(&name, member) {
                 let line = format!("{:?} has no column: {cause}", format!("{name:.ECHO_CHARS_MAX$}"));
-                self.left_out.extend((!self.left_out.contains(&line)).then_some(line));
+                if self.left_out.len() < LEFT_OUT_MAX && !self.left_out.contains(&line) {
+                    self.left_out.push(line);
+                }
             }
-        })
-        .expect("it was checked");
+        }
     }
 
     /// The schema for all values.
     pub fn finish(self) -> Inferred {
-        let columns =
-            self.members.into_values().map(|(name, kind)| TableColumn { name, kind: kind.unwrap_or(ColumnType::Json) });
+        let columns = self.members.into_values().map(|seen| seen.into_column(&self.present));
         let schema = TableSchema::new(columns.collect()).expect("the names and their number were checked");
         Inferred { schema, objects: self.objects, others: self.others, left_out: self.left_out }
     }
 
-    fn add_member(&mut self, name: &str, kind: Option<ColumnType>) -> Result<(), &'static str> {
+    fn add_member(&mut self, name: &str, member: &str) -> Result<(), &'static str> {
         let lowercase = name.to_lowercase();
-        if let Some((first, known)) = self.members.get_mut(&lowercase) {
-            // The writer also gives this member to that column.
-            *known = known.zip(kind).map(widen).or(*known).or(kind);
-            return if first == name { Ok(()) } else { Err("another name differs from it only in case") };
+        if !self.members.contains_key(&lowercase) {
+            self.present
+                .check_name(name)
+                .map_err(|_| "its name is empty, or is reserved for the broker or for Iceberg")?;
+            let bytes = self.schema_bytes + Value::from(name).to_string().len() + PROPERTY_BYTES;
+            if self.members.len() == TABLE_COLUMNS_MAX || bytes + PROPERTY_BYTES > TABLE_SCHEMA_BYTES_MAX {
+                return Err("the schema is full");
+            }
+            self.schema_bytes = bytes;
         }
-        TableSchema::check_name(name).map_err(|_| "a name must not be empty or begin with \"record_\"")?;
-        let bytes = self.schema_bytes + Value::from(name).to_string().len() + PROPERTY_BYTES;
-        if self.members.len() == TABLE_COLUMNS_MAX || bytes + PROPERTY_BYTES > TABLE_SCHEMA_BYTES_MAX {
-            return Err("the schema is full");
+        let new = Seen { name: name.to_owned(), kind: None, has_long_number: false };
+        let seen = self.members.entry(lowercase).or_insert(new);
+        // The writer also gives a member in another case to this column.
+        seen.kind = seen.kind.into_iter().chain(type_of(member)).reduce(ColumnType::widen);
+        seen.has_long_number |= double(member).is_ok_and(|(_, is_exact)| !is_exact);
+        if seen.name == name { Ok(()) } else { Err("another name differs from it only in case") }
+    }
+}
+
+impl Seen {
+    fn into_column(self, present: &TableSchema) -> TableColumn {
+        if let Some(column) = present.column(&self.name)
+            && self.kind.is_none_or(|kind| column.kind.widen(kind) == column.kind)
+        {
+            return column.clone();
         }
-        self.schema_bytes = bytes;
-        self.members.insert(lowercase, (name.to_owned(), kind));
-        Ok(())
+        let kind = match self.kind {
+            // Iceberg cannot widen an integer to a double, and the next price may have a fraction.
+            Some(ColumnType::Integer) if !is_id(&self.name) && !self.has_long_number => ColumnType::Number,
+            kind => kind.unwrap_or(ColumnType::Json),
+        };
+        TableColumn { name: self.name, kind }
     }
 }
 
@@ -89,23 +120,23 @@ fn type_of(member: &str) -> Option<ColumnType> {
         ("null", _) => return None,
         ("true" | "false", _) => ColumnType::Boolean,
         // A date without a time of day stays text.
-        (_, Some(text)) if text.contains(':') && json::time(member).is_some() => ColumnType::DateTime,
+        (_, Some(text)) if text.contains(':') && time(&text).is_ok() => ColumnType::DateTime,
         (_, Some(_)) => ColumnType::String,
         // `1.0` is a sign that other values have fractions.
         _ if member.parse::<i64>().is_ok() => ColumnType::Integer,
-        _ if json::double(member).is_some() => ColumnType::Number,
+        _ if double(member).is_ok() => ColumnType::Number,
         _ => ColumnType::Json,
     })
 }
 
-/// The type that takes the values of both.
-fn widen(types: (ColumnType, ColumnType)) -> ColumnType {
-    match types {
-        (first, second) if first == second => first,
-        (ColumnType::Integer | ColumnType::Number, ColumnType::Integer | ColumnType::Number) => ColumnType::Number,
-        (ColumnType::DateTime | ColumnType::String, ColumnType::DateTime | ColumnType::String) => ColumnType::String,
-        _ => ColumnType::Json,
-    }
+/// Whether "id" is a word of the name, as in `ID`, `order_id`, `id_order`, `orderId` and `OrderID`, and not in `paid`.
+fn is_id(name: &str) -> bool {
+    let mut words = name.split(|char: char| !char.is_alphabetic());
+    words.any(|word| {
+        let before = word.strip_suffix("ID").filter(|before| before.ends_with(char::is_lowercase));
+        let after = word.strip_prefix("id").filter(|after| after.starts_with(char::is_uppercase));
+        word.eq_ignore_ascii_case("id") || word.ends_with("Id") || before.or(after).is_some()
+    })
 }
 
 #[cfg(test)]
@@ -121,13 +152,14 @@ mod tests {
     }
 
     #[test]
-    fn a_column_gets_the_narrowest_type_for_all_its_values() {
+    fn a_column_gets_a_type_for_all_its_values() {
         for (first, second, kind) in [
-            ("1", "null", ColumnType::Integer),
+            ("1", "null", ColumnType::Number),
+            ("1", "9007199254740993", ColumnType::Integer),
             ("1", "2.0", ColumnType::Number),
             ("null", "99999999999999999999", ColumnType::Number),
             ("true", "false", ColumnType::Boolean),
-            (r#""2026-01-01T00:00:05Z""#, r#""2026-01-01 00:00""#, ColumnType::DateTime),
+            (r#""2026-01-01T00:00:05Z""#, r#""9999-12-31 23:59""#, ColumnType::DateTime),
             (r#""2026-01-01T00:00:05Z""#, r#""2026-01-01""#, ColumnType::String),
             ("1", r#""1""#, ColumnType::Json),
             ("[]", "{}", ColumnType::Json),
@@ -139,10 +171,31 @@ mod tests {
     }
 
     #[test]
+    fn only_ids_are_integers() {
+        let ids = ["id", "ID", "_id", "order_id", "ORDER-ID", "id_order", "orderId", "OrderID", "idOrder", "id2"];
+        let others = ["paid", "PAID", "bid", "idle", "width", "price"];
+        for (names, kind) in [(&ids[..], ColumnType::Integer), (&others, ColumnType::Number)] {
+            for name in names {
+                assert_eq!(infer(&[&json!({ *name: 20 }).to_string()]).schema.columns()[0].kind, kind, "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_column_of_the_table_keeps_its_name_and_type_while_its_values_fit() {
+        let (integer, number) = (json!({"type": "integer"}), json!({"type": "number"}));
+        let mut properties = json!({"N": integer, "id": number, "empty": integer, "_pos": integer, "price": integer});
+        let mut inference = Inference::new(TableSchema::parse(&json!({ "properties": properties })).expect("valid"));
+        inference.add(br#"{"n":1,"id":2,"empty":null,"_pos":3,"price":4.5}"#);
+        properties["price"] = number;
+        assert_eq!(inference.finish().schema.to_json()["properties"], properties);
+    }
+
+    #[test]
     fn odd_values_and_names_are_reported_and_leave_a_valid_schema() {
-        let inferred = infer(&[r#"{"a":1,"A":2,"record_id":3}"#, r#"{"A":2}"#, r#"{"cut":1,"#, "[1]"]);
-        assert_eq!(inferred.schema.to_json()["properties"], json!({"a": {"type": "integer"}}));
-        assert_eq!((inferred.objects, inferred.others, inferred.left_out.len()), (2, 2, 2));
+        let inferred = infer(&[r#"{"a":1,"A":2,"record_id":3,"_deleted":true}"#, r#"{"A":2}"#, r#"{"cut":1,"#, "[1]"]);
+        assert_eq!(inferred.schema.to_json()["properties"], json!({"a": {"type": "number"}}));
+        assert_eq!((inferred.objects, inferred.others, inferred.left_out.len()), (2, 2, 3));
 
         for width in [1, 200] {
             let members: Vec<_> = (0..1_100).map(|index| format!(r#""{index:<width$}":"2026-01-01T00:00Z""#)).collect();

@@ -6,10 +6,10 @@
 
 mod avro;
 mod column;
+mod conversion;
 mod data_file;
 mod error;
 mod inference;
-mod json;
 mod manifest;
 mod metadata;
 mod paths;
@@ -17,6 +17,7 @@ mod schema;
 mod table;
 mod writer;
 
+pub use avro::Layout;
 pub use data_file::read_rows;
 pub use error::TableError;
 pub use inference::{Inference, Inferred};

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use crate::TableError;
-use crate::avro::{Decoder, Encoder};
+use crate::avro::{Decoder, Encoder, Layout};
 use crate::paths::{FileKind, path_of};
 use crate::schema::{ERROR_ID, OFFSET_ID, PARTITION_ID, Schema, TIMESTAMP_ID};
 
@@ -82,7 +82,7 @@ impl Entry {
         self.status != Status::Deleted
     }
 
-    fn write(&self, location: &str, out: &mut Encoder) {
+    fn write(&self, location: &str, layout: Layout, out: &mut Encoder) {
         let FileStats { rows, bad_rows, lower, upper } = self.stats;
         out.long(self.status as i64).some().long(self.snapshot.id);
         out.some().long(self.snapshot.sequence).some().long(self.snapshot.sequence);
@@ -92,6 +92,9 @@ impl Entry {
             .count(rows)
             .count(self.bytes);
         // A map is its length, its keys and values, and a zero.
+        if layout == Layout::ColumnSizes {
+            out.some().long(0);
+        }
         for count in [rows, rows - bad_rows] {
             out.some().count(1).long(ERROR_ID.into()).count(count).long(0);
         }
@@ -104,12 +107,15 @@ impl Entry {
         }
     }
 
-    fn read(input: &mut Decoder<'_>) -> Option<Self> {
+    fn read(input: &mut Decoder<'_>, layout: Layout) -> Option<Self> {
         let status = *[Status::Existing, Status::Added, Status::Deleted].get(usize::try_from(input.long()?).ok()?)?;
         let snapshot = SnapshotRef { id: input.skip(1)?.long()?, sequence: input.skip(1)?.long()? };
         let path = path_of(input.skip(3)?.text()?);
         input.text()?;
         let (rows, bytes) = (input.count()?, input.count()?);
+        if layout == Layout::ColumnSizes {
+            input.skip(2)?;
+        }
         let bad_rows = read_count(input)?.checked_sub(read_count(input)?)?;
         let stats = FileStats { rows, bad_rows, lower: read_bounds(input)?, upper: read_bounds(input)? };
         Some(Self { status, snapshot, path, bytes, stats })
@@ -129,7 +135,7 @@ impl Manifest {
         }
     }
 
-    fn read(input: &mut Decoder<'_>) -> Option<Self> {
+    fn read(input: &mut Decoder<'_>, _: Layout) -> Option<Self> {
         let (path, bytes, sequence) = (path_of(input.text()?), input.count()?, input.skip(2)?.long()?);
         let snapshot = SnapshotRef { id: input.skip(1)?.long()?, sequence };
         input.skip(6)?;
@@ -157,9 +163,9 @@ impl Totals {
     }
 }
 
-pub(crate) fn write_manifest(location: &str, schema: &Schema, entries: &[Entry]) -> Vec<u8> {
+pub(crate) fn write_manifest(location: &str, schema: &Schema, layout: Layout, entries: &[Entry]) -> Vec<u8> {
     let mut out = Encoder::default();
-    entries.iter().for_each(|entry| entry.write(location, &mut out));
+    entries.iter().for_each(|entry| entry.write(location, layout, &mut out));
     let header = [
         ("schema", &*serde_json::to_string(schema).expect("a schema has a JSON form")),
         ("schema-id", &schema.schema_id.to_string()),
@@ -168,7 +174,7 @@ pub(crate) fn write_manifest(location: &str, schema: &Schema, entries: &[Entry])
         ("format-version", "2"),
         ("content", "data"),
     ];
-    out.into_file(entries.len(), include_str!("manifest/entry.avsc"), &header)
+    out.into_file(entries.len(), layout, &entry_schema(layout), &header)
 }
 
 pub(crate) fn read_manifest(path: &str, content: &[u8]) -> Result<Vec<Entry>, TableError> {
@@ -184,13 +190,23 @@ pub(crate) fn write_list(location: &str, snapshot: SnapshotRef, manifests: &[Arc
         ("sequence-number", &snapshot.sequence.to_string()),
         ("format-version", "2"),
     ];
-    out.into_file(manifests.len(), include_str!("manifest/list.avsc"), &header)
+    out.into_file(manifests.len(), Layout::First, include_str!("manifest/list.avsc"), &header)
 }
 
 /// The manifests, without their entries.
 pub(crate) fn read_list(path: &str, content: &[u8]) -> Result<Vec<Manifest>, TableError> {
     FileKind::ManifestList.check(path, content)?;
     Decoder::read_file(content, Manifest::read).ok_or_else(|| unknown_layout(path))
+}
+
+fn entry_schema(layout: Layout) -> String {
+    let mut schema = include_str!("manifest/entry.avsc").to_owned();
+    if layout == Layout::First {
+        let [start, end] = [r#"{"name": "column_sizes""#, r#"{"name": "value_counts""#]
+            .map(|field| schema.find(field).expect("the schema has this field"));
+        schema.replace_range(start..end, "");
+    }
+    schema
 }
 
 /// The value of a map with one key.

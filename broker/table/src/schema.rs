@@ -89,9 +89,10 @@ impl Field {
         self.doc.as_deref() == Some(JSON_DOC)
     }
 
+    /// JSON text takes each value, so such a column stays. Earlier releases gave it to more forms of a schema, such as `$ref`.
     fn is_for(&self, column: &TableColumn) -> bool {
-        let is_json = column.kind == ColumnType::Json;
-        self.name == column.name && self.kind == FieldType::of(column.kind) && self.is_json() == is_json
+        let has_its_type = column.kind != ColumnType::Json && self.kind == FieldType::of(column.kind);
+        self.name == column.name && (self.is_json() || has_its_type)
     }
 
     fn to_parquet(&self) -> Result<TypePtr> {

@@ -15,7 +15,7 @@ use crate::data_file::FileBuilder;
 use crate::manifest::{self, Entry, FileStats, Manifest, SnapshotRef, Status, Totals};
 use crate::metadata::{Metadata, Snapshot};
 use crate::paths::{FileKind, path_of};
-use crate::{DataWriter, Files, TableError};
+use crate::{DataWriter, Files, Layout, TableError};
 
 /// A file below this size is small. Ten of them make at most a full file.
 const SMALL_FILE_BYTES: u64 = 6 << 20;
@@ -30,8 +30,10 @@ pub struct Table {
     metadata: Arc<Metadata>,
     /// Of the current snapshot.
     manifests: Vec<Arc<Manifest>>,
-    /// False for a new table or a new schema.
+    /// False for a new table, a new schema, or a new location.
     is_committed: bool,
+    /// Whether its files name each other by URLs of another location.
+    has_moved: bool,
 }
 
 /// What a commit does.
@@ -47,6 +49,10 @@ pub struct Change {
     pub expired_before: Option<Timestamp>,
     /// Those of [`Table::files_to_merge`]. If one is absent, there is no merge.
     pub small_files: Files,
+    /// The paths of data files that are missing or damaged. They leave the table, and so do all earlier snapshots.
+    pub lost_files: Option<Vec<String>>,
+    /// That of the new manifests.
+    pub layout: Layout,
 }
 
 /// The files of a commit. It takes effect when all are stored and `metadata_path` is published.
@@ -68,24 +74,24 @@ struct Draft<'a> {
     metadata: Metadata,
     manifests: Vec<Arc<Manifest>>,
     files: Vec<(String, Bytes)>,
+    layout: Layout,
     stem: &'a mut dyn FnMut() -> String,
 }
 
 impl Table {
     /// A table without a commit. The location has no slash at its end.
     pub fn new(location: &str, uuid: Uuid) -> Self {
-        Self { metadata: Metadata::new(location, uuid).into(), manifests: Vec::new(), is_committed: false }
+        let metadata = Metadata::new(location, uuid).into();
+        Self { metadata, manifests: Vec::new(), is_committed: false, has_moved: false }
     }
 
-    /// The table that a metadata file describes.
+    /// The table that a metadata file describes. If it was written at another location, it needs a commit.
     ///
     /// # Errors
     /// [`TableError::Missing`] names the files that it needs next: the metadata, the manifest list, and then the manifests.
     pub fn open(location: &str, metadata_path: &str, files: &Files) -> Result<Self, TableError> {
-        let metadata = Metadata::read(metadata_path, get(files, metadata_path)?)?;
-        if metadata.location != location {
-            return Err(TableError::Moved { stored: metadata.location, current: location.to_owned() });
-        }
+        let mut metadata = Metadata::read(metadata_path, get(files, metadata_path)?)?;
+        let has_moved = std::mem::replace(&mut metadata.location, location.to_owned()) != location;
         let listed = match metadata.snapshots.last().map(|current| path_of(&current.manifest_list)) {
             Some(path) => manifest::read_list(&path, get(files, &path)?)?,
             None => Vec::new(),
@@ -100,10 +106,19 @@ impl Table {
             let entries = manifest::read_manifest(&listed.path, &files[&listed.path])?;
             manifests.push(Arc::new(Manifest { entries, ..listed }));
         }
-        Ok(Self { metadata: metadata.into(), manifests, is_committed: true })
+        Ok(Self { metadata: metadata.into(), manifests, is_committed: !has_moved, has_moved })
     }
 
-    /// Sets the columns of later writers and of the next commit. A column with a new type is a new column.
+    /// The location at which a metadata file was written.
+    ///
+    /// # Errors
+    /// If the file is damaged.
+    pub fn location_in(metadata_path: &str, content: &[u8]) -> Result<String, TableError> {
+        Ok(Metadata::read(metadata_path, content)?.location)
+    }
+
+    /// Sets the columns of later writers and of the next commit. A column with a new type is a new column, unless it has
+    /// JSON text.
     pub fn set_schema(&mut self, schema: &TableSchema) {
         let mut last_id = self.metadata.last_column_id;
         if let Some(next) = self.metadata.schema().next(schema.columns(), &mut last_id) {
@@ -129,21 +144,24 @@ impl Table {
         Totals::of(&mut small_files(&self.manifests).iter()).bytes
     }
 
-    /// Whether the table is new, has a new schema, or has expired files.
+    /// Whether the table is new, has a new schema or location, or has expired files.
     pub fn needs_commit(&self, expired_before: Option<Timestamp>) -> bool {
         !self.is_committed || live_files(&self.manifests).any(|file| is_expired(file, expired_before))
     }
 
-    /// Builds one commit with up to three snapshots: `delete` for expired files, `replace` for a merge, and `append`. Each call of
+    /// Builds one commit. Its usual snapshots are `delete` for expired files, `replace` for a merge, and `append`. Each call of
     /// `stem` returns the start of a file name that was never used.
     ///
     /// # Errors
     /// Only if the Parquet library fails.
     pub fn commit(&self, change: Change, stem: &mut dyn FnMut() -> String) -> Result<Commit, TableError> {
-        let mut draft =
-            Draft { metadata: (*self.metadata).clone(), manifests: self.manifests.clone(), files: Vec::new(), stem };
+        let (metadata, manifests) = ((*self.metadata).clone(), self.manifests.clone());
+        let mut draft = Draft { metadata, manifests, files: Vec::new(), layout: change.layout, stem };
         // Engines reject a history whose time goes back, and the clocks of nodes differ.
         draft.metadata.last_updated_ms = change.now.0.max(self.metadata.last_updated_ms);
+        if self.has_moved || change.lost_files.is_some() {
+            draft.restart_history(&change.lost_files.unwrap_or_default());
+        }
         // Expiry is first: in a merged file, expired rows would stay as long as its newest row.
         if live_files(&draft.manifests).any(|file| is_expired(file, change.expired_before)) {
             draft.add_snapshot("delete", &|file| is_expired(file, change.expired_before), None);
@@ -160,7 +178,8 @@ impl Table {
         }
         draft.metadata.expire();
         let metadata_path = draft.add_file(FileKind::Metadata, draft.metadata.write());
-        let table = Self { metadata: draft.metadata.into(), manifests: draft.manifests, is_committed: true };
+        let table =
+            Self { metadata: draft.metadata.into(), manifests: draft.manifests, is_committed: true, has_moved: false };
         Ok(Commit { table, files: draft.files, metadata_path, data_bytes, merge_error })
     }
 
@@ -181,6 +200,22 @@ impl Table {
 }
 
 impl Draft<'_> {
+    /// Replaces all snapshots by one with new manifests, so that nothing names an earlier location or a lost file.
+    fn restart_history(&mut self, lost: &[String]) {
+        let entries: Vec<_> = live_files(&self.manifests).cloned().collect();
+        let Some(first) = entries.first() else {
+            self.manifests.clear();
+            return self.metadata.snapshots.clear();
+        };
+        let operation = if entries.iter().any(|file| lost.contains(&file.path)) { "delete" } else { "replace" };
+        // No snapshot keeps a manifest with added files.
+        let added = entries.iter().map(|file| Entry { status: Status::Added, ..file.clone() }).collect();
+        self.manifests =
+            vec![Manifest { path: String::new(), bytes: 0, snapshot: first.snapshot, entries: added }.into()];
+        self.add_snapshot(operation, &|file| lost.contains(&file.path), None);
+        self.metadata.snapshots.drain(..self.metadata.snapshots.len() - 1);
+    }
+
     fn merge(&mut self, contents: &Files) -> Result<(), TableError> {
         let small = small_files(&self.manifests);
         if small.is_empty() || small.iter().any(|file| !contents.contains_key(&file.path)) {
@@ -195,7 +230,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Adds a snapshot that removes or adds at least one file. Returns its summary.
+    /// Adds a snapshot, and returns its summary.
     fn add_snapshot(
         &mut self,
         operation: &str,
@@ -225,7 +260,9 @@ impl Draft<'_> {
         ] {
             summarize(&mut summary, names, Totals::of(&mut open.iter().filter(|entry| entry.status == status)));
         }
-        self.add_manifest(snapshot, open);
+        if !open.is_empty() {
+            self.add_manifest(snapshot, open);
+        }
         let totals = Totals::of(&mut live_files(&self.manifests));
         summarize(&mut summary, ["total-data-files", "total-records", "total-files-size"], totals);
         for name in ["total-delete-files", "total-position-deletes", "total-equality-deletes"] {
@@ -250,8 +287,9 @@ impl Draft<'_> {
     fn rewrite_manifests(&mut self, snapshot: SnapshotRef, is_removed: &dyn Fn(&Entry) -> bool) -> Vec<Entry> {
         let (mut open, mut large) = (Vec::new(), Vec::new());
         for manifest in std::mem::take(&mut self.manifests) {
-            // Each other manifest has an added or a deleted file.
-            if manifest.entries.iter().all(|entry| entry.status == Status::Existing && !is_removed(entry)) {
+            if manifest.entries.len() >= MANIFEST_FILES
+                && manifest.entries.iter().all(|entry| entry.status == Status::Existing && !is_removed(entry))
+            {
                 self.manifests.push(manifest);
                 continue;
             }
@@ -273,7 +311,7 @@ impl Draft<'_> {
     }
 
     fn add_manifest(&mut self, snapshot: SnapshotRef, entries: Vec<Entry>) {
-        let content = manifest::write_manifest(&self.metadata.location, self.metadata.schema(), &entries);
+        let content = manifest::write_manifest(&self.metadata.location, self.metadata.schema(), self.layout, &entries);
         let bytes = content.len() as u64;
         let path = self.add_file(FileKind::Manifest, content);
         self.manifests.push(Arc::new(Manifest { path, bytes, snapshot, entries }));

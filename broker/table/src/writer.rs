@@ -2,20 +2,23 @@
 
 use std::collections::HashMap;
 use std::io::Write as _;
-use std::ops::Range;
 
 use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
+use levada_model::json::{self, Choice};
 use levada_model::limits::ECHO_CHARS_MAX;
 use levada_model::{Header, LeaderEpoch, Offset, PartitionIndex, Record, Timestamp, give_way};
 
+use crate::TableError;
 use crate::column::{Cell, Column};
+use crate::conversion::{push_member, scan_object};
 use crate::data_file::FileBuilder;
 use crate::manifest::FileStats;
-use crate::schema::{Field, FieldType, RECORD_COLUMNS, Schema};
-use crate::{TableError, json};
+use crate::schema::{Field, RECORD_COLUMNS, Schema};
 
 const RECENT_NAMES: usize = 64;
+/// Most members that one `record_error` names.
+const ERRORS_MAX: usize = 5;
 
 /// Where a record is in its topic.
 #[derive(Clone, Copy, Debug)]
@@ -42,15 +45,14 @@ pub struct DataWriter {
 struct Properties {
     fields: Vec<Field>,
     names: Names,
-    /// For each field, the place of its member in the current value. It is empty if there is none.
-    members: Vec<Range<usize>>,
 }
 
-/// Finds the field for a member's name, in any case of its ASCII letters.
+/// Finds the field for a member's name, in any case.
 struct Names {
     by_lowercase: HashMap<String, usize>,
     /// The last name at each position of an object, with its field. Most records have the order of the one before.
     recent: Vec<(String, Option<usize>)>,
+    /// No longer name has a field.
     longest_bytes: usize,
 }
 
@@ -72,12 +74,8 @@ impl DataWriter {
             Some(value) if !others.is_empty() => self.properties.fill(value, others),
             _ => Ok(false),
         };
-        if record.value.is_none() || filled.is_err() {
-            for column in others {
-                column.resize(row);
-                column.push(Cell::Null);
-            }
-        }
+        // The columns of a value that is no JSON object, and of a tombstone, are null.
+        others.iter_mut().for_each(|column| column.fill_up(row + 1));
         let partition = i64::from(place.partition.0);
         let (offset, timestamp) = (place.offset.0.cast_signed(), place.timestamp.0.saturating_mul(1_000));
         let cells = [
@@ -114,43 +112,58 @@ impl DataWriter {
 
 impl Properties {
     fn new(fields: &[Field]) -> Self {
-        let by_lowercase =
-            fields.iter().zip(0..).map(|(field, index)| (field.name.to_ascii_lowercase(), index)).collect();
-        let longest_bytes = fields.iter().map(|field| field.name.len()).max().unwrap_or(0);
+        let by_lowercase = fields.iter().zip(0..).map(|(field, index)| (lowercase(&field.name), index)).collect();
+        let longest_chars = fields.iter().map(|field| lowercase(&field.name).chars().count()).max().unwrap_or(0);
+        let longest_bytes = longest_chars * char::MAX.len_utf8();
         let names = Names { by_lowercase, recent: vec![(String::new(), None); RECENT_NAMES], longest_bytes };
-        Self { fields: fields.to_vec(), names, members: vec![0..0; fields.len()] }
+        Self { fields: fields.to_vec(), names }
     }
 
-    /// Adds a cell to each column, and returns whether they have all of the value. After an error only some have their cell.
+    /// Adds a cell to each column, unless the value is no JSON object. Returns whether they have all of the value, or what does not
+    /// fit.
     fn fill(&mut self, value: &[u8], columns: &mut [Column]) -> Result<bool, String> {
-        let (text, mut is_whole, mut position) = (json::text(value)?, true, 0);
-        self.members.fill(0..0);
-        json::visit_members(text, &mut |name, member| {
+        let mut members = vec![Choice::Missing; self.fields.len()];
+        let (mut is_whole, mut position) = (true, 0);
+        scan_object(value, &mut |member| {
             position += 1;
-            let Some(index) = self.names.find(name, position) else {
+            let name = member.name();
+            let Some(index) = self.names.find(&name, position) else {
                 is_whole = false;
                 return;
             };
-            let is_first = self.members[index].is_empty();
-            is_whole &= is_first;
-            // Of several members, the last one with the exact name counts.
-            if is_first || self.fields[index].name == name {
-                let start = member.as_ptr().addr() - text.as_ptr().addr();
-                self.members[index] = start..start + member.len();
+            is_whole &= matches!(members[index], Choice::Missing);
+            if self.fields[index].name == name {
+                members[index] = Choice::Exact(member.value);
+            } else {
+                members[index].offer_similar(name, member.value);
             }
         })?;
         // A row of nulls would look like a tombstone.
-        let mut has_cell = false;
-        for ((field, member), column) in self.fields.iter().zip(&self.members).zip(columns) {
-            match &text[member.clone()] {
-                "" | "null" => column.push(Cell::Null),
-                member => {
-                    is_whole &= push_member(field, member, column).ok_or_else(|| wrong_type(field, member))?;
+        let (mut has_cell, mut errors) = (false, Vec::new());
+        for ((field, choice), column) in self.fields.iter().zip(&members).zip(columns) {
+            let name = &field.name;
+            match choice.get() {
+                Ok(None | Some(&"null")) => column.push(Cell::Null),
+                Ok(Some(member)) => {
                     has_cell = true;
+                    match push_member(field, member, column) {
+                        Ok(is_exact) => is_whole &= is_exact,
+                        Err(cause) => errors.push(format!(
+                            "invalid value {member:.ECHO_CHARS_MAX$} for {name:.ECHO_CHARS_MAX$}: {cause}"
+                        )),
+                    }
+                }
+                Err(cause) => {
+                    column.push(Cell::Null);
+                    errors.push(format!("no value for {name:.ECHO_CHARS_MAX$}: {cause}"));
                 }
             }
         }
-        Ok(is_whole && has_cell)
+        match errors.len() {
+            0 => Ok(is_whole && has_cell),
+            ..=ERRORS_MAX => Err(errors.join("; ")),
+            all => Err(format!("{}; and {} more", errors[..ERRORS_MAX].join("; "), all - ERRORS_MAX)),
+        }
     }
 }
 
@@ -159,43 +172,18 @@ impl Names {
         if name.len() > self.longest_bytes {
             return None;
         }
-        let (lowercase, index) = &mut self.recent[position % RECENT_NAMES];
-        if !lowercase.eq_ignore_ascii_case(name) {
-            name.clone_into(lowercase);
-            lowercase.make_ascii_lowercase();
-            *index = self.by_lowercase.get(lowercase).copied();
+        let (recent, index) = &mut self.recent[position % RECENT_NAMES];
+        if recent != name {
+            name.clone_into(recent);
+            *index = self.by_lowercase.get(&lowercase(name)).copied();
         }
         *index
     }
 }
 
-/// Returns whether the cell is exact, or none for a wrong type.
-fn push_member(field: &Field, member: &str, column: &mut Column) -> Option<bool> {
-    let text;
-    let (cell, is_exact) = match field.kind {
-        FieldType::String if field.is_json() => (Cell::Bytes(member.as_bytes()), true),
-        FieldType::String | FieldType::Binary => {
-            text = json::string(member)?;
-            (Cell::Bytes(text.as_bytes()), true)
-        }
-        FieldType::Boolean => (Cell::Boolean(member.parse().ok()?), true),
-        FieldType::Int | FieldType::Long => (Cell::Integer(json::integer(member)?), true),
-        FieldType::Double => json::double(member).map(|(value, is_exact)| (Cell::Double(value), is_exact))?,
-        FieldType::Timestamptz => json::time(member).map(|(us, is_exact)| (Cell::Integer(us), is_exact))?,
-    };
-    column.push(cell);
-    Some(is_exact)
-}
-
-fn wrong_type(field: &Field, member: &str) -> String {
-    let expected = match field.kind {
-        FieldType::String | FieldType::Binary => "a string of valid Unicode",
-        FieldType::Boolean => "true or false",
-        FieldType::Int | FieldType::Long => "an integer of 64 bits",
-        FieldType::Double => "a number that fits a double",
-        FieldType::Timestamptz => "a date like 2026-01-31T12:00:00Z, or milliseconds since 1970",
-    };
-    format!("invalid value {member:.ECHO_CHARS_MAX$} for {:.ECHO_CHARS_MAX$}: expected {expected}", field.name)
+/// Letter by letter, as SQL compares names.
+fn lowercase(name: &str) -> String {
+    if name.is_ascii() { name.to_ascii_lowercase() } else { name.chars().flat_map(char::to_lowercase).collect() }
 }
 
 /// As in the HTTP API: `[["name", "text"], ["name", null], ["name", {"base64": "/w=="}]]`. Null without headers.
@@ -206,11 +194,12 @@ fn write_headers<'a>(headers: &[Header], out: &'a mut Vec<u8>) -> Cell<'a> {
     out.clear();
     for header in headers {
         out.extend_from_slice(if out.is_empty() { b"[[" } else { b"],[" });
-        write_string(Some(&header.name), out);
+        json::write_string(&header.name, out);
         out.push(b',');
-        match header.value.as_deref().map(|bytes| str::from_utf8(bytes).map_err(|_| bytes)).transpose() {
-            Ok(text) => write_string(text, out),
-            Err(bytes) => {
+        match header.value.as_deref().map(|bytes| str::from_utf8(bytes).map_err(|_| bytes)) {
+            None => out.extend_from_slice(b"null"),
+            Some(Ok(text)) => json::write_string(text, out),
+            Some(Err(bytes)) => {
                 write!(out, r#"{{"base64":"{}"}}"#, Base64Display::new(bytes, &BASE64_STANDARD))
                     .expect("it writes to memory");
             }
@@ -218,8 +207,4 @@ fn write_headers<'a>(headers: &[Header], out: &'a mut Vec<u8>) -> Cell<'a> {
     }
     out.extend_from_slice(b"]]");
     Cell::Bytes(out)
-}
-
-fn write_string(text: Option<&str>, out: &mut Vec<u8>) {
-    serde_json::to_writer(out, &text).expect("it writes to memory");
 }

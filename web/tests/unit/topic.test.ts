@@ -51,6 +51,11 @@ test.each([
   ['remote.storage.enable', 'false', 'true', false],
   ['iceberg.enable', 'true', 'false', true],
   ['iceberg.retention.ms', '-1', '1000', true],
+  ['iceberg.schema', '{}', '{"properties":{"a":{}}}', false],
+  ['iceberg.schema', '{"properties":{"a":{}}}', '{"properties":{"a":{},"b":{}}}', false],
+  ['iceberg.schema', '{"properties":{"a":{},"b":{}}}', '{"properties":{"a":{}}}', true],
+  ['iceberg.schema', '{"$ref":"#/$defs/Order"}', '{}', true],
+  ['iceberg.schema', '{"properties":{"a":{}}}', '{', false],
 ])('a change of %s from %s to %s can lose records: %s', (name, before, after, loses) => {
   expect(describeLoss(name, before, after) !== undefined).toBe(loses);
 });

@@ -8,10 +8,11 @@ use futures_util::future::BoxFuture;
 use levada_metadata::{Image, TopicImage};
 use levada_model::{Operation, Principal, Resource, TopicId, TopicName};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
-use levada_table::{Files, Table, TableError};
+use levada_store::StoreError;
+use levada_table::{Table, TableError};
 use levada_threads::{CpuWork, boxed, run_cpu_work};
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::Tables;
 use super::error::CatalogError;
@@ -21,7 +22,7 @@ use crate::ArchiveService;
 
 /// How long a description waits for the node of a task.
 const ERROR_WAIT: Duration = Duration::from_secs(1);
-/// How long the catalog waits for the first commit of a table.
+/// How long the catalog waits for the first commit of a table, also at a new location.
 const FIRST_COMMIT_WAIT: Duration = Duration::from_secs(5);
 
 /// The state of a table after its last commit.
@@ -33,7 +34,7 @@ pub struct TableStatus {
     pub rows: u64,
     /// Those of them with a `record_error`.
     pub bad_rows: u64,
-    /// The offsets that were truncated or damaged before the table read them.
+    /// The offsets that were truncated or damaged before the table read them, and the rows that a restore gave up.
     pub skipped: u64,
     /// The offsets between its positions and the last stable offsets.
     pub lag: u64,
@@ -119,27 +120,21 @@ impl ArchiveService {
     #[boxed]
     pub async fn load_table(&self, who: &Principal, name: &TopicName) -> Result<LoadedTable, CatalogError> {
         let (engine, id) = (&self.tables.engine, self.find_table(who, name).await?);
-        let committed = engine.wait_for_image(|image| image.table(id).is_none_or(|row| row.commit.is_some()));
-        // The image says whether the wait was enough.
-        let _ = timeout(FIRST_COMMIT_WAIT, committed).await;
-        let image = engine.image();
-        let topic = topic_with_table(&image, name).filter(|topic| topic.id == id);
-        let topic = topic.ok_or_else(|| CatalogError::NotFound(name.clone()))?;
-        let Some((folder, path)) = self.tables.metadata_file(&image, id) else {
-            let cause = self.tables.ask_error(&image, topic).await;
-            let cause = cause.unwrap_or_else(|| "its first commit is running; try again".to_owned());
-            return Err(CatalogError::NotReady { topic: name.clone(), cause });
-        };
-        let key = folder.key(&path);
-        let metadata = folder.store.get(&key).await?;
-        let (location, files) = (folder.location(), Files::from([(path.clone(), metadata.clone())]));
-        // It checks the metadata before it asks for more files.
-        match run_cpu_work(CpuWork::Parse, metadata.len(), move || Table::open(&location, &path, &files).err()).await {
-            None | Some(TableError::Missing(_)) => {
-                Ok(LoadedTable { metadata_location: folder.store.url_of(&key), metadata })
+        let deadline = Instant::now() + FIRST_COMMIT_WAIT;
+        loop {
+            let image = engine.image();
+            let topic = topic_with_table(&image, name).filter(|topic| topic.id == id);
+            let topic = topic.ok_or_else(|| CatalogError::NotFound(name.clone()))?;
+            if let Some(table) = self.tables.load(&image, id).await? {
+                return Ok(table);
             }
-            Some(TableError::Damaged { cause, .. }) => Err(folder.store.damaged(&key, cause).into()),
-            Some(error) => Err(CatalogError::Moved(error)),
+            let changed = engine.wait_for_image(|newer| newer.table(id) != image.table(id));
+            // The wait also ends when the metadata are closed.
+            if timeout_at(deadline, changed).await.is_err() || engine.image().table(id) == image.table(id) {
+                let cause = self.tables.ask_error(&image, topic).await;
+                let cause = cause.unwrap_or_else(|| "its first commit in this store is running; try again".to_owned());
+                return Err(CatalogError::NotReady { topic: name.clone(), cause });
+            }
         }
     }
 }
@@ -171,6 +166,20 @@ impl Tables {
             skipped: commit.map_or(0, |commit| commit.skipped),
             lag: open.map_or(0, |open| Positions::new(topic, commit).lag(&open.state())),
             error: None,
+        }
+    }
+
+    /// None until the table has a commit at this location. An engine would look for the files of an earlier one in the old store.
+    async fn load(&self, image: &Image, topic: TopicId) -> Result<Option<LoadedTable>, StoreError> {
+        let Some((folder, path)) = self.metadata_file(image, topic) else { return Ok(None) };
+        let key = folder.key(&path);
+        let metadata = folder.store.get(&key).await?;
+        let content = metadata.clone();
+        match run_cpu_work(CpuWork::Parse, metadata.len(), move || Table::location_in(&path, &content)).await {
+            Ok(location) if location != folder.location() => Ok(None),
+            Ok(_) => Ok(Some(LoadedTable { metadata_location: folder.store.url_of(&key), metadata })),
+            Err(TableError::Damaged { cause, .. }) => Err(folder.store.damaged(&key, cause)),
+            Err(error) => Err(folder.store.damaged(&key, error)),
         }
     }
 

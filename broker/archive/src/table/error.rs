@@ -15,7 +15,7 @@ pub enum CatalogError {
     /// There is no such topic, or it has no table.
     #[error("there is no table {0}; `levada table enable {0}` makes one from the topic of this name")]
     NotFound(TopicName),
-    /// The table has no commit yet.
+    /// The table has no commit yet, or none since its store has moved.
     #[error("the table {topic} has no metadata yet: {cause}")]
     NotReady {
         /// Its topic.
@@ -23,9 +23,6 @@ pub enum CatalogError {
         /// The error of its task, or that it starts.
         cause: String,
     },
-    /// The table's files name another store than the one that has them.
-    #[error(transparent)]
-    Moved(TableError),
     /// The store did not return the metadata.
     #[error(transparent)]
     Store(#[from] StoreError),

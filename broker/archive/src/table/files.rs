@@ -7,10 +7,10 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
 use levada_engine::EngineHandle;
 use levada_metadata::{Image, TableCommit, TableRow};
-use levada_model::{TopicId, in_background};
+use levada_model::{Offset, Timestamp, TopicId, in_background};
 use levada_store::{STORE_BACKOFF, Store, StoreError, names};
-use levada_table::{Files, Table, TableError, has_references, references};
-use levada_threads::{CpuWork, boxed, run_cpu_work};
+use levada_table::{Change, Files, Table, TableError, has_references, references};
+use levada_threads::{CpuWork, boxed, random_id, run_cpu_work};
 use tokio::time::{Instant, sleep_until};
 
 use super::error::TaskError;
@@ -58,6 +58,41 @@ pub(crate) async fn reached(store: &Store, topic: TopicId, row: &TableRow) -> Re
         unread.extend(named.into_iter().flatten().filter(|path| keys.insert(folder.key(path)) && has_references(path)));
     }
     Ok(keys)
+}
+
+/// The row of a table without the objects that a restore has given up. It PUTs new metadata. The rows that the table loses count as
+/// `skipped`. Without its metadata, the table begins again with the records that the topic has.
+///
+/// # Errors
+/// If the store fails.
+#[boxed]
+pub(crate) async fn without_objects(
+    store: &Store,
+    topic: TopicId,
+    row: &TableRow,
+    bad: &BTreeSet<String>,
+    now: Timestamp,
+) -> Result<TableRow, StoreError> {
+    let Some(mut last) = row.commit.clone() else { return Ok(row.clone()) };
+    let folder = Folder::new(store.clone(), topic);
+    let table = match folder.open(&last).await {
+        Ok(table) => table,
+        Err(TaskError::Store(error)) if !error.is_damage() => return Err(error),
+        // The task will count the offsets before the log starts.
+        Err(_) => {
+            last.positions.iter_mut().for_each(|position| position.next = Offset(0));
+            last.skipped = 0;
+            Table::new(&folder.location(), random_id())
+        }
+    };
+    let lost_files = table.data_files().into_iter().filter(|path| bad.contains(&folder.key(path))).collect();
+    let change = Change { now, lost_files: Some(lost_files), ..Change::default() };
+    let commit = table.commit(change, &mut || names::stem(row.version)).expect("it writes no data file");
+    folder.put_all(&commit.files).await?;
+    let (rows, bad_rows) = (commit.table.rows(), commit.table.bad_rows());
+    let skipped = last.skipped + table.rows() - rows;
+    let metadata = metadata_name(&commit.metadata_path).to_owned();
+    Ok(TableRow { version: row.version + 1, commit: Some(TableCommit { metadata, rows, bad_rows, skipped, ..last }) })
 }
 
 impl Folder {

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use levada_cluster::TABLE_FORMS_LEVEL;
 use levada_engine::{EngineHandle, Topic};
 use levada_metadata::{Applied, Command, TableCommit, TableRow, TopicImage};
 use levada_model::{PartitionIndex, Principal, StoreId, TableConfig, Timestamp, TopicConfig, TopicId, TopicName};
 use levada_store::{STORE_BACKOFF, names};
-use levada_table::{Change, DataWriter, Files, Table, VERSION_HINT, version_hint};
+use levada_table::{Change, DataWriter, Layout, Table, VERSION_HINT, version_hint};
 use levada_threads::{boxed, random_id};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
@@ -41,8 +42,8 @@ pub(super) struct Task {
     memory: Memory,
     name: TopicName,
     id: TopicId,
-    /// The settings, with the version of the topic that has them.
-    config: Option<(u64, Arc<TableConfig>)>,
+    /// The settings, with the version of the topic that has them, and whether all nodes had [`TABLE_FORMS_LEVEL`].
+    config: Option<((u64, bool), Arc<TableConfig>)>,
     opened: Option<Opened>,
     /// When the last commit began that took all records that could be read. None while records are left.
     caught_up_at: Option<Instant>,
@@ -73,6 +74,7 @@ struct Turn {
     row: Arc<TableRow>,
     topic: Arc<Topic>,
     folder: Folder,
+    layout: Layout,
 }
 
 impl Task {
@@ -156,14 +158,18 @@ impl Task {
         if all.store.as_ref().is_some_and(|store| store.is_taken_over) {
             return Err(TaskError::TakenOver);
         }
-        if self.config.as_ref().is_none_or(|(version, _)| *version != image.version) {
+        // An older node can take the task over. It must read the manifests, and find the same columns in the schema.
+        let is_upgraded = all.nodes.feature_level() >= TABLE_FORMS_LEVEL;
+        if self.config.as_ref().is_none_or(|(read_for, _)| *read_for != (image.version, is_upgraded)) {
             let config = TopicConfig::new(&image.config).map_err(|error| TaskError::Node(error.to_string()))?;
-            self.config = config.table.map(|config| (image.version, Arc::new(config)));
+            let table = config.table.map(|table| if is_upgraded { table } else { table.plain(&image.config) });
+            self.config = table.map(|table| ((image.version, is_upgraded), Arc::new(table)));
         }
+        let layout = if is_upgraded { Layout::ColumnSizes } else { Layout::First };
         let (Some((_, config)), Some(folder)) = (self.config.clone(), Folder::find(&self.engine, &all, self.id)) else {
             return Ok(None);
         };
-        Ok(Some(Turn { began: Instant::now(), image, config, row, topic, folder }))
+        Ok(Some(Turn { began: Instant::now(), image, config, row, topic, folder, layout }))
     }
 
     /// The table that the row names. It also writes the version hint, so that a task which ended before that leaves no old one.
@@ -208,8 +214,8 @@ impl Task {
         self.read_error = reads.end().err().map(|error| error.to_string());
         let offsets = positions.moved_since(&before);
         let commit = if writer.rows() > 0 || table.needs_commit(expired_before) {
-            let (now, small_files) = (self.engine.now(), Files::new());
-            let change = Change { now, data: Some(writer), offsets, expired_before, small_files };
+            let (now, layout) = (self.engine.now(), turn.layout);
+            let change = Change { now, data: Some(writer), offsets, expired_before, layout, ..Change::default() };
             let opened = self.write_files(turn, table, change).await?;
             let (rows, bad_rows, metadata) = (opened.table.rows(), opened.table.bad_rows(), opened.metadata.clone());
             // It is used only if the row gets its name.

@@ -5,6 +5,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 import duckdb
+import polars
 from duckdb_extensions import import_extension
 from processes import wait_for
 from pyiceberg.catalog.rest import RestCatalog
@@ -70,6 +71,13 @@ def check_table(node: Node, store: Store, columns: list[str]) -> list[Json]:
     return records
 
 
+def read_with_polars(table: Table) -> list[Json]:
+    """The rows of the files in a directory. Polars up to 1.42 rejects a file whose footer has a newer order of columns."""
+    paths = [task.file.file_path.removeprefix("file://") for task in table.scan().plan_files()]
+    rows: list[Json] = polars.read_parquet(paths).to_arrow().to_pylist()
+    return rows
+
+
 def comparable(rows: list[Json]) -> list[Json]:
     """In order, without the epoch, which readers of the topic do not see, and without the words of an error."""
     for row in rows:
@@ -85,7 +93,9 @@ def expected_rows(records: list[Json], columns: list[str]) -> list[Json]:
         value = value_of(record)
         order = json.loads(value) if value and value.startswith(b"{") else {}
         is_valid = isinstance(order.get("id"), int)
-        cells = {**order, "paid": datetime.fromisoformat(order["paid"]), "items": json.dumps(order["items"])} if is_valid else {}
+        cells = {**order, "paid": datetime.fromisoformat(order["paid"]), "items": json.dumps(order["items"])} if order else {}
+        if not is_valid:
+            cells["id"] = None
         own = {
             "record_partition": record["partition"],
             "record_offset": record["offset"],

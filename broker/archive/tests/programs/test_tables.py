@@ -1,6 +1,7 @@
 """Engines find each committed record of a topic once in its table."""
 
 import ast
+import shutil
 from pathlib import Path
 
 import pyarrow.parquet
@@ -15,6 +16,7 @@ from readers import (
     expected_rows,
     open_duckdb,
     open_pyiceberg,
+    read_with_polars,
     s3_properties,
     wait_for_table,
 )
@@ -69,6 +71,7 @@ def test_a_table_is_read_when_empty_after_merges_and_a_new_column_and_without_a_
     table = open_pyiceberg(node, store)
     newest = table.scan(row_filter=f"record_offset >= {records[-1]['offset']}")
     assert 0 < len(list(newest.plan_files())) < len(list(table.scan().plan_files())), "the bounds let it skip files"
+    assert table.inspect.entries().num_rows >= len(list(table.scan().plan_files()))
 
     # The hint is written after the commit.
     wait_for(lambda: StaticTable.from_metadata(table.location(), s3_properties(store)).scan().count(), len(records))
@@ -76,6 +79,20 @@ def test_a_table_is_read_when_empty_after_merges_and_a_new_column_and_without_a_
     with open_duckdb(store, sandbox.folder) as connection:
         rows = connection.sql(f"FROM iceberg_scan('{table.location()}')").to_arrow_table().to_pylist()
     assert comparable(rows) == expected_rows(records, [*COLUMNS, "coupon"])
+
+
+def test_a_table_continues_in_a_data_directory_that_has_moved(sandbox: Sandbox, program: str) -> None:
+    node, store = Node(sandbox, program, "1"), Store("", None)
+    node.create("orders", 3, TABLE_CONFIG)
+    node.produce("orders", orders(range(30)))
+    wait_for_table(node, node.read("orders"))
+    node.process.kill()
+    shutil.move(sandbox.folder / "1", sandbox.folder / "moved")
+    node = Node(sandbox, program, "moved")
+    check_table(node, store, COLUMNS)
+    node.produce("orders", orders(range(30, 60)))
+    records = check_table(node, store, COLUMNS)
+    assert comparable(read_with_polars(open_pyiceberg(node, store))) == expected_rows(records, COLUMNS)
 
 
 def test_the_examples_of_the_manual_read_the_table(sandbox: Sandbox, program: str, capsys: pytest.CaptureFixture[str]) -> None:

@@ -13,15 +13,20 @@ use crate::output::note;
 /// A double keeps so many decimal digits.
 const DOUBLE_DIGITS: u8 = 15;
 
-/// The columns of a stream or table of SQL that are in the values of its topic.
-pub(super) async fn schema(client: &Client, topic: &str, stream: &str) -> anyhow::Result<TableSchema> {
+/// The columns of a stream or table of SQL that are in the values of its topic, for a table with the `present` ones.
+pub(super) async fn schema(
+    client: &Client,
+    topic: &str,
+    stream: &str,
+    present: &TableSchema,
+) -> anyhow::Result<TableSchema> {
     let name = find(client, topic, stream).await?;
     let mut columns = Vec::new();
     for row in rows(client, format!("DESCRIBE `{name}`")).await? {
         let column = text(&row, "name");
         if row["key"] == true {
             note(format!("{column} gets no column: it is in the key, which is the column record_key"));
-        } else if let Err(error) = TableSchema::check_name(column) {
+        } else if let Err(error) = present.check_name(column) {
             note(error);
         } else {
             let sql_type = parse_type(text(&row, "type")).with_context(|| format!("{column} has an unknown type"))?;

@@ -64,8 +64,22 @@ impl TableConfig {
         value_of(set, Self::ENABLE) == true
     }
 
+    /// The same with the columns that nodes below feature level 9 find in these settings.
+    #[must_use]
+    pub fn plain(self, set: &BTreeMap<String, Value>) -> Self {
+        Self { schema: TableSchema::parse_plain(&value_of(set, SCHEMA)).unwrap_or_default(), ..self }
+    }
+
+    /// Whether a change of settings gives columns that nodes below feature level 9 do not find.
+    #[must_use]
+    pub fn needs_forms_level(old: Option<&BTreeMap<String, Value>>, new: &BTreeMap<String, Value>) -> bool {
+        new_schema(old, new).is_some_and(|schema| {
+            TableSchema::parse(&schema).unwrap_or_default() != TableSchema::parse_plain(&schema).unwrap_or_default()
+        })
+    }
+
     pub(super) fn of(all: &BTreeMap<String, Value>) -> Result<Option<Self>, ConfigError> {
-        let schema = TableSchema::parse(&all[SCHEMA]).map_err(invalid_schema)?;
+        let schema = TableSchema::parse_stored(&all[SCHEMA]).map_err(invalid_schema)?;
         Ok(Self::is_on(all).then(|| Self {
             schema,
             commit_ms: number(all, "iceberg.commit.ms"),
@@ -140,12 +154,22 @@ impl TopicConfig {
         }
         if let Some(old) = old {
             check_tier_change(old, new)?;
-            if let (Some(table), Some(old)) = (&config.table, TableConfig::of(&Self::effective(old))?) {
-                old.schema.check_change(&table.schema).map_err(invalid_schema)?;
-            }
+        }
+        if let Some(schema) = new_schema(old, new) {
+            let continued = old.filter(|old| TableConfig::is_on(old) && TableConfig::is_on(new));
+            let before = continued.and_then(|old| TableSchema::parse_stored(&value_of(old, SCHEMA)).ok());
+            let checked = TableSchema::parse(&schema).and_then(|after| before.unwrap_or_default().check_change(&after));
+            checked.map_err(invalid_schema)?;
         }
         Ok(config)
     }
+}
+
+/// The schema in the new settings, if it has changed, or if a table begins with it.
+fn new_schema(old: Option<&BTreeMap<String, Value>>, new: &BTreeMap<String, Value>) -> Option<Value> {
+    let schema = value_of(new, SCHEMA);
+    let is_turned_on = TableConfig::is_on(new) && !old.is_some_and(TableConfig::is_on);
+    (is_turned_on || old.is_none_or(|old| value_of(old, SCHEMA) != schema)).then_some(schema)
 }
 
 /// A new local limit above the whole one means that the two are swapped. The whole one may still be lowered alone.
@@ -263,6 +287,7 @@ mod tests {
     #[test]
     fn changes_that_would_lose_or_misread_records_are_rejected() {
         let (on, long) = (json!({TierConfig::ENABLE: true}), table(json!({"a": {"type": "integer"}})));
+        let reserved = table(json!({"_deleted": {}, "a": {"$ref": "#/gone"}}));
         let deep = (0..limits::SETTING_DEPTH_MAX).fold(json!({}), |inner, _| json!({"a": inner}));
         for (old, new, expected) in [
             (&on, json!({}), Some("needs remote.log.delete.on.disable=true")),
@@ -287,6 +312,16 @@ mod tests {
             (&long, table(json!({"b": {"type": "number"}})), None),
             (&long, json!({SCHEMA: {"properties": {"a": {"type": "number"}}}}), None),
             (&long, json!({SCHEMA: {"id": {"type": "integer"}}}), Some(r#"no object "properties""#)),
+            (&long, table(json!({"_POS": {}})), Some("is a column of Iceberg itself")),
+            (&reserved, reserved.clone(), None),
+            (&reserved, table(json!({"_deleted": {}, "b": {}})), None),
+            (&reserved, table(json!({"_deleted": {}, "_file": {}})), Some(r#""_file" is a column of Iceberg"#)),
+            (&reserved, table(json!({"a": {"$ref": "#/gone"}})), Some("refers to")),
+            (
+                &json!({SCHEMA: {"properties": {"_row_id": {}}}}),
+                table(json!({"_row_id": {}})),
+                Some("of Iceberg itself"),
+            ),
             (&long, json!({"validator.config": deep}), Some("levels of nesting")),
         ] {
             let error =

@@ -213,7 +213,6 @@ impl From<CatalogError> for ProblemResponse {
             CatalogError::Denied(error) => denied(&error),
             CatalogError::NotFound(_) => Problem::new(ErrorCode::TopicNotFound, detail),
             CatalogError::NotReady { .. } => Problem::new(ErrorCode::StoreUnavailable, detail),
-            CatalogError::Moved(_) => Problem::new(ErrorCode::StoreDamaged, detail).not_retryable(),
             CatalogError::Store(error) => store::problem(&error),
             CatalogError::Cluster(error) => cluster::problem(&error),
         })

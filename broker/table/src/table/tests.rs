@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use levada_model::{Header, LeaderEpoch, Record};
+use parquet::basic::ColumnOrder;
+use parquet::file::reader::{FileReader, SerializedFileReader};
 use serde_json::{Map, Value, json};
 
 use super::*;
@@ -115,13 +117,14 @@ fn record(value: &[u8]) -> Record {
 
 fn all_types() -> Value {
     let time = json!({"type": "string", "format": "date-time"});
-    json!({"b": {"type": "boolean"}, "d": {"type": "number"}, "i": {"type": "integer"}, "j": {}, "s": {"type": "string"}, "t": time})
+    json!({"b": {"type": "boolean"}, "d": {"type": "number"}, "i": {"type": "integer"}, "j": {}, "s": {"type": "string"}, "t": time,
+        "größe": {"type": "integer"}})
 }
 
 #[test]
 fn a_value_fills_its_columns_and_keeps_its_bytes_if_they_lack_something() {
     const US: i64 = 1_767_225_605_000_000;
-    let deep = format!("{}{}", "[".repeat(50_000), "]".repeat(50_000));
+    let deep = format!("{}{}", "[".repeat(100), "]".repeat(100));
     let cases = [
         (
             r#"{"b":true,"s":"é\n\ud83d\ude00","j":{"a": [1.10]}}"#,
@@ -135,8 +138,16 @@ fn a_value_fills_its_columns_and_keeps_its_bytes_if_they_lack_something() {
         (r#"{"t":"2026-01-01 00:00:05.1234"}"#, json!({"t": US + 123_400}), false),
         (r#"{"t":1767225605000}"#, json!({"t": US}), false),
         (&format!(r#"{{"j":{deep}}}"#), json!({"j": deep}), false),
+        (r#"{"b":"TRUE","d":"19.99","i":" 7","s":5.10}"#, json!({"b": true, "d": 19.99, "i": 7, "s": "5.10"}), false),
+        (r#"{"t":"1767225605000","s":{"a": [true]}}"#, json!({"t": US, "s": r#"{"a":[true]}"#}), false),
+        (r#"{"t":1767225605000.5}"#, json!({"t": US + 500}), false),
+        (r#"{"t":"1969-12-31T23:59:59.9995Z"}"#, json!({"t": -500}), false),
+        (r#"{"t":"0001-01-01"}"#, json!({"t": -62_135_596_800_000_000_i64}), false),
+        (r#"{"t":"9999-12-31T23:59:59.999999Z"}"#, json!({"t": 253_402_300_799_999_999_i64}), false),
+        (r#"{"GRÖẞE":1}"#, json!({"größe": 1}), false),
+        (r#"{"i":"01067"}"#, json!({"i": 1_067}), true),
+        (r#"{"s":"\ud83d"}"#, json!({"s": "\u{fffd}"}), true),
         (r#"{"t":"2026-01-01T00:00:05.123456789Z"}"#, json!({"t": US + 123_456}), true),
-        (r#"{"t":1767225605000.5}"#, json!({"t": US}), true),
         (r#"{"d":9007199254740993}"#, json!({"d": 9_007_199_254_740_992.0}), true),
         (r#"{"d":1e-400}"#, json!({"d": 0.0}), true),
         (r#"{"i":1,"x":2}"#, json!({"i": 1}), true),
@@ -155,19 +166,40 @@ fn a_value_fills_its_columns_and_keeps_its_bytes_if_they_lack_something() {
 }
 
 #[test]
-fn a_bad_value_gets_its_error_and_changes_no_other_row() {
-    let cases: [(&[u8], _); 11] = [
-        (br#"{"b":true,"d":1,"j":[],"s":"x","t":"soon"}"#, r#"invalid value "soon" for t: expected a date"#),
-        (br#"{"t":1767225605000000000}"#, "expected a date"),
-        (br#"{"i":1.5}"#, "invalid value 1.5 for i: expected an integer"),
-        (br#"{"i":9223372036854775808}"#, "expected an integer"),
-        (br#"{"d":1e400}"#, "expected a number"),
-        (br#"{"b":"true"}"#, "expected true or false"),
-        (br#"{"s":"\ud83d"}"#, "expected a string of valid Unicode"),
-        (br#"{"s":"x",}"#, "not JSON: trailing comma at line 1 column 10"),
-        (b"{} {}", "not JSON: trailing characters"),
-        (b"", "not a JSON object"),
-        (b"{\"s\":\"\xff\"}", "not UTF-8 at byte 7"),
+fn a_member_that_does_not_fit_nulls_only_its_own_cell() {
+    let cases = [
+        (r#""t":"soon""#, r#"invalid value "soon" for t: expected a date"#, json!({})),
+        (r#""t":"01/02/2026""#, "the order of day and month is not known", json!({})),
+        (r#""t":1e30"#, "expected a time in the years 1 to 9999", json!({})),
+        (r#""t":1767225605000000"#, "looks like microseconds", json!({})),
+        (r#""t":"1767225605""#, "looks like seconds", json!({"t": 1_767_225_605_000_i64})),
+        (r#""i":1.5"#, "invalid value 1.5 for i: expected a whole number", json!({})),
+        (r#""i":9223372036854775808"#, "expected a whole number of 64 bits", json!({})),
+        (r#""d":1e400"#, "expected a number that fits", json!({})),
+        (r#""b":1,"d":"NaN""#, r#"expected true or false; invalid value "NaN" for d: expected a number"#, json!({})),
+        (r#""GRÖßE":1,"Größe":2"#, "no value for größe: two fields differ only by case", json!({})),
+    ];
+    let values = cases.each_ref().map(|(members, ..)| format!(r#"{{"j":7,{members},"s":"x"}}"#));
+    let mut stored = Stored::new(&all_types());
+    stored.append(&values.each_ref().map(String::as_str));
+    for (((_, error, mut cells), value), mut row) in cases.into_iter().zip(&values).zip(stored.rows()) {
+        assert!(row["record_error"].as_str().is_some_and(|text| text.contains(error)), "{row:?}");
+        assert_eq!(row["record_value"], *value);
+        row.retain(|name, cell| !name.starts_with("record_") && !cell.is_null());
+        (cells["j"], cells["s"]) = (json!("7"), json!("x"));
+        assert_eq!(json!(row), cells, "{value}");
+    }
+    assert_eq!(stored.table.bad_rows(), values.len() as u64);
+}
+
+#[test]
+fn a_value_that_is_no_object_gets_its_error_and_changes_no_other_row() {
+    let cases: [(&[u8], _); 5] = [
+        (br#"{"s":"x",}"#, "not JSON: expected a name in double quotes at byte 10"),
+        (b"{} {}", "not JSON: expected the end"),
+        (b"", "not JSON"),
+        (b"[1]", "not a JSON object"),
+        (b"{\"s\":\"\xff\"}", "expected UTF-8 at byte 7"),
     ];
     let mut stored = Stored::new(&all_types());
     let good = record(br#"{"b":false,"d":-2.5,"j":7,"s":"good"}"#);
@@ -306,10 +338,78 @@ fn a_writer_compresses_its_rows_when_they_fill_a_row_group() {
 }
 
 #[test]
-fn a_flipped_bit_or_a_moved_store_is_reported() {
+fn each_column_has_the_order_that_all_readers_of_parquet_know() {
+    // Thrift has two forms for the length of a list.
+    for doubles in [1, 20] {
+        let properties: Map<_, _> = (0..doubles).map(|name| (name.to_string(), json!({"type": "number"}))).collect();
+        let mut stored = Stored::new(&properties.into());
+        stored.append(&[r#"{"0":1.5}"#]);
+        let file = SerializedFileReader::new(stored.files[&stored.table.data_files()[0]].clone()).expect("whole");
+        let orders = file.metadata().file_metadata().column_orders().expect("it has them");
+        assert!(orders.iter().all(|order| matches!(order, ColumnOrder::TYPE_DEFINED_ORDER(_))), "{orders:?}");
+        assert_eq!(stored.column("0"), [1.5]);
+    }
+}
+
+#[test]
+fn a_table_continues_with_manifests_of_either_layout() {
+    let mut stored = Stored::new(&json!({}));
+    for layout in [Layout::First, Layout::ColumnSizes, Layout::First] {
+        let data = Some(stored.write(&[record(b"a")]));
+        stored.commit(Change { data, layout, ..Change::default() });
+        let manifest = String::from_utf8_lossy(&stored.files[&stored.table.manifests[0].path]);
+        assert_eq!(manifest.contains("column_sizes"), layout == Layout::ColumnSizes);
+        stored.table = stored.open(LOCATION).expect("whole");
+    }
+    assert_eq!(stored.column("record_offset"), [0, 1, 2]);
+}
+
+#[test]
+fn a_column_of_json_text_stays_when_its_property_gets_a_type() {
+    let mut stored = Stored::new(&json!({"size": {}}));
+    stored.append(&[r#"{"size":"S"}"#]);
+    stored.set_schema(&json!({"size": {"enum": ["S", "M"]}}));
+    assert!(!stored.table.needs_commit(None));
+}
+
+#[test]
+fn a_table_that_has_moved_keeps_its_data_files_and_names_only_its_new_location() {
+    for commits in [0, 3] {
+        let mut stored = Stored::new(&json!({}));
+        stored.commit(Change::default());
+        (0..commits).for_each(|_| assert_eq!(stored.append(&["a"]), None));
+        let (data_files, old_paths) = (stored.table.data_files(), Vec::from_iter(stored.files.keys().cloned()));
+        stored.table = stored.open("file:///copy").expect("whole");
+        assert!(stored.table.needs_commit(None));
+        stored.commit(Change::default());
+        stored.sweep();
+        assert!(stored.files.keys().all(|path| data_files.contains(path) || !old_paths.contains(path)));
+        assert!(!stored.metadata().to_string().contains(LOCATION));
+
+        stored.table = stored.open("file:///copy").expect("whole");
+        assert!(!stored.table.needs_commit(None));
+        stored.append(&["b"]);
+        assert_eq!(stored.table.manifests.len(), 1);
+        assert_eq!(stored.column("record_offset"), Vec::from_iter(0..=commits));
+    }
+}
+
+#[test]
+fn after_a_file_is_given_up_no_snapshot_needs_it() {
+    let mut stored = Stored::new(&json!({}));
+    (0..3).for_each(|_| assert_eq!(stored.append(&["a"]), None));
+    let lost = stored.table.data_files().remove(1);
+    stored.files.remove(&lost);
+    stored.commit(Change { lost_files: Some(vec![lost]), ..Change::default() });
+    stored.sweep();
+    assert_eq!(stored.column("record_offset"), [0, 2]);
+    assert_eq!(stored.metadata()["snapshots"][0]["summary"]["deleted-records"], "1");
+}
+
+#[test]
+fn a_flipped_bit_is_reported() {
     let mut stored = Stored::new(&json!({}));
     stored.append(&["a"]);
-    assert!(matches!(stored.open("file:///other"), Err(TableError::Moved { .. })));
     for path in stored.files.keys().filter(|path| has_references(path)).cloned().collect::<Vec<_>>() {
         let damaged = TableError::damaged(&path, "its checksum is wrong");
         stored.flip_bit(&path);

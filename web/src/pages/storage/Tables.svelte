@@ -49,6 +49,7 @@
               <td class={['num', { dim: !row.lag }]}>{formatCount(row.lag)}</td>
               <td class={['prose', { fail: row.error }]}>
                 {#if row.error}<Status kind="failed" text={row.error} />
+                {:else if row.skipped}<Status kind="waiting" text="lacks {plural(row.skipped, 'offset')}" />
                 {:else}<Status
                     kind="running"
                     text={row.lag ? 'waits for its next commit' : 'up to date'}
@@ -63,14 +64,15 @@
     <div class="stack selected">
       {#if selected.bad_rows}
         <p class="mid">
-          In {plural(selected.bad_rows, 'row')} of {selected.topic.name}, the value is not JSON or does not
-          fit the schema. The column <code>record_error</code> says why.
+          In {plural(selected.bad_rows, 'row')} of {selected.topic.name}, the value is no JSON object, or a
+          member does not fit its column. <code>record_error</code> says why, and <code>record_value</code> has
+          the value.
         </p>
       {/if}
       {#if selected.skipped}
         <p class="wait">
-          {plural(selected.skipped, 'offset was', 'offsets were')} truncated from {selected.topic.name} before the
-          table had them.
+          The table lacks {plural(selected.skipped, 'offset')} of {selected.topic.name}: removed or damaged
+          before the table had them, or given up by a restore.
         </p>
       {/if}
       <EngineCode topic={selected.topic} />

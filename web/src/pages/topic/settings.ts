@@ -65,10 +65,27 @@ export function describeLoss(name: string, before: string, after: string): strin
   if (name === 'remote.storage.enable' && turnedOff)
     return 'The records that only the object store has will be lost.';
   if (name === 'iceberg.enable' && turnedOff) return 'The Iceberg table will be lost.';
+  if (name === 'iceberg.schema') return describeDroppedColumns(before, after);
   if (name !== 'cleanup.policy') return undefined;
   if (after.includes('compact') && !before.includes('compact'))
     return 'All but the newest record of each key will be lost.';
   if (after.includes('delete') && !before.includes('delete'))
     return 'Records beyond the retention limits will be lost.';
   return undefined;
+}
+
+function describeDroppedColumns(before: string, after: string): string | undefined {
+  if (jsonError(before) || jsonError(after)) return undefined;
+  const [old, next] = [before, after].map((text) => JSON.parse(text) as Record<string, unknown> | null);
+  const kept = Object.keys(next?.properties ?? {});
+  const dropped = Object.keys(old?.properties ?? {}).filter((column) => !kept.includes(column));
+  // Only the broker finds the columns of a schema that has parts.
+  if (hasParts(old) || (hasParts(next) && dropped.length > 0))
+    return 'The table will lose each column that the new schema lacks, with its values.';
+  if (dropped.length === 0) return undefined;
+  return `The table will lose these columns, with their values: ${dropped.join(', ')}.`;
+}
+
+function hasParts(schema: Record<string, unknown> | null | undefined): boolean {
+  return ['$ref', 'allOf', 'anyOf', 'oneOf'].some((keyword) => schema?.[keyword] !== undefined);
 }
