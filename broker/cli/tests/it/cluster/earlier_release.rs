@@ -1,10 +1,11 @@
-//! The data directories of a cluster of release 184a6fcc open unchanged, and the cluster continues its work.
+//! The data directories of the clusters of earlier releases open unchanged, and the clusters continue their work.
 //!
 //! The README in `broker/engine/tests/fixtures` says what they contain, and why the date and free ports do not matter.
 
+mod logins_sql_and_store;
+
 use std::collections::HashMap;
 use std::fs::{self, File};
-use std::path::Path;
 
 use levada_client::NewRecord;
 use serde::Deserialize;
@@ -47,23 +48,32 @@ impl Exchange {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_an_earlier_release_opens_with_all_its_data_and_continues() {
-    let (mut nodes, fixtures) = (Nodes::new(), Path::new(FIXTURES));
-    let archive = File::open(fixtures.join("cluster-184a6fcc.tar.zst")).expect("the fixture");
-    let archive = zstd::Decoder::new(archive).expect("a decoder");
-    tar::Archive::new(archive).unpack(nodes.path("")).expect("the archive is whole");
+    let mut nodes = unpack("184a6fcc");
     nodes.start_together(&[1, 2, 3]);
     nodes.wait_until_in_sync();
+    repeat_exchanges(&nodes, "184a6fcc").await;
+    commit_the_open_transaction(nodes.at(1)).await;
+    continue_the_open_windows(nodes.at(2)).await;
+    write_to_an_old_and_a_new_topic(nodes.at(3)).await;
+    nodes.wait_until_in_sync();
+}
 
-    let exchanges = fs::read_to_string(fixtures.join("cluster-184a6fcc.ndjson")).expect("the fixture");
+/// Nodes that have the directories of a release, and do not run yet.
+fn unpack(release: &str) -> Nodes {
+    let nodes = Nodes::new();
+    let archive = File::open(format!("{FIXTURES}/cluster-{release}.tar.zst")).expect("the fixture");
+    let archive = zstd::Decoder::new(archive).expect("a decoder");
+    tar::Archive::new(archive).unpack(nodes.path("")).expect("the archive is whole");
+    nodes
+}
+
+async fn repeat_exchanges(nodes: &Nodes, release: &str) {
+    let exchanges = fs::read_to_string(format!("{FIXTURES}/cluster-{release}.ndjson")).expect("the fixture");
     for (line, node) in exchanges.lines().zip((1..=3).cycle()) {
         let exchange: Exchange = serde_json::from_str(line).expect("an exchange");
         // After a start, high watermarks must catch up, and coordinators and tasks must load their state.
         until_ok(async || exchange.repeat(nodes.at(node)).await).await;
     }
-    commit_the_open_transaction(nodes.at(1)).await;
-    continue_the_open_windows(nodes.at(2)).await;
-    write_to_an_old_and_a_new_topic(nodes.at(3)).await;
-    nodes.wait_until_in_sync();
 }
 
 async fn commit_the_open_transaction(broker: &Broker) {
