@@ -39,6 +39,9 @@ pub const RESERVATION_LEVEL: u32 = 5;
 /// From this feature level on, the metadata may have declarations of SQL, and documents with rows, expressions, joins and tables.
 pub const SQL_LEVEL: u32 = 6;
 
+/// From this feature level on, the rows of a document may have `decodes_payload`.
+pub const PAYLOAD_LEVEL: u32 = 9;
+
 /// From this feature level on, topics may have a tier or a table, and the metadata may have the rows of an object store.
 pub const STORE_LEVEL: u32 = 7;
 

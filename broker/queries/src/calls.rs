@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::{SqlChunk, SqlRequest};
+use levada_cluster::PAYLOAD_LEVEL;
 use levada_engine::{FetchError, Fetched};
 use levada_model::{Principal, TopicName};
 use levada_sql::limits::SQL_WAIT_MS_MAX;
-use levada_sql::plan::{Plan, Settings};
+use levada_sql::plan::{Plan, Settings, topics_to_sample};
 use levada_sql::syntax::{Statement, parse_statements};
 use levada_threads::{CpuWork, boxed, run_cpu_work};
 
-use crate::catalog::{self, Planned};
+use crate::catalog::{self, Catalog, Planned};
 use crate::error::{QueryCause, QueryError};
 use crate::lines::SqlLines;
 use crate::lookup::look_up;
+use crate::sample::sample_if_readable;
 use crate::script::{Script, check_fields, check_order};
 use crate::service::QueryService;
 use crate::{query, statements};
@@ -88,13 +90,13 @@ impl QueryService {
         for statement in statements.into_iter().map(Arc::new) {
             // A statement is planned again if the metadata change under it.
             loop {
-                let planned = self.plan(script, &statement).await?;
+                let (planned, slips) = self.plan(script, &statement).await?;
                 match planned.plan {
-                    Plan::Query(plan) => return query::start(self, script, *plan).await,
+                    Plan::Query(plan) => return query::start(self, script, *plan, slips).await,
                     Plan::Set { start } => script.set(start),
                     _ => {
                         match statements::run(self, &script.who, planned, &script.request.sql, statement.span).await? {
-                            Some((answer, warnings)) => script.add(answer, warnings),
+                            Some((answer, warnings)) => script.add(answer, [slips, warnings].concat()),
                             None => continue,
                         }
                     }
@@ -105,21 +107,36 @@ impl QueryService {
         Ok(SqlLines::complete(std::mem::take(&mut script.lines)))
     }
 
-    /// Plans with all that any node has declared before the call.
-    async fn plan(&self, script: &Script, statement: &Arc<Statement>) -> Result<Planned, QueryCause> {
+    /// Plans with all that any node has declared before the call. The plan comes with the statement's slips.
+    async fn plan(&self, script: &Script, statement: &Arc<Statement>) -> Result<(Planned, Vec<String>), QueryCause> {
         self.engine.catch_up().await?;
+        let fields = self.sampled_fields(&script.who, statement).await;
         let (engine, who, request) = (self.engine.clone(), script.who.clone(), script.request.clone());
         let (statement, set) = (statement.clone(), script.start.clone());
         let plan = move || {
             let (params, start, idle_ms) = (&request.params, request.from.clone(), request.idle_ms);
-            let settings = Settings { params, start, idle_ms, now_ms: engine.now().0 };
+            let has_older_node = engine.image().nodes.feature_level() < PAYLOAD_LEVEL;
+            let settings =
+                Settings { params, start, idle_ms, now_ms: engine.now().0, sampled_fields: &fields, has_older_node };
             let planned = catalog::plan(&engine, &who, &statement, &settings)?;
             // `SET` does not apply to a bounded query, which would have no row after `latest`.
-            match set.filter(|_| !matches!(&planned.plan, Plan::Query(query) if !query.is_push)) {
-                Some(start) => catalog::plan(&engine, &who, &statement, &Settings { start: Some(start), ..settings }),
-                None => Ok(planned),
-            }
+            let planned = match set.filter(|_| !matches!(&planned.plan, Plan::Query(query) if !query.is_push)) {
+                Some(start) => catalog::plan(&engine, &who, &statement, &Settings { start: Some(start), ..settings })?,
+                None => planned,
+            };
+            Ok((planned, statement.slips()))
         };
         self.processors.slices().run(plan).await
+    }
+
+    /// See [`Settings::sampled_fields`]. A topic that cannot be read has none.
+    #[boxed]
+    async fn sampled_fields(&self, who: &Principal, statement: &Statement) -> Vec<String> {
+        let topics = topics_to_sample(statement, &Catalog::new(&self.engine, who, &self.engine.image()));
+        let mut fields = Vec::new();
+        for topic in topics {
+            fields.extend(sample_if_readable(self, who, &topic).await.unwrap_or_default().names);
+        }
+        fields
     }
 }

@@ -53,6 +53,7 @@ pub(crate) async fn start(
     service: &Arc<QueryService>,
     script: &mut Script,
     plan: QueryPlan,
+    slips: Vec<String>,
 ) -> Result<SqlLines, QueryCause> {
     let specs = plan.stages.iter().map(|stage| to_spec(&stage.document, String::new()));
     let specs = specs.collect::<Result<Vec<_>, _>>().map_err(ProcessorError::Document)?;
@@ -70,7 +71,7 @@ pub(crate) async fn start(
     let kind = if plan.is_table { SqlKind::Table } else { SqlKind::Stream };
     let mut first = std::mem::take(&mut script.lines);
     first.push(&SqlLine::Columns(SqlColumns { kind, columns, push: plan.is_push, resumed: request.cursor.is_some() }));
-    warnings.into_iter().for_each(|detail| first.push(&SqlLine::Warning { detail }));
+    slips.into_iter().chain(warnings).for_each(|detail| first.push(&SqlLine::Warning { detail }));
 
     let (response, lines, fail) = SqlLines::of_query(first, stages.progress(), permissions.clone());
     let (service, results) = (service.clone(), Results::new(&plan, request.interval_ms));
@@ -119,7 +120,9 @@ impl Query {
         while !self.results.is_complete() {
             self.run_round().await?;
             if !self.is_push {
-                self.lines.during(self.results.sort(self.service.processors.slices())).await;
+                if let Some(detail) = self.lines.during(self.results.sort(self.service.processors.slices())).await {
+                    self.lines.chunk.push(&SqlLine::Warning { detail });
+                }
                 self.results.write(&mut self.lines).await;
                 break;
             }

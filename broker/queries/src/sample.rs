@@ -4,11 +4,14 @@
 use std::sync::Arc;
 
 use levada_engine::{FetchError, StartPosition, Topic, refresh_marks};
+use levada_model::{Operation, Principal, Resource, TopicName};
 use levada_processors::{ProcessorService, ReadSize};
 use levada_sql::json_members;
 use levada_sql::limits::{SQL_COLUMNS_MAX, SQL_SAMPLE_RECORDS};
 use levada_sql::syntax::Name;
 use serde_json::value::RawValue;
+
+use crate::service::QueryService;
 
 /// Most bytes that are read for a sample, besides one batch of each partition.
 const SAMPLE_BYTES_MAX: usize = 4 << 20;
@@ -43,6 +46,15 @@ impl Sample {
     pub(crate) fn lacks_keys(&self) -> bool {
         !self.has_key && !self.names.is_empty()
     }
+}
+
+/// None if the topic is missing, or cannot be read.
+pub(crate) async fn sample_if_readable(service: &QueryService, who: &Principal, topic: &str) -> Option<Sample> {
+    let (engine, topic) = (&service.engine, TopicName::new(topic).ok()?);
+    engine.image().topics.get(&topic)?;
+    // The statement may not need this permission, so its lack is not audited.
+    engine.check_access(who, Operation::Read, Resource::Topic(&topic)).ok()?;
+    sample(&service.processors, &engine.readable_topic(who, &topic).await.ok()?).await.ok()
 }
 
 /// Checks no permission.

@@ -15,6 +15,7 @@ mod sum;
 mod tests;
 
 pub use aggregator::{AggregateFaults, SqlAggregator};
+pub(crate) use call::result_type;
 pub use plan::AggregatePlan;
 pub(crate) use plan::{AggregateModule, AggregateQuery};
 pub use state::GroupState;

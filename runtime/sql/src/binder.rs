@@ -3,12 +3,12 @@
 
 use crate::call::Call;
 use crate::coercion::Operand;
-use crate::error::SqlError;
+use crate::error::{Span, SqlError};
 use crate::expression::{Bound, Node};
 use crate::faults::excerpt;
 use crate::functions::bind_scalar;
 use crate::limits::{SQL_DEPTH_MAX, SQL_TEXT_BYTES_MAX};
-use crate::operators::{Typed, bind_operator};
+use crate::operators::{Typed, bind_operator, is_short_quotient};
 use crate::syntax::{Expr, ExprKind, Name};
 use crate::types::Type;
 
@@ -20,6 +20,9 @@ pub(crate) trait Scope {
     /// The position in the row and the type of an expression that the row has. Each subexpression is offered, from the outside.
     /// A column needs an answer or an error. An aggregate or a module's function may get one.
     fn resolve(&mut self, expr: &Expr, is_in_lambda: bool) -> Result<Option<(usize, Type)>, SqlError>;
+
+    /// Gets the place of each quotient that has fewer decimals than it needs.
+    fn note_short_quotient(&mut self, _: Span) {}
 }
 
 struct Binder<'a> {
@@ -50,6 +53,9 @@ impl Binder<'_> {
         let mut operands = Vec::new();
         for child in expr.children() {
             operands.push(if is_lambda(child) { Operand::null(child.span) } else { self.bind(child)? });
+        }
+        if is_short_quotient(expr, &operands) {
+            self.scope.note_short_quotient(expr.span);
         }
         let typed = match &expr.kind {
             ExprKind::Call { name, arguments } => self.bind_call(expr, name, arguments, operands),

@@ -5,7 +5,8 @@ use std::ops::Range;
 use crate::coercion::{Operand, unify};
 use crate::error::{Span, SqlError};
 use crate::expression::{Body, Node};
-use crate::syntax::{Expr, ExprKind, Name};
+use crate::faults::excerpt;
+use crate::syntax::{Expr, ExprKind, List, Name};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -49,6 +50,11 @@ impl Call<'_> {
     /// As it is written.
     pub(crate) fn name(&self) -> &str {
         &self.name.text
+    }
+
+    /// The start of its text, for a warning.
+    pub(crate) fn label(&self) -> String {
+        excerpt(&format_args!("{}({})", self.name, List(self.syntax)))
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -3,6 +3,7 @@
 //! Reading never guesses: `2.5` in a record is no `INT`. Only `CAST` cuts a fraction off.
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -10,11 +11,13 @@ use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::prelude::BASE64_STANDARD;
 use jiff::civil::Time;
-use jiff::tz::Offset;
 use levada_model::json::Choice;
+use levada_model::{IntegerError, Number, TimeCause, Timestamp, parse_boolean, parse_integer, parse_time};
 use rust_decimal::prelude::ToPrimitive;
 use rust_decimal::{Decimal, RoundingStrategy};
 
+use crate::connect::{UNREAD_DECIMAL, looks_like_decimal};
+use crate::embedded::open_string;
 use crate::json;
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
 use crate::types::Type;
@@ -26,7 +29,10 @@ const ANY_PADDING: GeneralPurposeConfig =
 static BASE64_ALPHABETS: [GeneralPurpose; 2] =
     [GeneralPurpose::new(&STANDARD, ANY_PADDING), GeneralPurpose::new(&URL_SAFE, ANY_PADDING)];
 const NO_NUMBER: Failure = Failure::Invalid("expected a number");
-const TIME_RANGE: Failure = Failure::Invalid("the time is out of range");
+/// The days since 1970 up to the year 9999. Java and the formats of tables also have years before the first one.
+const DAYS: RangeInclusive<i64> = -4_371_587..=2_932_896;
+/// A `DATE` reads a number as milliseconds from this size on. A smaller one can be a date such as 20260131.
+const DATE_MS_MIN: u64 = 100_000_000;
 
 impl<'a> Value<'a> {
     /// The value of valid JSON text, which has no space around it.
@@ -39,6 +45,7 @@ impl<'a> Value<'a> {
             (_, Type::Json) => Ok(Self::Json(text.into())),
             (Some(b'"'), Type::String) => Ok(json::string(text).map_or(Self::Null, Self::String)),
             (Some(b'"'), _) if !ty.is_nested() => Self::from_text(json::string(text).unwrap_or_default(), ty),
+            (Some(b'"'), _) => Value::from_json(&open_string(text).ok_or(expected(ty))?, ty).map(Value::into_owned),
             (Some(b'['), Type::Array(ty)) => {
                 let mut size = Size::default();
                 let values = json::elements(text).map(|element| size.add(Self::from_json(element, ty)?));
@@ -58,7 +65,7 @@ impl<'a> Value<'a> {
             (Some(b'-' | b'0'..=b'9' | b't' | b'f'), _) if !ty.is_nested() && *ty != Type::Bytes => {
                 Self::from_text(text.into(), ty)
             }
-            _ => Err(expected(ty)),
+            _ => Err(misfit(text, ty)),
         }
     }
 
@@ -69,19 +76,17 @@ impl<'a> Value<'a> {
         }
         let text = text.trim();
         let value = match ty {
-            Type::Boolean if text.eq_ignore_ascii_case("true") => Some(Self::Boolean(true)),
-            Type::Boolean => text.eq_ignore_ascii_case("false").then_some(Self::Boolean(false)),
-            Type::Int | Type::BigInt => return fit_int(parse_whole(text, ty)?, ty),
-            Type::Double if text.ends_with(|last: char| last.is_ascii_digit() || last == '.') => {
-                text.parse().ok().map(Self::double).transpose()?
-            }
+            Type::Boolean => parse_boolean(text).map(Self::Boolean),
+            Type::Int | Type::BigInt => match parse_integer(text) {
+                Ok(number) => return fit_int(number, ty),
+                Err(IntegerError::Overflow) => return Err(Failure::OVERFLOW),
+                Err(IntegerError::NotWhole) => None,
+            },
+            Type::Double => Number::parse(text).map(|number| Self::double(number.to_double())).transpose()?,
             Type::Decimal { .. } => parse_number(text).map(|number| number.cast(ty)).transpose()?,
-            Type::Bytes => BASE64_ALPHABETS
-                .iter()
-                .find_map(|base64| base64.decode(text).ok())
-                .map(|bytes| Self::Bytes(bytes.into())),
-            Type::Timestamp => levada_model::parse_time(text).ok().map(|time| Self::Timestamp(time.0)),
-            Type::Date => parse_days(text).map(Self::Date),
+            Type::Bytes => decode_base64(text).map(|bytes| Self::Bytes(bytes.into())),
+            Type::Timestamp => Some(Self::Timestamp(parse_ms(text, ty)?)),
+            Type::Date => Some(parse_day(text)?),
             Type::Time => parse_time_of_day(text).map(Self::Time),
             Type::Json | Type::Array(_) | Type::Map(_) | Type::Struct(_) => {
                 let value = json::check(text.as_bytes()).ok().map(|json| Value::from_json(json, ty));
@@ -89,7 +94,7 @@ impl<'a> Value<'a> {
             }
             _ => None,
         };
-        value.ok_or(expected(ty))
+        value.ok_or_else(|| misfit(text, ty))
     }
 
     /// A number, also one in JSON or in a JSON string. NULL stays NULL.
@@ -100,7 +105,7 @@ impl<'a> Value<'a> {
         match self {
             Self::Json(text) => match parse_number(json::string(&text).as_deref().map_or(&*text, str::trim)) {
                 Some(Value::Double(number)) if number.abs() == f64::MAX => Err(Failure::OVERFLOW),
-                number => number.ok_or(NO_NUMBER),
+                number => number.ok_or_else(|| misfit(text.trim_matches('"'), &Type::Double)),
             },
             Self::Null | Self::Int(_) | Self::Decimal(_) | Self::Double(_) => Ok(self),
             _ => Err(NO_NUMBER),
@@ -134,7 +139,9 @@ impl<'a> Value<'a> {
                 Self::Json(text.into())
             }
             (value @ Self::Json(_), Type::Int | Type::BigInt) if is_cast => value.number()?.cast(to)?,
-            (Self::String(text), Type::Int | Type::BigInt) => parse_number(text.trim()).ok_or(NO_NUMBER)?.cast(to)?,
+            (Self::String(text), Type::Int | Type::BigInt) => {
+                parse_number(text.trim()).ok_or_else(|| misfit(&text, &Type::Double))?.cast(to)?
+            }
             (Self::Json(Cow::Borrowed(text)), _) => Self::from_json(text, to)?,
             (Self::Json(Cow::Owned(text)), _) => Value::from_json(&text, to)?.into_owned(),
             (Self::String(text), _) => Self::from_text(text, to)?,
@@ -155,7 +162,9 @@ impl<'a> Value<'a> {
             }
             (Self::Int(ms), Type::Timestamp) => Self::Timestamp(ms),
             (Self::Date(days), Type::Timestamp) => Self::Timestamp(i64::from(days) * DAY_MS),
-            (Self::Timestamp(ms), Type::Date) => Self::Date(ms.div_euclid(DAY_MS).try_into().map_err(|_| TIME_RANGE)?),
+            (Self::Timestamp(ms), Type::Date) => {
+                Self::Date(ms.div_euclid(DAY_MS).try_into().map_err(|_| Failure::YEAR)?)
+            }
             (Self::Timestamp(ms), Type::Time) => Self::Time(ms.rem_euclid(DAY_MS) as i32),
             (Self::Array(values), Type::Array(ty)) => Self::Array(
                 values
@@ -182,15 +191,21 @@ impl<'a> Value<'a> {
 
     /// The text form of a value that is no text: ISO 8601 in UTC for times, base64 for bytes, and otherwise JSON.
     fn to_text(&self) -> Result<Cow<'static, str>, Failure> {
-        let (ms, pattern) = match *self {
-            Self::Timestamp(ms) => (ms, "%Y-%m-%dT%H:%M:%S%.3f"),
-            Self::Date(days) => (i64::from(days) * DAY_MS, "%Y-%m-%d"),
-            Self::Time(ms) => (ms.into(), if ms % 1_000 == 0 { "%H:%M:%S" } else { "%H:%M:%S%.3f" }),
+        let ms = match *self {
+            Self::Timestamp(ms) => ms,
+            Self::Date(days) => i64::from(days) * DAY_MS,
+            Self::Time(ms) => ms.into(),
             Self::Bytes(ref bytes) => return Ok(BASE64_STANDARD.encode(bytes).into()),
             _ => return Ok(self.to_json().into()),
         };
-        let time = jiff::Timestamp::from_millisecond(ms).map_err(|_| TIME_RANGE)?;
-        Ok(Offset::UTC.to_datetime(time).strftime(pattern).to_string().into())
+        let iso = Timestamp(ms).to_iso();
+        let text = iso.strip_suffix('Z').ok_or(Failure::YEAR)?;
+        let part = match (self, text.split_once('T')) {
+            (Self::Date(_), Some((day, _))) => day,
+            (Self::Time(_), Some((_, time))) => time.trim_end_matches(".000"),
+            _ => text,
+        };
+        Ok(part.to_owned().into())
     }
 }
 
@@ -223,6 +238,22 @@ pub(crate) fn expected(ty: &Type) -> Failure {
     })
 }
 
+/// The bytes of base64 in either alphabet, with or without padding.
+pub(crate) fn decode_base64(text: &str) -> Option<Vec<u8>> {
+    BASE64_ALPHABETS.iter().find_map(|base64| base64.decode(text).ok())
+}
+
+/// The days since 1970, if the text is a number that a `DATE` reads as days.
+pub(crate) fn parse_day_number(text: &str) -> Option<i32> {
+    parse_integer(text).ok().filter(|days| DAYS.contains(days)).map(|days| days as i32)
+}
+
+/// The failure for a text that is not of this type.
+#[cold]
+fn misfit(text: &str, ty: &Type) -> Failure {
+    if ty.is_number() && looks_like_decimal(text) { UNREAD_DECIMAL } else { expected(ty) }
+}
+
 fn to_struct<'a>(
     members: &[(Cow<'a, str>, Value<'a>)],
     fields: &[(String, Type)],
@@ -239,32 +270,38 @@ fn to_struct<'a>(
     values.collect::<Result<Arc<_>, _>>().map(Value::Struct)
 }
 
-/// A whole number, also as `2.0` or `1e3`.
-fn parse_whole(text: &str, ty: &Type) -> Result<i64, Failure> {
-    match parse_number(text) {
-        Some(Value::Int(number)) => Ok(number),
-        Some(Value::Decimal(number)) if number.is_integer() => number.to_i64().ok_or(Failure::OVERFLOW),
-        // Beyond this size, a double is not the number that was written.
-        Some(Value::Double(number)) if number.abs() > (1_u64 << 53) as f64 => Err(Failure::OVERFLOW),
-        Some(Value::Double(number)) if number.fract() == 0.0 => Ok(number as i64),
-        _ => Err(expected(ty)),
-    }
+/// The milliseconds of a number or a date. A date that has several meanings, or is too late, says so.
+fn parse_ms(text: &str, ty: &Type) -> Result<i64, Failure> {
+    parse_time(text).map(|time| time.0).map_err(|error| match error.cause {
+        TimeCause::DayOrMonth => {
+            Failure::Invalid("the order of day and month is not known; give it to PARSE_DATE or PARSE_TIMESTAMP")
+        }
+        TimeCause::Zone => Failure::Invalid("the time zone is not known; read it with PARSE_TIMESTAMP"),
+        TimeCause::Range => Failure::YEAR,
+        TimeCause::Spelling => expected(ty),
+    })
 }
 
-fn parse_days(text: &str) -> Option<i32> {
-    // The day as it is written, also before a time with an offset.
-    let day = text.get(..10).and_then(|day| day.parse::<jiff::civil::Date>().ok()).map_or(text, |_| &text[..10]);
-    match text.parse::<i64>() {
-        // 20260131 and milliseconds would be days after the year 9999.
-        Ok(days) => (-4_371_587..=2_932_896).contains(&days).then_some(days as i32),
-        Err(_) => levada_model::parse_date(day).ok()?.0.div_euclid(DAY_MS).try_into().ok(),
+fn parse_day(text: &str) -> Result<Value<'static>, Failure> {
+    if let Some(days) = parse_day_number(text) {
+        return Ok(Value::Date(days));
     }
+    let is_number = Number::parse(text).is_some();
+    // The day as it is written, also before a time with an offset.
+    let day = text.get(..10).filter(|day| !is_number && day.parse::<jiff::civil::Date>().is_ok());
+    let ms = parse_ms(day.unwrap_or(text), &Type::Date)?;
+    let days = ms.div_euclid(DAY_MS);
+    if !DAYS.contains(&days) || (is_number && ms.unsigned_abs() < DATE_MS_MIN) {
+        return Err(expected(&Type::Date));
+    }
+    Ok(Value::Date(days as i32))
 }
 
 fn parse_time_of_day(text: &str) -> Option<i32> {
     let ms = match text.parse::<i64>() {
         Ok(ms) => ms,
-        Err(_) => text.parse::<Time>().ok()?.duration_since(Time::midnight()).as_millis() as i64,
+        // Debezium writes a time with a zone in UTC.
+        Err(_) => text.trim_end_matches('Z').parse::<Time>().ok()?.duration_since(Time::midnight()).as_millis() as i64,
     };
     (0..DAY_MS).contains(&ms).then_some(ms as i32)
 }

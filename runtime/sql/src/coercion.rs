@@ -2,9 +2,11 @@
 
 use std::mem;
 
+use crate::conversion::Conversion;
 use crate::error::{Span, SqlError};
-use crate::expression::{Bound, Conversion, Node, Test};
+use crate::expression::{Bound, Node, Test};
 use crate::syntax::Operator;
+use crate::time_order::has_iso_day;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -65,17 +67,21 @@ impl Operand {
         if *self.ty() == Type::BigInt && is_date {
             other.expect(&Type::Timestamp)?;
         }
-        let is_time = [(self, &other), (&other, self)]
-            .iter()
-            .any(|(json, text)| *json.ty() == Type::Json && text.bound.constant().is_some_and(is_time_text));
+        let is_time = [(self, &other), (&other, self)].iter().any(|(json, text)| {
+            *json.ty() == Type::Json
+                && text
+                    .bound
+                    .constant()
+                    .is_some_and(|text| is_time_text(text) || (operator.is_order() && is_spelled_day(text)))
+        });
         let Some(ty) = is_time.then_some(Type::Timestamp).or(comparison_type(self.ty(), other.ty())) else {
             let (label, ty) = (self.bound.label(), self.ty());
             return Err(other.error(&format!("{label} is {ty}: to compare them, write CAST for one of them")));
         };
-        if let Some(conversion) = conversion_for_comparison(operator, other.ty(), self.ty(), &ty) {
+        if let Some(conversion) = conversion_for_comparison(operator, other.ty(), &self.bound, &ty) {
             other.convert_checked(conversion, &ty)?;
         }
-        let conversion = conversion_for_comparison(operator, self.ty(), other.ty(), &ty);
+        let conversion = conversion_for_comparison(operator, self.ty(), &other.bound, &ty);
         Ok(Test { conversion, operator, other: other.bound })
     }
 
@@ -138,13 +144,23 @@ pub(crate) fn is_time_text(value: &Value<'_>) -> bool {
     matches!(value, Value::String(text) if text.contains(':') && levada_model::parse_date(text).is_ok())
 }
 
+/// Whether it is the text of a date such as `31.01.2026`, whose texts do not have the order of their days.
+fn is_spelled_day(value: &Value<'_>) -> bool {
+    matches!(value, Value::String(text) if !has_iso_day(text)) && value.time_in_text().is_some()
+}
+
+/// Whether it is the text of a date such as `2026-01-31`.
+fn is_iso_day(value: &Value<'_>) -> bool {
+    matches!(value, Value::String(text) if has_iso_day(text)) && value.time_in_text().is_some()
+}
+
 /// Numbers need no conversion, which could only round them.
-fn conversion_for_comparison(operator: Operator, from: &Type, other: &Type, common: &Type) -> Option<Conversion> {
-    use Operator::{Greater, GreaterOrEqual, Less, LessOrEqual};
-    let is_order = matches!(operator, Less | LessOrEqual | Greater | GreaterOrEqual);
+fn conversion_for_comparison(operator: Operator, from: &Type, other: &Bound, common: &Type) -> Option<Conversion> {
     match from {
-        Type::Json if is_order && *common == Type::String => Some(Conversion::Text),
-        Type::Json if other.digits().is_some() => Some(Conversion::Number),
+        Type::Json if *common == Type::String && other.constant().is_some_and(is_iso_day) => Some(Conversion::Day),
+        Type::Json if operator.is_order() && *common == Type::String => Some(Conversion::Text),
+        Type::Json if operator.is_order() && *other.ty() == Type::BigInt => Some(Conversion::NumberOrTime),
+        Type::Json if other.ty().digits().is_some() => Some(Conversion::Number),
         _ if from == common || *from == Type::Null || (from.is_number() && !common.is_time()) => None,
         _ => Some(Conversion::Implicit(common.clone())),
     }

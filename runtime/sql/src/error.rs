@@ -1,5 +1,7 @@
 //! The error of a statement, and its place in the text.
 
+use levada_model::Unmarked;
+
 /// A part of the parsed text, in bytes. The default is no place.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Span {
@@ -61,7 +63,7 @@ impl Span {
         let length = text.get(self.start as usize..self.end as usize)?.chars().count() as u32;
         let mut position = Position { line: 1, column: 1, length };
         let mut previous = None;
-        for c in text[..self.start as usize].trim_start_matches('\u{feff}').chars() {
+        for c in text[..self.start as usize].unmarked().chars() {
             match c {
                 '\n' if previous == Some('\r') => {}
                 '\n' | '\r' => (position.line, position.column) = (position.line + 1, 1),

@@ -3,12 +3,15 @@
 //! An operation that fails is NULL, and the expression around it continues with that.
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 use levada_model::Timestamp;
+use rust_decimal::Decimal;
 
 use crate::cast::expected;
+use crate::comparison::{Side, compare};
+use crate::conversion::Conversion;
+use crate::embedded::open_string;
 use crate::error::Span;
 use crate::faults::Faults;
 use crate::json::{self, Choice};
@@ -20,6 +23,8 @@ use crate::value::{Failure, Members, Value};
 
 /// What one operation in a lambda adds to the work for a record, beside the size of its value.
 const OPERATION_BYTES: usize = 8;
+/// A rounded `DECIMAL` with fewer digits than this number has gets a warning.
+const ROUNDED_MANTISSA_MIN: u128 = 1_000;
 
 /// An expression whose columns are positions in a row.
 pub(crate) struct Bound {
@@ -81,16 +86,6 @@ pub(crate) struct Test {
     pub(crate) conversion: Option<Conversion>,
     pub(crate) operator: Operator,
     pub(crate) other: Bound,
-}
-
-#[derive(Clone, PartialEq)]
-pub(crate) enum Conversion {
-    /// From JSON to the narrowest number.
-    Number,
-    /// From JSON that must be a string. As texts, numbers would have a wrong order.
-    Text,
-    Implicit(Type),
-    Cast(Type),
 }
 
 /// The arguments of a running function. Each access evaluates one, so `COALESCE` evaluates only those that it needs.
@@ -160,20 +155,6 @@ impl Bound {
     }
 }
 
-impl Conversion {
-    pub(crate) fn apply<'a>(&self, value: Value<'a>) -> Result<Value<'a>, Failure> {
-        match self {
-            Self::Number => value.number(),
-            Self::Text if matches!(&value, Value::Json(text) if !text.starts_with('"')) => Err(Failure::Invalid(
-                "expected a string, because it is compared with a text; write a number without quotes, or TIMESTAMP '…'",
-            )),
-            Self::Text => value.convert(&Type::String),
-            Self::Implicit(ty) => value.convert(ty),
-            Self::Cast(ty) => value.cast(ty),
-        }
-    }
-}
-
 impl<'a> Context<'a, '_> {
     fn value(&mut self, bound: &'a Bound) -> Value<'a> {
         let result = match &bound.node {
@@ -226,11 +207,14 @@ impl<'a> Context<'a, '_> {
             }
             Node::Arithmetic(operation, operands) => {
                 let (left, right) = (self.value(&operands[0]), self.value(&operands[1]));
-                fit(operation(left, right)?, &bound.ty)?
+                match operation(left, right)? {
+                    Value::Decimal(exact) => self.fit_decimal(exact, bound)?,
+                    other => fit(other, &bound.ty)?,
+                }
             }
             Node::Convert(operand, conversion) => {
                 let value = self.some(operand)?;
-                self.convert(&bound.label, &value, conversion)
+                conversion.run(&bound.label, &value, self.faults)
             }
             Node::Like(text, pattern) => match self.value(text) {
                 Value::String(text) => Value::Boolean(pattern.matches(&text, self.faults)?),
@@ -254,43 +238,24 @@ impl<'a> Context<'a, '_> {
         if let Value::Boolean(truth) = self.value(bound) { Some(truth) } else { None }
     }
 
-    fn convert(&mut self, label: &str, value: &Value<'a>, conversion: &Conversion) -> Value<'a> {
-        let converted = conversion.apply(value.clone()).and_then(|converted| match converted {
-            Value::String(Cow::Borrowed(_)) => Ok(converted),
-            _ => self.faults.spend(converted.size_bytes()).map(|()| converted),
-        });
-        converted.unwrap_or_else(|failure| {
-            self.faults.fail(label, failure, value);
-            Value::Null
-        })
+    /// Warns if the decimals of its type leave the number few of its digits.
+    fn fit_decimal(&mut self, exact: Decimal, bound: &Bound) -> Result<Value<'a>, Failure> {
+        let fitted = fit(Value::Decimal(exact), &bound.ty)?;
+        if let Value::Decimal(rounded) = fitted
+            && rounded.mantissa().unsigned_abs() < ROUNDED_MANTISSA_MIN
+            && rounded != exact
+        {
+            let reason = "that is too small for the decimals of its type: write CAST(… AS DOUBLE) around one operand";
+            self.faults.doubt(&format!("a result of {}", bound.label), reason, &Value::Decimal(exact));
+        }
+        Ok(fitted)
     }
 
     fn test(&mut self, subject: &Bound, value: &Value<'a>, test: &'a Test) -> Option<bool> {
-        let converted = test.conversion.as_ref().map(|conversion| self.convert(&subject.label, value, conversion));
-        let (value, other) = (converted.as_ref().unwrap_or(value), self.value(&test.other));
-        let order = match (value, &other) {
-            (Value::Json(_), Value::Json(_)) if value.kind() != other.kind() => compare_mixed_json(value, &other),
-            // Two numbers in strings have the order of numbers, but are equal only as texts.
-            (Value::Json(text), Value::Json(_)) if text.starts_with('"') => {
-                compare_mixed_json(value, &other).filter(|order| order.is_ne()).or_else(|| Some(value.compare(&other)))
-            }
-            _ => Some(value.compare(&other)),
-        };
-        match (test.operator, order) {
-            (Operator::IsDistinctFrom, _) => Some(order != Some(Ordering::Equal)),
-            (Operator::IsNotDistinctFrom, _) => Some(order == Some(Ordering::Equal)),
-            _ if value.is_null() || other.is_null() => None,
-            (Operator::Equal, _) => Some(order == Some(Ordering::Equal)),
-            (Operator::NotEqual, _) => Some(order != Some(Ordering::Equal)),
-            (_, None) => {
-                self.faults.fail(&subject.label, Failure::Invalid("it is compared with JSON of another kind"), value);
-                None
-            }
-            (Operator::Less, Some(order)) => Some(order.is_lt()),
-            (Operator::LessOrEqual, Some(order)) => Some(order.is_le()),
-            (Operator::Greater, Some(order)) => Some(order.is_gt()),
-            (_, Some(order)) => Some(order.is_ge()),
-        }
+        let converted = test.conversion.as_ref().map(|conversion| conversion.run(&subject.label, value, self.faults));
+        let other = self.value(&test.other);
+        let left = Side { value: converted.as_ref().unwrap_or(value), label: &subject.label };
+        compare(test.operator, left, Side { value: &other, label: &test.other.label }, self.faults)
     }
 
     fn call(&mut self, body: &Body, list: &'a [Bound], ty: &Type) -> Result<Value<'a>, Failure> {
@@ -371,7 +336,7 @@ impl<'a> Arguments<'a, '_> {
     }
 }
 
-/// The member of a JSON object with this name.
+/// The member with this name of a JSON object, also of one in a string.
 pub(crate) fn member<'a>(object: Value<'a>, name: &str, is_exact: bool) -> Result<Value<'a>, Failure> {
     match object {
         Value::Json(Cow::Borrowed(text)) if text.starts_with('{') => {
@@ -379,6 +344,9 @@ pub(crate) fn member<'a>(object: Value<'a>, name: &str, is_exact: bool) -> Resul
                 .get()
                 .map_err(Failure::Invalid)?
                 .map_or(Value::Null, |json| Value::json(json)))
+        }
+        Value::Json(text) if let Some(inner) = open_string(&text) => {
+            member(Value::json(&inner), name, is_exact).map(Value::into_owned)
         }
         Value::Json(Cow::Owned(text)) => member(Value::json(&text), name, is_exact).map(Value::into_owned),
         _ => Err(Failure::Invalid("expected an object")),
@@ -413,11 +381,6 @@ fn decide(decisive: bool, operands: impl Iterator<Item = Option<bool>>) -> Value
         }
     }
     result
-}
-
-/// JSON of two kinds has an order only if it is a number, and a number in a string.
-fn compare_mixed_json(a: &Value<'_>, b: &Value<'_>) -> Option<Ordering> {
-    Some(a.borrowed().number().ok()?.compare(&b.borrowed().number().ok()?))
 }
 
 /// Checks the range of a computed value, and gives it the form of its type.

@@ -2,8 +2,9 @@
 
 use std::fmt::{self, Write};
 
-use levada_model::{Offset, TimeUnit, Timestamp};
+use levada_model::{Offset, Timestamp};
 
+use crate::connect::StatedTimes;
 use crate::limits::{SQL_RECORD_WORK_BYTES_MAX, SQL_VALUE_BYTES_MAX};
 use crate::value::{Failure, Value};
 
@@ -20,6 +21,7 @@ pub struct Faults {
     work_bytes: usize,
     too_large: Option<String>,
     entries: Vec<Entry>,
+    pub(crate) stated_times: StatedTimes,
 }
 
 /// The records with one cause.
@@ -42,14 +44,14 @@ pub enum FaultKind {
     Failed,
     /// It gives no row.
     Skipped,
-    /// Its time is used, but seems to be in another unit than milliseconds.
+    /// Its value is used, but is probably not what was meant, such as a time in another unit than milliseconds.
     OtherUnit,
 }
 
 #[derive(Debug)]
 struct Entry {
     subject: String,
-    reason: &'static str,
+    reason: String,
     fault: Fault,
 }
 
@@ -63,12 +65,20 @@ impl Faults {
     /// For a batch at this time, which `NOW()` returns.
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
-        Self { now, offset: Offset(0), work_bytes: 0, too_large: None, entries: Vec::new() }
+        Self {
+            now,
+            offset: Offset(0),
+            work_bytes: 0,
+            too_large: None,
+            entries: Vec::new(),
+            stated_times: StatedTimes::default(),
+        }
     }
 
     /// Begins the next record.
     pub fn begin(&mut self, offset: Offset) {
         (self.offset, self.work_bytes, self.too_large) = (offset, 0, None);
+        self.stated_times.clear();
     }
 
     /// Counts a failure of the expression or column `subject`. The first `value` that is the cause is quoted.
@@ -107,9 +117,9 @@ impl Faults {
         self.count(FaultKind::Skipped, subject, reason, value);
     }
 
-    /// Counts a record whose time in the column `subject` looks like one in this unit.
-    pub(crate) fn warn_of_unit(&mut self, subject: &str, unit: TimeUnit, value: &Value<'_>) {
-        self.count(FaultKind::OtherUnit, subject, unit.name(), value);
+    /// Counts a record whose value is used, but is probably not what was meant. The cause is "with `subject` `reason`".
+    pub(crate) fn doubt(&mut self, subject: &str, reason: &str, value: &Value<'_>) {
+        self.count(FaultKind::OtherUnit, subject, reason, value);
     }
 
     /// Adds to the work for the record.
@@ -123,29 +133,27 @@ impl Faults {
     }
 
     #[cold]
-    fn count(&mut self, kind: FaultKind, subject: &str, reason: &'static str, value: &Value<'_>) {
+    fn count(&mut self, kind: FaultKind, subject: &str, reason: &str, value: &Value<'_>) {
         let known = self.entries.iter().position(|entry| entry.subject == subject && entry.reason == reason);
         let index = match known {
             Some(index) => index,
             None if self.entries.len() >= CAUSES_MAX && kind == FaultKind::Failed && !subject.is_empty() => {
                 return self.count(kind, "", "they have more causes than these", value);
             }
+            None if self.entries.len() >= CAUSES_MAX && kind == FaultKind::OtherUnit => return,
             None => {
                 let cause = match kind {
                     FaultKind::Failed if subject.is_empty() => "gave NULL for further expressions".to_owned(),
                     FaultKind::Failed => format!("gave NULL for {subject}: {reason}"),
                     FaultKind::Skipped => format!("skipped, because {subject} {reason}"),
-                    FaultKind::OtherUnit => format!(
-                        "with a time in {subject} that is read as milliseconds, but looks like {reason}: convert it in \
-                         an earlier query"
-                    ),
+                    FaultKind::OtherUnit => format!("with {subject} {reason}"),
                 };
                 let detail = match value {
                     Value::Null => "the first one".to_owned(),
                     value => format!("the value is {}", excerpt(&value.to_json())),
                 };
                 let fault = Fault { kind, cause, detail, offsets: Vec::new() };
-                self.entries.push(Entry { subject: subject.to_owned(), reason, fault });
+                self.entries.push(Entry { subject: subject.to_owned(), reason: reason.to_owned(), fault });
                 self.entries.len() - 1
             }
         };

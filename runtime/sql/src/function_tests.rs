@@ -29,7 +29,7 @@ fn outcome(text: &str) -> String {
     if faults.too_large().is_some() {
         return "too large".to_owned();
     }
-    match faults.take().first() {
+    match faults.take().last() {
         Some(fault) => format!("{value}: {}", fault.cause.rsplit(": ").next().unwrap_or_default()),
         None => value,
     }
@@ -269,6 +269,15 @@ fn time_patterns_are_those_of_java() {
         PARSE_TIMESTAMP('Tue, 05 Mar 2024 00:05:09 GMT', 'EEE, dd MMM yyyy HH:mm:ss z') =>> 1709597109000
         PARSE_TIMESTAMP('Wed, 05 Mar 2024', 'EEE, dd MMM yyyy') =>> null: the date or the time does not exist
         PARSE_TIMESTAMP('2024-03-05 00:05:09', 'yyyy-MM-dd HH:mm[:ss[.SSS]]') =>> 1709597109000
+        PARSE_TIMESTAMP('2024-03-05 02:05:09 +0200 XYZT', 'yyyy-MM-dd HH:mm:ss Z z') =>> 1709597109000
+        PARSE_TIMESTAMP('2024-03-05 02:05:09 CEST', 'yyyy-MM-dd HH:mm:ss z') =>> 1709597109000
+        PARSE_TIMESTAMP('2024-03-04 16:05:09 PST', 'yyyy-MM-dd HH:mm:ss z') =>> 1709597109000
+        PARSE_TIMESTAMP('2024-03-04 CST', 'yyyy-MM-dd z') =>> null: the zone in the text is unknown, or has several…
+        PARSE_DATE('1/5/1970', 'MM/dd/yyyy') =>> 4
+        PARSE_DATE('1970-1-5T10:00:00Z', 'yyyy-MM-dd') =>> 4
+        PARSE_DATE('05.01.1970 9:30 PM', 'dd.MM.yyyy') =>> 4
+        PARSE_DATE('1970015', 'yyyyMMdd') =>> null: the text does not fit the time pattern
+        PARSE_DATE('1970-01-05 to 07', 'yyyy-MM-dd') =>> null: the text does not fit the time pattern
         PARSE_TIMESTAMP('09.5', 'ss.SSS') =>> null: the text does not fit the time pattern
         PARSE_TIMESTAMP('2024-3-05', 'yyyy-MM-dd') =>> null: the text does not fit the time pattern
         PARSE_TIMESTAMP('1969-12-31 23:59:59.999999', 'yyyy-MM-dd HH:mm:ss.SSSSSS') =>> -1
@@ -286,6 +295,10 @@ fn time_zones_have_their_summer_time() {
         FORMAT_TIMESTAMP(1709597109087, 'HH:mm VV z', 'Asia/Kolkata') =>> "05:35 Asia/Kolkata IST"
         FORMAT_TIMESTAMP(1719792000000, 'HH X', 'Europe/Lisbon') =>> "01 +01"
         PARSE_TIMESTAMP('2024-03-10 02:30 America/Los_Angeles', 'yyyy-MM-dd HH:mm VV') =>> 1710066600000
+        PARSE_TIMESTAMP('2024-10-27T02:30+01:00[Europe/Berlin]', 'yyyy-MM-dd''T''HH:mmXXX''[''VV'']''') =>> 1729992600000
+        FORMAT_TIMESTAMP(TIMESTAMP '9999-12-31 22:00', 'd HH z', 'Europe/Berlin') =>> "31 23 CET"
+        PARSE_TIMESTAMP('9999-12-31 23:59', 'yyyy-MM-dd HH:mm', 'Europe/Berlin') =>> 253402297140000
+        FORMAT_TIMESTAMP(PARSE_TIMESTAMP('0001-01-01', 'yyyy-MM-dd', 'Europe/Berlin'), 'y-M-d', 'Europe/Berlin') =>> "1-1-1"
         PARSE_TIMESTAMP('2024-11-03 01:30', 'yyyy-MM-dd HH:mm', 'America/Los_Angeles') =>> 1730622600000
         "#,
     );

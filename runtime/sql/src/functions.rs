@@ -42,7 +42,7 @@ const SUBJECTS: [(&str, &[FunctionInfo]); 9] = [
     ("Lambdas", lambdas::FUNCTIONS),
 ];
 /// Functions of other products, and what to write instead.
-const ALTERNATIVES: [(&[&str], &str); 8] = [
+const ALTERNATIVES: [(&[&str], &str); 12] = [
     (&["TIMESTAMPTOSTRING"], "FORMAT_TIMESTAMP(FROM_UNIXTIME(milliseconds), pattern)"),
     (&["STRINGTOTIMESTAMP"], "UNIX_TIMESTAMP(PARSE_TIMESTAMP(text, pattern))"),
     (&["DATETOSTRING"], "FORMAT_DATE(date, pattern)"),
@@ -51,6 +51,10 @@ const ALTERNATIVES: [(&[&str], &str); 8] = [
     (&["DATE_PART", "DATE_FORMAT", "STRFTIME", "TO_CHAR"], "FORMAT_TIMESTAMP(time, pattern)"),
     (&["STRING_AGG", "GROUP_CONCAT", "LISTAGG"], "ARRAY_JOIN(COLLECT_LIST(value), ',')"),
     (&["ARRAY_AGG"], "COLLECT_LIST(value)"),
+    (&["CURRENT_DATE", "CURDATE"], "CURRENT_DATE, without parentheses"),
+    (&["CURRENT_TIMESTAMP", "GETDATE"], "NOW()"),
+    (&["JSON_ITEMS"], "CAST(text AS ARRAY<JSON>)"),
+    (&["PARSE_JSON", "JSON_RECORDS"], "CAST(text AS MAP<STRING, JSON>), or text->field"),
 ];
 /// The end of a range of arguments that has no limit of its own.
 const MANY: usize = usize::MAX;

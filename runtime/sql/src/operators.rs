@@ -64,6 +64,17 @@ pub(crate) fn bind_operator(expr: &Expr, operands: Vec<Operand>) -> Typed {
     }
 }
 
+/// Whether it divides decimals, and the limit of digits leaves the quotient fewer decimals than it needs.
+pub(crate) fn is_short_quotient(expr: &Expr, operands: &[Operand]) -> bool {
+    let (ExprKind::Binary { operator: Operator::Divide, .. }, [left, right]) = (&expr.kind, operands) else {
+        return false;
+    };
+    match (arithmetic_type(Operator::Divide, left.ty(), right.ty()), left.ty().digits(), right.ty().digits()) {
+        (Type::Decimal { scale, .. }, Some(left), Some(right)) => scale < quotient_scale(left.1, right),
+        _ => false,
+    }
+}
+
 impl Operands {
     fn take(&mut self) -> Operand {
         self.0.next().expect("each child has an operand")
@@ -196,14 +207,16 @@ fn arithmetic_type(operator: Operator, left: &Type, right: &Type) -> Type {
     let larger_scale = left_scale.max(right_scale);
     let (whole, scale) = match operator {
         Operator::Multiply => (left_whole + right_whole, left_scale + right_scale),
-        Operator::Divide => {
-            (left_whole + right_scale, QUOTIENT_SCALE_MIN.max(left_scale + right_whole + right_scale + 1))
-        }
+        Operator::Divide => (left_whole + right_scale, quotient_scale(left_scale, (right_whole, right_scale))),
         Operator::Remainder => (left_whole.min(right_whole), larger_scale),
         _ => (left_whole.max(right_whole) + 1, larger_scale),
     };
     let room = DECIMAL_DIGITS_MAX.saturating_sub(whole).max(larger_scale).max(QUOTIENT_SCALE_MIN);
     Type::decimal(whole, scale.min(room))
+}
+
+fn quotient_scale(dividend_scale: u8, (divisor_whole, divisor_scale): (u8, u8)) -> u8 {
+    QUOTIENT_SCALE_MIN.max(dividend_scale + divisor_whole + divisor_scale + 1)
 }
 
 fn concatenate(mut left: Operand, mut right: Operand) -> Typed {

@@ -4,6 +4,7 @@
 
 mod bounds;
 mod catalog;
+mod clock;
 mod declarations;
 mod grouping;
 mod joins;
@@ -11,6 +12,7 @@ mod names;
 mod outputs;
 mod properties;
 mod queries;
+mod ratios;
 mod select;
 mod stages;
 mod trees;
@@ -18,6 +20,7 @@ mod types;
 mod writes;
 
 pub use catalog::{Catalog, Column, Declaration, FunctionDeclaration, TopicFacts};
+pub use clock::topics_to_sample;
 pub use types::{
     CreatePlan, NewRecord, NewTopic, OpenFields, PersistentQuery, Plan, QueryPlan, QuerySource, Settings, SortKey,
     Stage,

@@ -7,12 +7,11 @@ use std::ops::RangeInclusive;
 
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
-use jiff::{SignedDuration, Timestamp};
+use levada_model::{Timestamp, is_blank};
 
 use crate::limits::SQL_TIME_PATTERN_BYTES_MAX;
 use crate::value::Failure;
 
-const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 const MONTHS: [&str; 12] = [
     "January",
     "February",
@@ -29,6 +28,18 @@ const MONTHS: [&str; 12] = [
 ];
 const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 const HALVES_OF_DAY: [&str; 2] = ["AM", "PM"];
+/// Short names of zones with one usual meaning, and the hours of their offsets. The database of zones has only a few others.
+const SHORT_ZONES: [(&str, i8); 9] = [
+    ("WEST", 1),
+    ("CEST", 2),
+    ("EEST", 3),
+    ("JST", 9),
+    ("EDT", -4),
+    ("CDT", -5),
+    ("MDT", -6),
+    ("PDT", -7),
+    ("PST", -8),
+];
 
 /// A pattern such as `yyyy-MM-dd'T'HH:mm[:ss]XXX`.
 #[derive(Debug)]
@@ -86,12 +97,10 @@ impl TimePattern {
 
     pub(crate) fn format(&self, ms: i64, zone: &TimeZone) -> Result<String, Failure> {
         // The last day of the year 9999, a common "never", is beyond the library's instants.
-        let instant = Timestamp::from_millisecond(ms).unwrap_or(Timestamp::MAX);
+        let instant = jiff::Timestamp::from_millisecond(ms).unwrap_or(jiff::Timestamp::MAX);
         let info = zone.to_offset_info(instant);
         let offset = info.offset().seconds();
-        let local = EPOCH.checked_add(SignedDuration::from_millis(ms.saturating_add(i64::from(offset) * 1_000)));
-        let local = local.ok().filter(|local| local.year() >= 1);
-        let local = local.ok_or(Failure::Invalid("the year is not between 1 and 9999"))?;
+        let local = Timestamp(ms).to_civil(info.offset()).filter(|local| local.year() >= 1).ok_or(Failure::YEAR)?;
         let mut out = String::with_capacity(32);
         for item in &self.0 {
             match *item {
@@ -112,19 +121,33 @@ impl TimePattern {
 
     /// Milliseconds since 1970. Missing fields are those of 1970-01-01 00:00. `zone` applies if the text has none.
     pub(crate) fn parse(&self, text: &str, zone: &TimeZone) -> Result<i64, Failure> {
-        let mut reader = Reader { rest: text.trim_matches(is_space), ..Reader::default() };
+        self.read(text, zone, false)
+    }
+
+    /// The same for a date in UTC. As in ksqlDB, a number may lack its first zeros, and a time of day may follow.
+    pub(crate) fn parse_day(&self, text: &str) -> Result<i64, Failure> {
+        self.read(text, &TimeZone::UTC, true)
+    }
+
+    fn read(&self, text: &str, zone: &TimeZone, is_day: bool) -> Result<i64, Failure> {
+        let mut reader = Reader { rest: text.trim_matches(is_blank), is_day, ..Reader::default() };
         let items = self.0.iter().position(|item| !item.is_space()).map_or(&[][..], |first| &self.0[first..]);
-        let is_read = reader.read_items(items).is_some() && reader.rest.is_empty();
+        let is_read = reader.read_items(items).is_some() && reader.is_at_end();
         if !is_read {
             return Err(Failure::Invalid("the text does not fit the time pattern"));
         }
         let local = reader.local().ok_or(Failure::Invalid("the date or the time does not exist"))?;
-        let offset = match reader.zone.as_ref().unwrap_or(zone).to_ambiguous_timestamp(local).offset() {
+        // As in Java, an offset wins over the name of a zone: only the offset tells the two hours at the end of summer time apart.
+        let zone = match (&reader.fixed_zone, reader.zone_name) {
+            (Some(fixed), _) => fixed,
+            (None, Some(name)) => &written_zone(name)?,
+            (None, None) => zone,
+        };
+        let offset = match zone.to_ambiguous_timestamp(local).offset() {
             AmbiguousOffset::Unambiguous { offset } => offset,
             AmbiguousOffset::Gap { before, .. } | AmbiguousOffset::Fold { before, .. } => before,
         };
-        let since_epoch = local.duration_since(EPOCH).as_nanos().div_euclid(1_000_000) as i64;
-        Ok(since_epoch - i64::from(offset.seconds()) * 1_000)
+        Ok(Timestamp::from_civil(local, offset).0)
     }
 }
 
@@ -145,9 +168,19 @@ pub(crate) fn time_zone(name: &str) -> Result<TimeZone, String> {
     })
 }
 
+/// The zone with the name that a text has.
+fn written_zone(name: &str) -> Result<TimeZone, Failure> {
+    match SHORT_ZONES.iter().find(|(short, _)| short.eq_ignore_ascii_case(name)) {
+        Some((_, hours)) => Ok(TimeZone::fixed(Offset::constant(*hours))),
+        None => time_zone(name).map_err(|_| {
+            Failure::Invalid("the zone in the text is unknown, or has several meanings; give it as the argument zone")
+        }),
+    }
+}
+
 impl Item {
     fn is_space(self) -> bool {
-        matches!(self, Self::Literal(char) if is_space(char))
+        matches!(self, Self::Literal(char) if is_blank(char))
     }
 
     /// The numbers of digits that it reads; none if it is no number.
@@ -167,6 +200,8 @@ impl Item {
 #[derive(Clone, Default)]
 struct Reader<'a> {
     rest: &'a str,
+    /// See [`TimePattern::parse_day`].
+    is_day: bool,
     year: Option<i16>,
     month: Option<i8>,
     day: Option<i8>,
@@ -177,28 +212,41 @@ struct Reader<'a> {
     minute: i8,
     second: i8,
     nanosecond: i32,
-    zone: Option<TimeZone>,
+    fixed_zone: Option<TimeZone>,
+    zone_name: Option<&'a str>,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    fn is_at_end(&self) -> bool {
+        let time = self.rest.trim_start_matches([' ', 'T', ',']);
+        let after_hour = time.trim_start_matches(|char: char| char.is_ascii_digit());
+        self.rest.is_empty() || (self.is_day && time.len() < self.rest.len() && after_hour.starts_with(':'))
+    }
+
     /// Reads up to the end of the items, or of the optional section in which they begin.
     fn read_items(&mut self, mut items: &[Item]) -> Option<()> {
+        let mut follows_number = false;
         while let Some((item, following)) = items.split_first() {
             items = following;
             match *item {
                 // Java writes a narrow no-break space before AM and PM, and spreadsheets write other ones.
                 _ if item.is_space() => {
-                    self.rest = self.rest.strip_prefix(is_space).or(self.rest.is_empty().then_some(""))?
+                    self.rest = self.rest.strip_prefix(is_blank).or(self.rest.is_empty().then_some(""))?
                 }
                 Item::Literal(char) => self.rest = strip_prefix(self.rest, char.encode_utf8(&mut [0; 4]))?,
                 Item::Field('M' | 'L', count @ 3..) => self.month = Some(self.name(&MONTHS, count)? as i8 + 1),
                 Item::Field('E', count) => self.weekday = Some(self.name(&WEEKDAYS, count)?),
                 Item::Field('a', _) => self.is_afternoon = self.name(&HALVES_OF_DAY, 4)? == 1,
-                Item::Field('X' | 'x' | 'Z', _) => self.zone = Some(self.offset()?),
-                Item::Field('V' | 'z', _) => self.zone = Some(self.zone_name()?),
+                Item::Field('X' | 'x' | 'Z', _) => self.fixed_zone = Some(self.offset()?),
+                Item::Field('V' | 'z', _) => self.zone_name = Some(self.zone_name()?),
                 Item::Field(letter, count) => {
                     let reserved = following.iter().map_while(|item| item.digits()).map(|it| *it.start()).sum();
-                    let number = self.number(item.digits()?, reserved)?;
+                    let mut digits = item.digits()?;
+                    // Without a separator, only the number of its digits ends a field.
+                    if self.is_day && reserved == 0 && !follows_number && !matches!(letter, 'y' | 'u') {
+                        digits = 1..=*digits.end();
+                    }
+                    let number = self.number(digits, reserved)?;
                     self.set(letter, count, number)?;
                 }
                 Item::Open => {
@@ -210,6 +258,7 @@ impl Reader<'_> {
                 }
                 Item::Close => break,
             }
+            follows_number = item.digits().is_some();
         }
         Some(())
     }
@@ -266,11 +315,11 @@ impl Reader<'_> {
         Offset::from_seconds(sign * seconds).ok().map(TimeZone::fixed)
     }
 
-    fn zone_name(&mut self) -> Option<TimeZone> {
+    fn zone_name(&mut self) -> Option<&'a str> {
         let length = self.rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"/_+-:".contains(byte));
         let (name, rest) = self.rest.split_at(length.count());
         self.rest = rest;
-        time_zone(name).ok()
+        Some(name).filter(|name| !name.is_empty())
     }
 
     fn local(&self) -> Option<DateTime> {
@@ -369,11 +418,6 @@ fn name(full: &str, count: usize) -> &str {
 /// Its index in [`WEEKDAYS`].
 fn weekday(date: Date) -> usize {
     date.weekday().to_monday_zero_offset() as usize
-}
-
-/// White space of Unicode, or a byte order mark.
-pub(crate) fn is_space(char: char) -> bool {
-    char.is_whitespace() || char == '\u{feff}'
 }
 
 /// Ignores the case of ASCII letters.

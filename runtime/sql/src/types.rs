@@ -147,6 +147,15 @@ impl Type {
         matches!(self, Self::Date | Self::Time | Self::Timestamp)
     }
 
+    /// Whether it passes the test. Of a nested type, one of the innermost parts must.
+    pub(crate) fn contains(&self, test: fn(&Self) -> bool) -> bool {
+        match self {
+            Self::Array(part) | Self::Map(part) => part.contains(test),
+            Self::Struct(fields) => fields.iter().any(|field| field.1.contains(test)),
+            _ => test(self),
+        }
+    }
+
     /// Whether it is `ARRAY`, `MAP` or `STRUCT`.
     pub(crate) fn is_nested(&self) -> bool {
         matches!(self, Self::Array(_) | Self::Map(_) | Self::Struct(_))

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use levada_model::Number;
 use rust_decimal::Decimal;
 
 use crate::json;
@@ -62,6 +63,8 @@ pub enum Failure {
 impl Failure {
     /// A number does not fit its type.
     pub const OVERFLOW: Self = Self::Invalid("the number is out of range");
+    /// A time has no date.
+    pub(crate) const YEAR: Self = Self::Invalid("the year is not between 1 and 9999");
 
     /// The words for a message.
     #[must_use]
@@ -105,6 +108,10 @@ impl<'a> Value<'a> {
     #[must_use]
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
+    }
+
+    pub(crate) fn is_json_string(&self) -> bool {
+        matches!(self, Self::Json(text) if text.starts_with('"'))
     }
 
     /// The same value, without an allocation.
@@ -201,7 +208,8 @@ impl<'a> Value<'a> {
     }
 
     /// The order for sorting values of one type. It is that of [`compare`](Self::compare), but a number in a JSON string stands
-    /// among the numbers, as it counts in a sum. The same values are equal in both.
+    /// among the numbers, as it counts in a sum. The same values are equal in both. Stored states are in this order, so it must not
+    /// change.
     #[must_use]
     pub fn sort_order(&self, other: &Value<'_>) -> Ordering {
         match (self, other) {
@@ -307,17 +315,14 @@ impl<'a> Value<'a> {
 
 /// The narrowest number for a decimal text, such as `-7`, `+007`, `.5` or `1e3`. One beyond all doubles is the largest of them.
 pub(crate) fn parse_number(text: &str) -> Option<Value<'static>> {
-    if let Ok(number) = text.parse() {
-        return Some(Value::Int(number));
+    let number = Number::parse(text)?;
+    if let Number::Integer(integer) = number
+        && let Ok(integer) = integer.try_into()
+    {
+        return Some(Value::Int(integer));
     }
-    // Rust also reads `inf` and `NaN`, and the library of decimals reads `1_000`.
-    if !text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'-' | b'+' | b'e' | b'E')) {
-        return None;
-    }
-    match Decimal::from_str_exact(text) {
-        Ok(number) => Some(Value::Decimal(number)),
-        Err(_) => text.parse().ok().map(|number: f64| Value::Double(number.clamp(f64::MIN, f64::MAX))),
-    }
+    let double = Value::Double(number.to_double().clamp(f64::MIN, f64::MAX));
+    Some(Decimal::from_str_exact(text).map_or(double, Value::Decimal))
 }
 
 /// The nearest double. The library's own conversion can miss it.

@@ -32,6 +32,10 @@ pub struct ProcessorRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub timestamp_format: Option<String>,
+    /// Whether the column `payload` is read with the `schema` beside it, as Kafka Connect and Debezium write their messages. Its
+    /// decimals are then numbers, and its times have their units. A statement of SQL sets it if its source has that column.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub decodes_payload: bool,
 }
 
 /// What the records of a topic are.

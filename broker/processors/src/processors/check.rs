@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use levada_cluster::{SQL_LEVEL, STREAM_TIME_LEVEL};
+use levada_cluster::{PAYLOAD_LEVEL, SQL_LEVEL, STREAM_TIME_LEVEL};
 use levada_engine::{EngineHandle, Extension, FromModule, ModuleError};
 use levada_extension::{
     Aggregator, JsonPointer, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleWork, Transform,
@@ -24,6 +24,7 @@ use super::pipeline::Pipeline;
 use crate::error::ProcessorError;
 
 const INTERNAL: &str = "it is the broker's own topic";
+const OLDER_NODE: &str = "a node of the cluster does not know this yet: upgrade all nodes first";
 const CYCLE: &str = "it is also a source, so the processor would read its own records again and again";
 
 /// JSON pointers into the document, each with what is wrong there.
@@ -52,7 +53,10 @@ pub(crate) async fn check(
     let level = engine.image().nodes.feature_level();
     let unknown = spec.sql_field().filter(|_| level < SQL_LEVEL);
     if let Some(field) = unknown.or_else(|| spec.newer_field().filter(|_| level < STREAM_TIME_LEVEL)) {
-        wrong.push((field, "a node of the cluster does not know this yet: upgrade all nodes first".to_owned()));
+        wrong.push((field, OLDER_NODE.to_owned()));
+    }
+    if level < PAYLOAD_LEVEL {
+        sql::reject_payloads(spec, &mut wrong);
     }
     check_topics(engine, who, spec, new_topic, &mut wrong);
     let checked = check_modules(engine, spec, &mut wrong).await?;

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 use levada_model::Record;
 use levada_sql::plan::{QueryPlan, SortKey};
-use levada_sql::{Value, json_members};
+use levada_sql::{TEXT_ORDER, Type, Value, json_members};
 
 /// Fewer rows are not worth a sort before the end.
 const ROWS_BEFORE_SORT_MIN: usize = 64;
@@ -20,6 +20,8 @@ pub(super) struct Order {
     rows: Vec<SortedRow>,
     /// Whether the first `limit` rows are sorted, so that a row that is not before their last one is not needed.
     is_cut: bool,
+    /// Whether a `STRING` has put two times into the wrong order.
+    has_misordered_times: bool,
     bytes: usize,
 }
 
@@ -47,6 +49,7 @@ impl Order {
             let Some(row) = record.value.as_deref().and_then(|row| str::from_utf8(row).ok()) else { continue };
             let shown = self.read(row, &mut values);
             if self.is_cut && compare(&self.keys, &values, &self.rows[self.limit - 1].values).is_ge() {
+                self.has_misordered_times |= are_misordered(&self.keys, &values, &self.rows[self.limit - 1].values);
                 continue;
             }
             // Copies, because a record shares its memory with all others of its batch.
@@ -61,16 +64,21 @@ impl Order {
         }
     }
 
-    /// Equal rows stay in the order of their arrival.
-    pub(super) fn into_sorted(mut self) -> Vec<Record> {
+    /// The rows, and a warning about their order. Equal rows stay in the order of their arrival.
+    pub(super) fn into_sorted(mut self) -> (Vec<Record>, Option<String>) {
         self.cut();
-        self.rows.into_iter().map(|row| row.record).collect()
+        let warning = self.has_misordered_times.then(|| format!("ORDER BY has a time {TEXT_ORDER}"));
+        (self.rows.into_iter().map(|row| row.record).collect(), warning)
     }
 
     fn cut(&mut self) {
         self.rows.sort_by(|one, other| {
             levada_model::give_way();
             compare(&self.keys, &one.values, &other.values)
+        });
+        self.has_misordered_times |= self.rows.windows(2).any(|pair| {
+            levada_model::give_way();
+            are_misordered(&self.keys, &pair[0].values, &pair[1].values)
         });
         self.rows.truncate(self.limit);
         (self.is_cut, self.bytes) = (true, self.rows.iter().map(SortedRow::memory_bytes).sum());
@@ -83,7 +91,7 @@ impl Order {
         let mut shown = "{";
         for (name, json) in json_members(row) {
             for (key, value) in self.keys.iter().zip(&mut *values).filter(|(key, _)| key.column == name) {
-                *value = Value::from_json(json, &key.sql_type).unwrap_or_default();
+                *value = Value::from_json(json, &key.sql_type).unwrap_or_default().into_sort_key();
             }
             if self.hidden.iter().all(|hidden| *hidden != name) {
                 shown = &row[..json.as_ptr().addr() - row.as_ptr().addr() + json.len()];
@@ -97,6 +105,12 @@ impl SortedRow {
     fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.record.size_bytes() + self.values.iter().map(Value::size_bytes).sum::<usize>()
     }
+}
+
+/// Whether the key that decides between two rows is a `STRING` with times, whose texts have the other order.
+fn are_misordered(keys: &[SortKey], one: &[Value<'_>], other: &[Value<'_>]) -> bool {
+    let deciding = keys.iter().zip(one.iter().zip(other)).find(|(_, (one, other))| one != other);
+    deciding.is_some_and(|(key, (one, other))| key.sql_type == Type::String && one.is_misordered_as_text(other))
 }
 
 /// NULL is last in both directions.

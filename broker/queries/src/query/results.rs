@@ -101,11 +101,12 @@ impl Results {
         }
     }
 
-    /// Notes that a bounded query has all its rows.
-    pub(super) async fn sort(&mut self, slices: &Slices) {
-        if let Some(order) = self.order.take() {
-            self.ready = slices.run(move || order.into_sorted()).await;
-        }
+    /// Notes that a bounded query has all its rows. Returns a warning about their order.
+    pub(super) async fn sort(&mut self, slices: &Slices) -> Option<String> {
+        let order = self.order.take()?;
+        let (rows, warning) = slices.run(move || order.into_sorted()).await;
+        self.ready = rows;
+        warning
     }
 
     /// Notes that a push query has read all that is stored. The first time, it completes the current rows of a table.

@@ -1,7 +1,7 @@
 //! What is probably a mistake in a valid statement. No warning stops it, or tells what the principal may not read.
 
 use levada_api::ValueFormatWord;
-use levada_model::{Operation, Resource, TopicName};
+use levada_model::TopicName;
 use levada_sql::limits::SQL_SAMPLE_RECORDS;
 use levada_sql::plan::{CreatePlan, Declaration, IfExists, PersistentQuery, Plan};
 use levada_sql::syntax::{ColumnRole, closest, parse_columns};
@@ -9,7 +9,7 @@ use levada_threads::boxed;
 
 use super::Attempt;
 use crate::catalog::stored_declaration;
-use crate::sample::{Sample, sample};
+use crate::sample::{Sample, sample_if_readable};
 
 impl Attempt<'_> {
     /// The warnings that are true if the plan is carried out.
@@ -99,10 +99,6 @@ impl Attempt<'_> {
 
     /// None if the topic cannot be read.
     async fn sample(&self, topic: &str) -> Option<Sample> {
-        let (engine, topic) = (&self.service.engine, TopicName::new(topic).ok()?);
-        self.image.topics.get(&topic)?;
-        // The statement may not need this permission, so its lack is not audited.
-        engine.check_access(self.who, Operation::Read, Resource::Topic(&topic)).ok()?;
-        sample(&self.service.processors, &engine.readable_topic(self.who, &topic).await.ok()?).await.ok()
+        sample_if_readable(self.service, self.who, topic).await
     }
 }

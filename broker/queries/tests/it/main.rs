@@ -16,6 +16,7 @@ mod cold;
 mod dry_runs;
 mod key_index;
 mod limits;
+mod meanings;
 mod push;
 mod query_access;
 mod sqlite;

@@ -2,7 +2,7 @@
 
 mod declarations;
 mod permissions;
-mod persistent;
+pub(crate) mod persistent;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -14,6 +14,7 @@ use crate::functions::{self, Aggregate};
 use crate::limits::{SQL_COLLECTED_VALUES_MAX, SQL_VALUE_BYTES_MAX};
 use crate::scaled::Scaled;
 use crate::syntax::{Expr, ExprKind, Name};
+use crate::time_order::warn_of_text_order;
 use crate::types::{DECIMAL_DIGITS_MAX, Type};
 use crate::value::{Failure, Value};
 
@@ -26,6 +27,8 @@ pub(super) struct AggregateCall {
     /// None for `COUNT(*)`.
     pub(super) argument: Option<Bound>,
     parts: Parts,
+    /// Whether it chooses the smallest or the largest values.
+    is_extreme: bool,
 }
 
 /// The numbers are indexes in the group's state.
@@ -90,7 +93,9 @@ impl AggregateCall {
             Aggregate::Sum | Aggregate::Avg | Aggregate::StdDevSamp => site.sums(function, ty)?,
             _ => site.list(function, ty, nulls)?,
         };
-        Ok(Self { text: site.call.to_string(), label: excerpt(site.call), ty, argument, parts })
+        let is_extreme =
+            matches!(function, Aggregate::Min | Aggregate::Max | Aggregate::TopK | Aggregate::TopKDistinct);
+        Ok(Self { text: site.call.to_string(), label: excerpt(site.call), ty, argument, parts, is_extreme })
     }
 
     /// Whether its part of the state has a small size, whatever the rows are.
@@ -114,7 +119,11 @@ impl AggregateCall {
         match self.parts {
             Parts::List { nulls, .. } if nulls.ignores(&value) => Ok(()),
             Parts::List { list, .. } if change == Change::Add => {
-                state.lists[list].add(&value, offset, &layout.lists[list])
+                let (list, rule) = (&mut state.lists[list], &layout.lists[list]);
+                if self.is_extreme && value.may_be_time_in_text() && list.misplaces_time(&value, rule)? {
+                    warn_of_text_order(&self.label, &value, faults);
+                }
+                list.add(&value, offset, rule)
             }
             Parts::List { list, .. } => state.lists[list].subtract(&value, &layout.lists[list]),
             _ if value.is_null() => Ok(()),
@@ -272,6 +281,14 @@ impl CallSite<'_> {
     fn constant(&mut self, index: usize) -> Result<Value<'static>, SqlError> {
         Ok(bind(&self.arguments[index], self.scope)?.constant().cloned().unwrap_or_default().plain())
     }
+}
+
+/// The type of the result, if the expression is a call of a built-in aggregate.
+pub(crate) fn result_type(call: &Expr, scope: &mut dyn Scope) -> Result<Option<Type>, SqlError> {
+    let ExprKind::Call { name, arguments } = &call.kind else { return Ok(None) };
+    let Some(function) = functions::aggregate(name, arguments.len(), call.span)? else { return Ok(None) };
+    let site = CallSite { call, arguments, scope, layout: &mut Layout::default() };
+    AggregateCall::new(function, site).map(|call| Some(call.ty))
 }
 
 /// Rejects an argument that has another value when its row is subtracted.

@@ -80,6 +80,17 @@ impl ValueList {
         self.trim(rule)
     }
 
+    /// Whether a sorted list would put a time in text on the wrong side of a neighbour.
+    pub(super) fn misplaces_time(&self, value: &Value<'_>, rule: &ListRule) -> Result<bool, StateError> {
+        let Err(index) = self.search(value, rule)? else { return Ok(false) };
+        for neighbour in index.saturating_sub(1)..self.len().min(index + 1) {
+            if self.get(neighbour, rule)?.1.is_misordered_as_text(value) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// The list must have all values, with their counts. Of equal values in the order of arrival, the last one goes.
     pub(super) fn subtract(&mut self, value: &Value<'_>, rule: &ListRule) -> Result<(), StateError> {
         if rule.order != Order::Arrival {

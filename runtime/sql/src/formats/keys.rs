@@ -6,6 +6,7 @@ use levada_api::{KeyFormatWord, RowFormat};
 
 use super::{delimited, delimiter, invalid, kafka};
 use crate::cast::expected;
+use crate::connect::decimal_in_key;
 use crate::error::SqlError;
 use crate::faults::excerpt;
 use crate::json::{self, Choice};
@@ -123,8 +124,8 @@ impl KeyLayout {
 
     /// An object with a member for each column, or the value of the only column.
     fn read_json<'a>(&self, key: &'a [u8], values: &mut Vec<Value<'a>>) -> Result<(), String> {
-        let text = json::check(key).map_err(|error| format!("it is not JSON ({error})"))?;
-        let text = self.connect_payload(text).unwrap_or(text);
+        let whole = json::check(key).map_err(|error| format!("it is not JSON ({error})"))?;
+        let text = self.connect_payload(whole).unwrap_or(whole);
         for (name, ty) in &self.columns {
             let takes_object = matches!(ty, Type::Json | Type::Map(_) | Type::Struct(_));
             let member = match Choice::among(json::members(text), name, false)
@@ -137,7 +138,8 @@ impl KeyLayout {
                 None if self.columns.len() == 1 && takes_object => text,
                 None => return Err(format!("expected an object with the member {name}")),
             };
-            values.push(Value::from_json(member, ty).map_err(describe)?);
+            let value = Value::from_json(member, ty).or_else(|failure| decimal_in_key(whole, name, ty).ok_or(failure));
+            values.push(value.map_err(describe)?);
         }
         Ok(())
     }

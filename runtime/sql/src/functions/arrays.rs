@@ -7,6 +7,7 @@ use super::prepared::Prepared;
 use super::{Code, FunctionInfo, check_bytes, expect_types};
 use crate::call::{Arguments, Call, Function};
 use crate::error::SqlError;
+use crate::time_order::warn_of_text_order;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -174,6 +175,7 @@ fn join(call: &mut Call<'_>) -> Result<Function, SqlError> {
 
 fn sort(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let ty = Type::Array(call.expect_array(0)?.into());
+    let label = call.label();
     let is_descending = Prepared::optional(call, 1, false, "the direction is unknown", |direction| match &*direction
         .to_ascii_uppercase()
     {
@@ -184,10 +186,14 @@ fn sort(call: &mut Call<'_>) -> Result<Function, SqlError> {
     Ok(Function::new(ty, move |args| {
         let (values, is_descending) = (args.array(0)?, *is_descending.get(args)?);
         spend_comparisons(args, values.len(), &values)?;
-        let order = sorted_indexes(&values, &|a, b| match is_descending && !a.is_null() && !b.is_null() {
+        let keys: Vec<_> = values.iter().map(|value| value.borrowed().into_sort_key()).collect();
+        let order = sorted_indexes(&keys, &|a, b| match is_descending && !a.is_null() && !b.is_null() {
             true => b.sort_order(a),
             false => a.sort_order(b),
         });
+        if let Some(pair) = order.windows(2).find(|pair| keys[pair[0]].is_misordered_as_text(&keys[pair[1]])) {
+            warn_of_text_order(&label, &values[pair[0]], args.faults());
+        }
         Ok(Value::Array(order.into_iter().map(|index| values[index].clone()).collect()))
     }))
 }

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use super::{Code, FunctionInfo, MANY};
 use crate::call::{Call, Function};
 use crate::error::SqlError;
+use crate::time_order::warn_of_text_order;
 use crate::value::Value;
 
 pub(super) const FUNCTIONS: &[FunctionInfo] = &[
@@ -78,10 +79,22 @@ fn null_if(call: &mut Call<'_>) -> Result<Function, SqlError> {
 }
 
 fn extreme(call: &mut Call<'_>, wanted: Ordering) -> Result<Function, SqlError> {
+    let label = call.label();
     Ok(Function::new(call.unify(0..call.len())?, move |args| {
-        let values = (0..args.len()).map(|index| args.value(index)).filter(|value| !value.is_null());
-        Ok(values
-            .reduce(|best, value| if value.sort_order(&best) == wanted { value } else { best })
-            .unwrap_or_default())
+        let mut best: Option<(Value<'_>, Value<'_>)> = None;
+        for index in 0..args.len() {
+            let Ok(value) = args.some(index) else { continue };
+            let key = value.clone().into_sort_key();
+            if let Some((best_key, _)) = &best {
+                if matches!(key, Value::String(_)) && key.is_misordered_as_text(best_key) {
+                    warn_of_text_order(&label, &value, args.faults());
+                }
+                if key.sort_order(best_key) != wanted {
+                    continue;
+                }
+            }
+            best = Some((key, value));
+        }
+        Ok(best.map(|(_, value)| value).unwrap_or_default())
     }))
 }

@@ -31,8 +31,14 @@ of 0.1 and 0.2 is 0.3 in any order. A JSON value that is no number counts as a f
     (
         "Regular expressions",
         "\
-Patterns have the syntax of Rust's crate `regex`. Unlike Java's, they have no look-around and no back references, and `\\d` and `\\w`
-also match digits and letters outside ASCII.
+Patterns have the syntax of Rust's crate `regex`. They differ from Java's, which ksqlDB has:
+
+- Look-around, back references, `\\Q…\\E` and classes such as `\\p{Alnum}` are errors. Write `[[:alnum:]]` for the last one.
+- A `-` between a class and a character is an error. Write `[\\w.-]` for `[\\w-.]`.
+- `\\d` and `\\w` also match digits and letters outside ASCII.
+- `\\<` and `\\>` match the start and the end of a word. Write `<` and `>` for the characters.
+- `a++` is not possessive: it means `(?:a+)+`.
+- No empty match directly follows another match. So `.*` replaces a text once, and not twice.
 ",
     ),
     (
@@ -49,9 +55,12 @@ A text may lack a part in brackets, as in `HH:mm[:ss]`. Missing fields are those
 | `H`, `k`, `K`, `h`, `a` | the hour: 0 to 23, 1 to 24, 0 to 11, 1 to 12; `AM` or `PM` |
 | `m`, `s`, `SSS` | the minute, the second, and its fraction with one digit for each `S` |
 | `X`, `XX`, `XXX`, `x`, `Z` | the offset: `+01`, `+0100`, `+01:00`. Only `X` writes `Z` for UTC |
-| `VV`, `z` | the zone: `Europe/Lisbon`, `WEST`. Both read only what the argument `zone` can be |
+| `VV`, `z` | the zone: `Europe/Lisbon`, `WEST`. A zone without a short name is written as its offset, such as `-03` |
 
 A `zone` is a name in the time zone database of the broker's system, or an offset such as `+02:00`. The default is UTC.
+
+In a text, `VV` and `z` read the same zones, and also `WEST`, `CEST`, `EEST`, `JST`, `EDT`, `CDT`, `MDT`, `PDT` and `PST`. Other short
+names are failures, because many have several meanings, such as `CST` and `IST`. If a text has an offset and a zone, the offset counts.
 ",
     ),
 ];

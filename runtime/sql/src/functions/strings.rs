@@ -8,7 +8,6 @@ use memchr::memmem;
 use super::{Code, FunctionInfo, MANY, check_bytes, expect_types, spend_search};
 use crate::call::{Arguments, Call, Function};
 use crate::error::SqlError;
-use crate::time_pattern::is_space;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -230,8 +229,8 @@ fn trim(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::String)?;
     Ok(Function::new(Type::String, |args| {
         Ok(Value::String(match args.text(0)? {
-            Cow::Borrowed(text) => text.trim_matches(is_space).into(),
-            Cow::Owned(text) => text.trim_matches(is_space).to_owned().into(),
+            Cow::Borrowed(text) => text.trim_matches(levada_model::is_blank).into(),
+            Cow::Owned(text) => text.trim_matches(levada_model::is_blank).to_owned().into(),
         }))
     }))
 }

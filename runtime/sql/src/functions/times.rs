@@ -72,7 +72,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "PARSE_DATE",
         signatures: &["PARSE_DATE(STRING, pattern) -> DATE"],
-        summary: "The date in a text.",
+        summary: "The date in a text. Days and months may lack their first zero, and a time of day after the date is ignored.",
         example: "PARSE_DATE('1/31/1970', 'M/d/yyyy')",
         result: "30",
         arguments: 2..=2,
@@ -107,7 +107,8 @@ fn unix_timestamp(call: &mut Call<'_>) -> Result<Function, SqlError> {
 
 fn from_unix_time(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::BigInt)?;
-    Ok(Function::new(Type::Timestamp, |args| args.int(0).map(Value::Timestamp)))
+    expect_timestamp(call, 0)?;
+    Ok(Function::new(Type::Timestamp, |args| args.some(0)))
 }
 
 fn format_timestamp(call: &mut Call<'_>) -> Result<Function, SqlError> {
@@ -142,7 +143,7 @@ fn parse_date(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let pattern = date_pattern(call)?;
     Ok(Function::new(Type::Date, move |args| {
         let text = args.text(0)?;
-        Value::Timestamp(pattern.get(args)?.parse(&text, &TimeZone::UTC)?).cast(&Type::Date)
+        Value::Timestamp(pattern.get(args)?.parse_day(&text)?).cast(&Type::Date)
     }))
 }
 
@@ -165,7 +166,7 @@ fn shift(call: &mut Call<'_>, direction: i64) -> Result<Function, SqlError> {
 /// `ROWTIME` and `WINDOWSTART` are milliseconds, so an integer counts as a time.
 fn expect_timestamp(call: &mut Call<'_>, index: usize) -> Result<(), SqlError> {
     match call.ty(index) {
-        Type::Int | Type::BigInt => Ok(()),
+        Type::Int | Type::BigInt => call.operands[index].cast(&Type::Timestamp),
         _ => call.expect(index, &Type::Timestamp),
     }
 }

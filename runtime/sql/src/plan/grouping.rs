@@ -11,6 +11,7 @@ use levada_api::{
 use levada_model::limits::WINDOWS_PER_RECORD_MAX;
 
 use super::catalog::{Column, columns_text};
+use super::clock;
 use super::names::Names;
 use super::outputs::Outputs;
 use super::trees::{self, rewrite};
@@ -166,6 +167,10 @@ impl Lifter<'_> {
             let text = (!is_in_lambda || expr.as_column().is_some()).then(|| expr.to_string());
             if let Some((_, key)) = self.keys.iter().find(|key| Some(&key.0) == text.as_ref()) {
                 *expr = Expr { span: expr.span, ..key.clone() };
+                return Ok(true);
+            }
+            if let Some(clock) = clock::without_fields(expr) {
+                *expr = clock;
                 return Ok(true);
             }
             let detail = match &mut expr.kind {

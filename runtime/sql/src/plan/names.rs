@@ -10,7 +10,9 @@ use serde_json::value::RawValue;
 
 use super::catalog::{self, Catalog, Column, Declaration, FunctionDeclaration};
 use super::trees::{self, rewrite};
+use super::{clock, ratios};
 use crate::binder::{Scope, bind, bind_as};
+use crate::connect::PAYLOAD;
 use crate::error::{Span, SqlError};
 use crate::functions::{exploded_type, is_aggregate, is_built_in, unknown_function};
 use crate::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX, SQL_TEXT_BYTES_MAX};
@@ -26,6 +28,8 @@ pub(super) struct Names<'a> {
     pub(super) visible: usize,
     /// Whether the query has `WINDOW`.
     pub(super) has_window: bool,
+    /// See [`Settings::sampled_fields`](super::Settings::sampled_fields).
+    pub(super) sampled_fields: &'a [String],
     /// The resolved columns, by their text.
     origins: HashMap<String, Origin>,
     modules: Vec<Module>,
@@ -63,9 +67,9 @@ pub(super) struct Module {
 }
 
 /// Checks resolved expressions over the rows of the sources. It evaluates nothing, so it gives each value the position 0.
-struct Typing<'a> {
-    names: &'a Names<'a>,
-    may_explode: bool,
+pub(super) struct Typing<'a> {
+    pub(super) names: &'a Names<'a>,
+    pub(super) may_explode: bool,
 }
 
 impl<'a> Names<'a> {
@@ -77,6 +81,7 @@ impl<'a> Names<'a> {
             relations,
             visible: 0,
             has_window: false,
+            sampled_fields: &[],
             origins,
             modules,
             spellings,
@@ -132,6 +137,7 @@ impl<'a> Names<'a> {
             );
             return Err(SqlError::too_large(expr.span, detail));
         }
+        ratios::widen(&mut resolved, self)?;
         Ok(resolved)
     }
 
@@ -269,6 +275,16 @@ impl<'a> Names<'a> {
                 return self.expand(aliases[index].1, name.span);
             }
             owners.extend((0..self.visible).filter(|index| self.relations[*index].is_open()));
+            let is_sampled = self.sampled_fields.iter().any(|field| field.eq_ignore_ascii_case(&name.text));
+            if let Some(clock) = clock::value(name).filter(|_| !is_sampled) {
+                let origins = owners.into_iter().map(|index| Origin {
+                    relation: Some(index),
+                    name: name.clone(),
+                    sql_type: Type::Json,
+                });
+                let fields = origins.map(|origin| self.register(origin, name.span)).collect();
+                return Ok(clock::after_fields(fields, clock, name));
+            }
         }
         match owners[..] {
             [index] => self.column_of(index, name, name.span),
@@ -328,6 +344,12 @@ impl Relation {
     /// Whether every name is a field.
     pub(super) fn is_open(&self) -> bool {
         self.declaration.row.columns.is_none()
+    }
+
+    /// Whether it has a declared column `payload`, or the query names such a field.
+    pub(super) fn has_payload(&self) -> bool {
+        let columns = self.columns.iter().map(|column| &column.name);
+        columns.chain(self.fields.iter().map(|field| &field.text)).any(|name| name.eq_ignore_ascii_case(PAYLOAD))
     }
 
     /// The exact name and the type of a declared column, or of one that each row has.

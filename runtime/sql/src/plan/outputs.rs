@@ -219,11 +219,13 @@ impl Selection<'_, '_> {
                 self.add_fields(value, prefix.clone(), None)
             }
             SelectItem::Value { value, alias } => {
+                let written = value.as_column();
                 let value = self.names.resolve(value)?;
                 let naming = match (alias, &value.kind, value.as_column().and_then(|name| self.names.origin(name))) {
                     (Some(name), ..) | (_, ExprKind::Field { name, .. }, _) => Naming::Given(name.text.clone()),
                     (.., Some(origin)) => Naming::Column { name: origin.name.text.clone(), source: origin.relation },
-                    _ => Naming::Position,
+                    // `CURRENT_DATE` is written as a column, but is none.
+                    _ => written.map_or(Naming::Position, |name| Naming::Given(name.text.clone())),
                 };
                 self.push(value, naming)
             }

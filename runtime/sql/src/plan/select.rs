@@ -9,9 +9,10 @@ use super::names::Names;
 use super::outputs::Outputs;
 use super::stages::{Stages, stage_row};
 use super::types::{OpenFields, QuerySource, Settings, SortKey, Stage};
-use super::{bounds, trees};
+use super::{bounds, ratios, trees};
 use crate::error::{Span, SqlError};
 use crate::syntax::{Expr, ExprKind, Name, Query};
+use crate::types::Type;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
@@ -66,6 +67,7 @@ impl<'a> Select<'a> {
     ) -> Result<Self, SqlError> {
         let mut names = Names::new(catalog, settings.params);
         names.has_window = query.window.is_some();
+        names.sampled_fields = settings.sampled_fields;
         names.add_source(&query.from)?;
         query.joins.iter().try_for_each(|join| names.add_source(&join.source))?;
         let joins = Joins::new(&query.joins, mode == Mode::Bounded, &mut names)?;
@@ -77,6 +79,11 @@ impl<'a> Select<'a> {
         select.resolve_clauses()?;
         select.check_clauses()?;
         select.find_key()?;
+        if mode != Mode::Persistent || !settings.has_older_node {
+            for relation in &mut select.names.relations {
+                relation.declaration.row.decodes_payload = relation.has_payload();
+            }
+        }
         Ok(select)
     }
 
@@ -106,7 +113,10 @@ impl<'a> Select<'a> {
         for output in &self.outputs.named {
             let name = Name { span: output.value.span, is_quoted: false, text: output.name.clone() };
             let index = column_index(&name, target)?;
-            self.names.check_value(&output.value, &target[index].sql_type)?;
+            // A ratio is a `DOUBLE`, although it is written with decimals.
+            let takes_ratio =
+                matches!(target[index].sql_type, Type::Decimal { .. }) && ratios::has_division(&output.value);
+            self.names.check_value(&output.value, if takes_ratio { &Type::Double } else { &target[index].sql_type })?;
             if values[index].replace(output.value.clone()).is_some() {
                 return Err(SqlError::invalid(name.span, format!("the column {name} has two values: remove one")));
             }

@@ -19,6 +19,10 @@ pub struct Settings<'a> {
     pub idle_ms: Option<u64>,
     /// The value of `NOW()` in `INSERT … VALUES` and `DELETE`.
     pub now_ms: i64,
+    /// The fields in the last records of the [`topics_to_sample`](super::topics_to_sample).
+    pub sampled_fields: &'a [String],
+    /// Whether the cluster has a node that cannot run a persistent query with `decodes_payload`.
+    pub has_older_node: bool,
 }
 
 /// What a statement asks for.

@@ -5,13 +5,14 @@ use serde_json::value::RawValue;
 
 use super::bounds::{NoColumns, choices_of, record_keys};
 use super::catalog::{self, Catalog, Column, Declaration, column_index};
+use super::clock;
 use super::joins::Shape;
 use super::names::Names;
 use super::trees::{self, rewrite};
 use super::types::{NewRecord, Plan, Settings};
 use crate::binder::bind_as;
 use crate::error::{Span, SqlError};
-use crate::faults::Faults;
+use crate::faults::{FaultKind, Faults};
 use crate::formats::Layout;
 use crate::limits::SQL_WRITE_BYTES_MAX;
 use crate::syntax::{Expr, ExprKind, Name, Source};
@@ -198,15 +199,18 @@ impl<'a> Evaluator<'a> {
     fn evaluate(&mut self, expr: &Expr, sql_type: &Type) -> Result<Value<'static>, SqlError> {
         let mut expr = expr.clone();
         rewrite(&mut expr, &mut |expr, _| {
-            let ExprKind::Parameter(index) = expr.kind else { return Ok(false) };
-            *expr = trees::parameter(index, self.params, expr.span)?;
+            *expr = match expr.kind {
+                ExprKind::Parameter(index) => trees::parameter(index, self.params, expr.span)?,
+                _ if let Some(clock) = expr.as_column().and_then(clock::value) => clock,
+                _ => return Ok(false),
+            };
             Ok(true)
         })?;
         let value = bind_as(&expr, sql_type, &mut NoColumns)?.evaluate(&[], &mut self.faults).into_owned();
         if let Some(detail) = self.faults.too_large() {
             return Err(SqlError::too_large(expr.span, format!("{detail}; here, all rows count as one record")));
         }
-        if let Some(fault) = self.faults.take().first() {
+        if let Some(fault) = self.faults.take().iter().find(|fault| fault.kind == FaultKind::Failed) {
             return Err(SqlError::invalid(expr.span, format!("the expression {}", fault.cause)));
         }
         self.count_bytes(value.size_bytes(), expr.span).and(Ok(value))

@@ -130,6 +130,7 @@ impl RowChain {
             chain.items.push(Item::Column(column));
         }
         (chain.reader.is_source, chain.reader.value) = (true, Some(value));
+        chain.reader.decodes_payload = row.decodes_payload;
         match row.columns {
             Some(_) => chain.reader.value_columns = Some(values.start),
             None => chain.open(),
@@ -212,6 +213,7 @@ impl RowChain {
                 key: None,
                 value: None,
                 value_columns: None,
+                decodes_payload: false,
                 fields,
                 time: None,
             },

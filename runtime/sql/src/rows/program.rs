@@ -35,6 +35,8 @@ pub(super) struct Reader {
     pub(super) value: Option<ValueLayout>,
     /// The columns in the value; none if they are not declared.
     pub(super) value_columns: Option<usize>,
+    /// Whether the member `payload` is read with the `schema` beside it.
+    pub(super) decodes_payload: bool,
     pub(super) fields: Fields,
     pub(super) time: Option<(Load, Option<TimePattern>)>,
 }

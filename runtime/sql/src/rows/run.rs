@@ -6,18 +6,20 @@ use std::sync::Arc;
 
 use jiff::tz::TimeZone;
 use levada_extension::{CallBatch, CallHeader, CallRecord, MalformedRecord};
-use levada_model::{Offset, TimeUnit, Timestamp};
+use levada_model::{Offset, TimeDoubt, Timestamp};
 
 use super::fields::Found;
 use super::outcome::{Draft, Outputs, RowOutcome, RowRejection};
 use super::program::{GroupEnd, KeyEnd, Load, Operation, Place, RowProgram, Spread, ValueEnd, write_value};
 use crate::cast::expected;
+use crate::connect::{PAYLOAD, Payloads};
 use crate::expression::Bound;
 use crate::faults::{Faults, excerpt};
 use crate::formats::delimited::{self, Cell};
 use crate::formats::{ValueLayout, kafka, read_window, write_text_key};
 use crate::json::{self, Choice};
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
+use crate::time_units::{as_written, check_units, has_unit, is_usual, warn_of_unit};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -40,6 +42,7 @@ pub(super) struct Run<'a> {
     headers: Vec<CallHeader<'a>>,
     json: &'a str,
     found: Found<'a>,
+    payloads: Payloads<'a>,
     cells: Vec<Cell<'a>>,
     key_values: Vec<Value<'a>>,
     slots: Vec<Value<'a>>,
@@ -83,6 +86,7 @@ impl<'a> Run<'a> {
             headers: Vec::new(),
             json: "null",
             found: Vec::new(),
+            payloads: Payloads::default(),
             cells: Vec::new(),
             key_values: Vec::new(),
             slots: vec![Value::Null; program.slots],
@@ -172,8 +176,10 @@ impl<'a> Run<'a> {
     #[cold]
     fn use_unusual_time(&mut self, load: &Load, ms: i64) {
         self.input.timestamp = Timestamp(ms);
-        if let Some(unit) = TimeUnit::guess(&ms.to_string()) {
-            self.faults.warn_of_unit(&load.label, unit, &Value::Int(ms));
+        if let Some(doubt) = TimeDoubt::of_ms(ms)
+            && self.example(load).time_in_text().is_none()
+        {
+            warn_of_unit(&load.label, doubt, "convert it in an earlier query", &Value::Int(ms), &mut self.faults);
         }
     }
 
@@ -202,8 +208,7 @@ impl<'a> Run<'a> {
         for (index, operation) in operations.iter().enumerate() {
             match operation {
                 Operation::Load(slot, load) => {
-                    let value = if load.ty.is_nested() { self.load_nested(load) } else { self.load(load) };
-                    self.slots[*slot] = value.unwrap_or_else(|failure| {
+                    self.slots[*slot] = self.load_column(load).unwrap_or_else(|failure| {
                         self.faults.fail(&load.label, failure, &self.example(load));
                         Value::Null
                     });
@@ -257,11 +262,51 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Such a column can be far larger than its text, so it counts as work.
-    fn load_nested(&mut self, load: &Load) -> Result<Value<'a>, Failure> {
-        self.faults.spend(0)?;
-        let value = self.load(load)?;
-        self.faults.spend(value.size_bytes()).map(|()| value)
+    /// Reads a column for the expressions. A nested one can be far larger than its text, so it counts as work.
+    fn load_column(&mut self, load: &Load) -> Result<Value<'a>, Failure> {
+        if load.ty.is_nested() {
+            self.faults.spend(0)?;
+        }
+        let payload = self.decode_payload(load);
+        let value = self.load_from(payload.as_deref(), load);
+        if has_unit(&load.ty) && !is_usual(value.as_ref()) {
+            self.check_units_of(payload.as_deref(), load);
+        }
+        match value {
+            Ok(value) if load.ty.is_nested() => self.faults.spend(value.size_bytes()).map(|()| value),
+            other => other,
+        }
+    }
+
+    /// The JSON of a column, if it is a payload that its schema changes.
+    fn decode_payload(&mut self, load: &Load) -> Option<String> {
+        match load.place {
+            Place::Member(index) if self.program.reader.decodes_payload && load.label.eq_ignore_ascii_case(PAYLOAD) => {
+                let stored = self.found[index].get().ok()??;
+                self.payloads.decode(self.json, stored, &load.ty, &mut self.faults.stated_times)
+            }
+            _ => None,
+        }
+    }
+
+    fn load_from(&self, payload: Option<&str>, load: &Load) -> Result<Value<'a>, Failure> {
+        match payload {
+            Some(json) => Value::from_json(json, &load.ty).map(Value::into_owned),
+            None => self.load(load),
+        }
+    }
+
+    /// The rows of an earlier step were checked there, and the column of the row's time when that was read.
+    #[cold]
+    fn check_units_of(&mut self, payload: Option<&str>, load: &Load) {
+        let reader = &self.program.reader;
+        if !reader.is_source || reader.time.as_ref().is_some_and(|(time, _)| time.label == load.label) {
+            return;
+        }
+        let written = Load { place: load.place.clone(), ty: as_written(&load.ty), label: String::new() };
+        if let Ok(written) = self.load_from(payload, &written) {
+            check_units(&load.label, &written, &load.ty, &mut self.faults);
+        }
     }
 
     /// What a column has that does not fit its type.

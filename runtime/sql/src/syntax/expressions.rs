@@ -92,7 +92,7 @@ impl Parser<'_> {
             TokenKind::Symbol(_) => self.next_operator().map(Operator::precedence),
             _ if token.is("OR") => Some(Precedence::Or),
             _ if token.is("AND") => Some(Precedence::And),
-            _ => ["IS", "NOT", "BETWEEN", "IN", "LIKE"]
+            _ => ["IS", "NOT", "BETWEEN", "IN", "LIKE", "ISNULL", "NOTNULL"]
                 .iter()
                 .any(|word| token.is(word))
                 .then_some(Precedence::Comparison),
@@ -139,6 +139,10 @@ impl Parser<'_> {
     }
 
     fn predicate(&mut self, value: Box<Expr>) -> Result<ExprKind, SqlError> {
+        // PostgreSQL and SQLite have these two. As aliases they would give the value instead of the test.
+        if self.is_at("ISNULL") || self.is_at("NOTNULL") {
+            return Ok(ExprKind::IsNull { value, is_negated: self.advance().is("NOTNULL") });
+        }
         let is_test = self.take("IS");
         let is_negated = self.take("NOT");
         if is_test {

@@ -68,7 +68,7 @@ pub(super) fn is_word(text: &str) -> bool {
 fn next(rest: &str, first: char) -> (Option<TokenKind>, usize) {
     let (kind, length) = match first {
         // Editors and web pages add byte order marks and spaces without width.
-        _ if first.is_whitespace() || matches!(first, '\u{feff}' | '\u{200b}' | '\u{2060}') => {
+        _ if levada_model::is_blank(first) => {
             return (None, first.len_utf8());
         }
         _ if first == '#' || rest.starts_with("--") => return (None, rest.find(['\n', '\r']).unwrap_or(rest.len())),

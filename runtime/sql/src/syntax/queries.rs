@@ -89,6 +89,19 @@ pub(crate) enum WindowKind {
     Sliding,
 }
 
+impl Query {
+    /// Those of its columns and clauses, in the order of the text.
+    pub(super) fn expressions(&self) -> Vec<&Expr> {
+        let items = self.items.iter().filter_map(|item| match item {
+            SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } => Some(value),
+            SelectItem::All { .. } => None,
+        });
+        let conditions = self.joins.iter().map(|join| &join.on).chain(&self.condition);
+        let keys = self.group_by.iter().chain(&self.partition_by);
+        items.chain(conditions).chain(keys).chain(&self.having).chain(self.order_by.iter().map(|key| &key.0)).collect()
+    }
+}
+
 impl Parser<'_> {
     pub(super) fn query(&mut self) -> Result<Query, SqlError> {
         let start = self.peek().span;

@@ -154,6 +154,26 @@ impl Statement {
     pub fn is_set(&self) -> bool {
         matches!(self.kind, StatementKind::Set { .. })
     }
+
+    /// The `SELECT` that it is or has.
+    pub(crate) fn query(&self) -> Option<&Query> {
+        match &self.kind {
+            StatementKind::Select(query) | StatementKind::InsertQuery { query, .. } => Some(query),
+            StatementKind::Create(create) => create.query.as_ref(),
+            StatementKind::Explain(inner) => inner.query(),
+            _ => None,
+        }
+    }
+
+    /// The [parts](Expr::parts) of all its expressions.
+    pub(crate) fn parts(&self) -> Vec<&Expr> {
+        let expressions = match &self.kind {
+            StatementKind::InsertValues { rows, .. } => rows.iter().flat_map(|row| &row.0).collect(),
+            StatementKind::Delete { condition, .. } => vec![condition],
+            _ => self.query().map(Query::expressions).unwrap_or_default(),
+        };
+        expressions.into_iter().flat_map(Expr::parts).collect()
+    }
 }
 
 impl Property {

@@ -200,6 +200,11 @@ impl Expr {
     pub(crate) fn children_mut(&mut self) -> Vec<&mut Self> {
         children!(&mut self.kind, iter_mut, mut)
     }
+
+    /// This expression and all expressions in it, from the outside.
+    pub(crate) fn parts(&self) -> Vec<&Self> {
+        std::iter::once(self).chain(self.children().into_iter().flat_map(Self::parts)).collect()
+    }
 }
 
 impl Operator {
@@ -222,6 +227,11 @@ impl Operator {
             Self::IsDistinctFrom => "IS DISTINCT FROM",
             Self::IsNotDistinctFrom => "IS NOT DISTINCT FROM",
         }
+    }
+
+    /// Whether it is `<`, `<=`, `>` or `>=`.
+    pub(crate) fn is_order(self) -> bool {
+        matches!(self, Self::Less | Self::LessOrEqual | Self::Greater | Self::GreaterOrEqual)
     }
 
     pub(super) fn precedence(self) -> Precedence {

@@ -8,7 +8,9 @@ use crate::records::{batch, chain, lines, problems};
 
 /// All its fields have the type `JSON`.
 const RECORD: &str = r#"{"n":2,"x":2.50,"quoted":"10","s":"abc","t":true,"nothing":null,"big":123456789012345678901234567890123,
-    "list":[1,"b",null],"o":{"Inner":{"v":7},"aa":1,"AA":2},"at":"2026-01-31T01:00:00+01:00"}"#;
+    "list":[1,"b",null],"o":{"Inner":{"v":7},"aa":1,"AA":2},"at":"2026-01-31T01:00:00+01:00",
+    "later":"2026-01-31T00:30:00Z","ms":1769817600000,"days":20484,"never":"9999-12-31T23:59:59Z",
+    "doc":"{\"city\":\"Porto\",\"n\":{\"$numberLong\":\"5\"},\"at\":{\"$date\":1769817600000}}","items":"[{\"n\":1},{\"n\":2}]"}"#;
 
 fn run(expression: &str) -> Result<(Type, RowOutcome), SqlError> {
     let chain = chain(&ProcessorRow::default(), "", &format!("{expression} AS v"))?;
@@ -24,7 +26,9 @@ fn check(table: &str) {
         let row = lines(&outcome).concat();
         let mut actual = row[r#"{"v":"#.len()..row.len() - 1].to_owned();
         actual.extend(expected.contains(" :: ").then(|| format!(" :: {ty}")));
-        actual.extend(outcome.faults.iter().map(|fault| fault.cause.replace("gave NULL for", " !")));
+        actual.extend(
+            outcome.faults.iter().map(|fault| format!(" ! {}", fault.cause.trim_start_matches("gave NULL for "))),
+        );
         wrong.extend((actual != expected).then(|| format!("{line}, but it is {actual}")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -90,6 +94,52 @@ fn json_takes_its_type_where_it_is_used_and_otherwise_keeps_its_digits() {
         o->aA ⇒ null ! o->aA: two fields differ only by case; write the exact name
         n->a ⇒ null ! n->a: expected an object
         ARRAY[list[1], list[-2], list[3], list[4], list[0], o['aa'], list[n]] ⇒ [1,"b",null,null,null,1,"b"]"#,
+    );
+}
+
+#[test]
+fn a_time_has_one_meaning_in_each_form_and_on_each_side() {
+    check(
+        r#"at < later AND NOT at > later AND at = ms AND ms < later AND ROWTIME < at AND at > 1769817599999 ⇒ true
+        at = CAST('2026-01-31 00:00' AS JSON) AND later < CAST('2026-01-31T00:30:00.0001Z' AS JSON) ⇒ true
+        ARRAY[GREATEST(at, later), LEAST(later, at)] = ARRAY_SORT(ARRAY[at, later], 'DESC') ⇒ true
+        GREATEST(at, later) ⇒ "2026-01-31T00:30:00Z"
+        ms >= '2026-01-31' AND ms = '2026-01-31' AND '2026-02-01' > ms AND ms IN ('2026-01-30', '2026-01-31') ⇒ true
+        ms >= DATE '2026-01-31' AND ms < '1.2.2026' AND CAST(CAST(ms AS STRING) AS JSON) > '2026-01-30' ⇒ true
+        days = '2026-01-31' AND days = DATE '2026-01-31' AND days < CAST('2026-02-01' AS JSON) ⇒ true
+        CAST('1.2.2026' AS JSON) > '2026-01-31' ⇒ true
+        CAST(ms AS DATE) ⇒ 20484
+        CAST(CAST('10:15:30Z' AS JSON) AS TIME) ⇒ 36930000
+        CAST(CAST('01/02/2026' AS JSON) AS DATE) IS NULL ⇒ true ! CAST(CAST('01/02/2026' AS JSON) AS DATE): the order of day and month is not known; give it to PARSE_DATE or PARSE_TIMESTAMP
+        GREATEST(at || '', later || '') = at ⇒ true ! with a time in GREATEST(at || '', later || '') that is ordered as text, which is not the order of the times: write CAST(… AS TIMESTAMP) around it"#,
+    );
+}
+
+#[test]
+fn the_years_1_to_9999_work_in_each_place() {
+    check(
+        r#"never > '2026-01-01 00:00' AND never > at AND never = TIMESTAMP '9999-12-31 23:59:59' ⇒ true
+        CAST(never AS DATE) ⇒ 2932896
+        CAST(CAST(never AS TIMESTAMP) AS STRING) ⇒ "9999-12-31T23:59:59.000"
+        CAST(DATE '9999-12-31' AS STRING) || ' ' || CAST(DATE '0001-01-01' AS STRING) ⇒ "9999-12-31 0001-01-01"
+        CAST(TIMESTAMPADD(HOURS, 47, TIMESTAMP '9999-12-30') AS STRING) ⇒ "9999-12-31T23:00:00.000"
+        FORMAT_TIMESTAMP(never, 'y-MM-dd HH', '-05:00') ⇒ "9999-12-31 18"
+        PARSE_TIMESTAMP('9999-12-31 18:59:59', 'y-MM-dd HH:mm:ss', '-05:00') = never ⇒ true
+        FORMAT_TIMESTAMP(never, 'y', '+01') ⇒ null ! FORMAT_TIMESTAMP(never, 'y', '+01'): the year is not between 1 and 9999"#,
+    );
+}
+
+#[test]
+fn json_in_a_string_is_opened_where_an_object_or_an_array_is_needed() {
+    check(
+        r#"doc->city ⇒ "Porto"
+        doc->n + 1 ⇒ 6
+        doc['at'] = at ⇒ true
+        CAST(doc AS STRUCT<city STRING, n INT>) ⇒ {"city":"Porto","n":5}
+        CAST(items AS ARRAY<JSON>) ⇒ [{"n":1},{"n":2}]
+        items[2]->n + ARRAY_LENGTH(items) ⇒ 4
+        items ⇒ "[{\"n\":1},{\"n\":2}]"
+        s->city ⇒ null ! s->city: expected an object"#,
     );
 }
 
@@ -208,7 +258,7 @@ fn an_error_has_the_place_and_the_remedy() {
 
 #[test]
 fn a_record_fails_if_its_values_or_its_work_grow_without_a_limit() {
-    let list = format!("ARRAY[{}1]", "1, ".repeat(99));
+    let list = format!("ARRAY[{}1]", "1, ".repeat(199));
     let large = "ARRAY[LPAD('', 900000, 'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx')]";
     for expression in [
         format!("REDUCE({list}, s, (a, x) => a || a)"),

@@ -6,11 +6,23 @@ use levada_metadata::{AggregateSpec, AggregationSpec, ProcessorSpec};
 use levada_model::limits::JSON_INTEGER_MAX;
 use levada_sql::limits::SQL_JOIN_DELAY_MS_MAX;
 
-use super::{WrongFields, check_ms};
+use super::{OLDER_NODE, WrongFields, check_ms};
 use crate::document::from_text;
 
 /// Whether a rule is broken, the field, and the rule.
 type Rule = (bool, &'static str, &'static str);
+
+/// Rejects `decodes_payload`, for a cluster in which a node does not know it.
+pub(super) fn reject_payloads(spec: &ProcessorSpec, wrong: &mut WrongFields) {
+    let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
+    check_rules(&[(row.is_some_and(|row| row.decodes_payload), "/row/decodes_payload", OLDER_NODE)], wrong);
+    if let Some(AggregationSpec { aggregate: AggregateSpec::Join { text, .. }, .. }) = &spec.aggregation
+        && let Some(ProcessorJoin { left, right, .. }) = from_text(text)
+    {
+        let left = (left.row.decodes_payload, "/join/left/row/decodes_payload", OLDER_NODE);
+        check_rules(&[left, (right.row.decodes_payload, "/join/right/row/decodes_payload", OLDER_NODE)], wrong);
+    }
+}
 
 pub(super) fn check_operator(spec: &ProcessorSpec, aggregation: &AggregationSpec, wrong: &mut WrongFields) {
     match &aggregation.aggregate {

@@ -18,7 +18,7 @@ async fn put(node: &Node, processor: &str, document: &Value) -> Result<(), Proce
     node.processors.put_processor(&me(), &called(processor), spec).await.map(drop)
 }
 
-pub(super) async fn wrong_fields(node: &Node, document: &Value) -> Vec<(String, String)> {
+pub(crate) async fn wrong_fields(node: &Node, document: &Value) -> Vec<(String, String)> {
     match put(node, "p", document).await {
         Err(ProcessorError::Document(fields)) => fields,
         other => panic!("{document}: {other:?}"),

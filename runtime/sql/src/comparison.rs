@@ -1,0 +1,91 @@
+//! The comparison of two values of a record, after their conversions. Not here: which conversions they get (`coercion`).
+
+use std::cmp::Ordering;
+
+use crate::conversion::{Conversion, type_beside_day};
+use crate::faults::Faults;
+use crate::syntax::Operator;
+use crate::time_order::warn_of_text_order;
+use crate::types::Type;
+use crate::value::{Failure, Value};
+
+/// One side of a comparison.
+#[derive(Clone, Copy)]
+pub(crate) struct Side<'v, 'a> {
+    pub(crate) value: &'v Value<'a>,
+    /// The text of its expression.
+    pub(crate) label: &'v str,
+}
+
+/// The result of a comparison; none for NULL.
+#[inline]
+pub(crate) fn compare(
+    operator: Operator,
+    left: Side<'_, '_>,
+    right: Side<'_, '_>,
+    faults: &mut Faults,
+) -> Option<bool> {
+    let order = match (left.value, right.value) {
+        (Value::Json(_), Value::Json(_)) => order_of_json(left, right, faults),
+        (Value::Int(_), Value::Timestamp(_)) => Some(to_time(left, Type::Timestamp, faults).compare(right.value)),
+        (Value::Timestamp(_), Value::Int(_)) => Some(left.value.compare(&to_time(right, Type::Timestamp, faults))),
+        (Value::String(a), Value::String(b)) => {
+            if operator.is_order() && left.value.is_misordered_as_text(right.value) {
+                warn_of_text_order(left.label, left.value, faults);
+            }
+            Some(a.cmp(b))
+        }
+        _ => Some(left.value.compare(right.value)),
+    };
+    match (operator, order) {
+        (Operator::IsDistinctFrom, _) => Some(order != Some(Ordering::Equal)),
+        (Operator::IsNotDistinctFrom, _) => Some(order == Some(Ordering::Equal)),
+        _ if left.value.is_null() || right.value.is_null() => None,
+        (Operator::Equal, _) => Some(order == Some(Ordering::Equal)),
+        (Operator::NotEqual, _) => Some(order != Some(Ordering::Equal)),
+        (_, None) => {
+            faults.fail(left.label, Failure::Invalid("it is compared with JSON of another kind"), left.value);
+            None
+        }
+        (Operator::Less, Some(order)) => Some(order.is_lt()),
+        (Operator::LessOrEqual, Some(order)) => Some(order.is_le()),
+        (Operator::Greater, Some(order)) => Some(order.is_gt()),
+        (_, Some(order)) => Some(order.is_ge()),
+    }
+}
+
+/// JSON of two kinds has an order only if both are numbers or both are times, whether they are in strings or not.
+fn order_of_json(left: Side<'_, '_>, right: Side<'_, '_>, faults: &mut Faults) -> Option<Ordering> {
+    let (a, b) = (left.value, right.value);
+    let is_one_kind = a.kind() == b.kind();
+    if a.is_json_string() || b.is_json_string() {
+        match (a.borrowed().number(), b.borrowed().number()) {
+            // Two numbers in strings have the order of numbers, but are equal only as texts.
+            (Ok(x), Ok(y)) if is_one_kind => return Some(x.compare(&y).then_with(|| a.compare(b))),
+            (Ok(x), Ok(y)) => return Some(x.compare(&y)),
+            (Ok(_), Err(_)) if b.time_in_text().is_some() => return order_of_times(left, right, faults),
+            (Err(_), Ok(_)) if a.time_in_text().is_some() => {
+                return order_of_times(right, left, faults).map(Ordering::reverse);
+            }
+            _ if let Some(x) = a.time_in_text()
+                && let Some(y) = b.time_in_text() =>
+            {
+                return Some(x.cmp(&y));
+            }
+            _ => (),
+        }
+    }
+    is_one_kind.then(|| a.compare(b))
+}
+
+/// Of a number, and a time in text.
+fn order_of_times(number: Side<'_, '_>, text: Side<'_, '_>, faults: &mut Faults) -> Option<Ordering> {
+    let is_day = !text.value.to_json().contains(':');
+    let ty = if is_day { type_beside_day(&number.value.to_json()) } else { Type::Timestamp };
+    let time = to_time(number, ty, faults).convert(&Type::Timestamp).ok().filter(|time| !time.is_null())?;
+    Some(time.compare(&to_time(text, Type::Timestamp, faults)))
+}
+
+fn to_time<'a>(side: Side<'_, 'a>, ty: Type, faults: &mut Faults) -> Value<'a> {
+    Conversion::Implicit(ty).run(side.label, side.value, faults)
+}

@@ -1,0 +1,51 @@
+//! Objects and arrays that a JSON string contains, as Debezium writes the documents of MongoDB and the JSON columns of other
+//! databases. A string is opened only where a query needs an object or an array.
+
+use crate::json;
+
+/// The names with which MongoDB's Extended JSON gives a type to one value, as in `{"$numberLong":"5"}`.
+const WRAPPERS: [&str; 5] = ["$numberInt", "$numberLong", "$numberDouble", "$numberDecimal", "$date"];
+
+/// The object or array in a JSON string, with the plain values for MongoDB's numbers and dates. None for all other JSON.
+pub(crate) fn open_string(string: &str) -> Option<String> {
+    let text = json::string(string)?;
+    let inner = json::check(text.as_bytes()).ok().filter(|inner| inner.starts_with(['{', '[']))?;
+    let mut out = Vec::with_capacity(inner.len());
+    write_unwrapped(inner, &mut out);
+    Some(String::from_utf8(out).expect("JSON is UTF-8"))
+}
+
+/// Writes an object or an array again. `write` gets the name of each member, and writes its value.
+pub(crate) fn rewrite_parts(nested: &str, out: &mut Vec<u8>, write: &mut dyn FnMut(Option<&str>, &str, &mut Vec<u8>)) {
+    let is_object = nested.starts_with('{');
+    out.push(if is_object { b'{' } else { b'[' });
+    let start = out.len();
+    let members = json::members(nested).map(|(name, value)| (Some(name), value));
+    for (name, value) in members.chain(json::elements(nested).map(|element| (None, element))) {
+        levada_model::give_way();
+        if out.len() > start {
+            out.push(b',');
+        }
+        if let Some(name) = &name {
+            json::write_string(name, out);
+            out.push(b':');
+        }
+        write(name.as_deref(), value, out);
+    }
+    out.push(if is_object { b'}' } else { b']' });
+}
+
+fn write_unwrapped(value: &str, out: &mut Vec<u8>) {
+    if !value.starts_with(['{', '[']) || !value.contains("\"$") {
+        return out.extend_from_slice(value.as_bytes());
+    }
+    let mut members = json::members(value);
+    match (members.next(), members.next()) {
+        (Some((name, inner)), None) if WRAPPERS.contains(&&*name) => {
+            let digits = json::check(inner.trim_matches('"').as_bytes());
+            let number = digits.ok().filter(|digits| digits.ends_with(|last: char| last.is_ascii_digit()));
+            write_unwrapped(number.unwrap_or(inner), out);
+        }
+        _ => rewrite_parts(value, out, &mut |_, part, out| write_unwrapped(part, out)),
+    }
+}

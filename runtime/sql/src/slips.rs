@@ -1,0 +1,86 @@
+//! Expressions that are valid, but almost never mean what their author wants: mostly habits from other dialects. They show in
+//! the text alone. Not here: what only the records show (`faults`).
+
+use crate::faults::excerpt;
+use crate::syntax::{Expr, ExprKind, Name, Operator, Statement};
+
+/// Most slips that are reported for one statement.
+const SLIPS_MAX: usize = 8;
+
+impl Statement {
+    /// A warning with the remedy for each expression that is probably a slip.
+    #[must_use]
+    pub fn slips(&self) -> Vec<String> {
+        let slips =
+            self.parts().into_iter().filter_map(|part| slip(part).map(|words| format!("{} {words}", excerpt(part))));
+        let mut warnings = Vec::new();
+        for warning in slips.take(SLIPS_MAX) {
+            if !warnings.contains(&warning) {
+                warnings.push(warning);
+            }
+        }
+        warnings
+    }
+}
+
+/// The words that follow the text of the expression.
+fn slip(expr: &Expr) -> Option<&'static str> {
+    match &expr.kind {
+        ExprKind::Binary { operator, left, right } if is_null(left) || is_null(right) => match operator {
+            Operator::Equal => Some("is never true, because nothing equals NULL: write IS NULL"),
+            _ if *operator == Operator::NotEqual || operator.is_order() => {
+                Some("is never true, because a comparison with NULL is NULL: write IS NOT NULL")
+            }
+            _ => None,
+        },
+        ExprKind::In { list, is_negated: false, .. } if list.iter().any(is_null) => {
+            Some("does not find NULL, because nothing equals NULL: add OR … IS NULL")
+        }
+        ExprKind::In { list, .. } if list.iter().any(is_null) => {
+            Some("is never true, because a comparison with NULL is NULL: remove NULL from the list")
+        }
+        ExprKind::Case { operand: Some(_), branches, .. } if branches.iter().any(|branch| is_null(&branch.0)) => {
+            Some("never chooses WHEN NULL, because nothing equals NULL: write CASE WHEN … IS NULL")
+        }
+        ExprKind::Call { name, arguments } => slip_with_pattern(name, arguments),
+        _ => None,
+    }
+}
+
+fn slip_with_pattern(function: &Name, arguments: &[Expr]) -> Option<&'static str> {
+    let is_extract = function.is("REGEXP_EXTRACT") || function.is("REGEXP_EXTRACT_ALL");
+    match arguments {
+        [pattern, text, ..] if is_extract && are_swapped(pattern, text) => {
+            Some("takes the pattern first, and the text second: swap them")
+        }
+        [text, pattern, _] if function.is("REGEXP_REPLACE") && are_swapped(pattern, text) => {
+            Some("takes the text first, and the pattern second: swap them")
+        }
+        [_, _, Expr { kind: ExprKind::String(new), .. }] if function.is("REGEXP_REPLACE") && has_quoted_group(new) => {
+            Some(r"inserts no group, because \ only quotes the next character: write $1 for the first group")
+        }
+        _ => None,
+    }
+}
+
+/// Whether the text is fixed and the pattern is not, or only the text has the signs of a pattern.
+fn are_swapped(pattern: &Expr, text: &Expr) -> bool {
+    const SIGNS: [char; 7] = ['\\', '[', '(', '+', '*', '^', '$'];
+    match (&pattern.kind, &text.kind) {
+        (ExprKind::String(pattern), ExprKind::String(text)) => text.contains(SIGNS) && !pattern.contains(SIGNS),
+        (_, ExprKind::String(_) | ExprKind::Parameter(_)) => {
+            pattern.parts().iter().any(|part| matches!(part.kind, ExprKind::Column { .. }))
+        }
+        _ => false,
+    }
+}
+
+/// Whether a replacement has `\1`, as PostgreSQL names a group, or Python's `\g<name>`.
+fn has_quoted_group(replacement: &str) -> bool {
+    let mut quoted = replacement.split(r"\\").flat_map(|part| part.split('\\').skip(1));
+    quoted.any(|rest| rest.starts_with(|first: char| first.is_ascii_digit()) || rest.starts_with("g<"))
+}
+
+fn is_null(expr: &Expr) -> bool {
+    matches!(expr.kind, ExprKind::Null)
+}
