@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use crate::failure::Usage;
 use crate::input::json_argument;
 use crate::output::{Format, Printer, node_list, note, one_line, plain, table};
+use crate::table::note_dropped_columns;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TopicCommand {
@@ -124,8 +125,14 @@ pub(crate) async fn run(command: TopicCommand, client: &Client, mut printer: Pri
             printer.result(&topic, describe(&topic))?;
         }
         TopicCommand::Alter(Alter { name, partitions, config, reset }) => {
+            let changes_columns =
+                config.iter().map(|(name, _)| name).chain(&reset).any(|name| name == "iceberg.schema");
+            let before = if changes_columns { Some(client.topic(&name).await?) } else { None };
             let config = config.into_iter().map(|(name, value)| (name, Some(value))).collect();
             let topic = client.alter_topic(&name, &AlterTopic { partitions, config, reset }, None).await?;
+            if let Some(before) = before {
+                note_dropped_columns(&before, &topic);
+            }
             printer.result(&topic, describe(&topic))?;
         }
         TopicCommand::Delete(TopicName { name }) => {

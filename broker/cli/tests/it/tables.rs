@@ -67,6 +67,8 @@ fn a_table_takes_its_columns_from_the_last_records_or_from_a_file() {
     server.levada(&["table", "enable", "t"]).ok();
     assert_eq!(properties(&server, "t"), json!({ "n": { "type": "number" } }));
     server.levada(&["table", "enable", "t", "--infer", "--stream", "s"]).failed(2);
+    let printed = server.levada(&["topic", "alter", "t", "--reset", "iceberg.schema"]);
+    assert!(printed.err.contains(r#"lost these columns, with their values: "n""#), "{printed:?}");
 }
 
 #[test]
