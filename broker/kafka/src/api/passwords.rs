@@ -23,16 +23,11 @@ pub(super) async fn describe_user_scram_credentials(call: &Call<'_>, request: de
     let mut users: Vec<_> = request.users.into_iter().flatten().map(|user| user.name).collect();
     let image = match describe_access(call).await {
         Ok(image) => image,
-        Err(Failure { code, message }) => {
-            // As in Kafka, each requested user gets the error too.
+        Err(Failure { code, .. }) => {
+            // As in Kafka, each requested user gets the error too, and there is no message. With one, librdkafka 2.16 crashes.
             let entry = describe::ResponseEntry { error_code: code, ..Default::default() };
             let results = users.into_iter().map(|user| describe::ResponseEntry { user, ..entry.clone() }).collect();
-            return describe::Response {
-                error_code: code,
-                error_message: Some(message),
-                results,
-                ..Default::default()
-            };
+            return describe::Response { error_code: code, results, ..Default::default() };
         }
     };
     if users.is_empty() {

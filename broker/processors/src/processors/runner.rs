@@ -26,7 +26,7 @@ use super::definition::{Definition, TaskId};
 use super::findings::Findings;
 use super::halt::{Failure, Halt, TaskEnd};
 use super::notices::{Notice, NotifyRunner};
-use super::permissions::{source_topics, why_denied};
+use super::permissions::{describe_cycle, source_topics, why_denied};
 use super::progress::Report;
 use super::stores::Stores;
 use super::task::reached;
@@ -227,6 +227,7 @@ impl Runner {
         let cycle = cycle.filter(|_| !image.paused)?;
         tracing::warn!(processor = %self.name, %cycle, "a processor does not start");
         let remedy = "change, pause or delete one of them, then resume this one";
+        let cycle = describe_cycle(&processors.engine, &processors.engine.owner(&image.owner), &cycle);
         Some(Failure { reason: format!("{cycle}; {remedy}"), at: None })
     }
 
