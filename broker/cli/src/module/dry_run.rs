@@ -18,7 +18,7 @@ use super::{read, upload};
 use crate::failure::Usage;
 use crate::host;
 use crate::input::{Item, RecordArgs, json_argument, parse_json, position, read_text};
-use crate::output::{Printer, counted, note, one_line};
+use crate::output::{Printer, counted, json_line, note, one_line};
 
 /// The name of the module in the temporary broker.
 const NAME: &str = "module";
@@ -253,7 +253,7 @@ fn output_text(output: &DryRunOutput) -> String {
     let input = output.input.map_or_else(String::new, |input| format!("{}: ", input + 1));
     let json = output.record.as_ref().or(output.group.as_ref());
     let value = match (json, output.partition, &output.assignment) {
-        (Some(json), ..) => json.get().to_owned(),
+        (Some(json), ..) => json_line(json.get()),
         (_, Some(partition), _) => format!("partition {partition}"),
         (.., Some(partitions)) => {
             let partitions = partitions.iter().map(|it| format!("{} {}", it.topic, it.partition));

@@ -77,7 +77,7 @@ impl Position {
         mark: Option<TopicId>,
         counts: Option<&Counts>,
     ) -> (TopicPartition, Committed) {
-        let counts = counts.filter(|_| engine.image().nodes.feature_level() >= COMMITTED_COUNTS_LEVEL).map(|counts| {
+        let counts = counts.filter(|_| commits_counts(engine)).map(|counts| {
             let json = serde_json::to_string(&(definition.image.version, counts)).expect("plain data has a JSON form");
             // The reset epoch begins with this character.
             json.replace('#', r"\u0023")
@@ -153,6 +153,11 @@ impl Processors {
         }
         Ok(self.engine.commit_first_positions(&GroupName::of_processor(&definition.name), commits).await?)
     }
+}
+
+/// Whether positions may have counts. An older node would give them to clients.
+pub(super) fn commits_counts(engine: &EngineHandle) -> bool {
+    engine.image().nodes.feature_level() >= COMMITTED_COUNTS_LEVEL
 }
 
 /// The counts that were committed with the position in a partition, as those of the present document. Steps may have changed with

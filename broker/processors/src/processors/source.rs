@@ -4,7 +4,7 @@ use std::mem;
 use std::ops::Range;
 use std::sync::Arc;
 
-use levada_engine::{PartitionHandle, RecordLocation, Topic};
+use levada_engine::{EngineHandle, PartitionHandle, RecordLocation, Topic};
 use levada_model::{Offset, Timestamp};
 
 use super::Processors;
@@ -14,7 +14,7 @@ use super::halt::Halt;
 use super::input::Input;
 use super::outcome::{BatchOutcome, Output};
 use super::pipeline::{Pipeline, Versions};
-use super::positions::Position;
+use super::positions::{Position, commits_counts};
 use super::progress::{Counts, Progress, Report, within};
 use super::read_ahead::ReadAhead;
 
@@ -135,8 +135,8 @@ impl Source {
     }
 
     /// Whether the next commit has its position. A window can fail without a new record, and readers must learn of that too.
-    pub(super) fn has_changed(&self) -> bool {
-        self.has_moved() || self.owes_findings || !self.counts.findings.is_empty()
+    pub(super) fn has_changed(&self, engine: &EngineHandle) -> bool {
+        self.has_moved() || ((self.owes_findings || !self.counts.findings.is_empty()) && commits_counts(engine))
     }
 
     /// The counts after the next commit.
@@ -188,10 +188,11 @@ impl Source {
         processors.counters.errors.add(new.errors);
         processors.counters.late.add(new.dropped_late);
         processors.engine.count_dead_letters(new.dead_letters);
-        (self.committed, self.owes_findings) = (self.position, false);
+        self.committed = self.position;
         let mut report = self.progress.lock();
         report.position = Some(self.position);
         report.counts.add(&new);
+        self.owes_findings = !report.counts.findings.is_empty() && !commits_counts(&processors.engine);
         add_more(&mut report);
     }
 }

@@ -183,7 +183,7 @@ impl Task {
     /// Prepares the commit of the session with the positions that have changed. For `mark`, see `positions`.
     pub(super) async fn prepare_commit(&mut self, processors: &Processors, mark: Option<TopicId>) -> Result<(), Halt> {
         let (engine, definition) = (&processors.engine, &self.plan.definition);
-        let changed = self.sources.iter().filter(|source| source.has_changed() && !source.is_copy);
+        let changed = self.sources.iter().filter(|source| source.has_changed(engine) && !source.is_copy);
         let positions = changed
             .map(|it| it.position.to_commit(engine, definition, &it.partition, mark, Some(&it.total_counts())))
             .collect();
@@ -268,7 +268,7 @@ impl Task {
             Ok(()) => work.take_turn(self, processors).await,
             Err(halt) => Err(halt),
         };
-        if self.session.has_work() || self.sources.iter().any(Source::has_changed) {
+        if self.session.has_work() || self.sources.iter().any(|source| source.has_changed(&processors.engine)) {
             self.note_change();
         }
         let commits = match &turn {

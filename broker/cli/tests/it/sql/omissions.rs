@@ -163,7 +163,7 @@ async fn late_skipped_and_dead_records_show_wherever_a_result_is_read_also_after
              CREATE TABLE {result}_next AS SELECT k, MAX(n) AS n FROM {result}_rows GROUP BY k"
         );
         assert_eq!(warnings_of(&operator.sql(&statements).await), "");
-        operator.levada(&["produce", &source], second).ok();
+        operator.levada(&["produce", &source, "--format=text"], second).ok();
     }
     operator.levada(&["grant", "reader", "develop", "r_"], "").ok();
     let token = operator.levada(&["token", "create", "reader"], "").ok().trim().to_owned();
