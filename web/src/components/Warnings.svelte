@@ -1,4 +1,4 @@
-<!-- @component The warnings of a processor, its dry run or its result, with one line for each cause. -->
+<!-- @component The warnings of a statement, a query, a processor or its result, with one line for each cause. -->
 <script lang="ts">
   import Notice from './Notice.svelte';
 
@@ -18,6 +18,9 @@
 <style>
   div {
     margin-block: 16px;
+  }
+  :global(.stack) > div {
+    margin-block: 0;
   }
   li + li {
     margin-top: 4px;

@@ -88,7 +88,7 @@
                         href={href('processors', name)}
                         title={causes.join('\n')}
                       >
-                        {warning ? 'with a warning' : 'lacks records'}
+                        {warning ? 'with a warning' : 'but lacks records'}
                       </a>{/if}
                   </td>
                 </tr>

@@ -3,13 +3,13 @@
   import Notice from '../../components/Notice.svelte';
   import Problem from '../../components/Problem.svelte';
   import Status from '../../components/Status.svelte';
+  import Warnings from '../../components/Warnings.svelte';
   import { formatCount, plural } from '../../format';
   import DoneList from './DoneList.svelte';
   import PlanList from './PlanList.svelte';
   import { isNewestFirst, type Result } from './result';
   import ResultTable from './ResultTable.svelte';
   import type { Run } from './run.svelte';
-  import Warnings from './Warnings.svelte';
 
   let { run, isPlan }: { run: Run; isPlan: boolean } = $props();
 
@@ -54,7 +54,7 @@
 <Problem {error} />
 {#if result}
   <DoneList lines={result.done} />
-  <Warnings warnings={result.warnings} />
+  <Warnings causes={result.warnings} />
   {#if result.isCut}<Notice title="Many rows">{describeCut(result)}</Notice>{/if}
   {#if isPlan}
     <PlanList rows={result.rows} />

@@ -7,6 +7,7 @@
   import Icon from '../../components/Icon.svelte';
   import PageTitle from '../../components/PageTitle.svelte';
   import State from '../../components/State.svelte';
+  import Warnings from '../../components/Warnings.svelte';
   import { quoteForShell } from '../../format';
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
@@ -18,7 +19,6 @@
   import RunView from './RunView.svelte';
   import SaveDialog from './SaveDialog.svelte';
   import { lastStatement, rangeOf } from './text';
-  import Warnings from './Warnings.svelte';
 
   const STARTS = { earliest: 'the beginning', 'tail:100': 'the last 100 records', latest: 'now' };
   /** Proxies reject longer addresses. */
@@ -160,7 +160,7 @@
       {#if !fitsAddress}<p class="dim">This text is too long for the address, so a reload loses it.</p>{/if}
     </div>
     <DoneList lines={saved.filter((line) => line.type === 'done')} />
-    <Warnings warnings={saved.flatMap((line) => (line.type === 'warning' ? (line.detail ?? []) : []))} />
+    <Warnings causes={saved.flatMap((line) => (line.type === 'warning' ? (line.detail ?? []) : []))} />
     {#if current}
       {#key current}<RunView run={current.run} isPlan={current.isPlan} />{/key}
     {:else}
