@@ -7,10 +7,13 @@ use std::fmt;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use levada_model::Tick;
 use levada_model::limits::QUOTA_PAUSE_MS_MAX;
+use levada_model::{Tick, share_of};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
+
+/// While a quota stays the same, the rounding of the seconds must not make them count instead of the amount.
+const ROUNDING_FACTOR: f64 = 1.0 + 1e-9;
 
 /// One limit of a principal at one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -46,9 +49,19 @@ pub struct QuotaExceeded {
 /// The balances of one principal.
 #[derive(Clone, Debug, Default)]
 pub struct Balances {
-    /// How much each is below its full value. A change of the quota changes how fast this shrinks.
-    used: [f64; Quota::ALL.len()],
-    updated: [Tick; Quota::ALL.len()],
+    each: [Balance; Quota::ALL.len()],
+    /// For the small requests that pass while the balance of incoming bytes is used up.
+    reserve: Balance,
+}
+
+/// How far a balance is below its full value. It is measured in two ways, and the smaller result counts. So a higher quota shortens a
+/// wait, and a lower one makes no debt of what was allowed.
+#[derive(Clone, Copy, Debug, Default)]
+struct Balance {
+    amount: f64,
+    /// The time that the amounts were worth, each at the quota of its time.
+    seconds: f64,
+    updated: Tick,
 }
 
 impl Quota {
@@ -121,28 +134,73 @@ impl Balances {
     /// # Errors
     /// When it is not.
     pub fn check(&mut self, quota: Quota, limit: NonZeroU64, now: Tick) -> Result<(), QuotaExceeded> {
-        let debt = *self.refill(quota, limit, now) - limit.get() as f64;
-        if debt < 0.0 {
-            return Ok(());
-        }
-        let wait = Duration::from_millis(((debt * 1000.0 / limit.get() as f64) as u64).saturating_add(1));
-        Err(QuotaExceeded { quota, limit, wait })
+        self.each[quota as usize].wait(limit, now).map_or(Ok(()), |wait| Err(QuotaExceeded { quota, limit, wait }))
     }
 
     /// Subtracts from a balance, which may become negative.
     pub fn charge(&mut self, quota: Quota, limit: NonZeroU64, amount: f64, now: Tick) {
-        *self.refill(quota, limit, now) += amount;
+        self.each[quota as usize].charge(limit, amount, now);
+    }
+
+    /// Checks the balance of incoming bytes for a request of a known size. While one client pays for a large request, small ones may
+    /// use the [reserve](share_of) of the quota. They count for the balance too, so the principal's rate stays the same.
+    ///
+    /// # Errors
+    /// When the request has to wait.
+    pub fn check_incoming(&mut self, limit: NonZeroU64, bytes: usize, now: Tick) -> Result<(), QuotaExceeded> {
+        let Err(exceeded) = self.check(Quota::BytesIn, limit, now) else { return Ok(()) };
+        let Some(reserve) = reserve_for(limit, bytes) else { return Err(exceeded) };
+        self.reserve
+            .wait(reserve, now)
+            .map_or(Ok(()), |wait| Err(QuotaExceeded { wait: wait.min(exceeded.wait), ..exceeded }))
+    }
+
+    /// Subtracts a request that [`check_incoming`](Self::check_incoming) has let pass.
+    pub fn charge_incoming(&mut self, limit: NonZeroU64, bytes: usize, now: Tick) {
+        if let Some(reserve) = reserve_for(limit, bytes)
+            && self.check(Quota::BytesIn, limit, now).is_err()
+        {
+            self.reserve.charge(reserve, bytes as f64, now);
+        }
+        self.charge(Quota::BytesIn, limit, bytes as f64, now);
     }
 
     /// Whether all balances are full, so that forgetting them changes nothing.
     pub fn are_full(&mut self, quotas: &Quotas, now: Tick) -> bool {
-        Quota::ALL.into_iter().all(|quota| quotas.get(quota).is_none_or(|limit| *self.refill(quota, limit, now) == 0.0))
+        let mut balances = Quota::ALL.into_iter().zip(&mut self.each);
+        balances.all(|(quota, balance)| quotas.get(quota).is_none_or(|limit| balance.refill(limit, now) == 0.0))
+    }
+}
+
+impl Balance {
+    /// None while the balance is positive.
+    fn wait(&mut self, limit: NonZeroU64, now: Tick) -> Option<Duration> {
+        let debt = self.refill(limit, now) - limit.get() as f64;
+        (debt >= 0.0).then(|| Duration::from_millis(((debt * 1000.0 / limit.get() as f64) as u64).saturating_add(1)))
     }
 
-    fn refill(&mut self, quota: Quota, limit: NonZeroU64, now: Tick) -> &mut f64 {
-        let (used, updated) = (&mut self.used[quota as usize], &mut self.updated[quota as usize]);
-        *used = (*used - now.0.saturating_sub(updated.0) as f64 * limit.get() as f64 / 1000.0).max(0.0);
-        *updated = now.max(*updated);
+    fn charge(&mut self, limit: NonZeroU64, amount: f64, now: Tick) {
+        self.refill(limit, now);
+        self.amount += amount;
+        self.seconds += amount / limit.get() as f64;
+    }
+
+    /// Returns how much is missing of the full value.
+    fn refill(&mut self, limit: NonZeroU64, now: Tick) -> f64 {
+        let (elapsed_ms, limit) = (now.0.saturating_sub(self.updated.0) as f64, limit.get() as f64);
+        self.amount = (self.amount - elapsed_ms * limit / 1000.0).max(0.0);
+        self.seconds = (self.seconds - elapsed_ms / 1000.0).max(0.0);
+        self.updated = now.max(self.updated);
+        let used = self.amount.min(self.seconds * limit * ROUNDING_FACTOR);
+        if used == 0.0 {
+            (self.amount, self.seconds) = (0.0, 0.0);
+        }
         used
     }
+}
+
+/// The reserve of a quota, if a request of this size fits it.
+fn reserve_for(limit: NonZeroU64, bytes: usize) -> Option<NonZeroU64> {
+    let limit = usize::try_from(limit.get()).unwrap_or(usize::MAX);
+    NonZeroU64::new((limit - share_of(limit)) as u64).filter(|reserve| bytes as u64 <= reserve.get())
 }

@@ -53,6 +53,12 @@ pub struct Reader {
     #[serde(default)]
     #[schema(required = true)]
     pub node: Option<u32>,
+    /// WebSockets and event streams: the principal of the client.
+    #[serde(default)]
+    pub principal: Option<String>,
+    /// Whether it is a bounded or a push query of SQL.
+    #[serde(default)]
+    pub query: bool,
 }
 
 /// How a reader reads.
@@ -65,6 +71,6 @@ pub enum ReaderKind {
     Processor,
     /// A WebSocket subscription without a group.
     Websocket,
-    /// An event stream.
+    /// An event stream, or the lines of a query in another form over HTTP.
     EventStream,
 }

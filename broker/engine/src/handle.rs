@@ -24,7 +24,7 @@ use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_threads::boxed;
 use thiserror::Error;
 
-use crate::access::AccessCheck;
+use crate::access::{AccessCheck, Meter};
 use crate::catalog::{PartitionHandle, Topic};
 use crate::context::{Context, EngineStore};
 use crate::dead_letters::{DeadLetterError, DeadLetters};
@@ -153,6 +153,12 @@ impl EngineHandle {
     #[boxed]
     pub async fn until_denied(&self, who: &Principal, check: AccessCheck<'_>) -> Denied {
         self.context.access.until_denied(who, check).await
+    }
+
+    /// The quotas of a principal at this node.
+    #[must_use]
+    pub fn meter(&self, who: &Principal) -> Meter {
+        self.context.access.meter(who)
     }
 
     /// Notes a rejection for the audit topic, and returns it.
@@ -340,7 +346,7 @@ impl EngineHandle {
         partition: PartitionIndex,
         request: FetchRequest,
     ) -> Result<Fetched, FetchError> {
-        fetch(&self.context, topic, partition, request).await
+        fetch((&self.context, self.context.directory.reads()), topic, partition, request).await
     }
 
     fn reader<'a>(&'a self, topic: &'a Topic, partition: &'a Arc<PartitionHandle>) -> PartitionReader<'a> {

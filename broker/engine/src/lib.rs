@@ -33,6 +33,7 @@ mod topics;
 
 // Storing records and offsets, with and without transactions.
 mod groups;
+mod places;
 mod produce;
 mod transactions;
 
@@ -101,6 +102,7 @@ pub use levada_peers::{
 pub use levada_replicas::ReplicationStats;
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
 pub use pattern::{PatternError, select_by_pattern};
+pub use places::{NoPlace, Place, Places};
 pub use produce::{
     Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, Placed,
     ProduceRecord, ProduceRequest, Produced, StoredBatch,

@@ -13,7 +13,10 @@ use levada_extension::{
 use levada_metadata::{
     Command, Image, ModuleImage, ModuleUse, ModuleVersionImage, Refusal, module_uses, topic_modules,
 };
-use levada_model::{ModuleName, ModuleRef, Principal, ProcessorName, Resource, Timestamp, TopicConfig};
+use levada_model::limits::MODULES_MAX;
+use levada_model::{
+    ModuleName, ModuleRef, Principal, ProcessorName, Resource, ShareUse, ShareUsed, Timestamp, TopicConfig, check_share,
+};
 use levada_threads::run_blocking;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -282,6 +285,7 @@ impl ModuleChanges {
             Some(_) => {
                 // Another principal may have created the module during the upload.
                 self.context.authorize_put(who, Resource::Module(name), exists)?;
+                check_module_share(&self.context.metadata.image(), who, name)?;
                 let (version, activate) = (ModuleVersionImage::clone(version), active.is_some());
                 Command::PutModule { name: name.clone(), owner: who.without_login(), version, activate }
             }
@@ -297,6 +301,7 @@ impl ModuleChanges {
                 }
             };
             has_bytes
+                && check_module_share(image, who, name).is_ok()
                 && image.modules.contains_key(name) == exists
                 && (active.is_none() || followers(image, &votes, name) == checked)
         });
@@ -488,4 +493,11 @@ fn used_by(image: &Image, votes: &[AssignorVote], name: &ModuleName) -> Vec<Modu
     let votes = votes.iter().filter(|vote| vote.module.name == *name);
     let groups = votes.map(|vote| ModuleUse::Assignor(vote.group.clone()));
     metadata.chain(groups).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Checks that a module of this name leaves the reserve to other principals.
+fn check_module_share(image: &Image, who: &Principal, name: &ModuleName) -> Result<(), ShareUsed> {
+    let own = image.modules.values().filter(|module| module.owner == *who).count();
+    let new = usize::from(!image.modules.contains_key(name));
+    check_share(who, "modules", MODULES_MAX, ShareUse { all: image.modules.len(), own, new })
 }

@@ -1,10 +1,13 @@
 //! Regular expressions with which Kafka clients select topics or transactional ids.
 
-use levada_model::limits;
+use std::time::Duration;
+
+use levada_model::{check_case_folding, give_way_now, limits, run_while};
 use levada_threads::{CpuWork, run_cpu_work};
 use regex::RegexBuilder;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
+use tokio::time::Instant;
 
 /// Most memory of a compiled expression. It also bounds the time for each character of a name.
 const COMPILED_BYTES_MAX: usize = 2 << 20;
@@ -20,17 +23,24 @@ pub struct PatternError(String);
 /// If `pattern` does not have the syntax of RE2, or is too large.
 pub async fn select_by_pattern<T: Send + 'static>(
     pattern: String,
-    mut items: Vec<T>,
+    items: Vec<T>,
     name: fn(&T) -> &str,
 ) -> Result<Vec<T>, PatternError> {
     if pattern.len() > limits::PATTERN_BYTES_MAX {
         return Err(PatternError(format!("expected at most {} bytes", limits::PATTERN_BYTES_MAX)));
     }
-    run_cpu_work(CpuWork::Unpack, COMPILED_BYTES_MAX, move || {
-        let regex = RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(COMPILED_BYTES_MAX).build();
+    // As large work, it leaves a thread to the others.
+    run_cpu_work(CpuWork::Unpack, usize::MAX, move || {
+        let pattern = format!("^(?:{pattern})$");
+        check_case_folding(&pattern).map_err(PatternError)?;
+        let regex = RegexBuilder::new(&pattern).size_limit(COMPILED_BYTES_MAX).build();
         let regex = regex.map_err(|error| PatternError(error.to_string()))?;
-        items.retain(|item| regex.is_match(name(item)));
-        Ok(items)
+        let deadline = Instant::now() + Duration::from_millis(limits::PATTERN_MATCH_MS_MAX);
+        let selected = run_while(
+            move || Instant::now() < deadline,
+            || items.into_iter().inspect(|_| give_way_now()).filter(|item| regex.is_match(name(item))).collect(),
+        );
+        selected.ok_or_else(|| PatternError("it takes too long to match all names: repeat less".to_owned()))
     })
     .await
 }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_metadata::StartPosition;
-use levada_model::{Backoff, Offset, PartitionIndex, Timestamp};
+use levada_model::{Backoff, ByteBudget, Offset, PartitionIndex, Timestamp};
 use levada_partition::Isolation;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -93,7 +93,7 @@ pub struct TimeOffset {
 /// # Errors
 /// See [`FetchError`].
 pub(crate) async fn fetch(
-    context: &Context,
+    (context, memory): (&Context, &ByteBudget),
     topic: &Topic,
     partition: PartitionIndex,
     request: FetchRequest,
@@ -112,15 +112,19 @@ pub(crate) async fn fetch(
     let mut deadline = Deadline::new(request.wait, filter.is_some());
     let (woken, mut backoff) = (Arc::new(Notify::new()), BUSY_BACKOFF);
     let mut is_confirmed = false;
+    // The last read, if it has only moved the position.
+    let mut progress = None;
     loop {
         let was_fresh = partition.is_fresh();
         let read = match filter {
             Some(filter) => reader.read_filtered(filter, from, wanted, room).await,
-            None => reader.read(from, wanted.records, wanted.bytes).await,
+            None => reader.read_in(memory, from, wanted.records, wanted.bytes).await,
         };
         match read {
             Err(error) if error.is_busy() && deadline.wait_for_room(&mut backoff).await => {}
             Err(FetchError::BelowStart { log_start_offset, .. }) if !is_exact => from = log_start_offset,
+            // A retry would do the same work again, and perhaps fail at the same place.
+            Err(error) if error.is_busy() => return progress.ok_or(error),
             Err(error) => return Err(error),
             Ok(fetched) if !fetched.is_empty() && request.as_stored => {
                 return Ok(fetched.keep_bytes(room.bytes).await);
@@ -135,6 +139,7 @@ pub(crate) async fn fetch(
                 // If few records pass, the next call gets more.
                 if filter.is_some() {
                     wanted = wanted.doubled();
+                    progress = Some(fetched);
                 }
             }
             Ok(fetched) if fetched.next_offset > from => return Ok(fetched),

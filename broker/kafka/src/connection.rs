@@ -6,6 +6,7 @@
 //! Not here: who the client is (`login`).
 
 mod frames;
+mod input;
 mod throttle;
 
 use std::future::pending;
@@ -14,11 +15,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_engine::{CountedConnection, Engine};
+use levada_engine::{CountedConnection, Engine, Place, Places};
 use levada_model::{ByteBudget, HeldBytes, Principal, limits};
 use levada_tls::{Protocol, Stream};
 use parking_lot::Mutex;
-use tokio::io::{self, AsyncBufReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
+use tokio::io::{self, AsyncWriteExt, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit, SetOnce, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -32,18 +33,15 @@ use crate::messages::produce;
 use crate::metrics::Metrics;
 use crate::options::{KafkaEndpoint, KafkaOptions};
 use frames::{Frame, read_frame, read_start, write_frame};
+use input::Input;
 use throttle::Throttle;
 
 const IDLE_MAX: Duration = Duration::from_millis(limits::KAFKA_IDLE_MS_MAX);
-/// One read of the socket gets several small requests. Larger ones are read directly into their own memory.
-const READ_BUFFER_BYTES: usize = 4 << 10;
 /// How long a closing connection discards input. With unread input the system would reset the connection, and the client
 /// could lose its last responses.
 const LINGER: Duration = Duration::from_millis(200);
 /// Most warnings about closed connections in a second. The others have the level debug, so that no client can flood the log.
 const WARNINGS_A_SECOND_MAX: u32 = 10;
-
-type Input<'a> = BufReader<ReadHalf<&'a mut Stream>>;
 
 /// What all connections share.
 pub(crate) struct Shared {
@@ -52,6 +50,8 @@ pub(crate) struct Shared {
     /// Set when the listener accepts no more requests.
     pub(crate) draining: SetOnce<()>,
     engine: Arc<SetOnce<Engine>>,
+    /// For the connections that have logged in. The listener limits all.
+    connections: Places,
     /// The memory of Produce requests without a response.
     produces: ByteBudget,
     /// That of all other requests. They may wait for minutes, which must not stop producers.
@@ -69,6 +69,13 @@ struct Connection<'a> {
     admit: &'a (dyn Fn() + Sync),
     /// One permit for each byte of requests that may be in progress.
     window: Semaphore,
+}
+
+/// The bytes of the earlier requests of a connection.
+#[derive(Clone, Copy, Default)]
+struct FrameSizes {
+    largest: usize,
+    last_produce: usize,
 }
 
 /// A request that has begun, and whose response is not sent yet.
@@ -143,7 +150,7 @@ async fn exchange_frames(
     let (input, output) = io::split(stream);
     let (begun, to_send) = mpsc::channel(limits::KAFKA_INFLIGHT_PRODUCES_MAX);
     // After an invalid request, the earlier ones still get their responses.
-    let reading = async { Ok(connection.read(BufReader::with_capacity(READ_BUFFER_BYTES, input), begun).await) };
+    let reading = async { Ok(connection.read(Input::new(input), begun).await) };
     tokio::select! {
         biased;
         ended = async { tokio::try_join!(biased; reading, connection.write(output, to_send)) } => ended?.0,
@@ -154,6 +161,7 @@ async fn exchange_frames(
 impl Shared {
     pub(crate) fn new(options: KafkaOptions, engine: Arc<SetOnce<Engine>>) -> Self {
         Self {
+            connections: Places::new(options.max_connections, "Kafka connections of this node"),
             options,
             metrics: Metrics::default(),
             draining: SetOnce::new(),
@@ -214,16 +222,19 @@ impl Connection<'_> {
         mut input: Input<'_>,
         begun: mpsc::Sender<Exchange<'a>>,
     ) -> Result<(), ConnectionError> {
-        let (shared, mut largest_bytes, mut counted) = (self.shared, 0, None);
+        let (shared, mut sizes, mut counted) = (self.shared, FrameSizes::default(), None);
         self.count(&mut counted)?;
         while !shared.draining.initialized()
             && let Ok(place) = begun.reserve().await
-            && let Some(available) = shared.wait_for_input(input.fill_buf()).await
-            && !available?.is_empty()
-            && let Some(frame) = shared.unless_draining(self.next_frame(&mut input, largest_bytes)).await
+            && let Some(has_more) = shared.wait_for_input(input.has_more()).await
+            && has_more?
+            && let Some(frame) = shared.unless_draining(self.next_frame(&mut input, sizes)).await
         {
             let (frame, throttle) = frame?;
-            largest_bytes = largest_bytes.max(frame.bytes.len());
+            sizes.largest = sizes.largest.max(frame.bytes.len());
+            if frame.api.key == produce::Request::API.key {
+                sizes.last_produce = frame.bytes.len();
+            }
             let Some(exchange) = self.begin(frame, &throttle, &mut input).await? else { break };
             if !api::is_open(exchange.api) {
                 // Clients take a denial as final. If only the login has ended, they must connect and log in again.
@@ -237,30 +248,30 @@ impl Connection<'_> {
     }
 
     /// Counts the connection for its principal, as soon as it has one.
-    fn count(&self, counted: &mut Option<(Principal, CountedConnection)>) -> Result<(), ConnectionError> {
+    fn count(&self, counted: &mut Option<(Principal, CountedConnection, Place)>) -> Result<(), ConnectionError> {
         let who = self.session.login.who();
-        if counted.as_ref().is_some_and(|(old, _)| old == who) || self.session.login.is_missing(self.engine) {
+        if counted.as_ref().is_some_and(|(old, ..)| old == who) || self.session.login.is_missing(self.engine) {
             return Ok(());
         }
-        if counted.replace((who.clone(), self.engine.meter(who).connect()?)).is_none() {
+        let is_first = counted.take().is_none();
+        *counted = Some((who.clone(), self.engine.meter(who).connect()?, self.shared.connections.try_take(who)?));
+        if is_first {
             (self.admit)();
         }
         Ok(())
     }
 
     /// A request gets memory only when the login and the quotas allow it.
-    async fn next_frame(
-        &self,
-        input: &mut Input<'_>,
-        largest_bytes: usize,
-    ) -> Result<(Frame, Throttle), ConnectionError> {
+    async fn next_frame(&self, input: &mut Input<'_>, sizes: FrameSizes) -> Result<(Frame, Throttle), ConnectionError> {
         let (Self { shared, engine, .. }, login) = (self, &self.session.login);
         let start = read_start(shared, input, login.expects_raw_frame()).await?;
         if !api::is_open(start.api) && login.is_missing(engine) {
             return Err(login.missing_for(start.api.name));
         }
-        let throttle = Throttle::pass(engine, login.who(), start.api, IDLE_MAX).await?;
-        Ok((read_frame(shared, input, start, largest_bytes).await?, throttle))
+        // The connection that has made a debt waits for it, also with a small request.
+        let (who, bytes) = (login.who(), start.length.max(sizes.last_produce));
+        let throttle = Throttle::pass(engine, who, (start.api, bytes), IDLE_MAX).await?;
+        Ok((read_frame(shared, input, start, (who, sizes.largest)).await?, throttle))
     }
 
     /// Returns none if the request was cancelled; then the connection ends.
@@ -297,7 +308,13 @@ impl Connection<'_> {
             call.version = 0;
             PendingResponse::Complete(Box::new(api::unsupported_version()))
         } else if is_produce {
-            PendingResponse::Produce(api::produce(&call, api::decode(version, body, &mut memory)?, frame_bytes).await)
+            let request: produce::Request = api::decode(version, body, &mut memory)?;
+            // A client that has given up sends the records again, unless it expects no response.
+            if !throttle.waited.is_zero() && request.acks != 0 && input.has_left(throttle.waited, memory.budget()).await
+            {
+                return Ok(None);
+            }
+            PendingResponse::Produce(api::produce(&call, request, frame_bytes).await)
         } else {
             let (handler, wait) = (api::handle(&call, api, body, &mut memory)?, Wait::of(api));
             tokio::select! {
@@ -313,7 +330,7 @@ impl Connection<'_> {
             api,
             version,
             correlation_id,
-            throttle_ms: throttle.wait_ms(),
+            throttle_ms: throttle.wait_ms(frame_bytes),
             response,
             request_memory: memory,
             read_memory,
@@ -340,7 +357,7 @@ impl Connection<'_> {
             };
             drop(exchange.request_memory);
             let bytes: usize = pieces.iter().map(Bytes::len).sum();
-            let mut memory = self.shared.outgoing.join();
+            let mut memory = self.shared.outgoing.of(self.session.login.who()).join();
             if !memory.set(bytes.saturating_sub(exchange.read_memory.as_ref().map_or(0, HeldBytes::bytes))) {
                 return Err(ConnectionError::OutOfMemory { bytes });
             }
@@ -352,7 +369,7 @@ impl Connection<'_> {
 
 /// Returns when the client has closed the connection. Never returns if it has sent another request before.
 async fn closed(input: &mut Input<'_>) {
-    if input.fill_buf().await.is_ok_and(|next| !next.is_empty()) {
+    if input.has_more().await.unwrap_or(false) {
         pending::<()>().await;
     }
 }

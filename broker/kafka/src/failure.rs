@@ -10,7 +10,7 @@ use std::fmt::Display;
 use std::io;
 
 use levada_access::{LoginError, QuotaExceeded};
-use levada_engine::{AdminError, TopicError};
+use levada_engine::{AdminError, NoPlace, TopicError};
 use levada_model::Denied;
 use levada_model::limits::DETAIL_CHARS_MAX;
 use thiserror::Error;
@@ -53,6 +53,8 @@ pub(crate) enum ConnectionError {
     LoginEnded(Denied),
     #[error(transparent)]
     Quota(#[from] QuotaExceeded),
+    #[error(transparent)]
+    NoPlace(#[from] NoPlace),
     #[error("invalid length {length} of a request: expected {min} to {max} bytes")]
     Length { length: i32, min: usize, max: usize },
     #[error("the client sent API key {0}, which the broker does not offer")]

@@ -1,52 +1,73 @@
-//! Long computing that lets other threads pass.
+//! Long computing that lets other threads pass, and that can be interrupted.
 //!
-//! A thread that wakes on a busy core may wait for the system's next tick, which is up to 4 ms, and a request wakes several threads.
-//! A low priority does not end that wait, and would stop the work for as long as the machine is busy. So the work offers its core.
+//! The work only marks its steps, with [`give_way`]. The code that runs it decides what happens there. An interruption unwinds the
+//! stack, so loops such as a sort need no result type for it.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
 
-/// The longest time between two offers, if single steps are short.
+/// The longest time between two offers of the core, if single steps are short.
 const TURN: Duration = Duration::from_micros(100);
-/// The clock is read after so many steps.
+/// The checks run after so many short steps.
 const STEPS: u8 = 8;
 
 thread_local! {
-    /// When the turn began, and the steps since the clock was read. None outside of [`in_background`].
-    static CURRENT: Cell<Option<(Instant, u8)>> = const { Cell::new(None) };
+    /// The short steps so far.
+    static STEP_COUNT: Cell<u8> = const { Cell::new(0) };
+    /// The checks of the running calls of [`run_while`], from the outermost one.
+    static CHECKS: RefCell<Vec<Box<dyn FnMut() -> bool>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Runs work in which [`give_way`] has an effect. It must hold no lock that requests need.
+/// Unwinds to the call of [`run_while`] whose check has this index.
+#[derive(PartialEq, Eq)]
+struct Interruption(usize);
+
+/// Runs work that offers its core to waiting threads. It must hold no lock that requests need.
+///
+/// A thread that wakes on a busy core may wait for the system's next tick, which is up to 4 ms, and a request wakes several threads.
+/// A low priority does not end that wait, and would stop the work for as long as the machine is busy.
 pub fn in_background<T>(work: impl FnOnce() -> T) -> T {
-    let _restore = Restore(CURRENT.replace(Some((Instant::now(), 0))));
-    work()
+    let mut began = Instant::now();
+    let offer_core = move || {
+        if began.elapsed() >= TURN {
+            std::thread::yield_now();
+            began = Instant::now();
+        }
+        true
+    };
+    run_while(offer_core, work).expect("the check never interrupts")
 }
 
-/// Marks a step of a long loop, such as one record. In the background, waiting threads then get the core from time to time.
+/// Runs work, and calls `check` between its steps. The check may block. If it returns false, the work ends there without a result,
+/// and the caller must discard what the work has changed.
+pub fn run_while<T>(check: impl FnMut() -> bool + 'static, work: impl FnOnce() -> T) -> Option<T> {
+    let own = Interruption(CHECKS.with_borrow(Vec::len));
+    CHECKS.with_borrow_mut(|checks| checks.push(Box::new(check)));
+    let done = catch_unwind(AssertUnwindSafe(work));
+    CHECKS.with_borrow_mut(Vec::pop);
+    match done {
+        Ok(result) => Some(result),
+        Err(cause) if cause.downcast_ref() == Some(&own) => None,
+        Err(cause) => resume_unwind(cause),
+    }
+}
+
+/// Marks a short step of a long loop, such as one record. The work may pause or end here, so it must hold no lock that other such
+/// work needs.
 #[inline]
 pub fn give_way() {
-    if let Some(turn) = CURRENT.get() {
-        CURRENT.set(Some(step(turn, std::thread::yield_now)));
+    let count = STEP_COUNT.get().wrapping_add(1);
+    STEP_COUNT.set(count);
+    if count.is_multiple_of(STEPS) {
+        give_way_now();
     }
 }
 
-fn step((began, steps): (Instant, u8), offer: impl FnOnce()) -> (Instant, u8) {
-    if steps + 1 < STEPS {
-        return (began, steps + 1);
-    }
-    if began.elapsed() < TURN {
-        return (began, 0);
-    }
-    offer();
-    (Instant::now(), 0)
-}
-
-/// Also after a panic, because the thread is used again.
-struct Restore(Option<(Instant, u8)>);
-
-impl Drop for Restore {
-    fn drop(&mut self) {
-        CURRENT.set(self.0);
+/// The same for a step that may take a millisecond or more.
+pub fn give_way_now() {
+    if let Some(index) = CHECKS.with_borrow_mut(|checks| checks.iter_mut().position(|check| !check())) {
+        resume_unwind(Box::new(Interruption(index)));
     }
 }
 
@@ -55,25 +76,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_core_is_offered_at_the_last_step_of_a_turn_that_is_over() {
-        let (over, running) = (Instant::now() - TURN, Instant::now() + Duration::from_secs(3600));
-        for (turn, offers, steps) in
-            [((over, 0), false, 1), ((running, STEPS - 1), false, 0), ((over, STEPS - 1), true, 0)]
-        {
-            let mut offered = false;
-            let next = step(turn, || offered = true);
-            assert_eq!((offered, next.0 > turn.0, next.1), (offers, offers, steps));
-        }
+    fn work_ends_at_the_step_where_its_check_fails() {
+        let (mut checks, mut steps) = (0, 0);
+        let fails_second_time = move || {
+            checks += 1;
+            checks < 2
+        };
+        let done = run_while(fails_second_time, || {
+            while steps < 100 {
+                steps += 1;
+                give_way();
+            }
+        });
+        assert_eq!((done, steps), (None, 2 * STEPS));
     }
 
     #[test]
-    fn steps_count_only_in_the_background_which_a_panic_ends_too() {
-        let count = || {
-            give_way();
-            CURRENT.get().map(|(_, steps)| steps)
-        };
-        assert_eq!((in_background(count), count()), (Some(1), None));
-        assert!(std::panic::catch_unwind(|| in_background(|| panic!("planted"))).is_err());
-        assert_eq!(count(), None);
+    fn an_interruption_ends_only_the_work_of_its_check() {
+        assert_eq!(run_while(|| true, || run_while(|| false, give_way_now)), Some(None));
+        assert_eq!(run_while(|| false, || in_background(give_way_now)), None);
+    }
+
+    #[test]
+    fn a_panic_passes_and_leaves_no_check_on_the_thread() {
+        assert!(catch_unwind(|| run_while(|| false, || panic!("planted"))).is_err());
+        give_way_now();
     }
 }

@@ -3,21 +3,31 @@
 //! It counts, and the holders decide who gives bytes back. Logs and tail caches drop their oldest entries. A request gets less or
 //! is rejected: it never waits, and small amounts always pass, so that one client cannot block others.
 
-use std::sync::Arc;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use crate::{Principal, leaves_reserve, share_of};
 
 /// A user may exceed the limit while the others together use less than this part (1/N) of it.
 const LITTLE_PART: usize = 4;
 
 /// The shared limit; clones are the same one.
 #[derive(Clone, Debug)]
-pub struct ByteBudget(Arc<Total>);
+pub struct ByteBudget {
+    total: Arc<Total>,
+    /// The bytes of all users of one principal, if the reserve applies to it.
+    of_principal: Option<Arc<AtomicUsize>>,
+}
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Total {
     used: AtomicUsize,
+    /// What principals have beyond the largest share, through small amounts or one huge amount. It takes nothing from the reserve.
+    beyond_shares: AtomicUsize,
     bytes_max: usize,
     free_bytes: usize,
+    principals: Mutex<HashMap<Box<str>, Arc<AtomicUsize>>>,
 }
 
 impl Default for ByteBudget {
@@ -31,7 +41,23 @@ impl ByteBudget {
     /// At most `bytes_max`. Each user may always have `free_bytes`.
     #[must_use]
     pub fn new(bytes_max: usize, free_bytes: usize) -> Self {
-        Self(Arc::new(Total { used: AtomicUsize::new(0), bytes_max, free_bytes }))
+        Self { total: Arc::new(Total { bytes_max, free_bytes, ..Total::default() }), of_principal: None }
+    }
+
+    /// The same budget for the users of one principal. Together they leave the [reserve](share_of) to the others.
+    #[must_use]
+    pub fn of(&self, who: &Principal) -> Self {
+        let of_principal = leaves_reserve(who).then(|| {
+            let mut principals = self.total.principals.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(known) = principals.get(who.as_str()) {
+                return known.clone();
+            }
+            if principals.len() == principals.capacity() {
+                principals.retain(|_, used| Arc::strong_count(used) > 1);
+            }
+            principals.entry(who.as_str().into()).or_default().clone()
+        });
+        Self { total: self.total.clone(), of_principal }
     }
 
     /// A new user without any memory.
@@ -44,33 +70,53 @@ impl ByteBudget {
     /// of the limit: half of what is left there. So large requests leave memory for small ones.
     #[must_use]
     pub fn share(&self, wanted: usize, usual: usize) -> HeldBytes {
-        let Total { used, bytes_max, free_bytes } = &*self.0;
-        let mut bytes = 0;
-        used.update(Ordering::Relaxed, Ordering::Relaxed, |used| {
-            let large = (bytes_max / 2).saturating_sub(used) / 2;
-            let usual = usual.min(bytes_max.saturating_sub(used));
-            bytes = wanted.min(large.max(usual).max(*free_bytes));
-            used + bytes
-        });
+        let large = (self.total.bytes_max / 2).saturating_sub(self.used_bytes()) / 2;
+        let (used, allowed) = self.used_and_allowed();
+        let usual = usual.min(allowed.saturating_sub(used));
+        let bytes = wanted.min(large.max(usual).max(self.total.free_bytes));
+        self.count(0, bytes);
         HeldBytes { budget: self.clone(), bytes }
     }
 
-    /// Whether all users together exceed the limit. Caches that free their own oldest entries use this after they have grown.
+    /// Whether all users together exceed the limit, or those of the principal its share. Caches that free their own oldest entries use this after they have grown.
     #[must_use]
     pub fn is_exceeded(&self) -> bool {
-        self.used_bytes() > self.0.bytes_max
+        let (used, allowed) = self.used_and_allowed();
+        used > allowed
     }
 
     /// The limit.
     #[must_use]
     pub fn bytes_max(&self) -> usize {
-        self.0.bytes_max
+        self.total.bytes_max
     }
 
     /// The memory of all users.
     #[must_use]
     pub fn used_bytes(&self) -> usize {
-        self.0.used.load(Ordering::Relaxed)
+        self.total.used.load(Ordering::Relaxed)
+    }
+
+    /// What the users of the principal have, and what they may have. Without a principal, the same for all users.
+    fn used_and_allowed(&self) -> (usize, usize) {
+        let Total { beyond_shares, bytes_max, .. } = &*self.total;
+        let counted = self.used_bytes().saturating_sub(beyond_shares.load(Ordering::Relaxed));
+        let Some(own) = &self.of_principal else { return (counted, *bytes_max) };
+        let own = own.load(Ordering::Relaxed);
+        let others = counted.saturating_sub(own.min(share_of(*bytes_max)));
+        (own, share_of(bytes_max.saturating_sub(others)))
+    }
+
+    /// Notes that a user has `new` bytes instead of `old`.
+    fn count(&self, old: usize, new: usize) {
+        let change = new.wrapping_sub(old);
+        self.total.used.fetch_add(change, Ordering::Relaxed);
+        if let Some(own) = &self.of_principal {
+            let before = own.fetch_add(change, Ordering::Relaxed);
+            let [before, after] =
+                [before, before.wrapping_add(change)].map(|own| own.saturating_sub(share_of(self.total.bytes_max)));
+            self.total.beyond_shares.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
+        }
     }
 }
 
@@ -105,14 +151,12 @@ impl HeldBytes {
     /// possible.
     #[must_use = "the caller must give back what does not fit"]
     pub fn set(&mut self, bytes: usize) -> bool {
-        let Total { used, bytes_max, free_bytes } = &*self.budget.0;
+        let Total { bytes_max, free_bytes, .. } = *self.budget.total;
         let before = std::mem::replace(&mut self.bytes, bytes);
-        if bytes <= before {
-            used.fetch_sub(before - bytes, Ordering::Relaxed);
-            return true;
-        }
-        let others = used.fetch_add(bytes - before, Ordering::Relaxed) - before;
-        bytes <= *free_bytes || others.saturating_add(bytes) <= *bytes_max || others < bytes_max / LITTLE_PART
+        self.budget.count(before, bytes);
+        bytes <= before.max(free_bytes)
+            || !self.budget.is_exceeded()
+            || self.budget.used_bytes() - bytes < bytes_max / LITTLE_PART
     }
 
     /// Frees some of the bytes.
@@ -121,7 +165,7 @@ impl HeldBytes {
     /// If there are fewer.
     pub fn give_back(&mut self, bytes: usize) {
         self.bytes = self.bytes.checked_sub(bytes).expect("at most all bytes are given back");
-        self.budget.0.used.fetch_sub(bytes, Ordering::Relaxed);
+        self.budget.count(bytes, 0);
     }
 }
 
@@ -148,6 +192,23 @@ mod tests {
         assert!(two.set(60));
         drop((one, two));
         assert_eq!(budget.used_bytes(), 0);
+    }
+
+    #[test]
+    fn the_users_of_one_principal_leave_the_reserve_even_if_they_are_small_or_one_is_huge() {
+        let budget = ByteBudget::new(100, 10);
+        let [a, b] = ["a", "b"].map(Principal::named);
+        let (mut first, mut second) = (budget.of(&a).join(), budget.of(&a).join());
+        assert!(first.set(50) && second.set(25) && !second.set(26));
+        let small: Vec<_> = (0..20).map(|_| budget.of(&a).share(1_000, 15)).collect();
+        assert!(small.iter().all(|held| held.bytes() == 10));
+        assert!(budget.of(&b).join().set(18) && !budget.of(&b).join().set(19));
+        drop((small, second));
+        assert!(first.set(1_000));
+        assert_eq!(budget.of(&b).share(1_000, 15).bytes(), 15);
+        assert!(budget.of(&Principal::operator()).join().set(25));
+        drop(first);
+        assert!(budget.of(&Principal::anonymous()).share(50, 50).join().set(50), "without logins there is no reserve");
     }
 
     #[test]

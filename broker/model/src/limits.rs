@@ -209,6 +209,10 @@ pub const CONSUMER_REBALANCE_HEARTBEAT_INTERVAL_MS: u64 = 250;
 pub const CONSUMER_PARTITIONS_MAX: usize = 100_000;
 /// Longest regular expression for topic names or transactional ids.
 pub const PATTERN_BYTES_MAX: usize = 16 << 10;
+/// Most classes of very many characters, such as `\p{L}` and `[\s\S]`, in a regular expression that ignores case; also in SQL.
+pub const PATTERN_LARGE_CLASSES_MAX: usize = 16;
+/// Longest time to match all names with one regular expression.
+pub const PATTERN_MATCH_MS_MAX: u64 = 2_000;
 /// Longest metadata of a committed offset (`offset.metadata.max.bytes`).
 pub const OFFSET_METADATA_BYTES_MAX: usize = 4_096;
 /// Time-out of an assignor; then the built-in one decides.

@@ -3,7 +3,7 @@
 use levada_access::QuotaExceeded;
 use levada_engine::{GroupError, TransactionError};
 use levada_log::StorageError;
-use levada_model::{ClusterError, Denied, NodeId, ProcessorName};
+use levada_model::{ClusterError, Denied, NodeId, ProcessorName, ShareUsed};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -60,6 +60,14 @@ pub enum ProcessorError {
         /// The largest number.
         limit: usize,
     },
+    /// The principal has its share of the processors.
+    #[error("{reason}: delete one of its own, or TERMINATE one of its queries")]
+    ShareUsed {
+        /// How many it has, and of how many.
+        reason: String,
+        /// How many it has.
+        own: usize,
+    },
     /// This broker runs no modules, and the document names some.
     #[error("this broker runs no modules")]
     NoHost,
@@ -106,6 +114,12 @@ impl ProcessorError {
             Self::Cluster(error) => Self::Cluster(error.or_possible(true)),
             other => other,
         }
+    }
+}
+
+impl From<ShareUsed> for ProcessorError {
+    fn from(used: ShareUsed) -> Self {
+        Self::ShareUsed { reason: used.to_string(), own: used.own }
     }
 }
 

@@ -71,7 +71,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use levada_access::AccessImage;
-use levada_engine::EngineHandle;
+use levada_engine::{EngineHandle, Places};
 use levada_model::{ProcessorName, limits};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -120,7 +120,7 @@ pub(crate) struct Processors {
     pub(crate) slices: Slices,
     registry: Mutex<Registry>,
     /// For the batches that are processed at the same time.
-    permits: Arc<Semaphore>,
+    permits: Places,
     /// For the commits that run at the same time.
     commits: Semaphore,
     /// For the change logs that are read at the same time: one for each core.
@@ -160,7 +160,7 @@ impl Processors {
             counters: Counters::default(),
             slices: Slices::new(),
             registry: Mutex::default(),
-            permits: Arc::new(Semaphore::new(limits::PROCESSOR_BATCHES_AT_ONCE_MAX)),
+            permits: Places::new(limits::PROCESSOR_BATCHES_AT_ONCE_MAX, "batches of processors"),
             commits: Semaphore::new(limits::PROCESSOR_COMMITS_AT_ONCE_MAX),
             restores: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)),
             memory: Arc::new(StateMemory::new(memory_bytes)),

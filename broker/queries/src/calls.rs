@@ -6,7 +6,8 @@ use std::time::Duration;
 use levada_api::{SqlChunk, SqlRequest};
 use levada_cluster::PAYLOAD_LEVEL;
 use levada_engine::{FetchError, Fetched};
-use levada_model::{Principal, TopicName};
+use levada_model::{Operation, Principal, Resource, TopicName};
+use levada_processors::Slices;
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 use levada_sql::plan::{Plan, Settings, topics_to_sample};
 use levada_sql::syntax::{Statement, parse_statements};
@@ -54,12 +55,20 @@ impl QueryService {
         wait: Duration,
     ) -> Result<Option<Fetched>, QueryError> {
         let topic = self.engine.readable_topic(who, topic).await.map_err(QueryCause::from)?;
-        if !wait.is_zero() {
-            let wait = wait.min(Duration::from_millis(SQL_WAIT_MS_MAX));
-            // After the wait, the answer is what the topic has.
-            let _ = self.processors.wait_for_writers(std::slice::from_ref(topic.name()), wait).await;
-        }
-        let found = look_up(self, &topic, key).await?;
+        let found = async {
+            if !wait.is_zero() {
+                let wait = wait.min(Duration::from_millis(SQL_WAIT_MS_MAX));
+                // After the wait, the answer is what the topic has.
+                let _ = self.processors.wait_for_writers(std::slice::from_ref(topic.name()), wait).await;
+            }
+            look_up(self, &topic, key).await
+        };
+        let check = &|| self.engine.check_access(who, Operation::Read, Resource::Topic(topic.name()));
+        let found = tokio::select! {
+            biased;
+            found = Slices::on_behalf_of(who, found) => found?,
+            denied = self.engine.until_denied(who, check) => return Err(QueryCause::from(self.engine.reject(denied)).into()),
+        };
         // The waits can be long, and no result outlives the permission.
         self.engine.readable_topic(who, topic.name()).await.map_err(QueryCause::from)?;
         Ok(found)
@@ -73,7 +82,7 @@ impl QueryService {
     ) -> Result<SqlLines, QueryError> {
         let (who, request) = (who.clone(), Arc::new(request));
         let mut script = Script { who, request, lines: SqlChunk::default(), is_partial: false, start: None };
-        let lines = self.run_script(&mut script, is_read_only).await;
+        let lines = Slices::on_behalf_of(&script.who.clone(), self.run_script(&mut script, is_read_only)).await;
         lines.map_err(|cause| QueryError::in_text(cause, &script.request.sql, script.is_partial))
     }
 

@@ -52,6 +52,9 @@ pub(crate) struct LineSender {
     /// It is true of the lines up to now.
     pub(crate) progress: Progress,
     sent: (Instant, Progress),
+    permissions: Arc<Permissions>,
+    /// The size at which the next chunk is sent. It follows the quota of the client.
+    chunk_bytes: usize,
 }
 
 /// The members of a `progress` line.
@@ -79,9 +82,16 @@ impl SqlLines {
         }
         let ((sender, chunks), (fail, failure)) = (mpsc::channel(1), oneshot::channel());
         let sent = (Instant::now(), progress.clone());
-        let lines =
-            Self { first: Some(first), query: Some(RunningQuery { permissions, chunks, failure: Some(failure) }) };
-        (lines, LineSender { chunks: sender, chunk: SqlChunk::default(), progress, sent }, fail)
+        let lines = Self {
+            first: Some(first),
+            query: Some(RunningQuery { permissions: permissions.clone(), chunks, failure: Some(failure) }),
+        };
+        let chunk_bytes = permissions.chunk_bytes();
+        (
+            lines,
+            LineSender { chunks: sender, chunk: SqlChunk::default(), progress, sent, permissions, chunk_bytes },
+            fail,
+        )
     }
 
     /// The next lines, at least one. None after the last ones, and after an error. If the future is dropped, no line is lost.
@@ -143,11 +153,15 @@ impl Permissions {
         let cause = if let QueryCause::Denied(denied) = cause { self.engine.reject(denied).into() } else { cause };
         QueryError { cause, position: None, is_partial: self.is_partial }
     }
+
+    fn chunk_bytes(&self) -> usize {
+        self.engine.meter(&self.who).limit_read(CHUNK_BYTES)
+    }
 }
 
 impl LineSender {
     pub(crate) fn is_full(&self) -> bool {
-        self.chunk.len() >= CHUNK_LINES || self.chunk.as_bytes().len() >= CHUNK_BYTES
+        self.chunk.len() >= CHUNK_LINES || self.chunk.as_bytes().len() >= self.chunk_bytes
     }
 
     /// Sends the lines, if there are any, with the progress after them.
@@ -163,6 +177,7 @@ impl LineSender {
         // Without a client, the task is about to end.
         let _ = self.chunks.send(mem::take(&mut self.chunk)).await;
         self.sent = (Instant::now(), self.progress.clone());
+        self.chunk_bytes = self.permissions.chunk_bytes();
     }
 
     /// Sends `progress` lines until the work is done.

@@ -1,6 +1,6 @@
 //! The memory of all queries and key indexes of a node. Not here: which index is dropped when it is full (`key_index`).
 
-use levada_model::{ByteBudget, HeldBytes};
+use levada_model::{ByteBudget, HeldBytes, Principal};
 use levada_sql::limits::SQL_QUERY_MEMORY_PART;
 
 use crate::error::QueryCause;
@@ -22,13 +22,13 @@ impl Memory {
         Self(ByteBudget::new(usize::try_from(bytes).unwrap_or(usize::MAX), FREE_BYTES))
     }
 
-    pub(crate) fn for_query(&self) -> Share {
-        Share { held: self.0.join(), bytes_max: self.0.bytes_max() / SQL_QUERY_MEMORY_PART }
+    pub(crate) fn for_query(&self, who: &Principal) -> Share {
+        Share { held: self.0.of(who).join(), bytes_max: self.0.bytes_max() / SQL_QUERY_MEMORY_PART }
     }
 
     /// An index leaves the memory of one query.
     pub(crate) fn for_index(&self) -> Share {
-        Share { held: self.0.join(), bytes_max: self.0.bytes_max() - self.for_query().bytes_max }
+        Share { held: self.0.join(), bytes_max: self.0.bytes_max() - self.0.bytes_max() / SQL_QUERY_MEMORY_PART }
     }
 
     /// The bytes in use, and the limit.

@@ -17,14 +17,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::{SqlColumns, SqlKind, SqlLine};
-use levada_engine::FetchError;
+use levada_engine::{FetchError, Place};
 use levada_model::TopicName;
-use levada_processors::{ProcessorError, ProcessorSpec, to_spec};
-use levada_sql::limits::{SQL_QUERIES_MAX, SQL_WAIT_MS, SQL_WAIT_MS_MAX};
+use levada_processors::{ProcessorError, ProcessorSpec, Slices, to_spec};
+use levada_sql::limits::{SQL_WAIT_MS, SQL_WAIT_MS_MAX};
 use levada_sql::plan::QueryPlan;
 use levada_threads::{CpuWork, boxed, run_cpu_work, spawn_task};
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 
 use crate::error::{QueryCause, QueryError};
 use crate::lines::{LineSender, Permissions, SqlLines};
@@ -44,7 +44,7 @@ struct Query {
     /// The causes for which it has sent a warning.
     warned: Vec<String>,
     share: Share,
-    _place: OwnedSemaphorePermit,
+    _place: Place,
 }
 
 /// Checks the permissions, and starts the task. A stream that begins at its end has all records that are stored after this returns.
@@ -59,10 +59,23 @@ pub(crate) async fn start(
     let specs = specs.collect::<Result<Vec<_>, _>>().map_err(ProcessorError::Document)?;
     let permissions = Arc::new(permissions(service, script, &plan, &specs));
     permissions.check().map_err(|denied| service.engine.reject(denied))?;
-    let Ok(place) = service.places.clone().try_acquire_owned() else {
-        return Err(QueryCause::Busy(format!("{SQL_QUERIES_MAX} queries run on this node: end one, or try again")));
-    };
-    let (request, share) = (&script.request, service.indexes.memory.for_query());
+    tokio::select! {
+        biased;
+        lines = start_task(service, script, (plan, specs), permissions.clone()) => lines,
+        denied = permissions.until_denied() => Err(permissions.error(denied).cause),
+    }
+}
+
+/// It may wait for the writers of the sources.
+async fn start_task(
+    service: &Arc<QueryService>,
+    script: &mut Script,
+    (plan, specs): (QueryPlan, Vec<ProcessorSpec>),
+    permissions: Arc<Permissions>,
+) -> Result<SqlLines, QueryCause> {
+    let place = service.places.try_take(&script.who);
+    let place = place.map_err(|error| QueryCause::Busy(format!("{error}: end one, or try again")))?;
+    let (request, share) = (&script.request, service.indexes.memory.for_query(&script.who));
     let wait = Duration::from_millis(request.wait_ms.unwrap_or(SQL_WAIT_MS).min(SQL_WAIT_MS_MAX));
     let mut stages = Stages::new(service, &permissions, (&plan, specs), wait, share.bytes_max()).await?;
     stages.sources.open(request.cursor.as_deref()).await?;
@@ -77,7 +90,7 @@ pub(crate) async fn start(
     let (service, results) = (service.clone(), Results::new(&plan, request.interval_ms));
     let query =
         Query { service, stages, results, lines, is_push: plan.is_push, warned: Vec::new(), share, _place: place };
-    spawn_task(&Handle::current(), query.run_while_wanted(permissions, fail));
+    spawn_task(&Handle::current(), Slices::on_behalf_of(&script.who, query.run_while_wanted(permissions, fail)));
     Ok(response)
 }
 

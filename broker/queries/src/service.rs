@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use levada_engine::EngineHandle;
+use levada_engine::{EngineHandle, Places};
 use levada_processors::ProcessorService;
 use levada_sql::limits::SQL_QUERIES_MAX;
-use tokio::sync::Semaphore;
 
 use crate::key_index::KeyIndexes;
 
@@ -14,8 +13,8 @@ pub struct QueryService {
     pub(crate) engine: EngineHandle,
     pub(crate) processors: Arc<ProcessorService>,
     pub(crate) indexes: Arc<KeyIndexes>,
-    /// One permit for each query that may still start.
-    pub(crate) places: Arc<Semaphore>,
+    /// One for each running query.
+    pub(crate) places: Places,
 }
 
 /// Numbers for the metrics page.
@@ -39,7 +38,7 @@ impl QueryService {
             engine: processors.engine().clone(),
             indexes: Arc::new(KeyIndexes::new(processors.clone(), memory_bytes)),
             processors,
-            places: Arc::new(Semaphore::new(SQL_QUERIES_MAX)),
+            places: Places::new(SQL_QUERIES_MAX, "queries of this node"),
         })
     }
 
@@ -47,7 +46,7 @@ impl QueryService {
     #[must_use]
     pub fn stats(&self) -> QueryStats {
         let (memory_bytes, memory_bytes_max) = self.indexes.memory.usage();
-        let running = (SQL_QUERIES_MAX - self.places.available_permits()) as u64;
+        let running = self.places.taken() as u64;
         QueryStats { running, memory_bytes, memory_bytes_max, key_indexes: self.indexes.count() as u64 }
     }
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use levada_api::{SqlColumn, SqlDone};
 use levada_metadata::Image;
-use levada_model::{Denied, Operation, Principal, Resource};
+use levada_model::{Denied, Operation, Principal, Resource, ShareUse, check_share};
 use levada_processors::StatementChange;
 use levada_sql::limits::{SQL_DECLARATION_BYTES_MAX, SQL_DECLARATIONS_MAX};
 use levada_sql::plan::{ObjectKind, Plan};
@@ -93,6 +93,36 @@ impl Attempt<'_> {
         self.service.engine.authorize(self.who, operation, resource)
     }
 
+    /// Checks the limits for a declaration as JSON text, and returns the form in which it is stored: with its owner as the first
+    /// member. `all` has the stored ones of its kind, which `what` names.
+    fn to_stored<'a>(
+        &self,
+        declaration: serde_json::Result<String>,
+        (all, what): (impl Iterator<Item = &'a Arc<String>>, &'static str),
+        replaces: bool,
+        span: Span,
+    ) -> Result<Arc<String>, SqlError> {
+        let declaration = declaration.expect("plain data has a JSON form");
+        let start = format!(r#"{{"owner":{},"#, serde_json::Value::from(self.who.as_str()));
+        let mut counts = ShareUse { all: 0, own: 0, new: usize::from(!replaces) };
+        for stored in all {
+            counts.all += 1;
+            counts.own += usize::from(stored.starts_with(&start));
+        }
+        let detail = if counts.all + counts.new > SQL_DECLARATIONS_MAX {
+            format!(
+                "there are at most {SQL_DECLARATIONS_MAX} streams and tables, and as many functions: DROP one first"
+            )
+        } else if let Err(used) = check_share(self.who, what, SQL_DECLARATIONS_MAX, counts) {
+            format!("{used}: DROP one of its own first")
+        } else if declaration.len() > SQL_DECLARATION_BYTES_MAX {
+            format!("a declaration has at most {SQL_DECLARATION_BYTES_MAX} bytes: use fewer columns, or shorter names")
+        } else {
+            return Ok(Arc::new(start + &declaration[1..]));
+        };
+        Err(SqlError::too_large(span, detail))
+    }
+
     /// Makes the change, and answers with `done`.
     async fn apply(&self, change: StatementChange, done: SqlDone) -> Attempted {
         let query = change.stages.last().map(|(name, _)| name.clone());
@@ -109,19 +139,6 @@ impl Attempt<'_> {
 /// The answer of a statement about a name.
 fn done(statement: &str, name: &str) -> SqlDone {
     SqlDone { statement: statement.to_owned(), name: Some(name.to_owned()), ..SqlDone::default() }
-}
-
-/// Checks the limits for a declaration as JSON text, which is stored beside `others` of its kind.
-fn check_limits(declaration: serde_json::Result<String>, others: usize, span: Span) -> Result<Arc<String>, SqlError> {
-    let declaration = declaration.expect("plain data has a JSON form");
-    let detail = if others >= SQL_DECLARATIONS_MAX {
-        format!("there are at most {SQL_DECLARATIONS_MAX} streams and tables, and as many functions: DROP one first")
-    } else if declaration.len() > SQL_DECLARATION_BYTES_MAX {
-        format!("a declaration has at most {SQL_DECLARATION_BYTES_MAX} bytes: use fewer columns, or shorter names")
-    } else {
-        return Ok(Arc::new(declaration));
-    };
-    Err(SqlError::too_large(span, detail))
 }
 
 /// An invalid name, as an error in the text.

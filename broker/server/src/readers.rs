@@ -1,4 +1,4 @@
-//! The event streams and WebSocket subscriptions that read topics now.
+//! The event streams, WebSocket subscriptions and queries that read topics now.
 //!
 //! Not here: groups and processors, which the engine knows.
 
@@ -7,17 +7,20 @@ use std::sync::Arc;
 
 use levada_api::{Reader, ReaderKind};
 use levada_model::limits::READER_NAME_CHARS_MAX;
-use levada_model::{ModuleRef, NodeId, Timestamp, TopicName};
+use levada_model::{ModuleRef, NodeId, Principal, Timestamp, TopicName};
 use parking_lot::Mutex;
 
 /// All readers; cheap to clone. The limits of connections and subscriptions bound their number.
 #[derive(Clone, Default)]
 pub(crate) struct LiveReaders(Arc<Mutex<BTreeMap<u64, Arc<LiveReader>>>>);
 
-/// An event stream or a subscription.
+/// An event stream, a subscription or a query.
 pub(crate) struct LiveReader {
     pub(crate) topics: Vec<TopicName>,
     pub(crate) kind: ReaderKind,
+    pub(crate) who: Principal,
+    /// Whether it is a query of SQL.
+    pub(crate) is_query: bool,
     /// The client's `User-Agent`.
     pub(crate) client: String,
     pub(crate) since: Timestamp,
@@ -56,6 +59,8 @@ impl LiveReader {
             since: Some(self.since.0),
             filter: self.filter.as_ref().map(ToString::to_string),
             node: Some(node.0),
+            principal: Some(self.who.to_string()),
+            query: self.is_query,
         })
     }
 }

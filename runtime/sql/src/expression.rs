@@ -163,11 +163,13 @@ impl<'a> Context<'a, '_> {
                 value @ (Value::String(Cow::Owned(_)) | Value::Json(Cow::Owned(_)) | Value::Bytes(Cow::Owned(_))) => {
                     self.faults.spend(value.size_bytes()).map(|()| value.clone())
                 }
-                value => return value.clone(),
+                value => self.faults.spend_reading(value).map(|()| value.clone()),
             },
-            Node::Constant(value) if self.variables.is_empty() => return value.borrowed(),
-            _ if self.variables.is_empty() => self.operate(bound),
-            // Only lambdas repeat work.
+            Node::Constant(value) if self.variables.is_empty() && bound.ty.is_nested() => return value.borrowed(),
+            _ if self.variables.is_empty() => {
+                self.operate(bound).and_then(|value| self.faults.spend_reading(&value).map(|()| value))
+            }
+            // Lambdas repeat their work, and copy their values.
             _ => self.operate(bound).and_then(|value| {
                 self.faults.spend(OPERATION_BYTES + value.size_bytes())?;
                 Ok(value)
@@ -252,6 +254,8 @@ impl<'a> Context<'a, '_> {
     }
 
     fn test(&mut self, subject: &Bound, value: &Value<'a>, test: &'a Test) -> Option<bool> {
+        // The expression around the test reports the failure.
+        self.faults.spend_reading(value).ok()?;
         let converted = test.conversion.as_ref().map(|conversion| conversion.run(&subject.label, value, self.faults));
         let other = self.value(&test.other);
         let left = Side { value: converted.as_ref().unwrap_or(value), label: &subject.label };

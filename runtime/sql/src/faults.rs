@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write};
 
-use levada_model::{Offset, Timestamp};
+use levada_model::{Offset, Timestamp, give_way_now};
 
 use crate::connect::StatedTimes;
 use crate::limits::{SQL_RECORD_WORK_BYTES_MAX, SQL_VALUE_BYTES_MAX};
@@ -12,6 +12,10 @@ use crate::value::{Failure, Value};
 const QUOTED_CHARS_MAX: usize = 80;
 /// Most causes with a count of their own. Further ones share a count.
 const CAUSES_MAX: usize = 64;
+/// After so much work for one record, other queries may run, and this one may be interrupted.
+const WORK_STEP_BYTES: usize = 64 << 10;
+/// So many bytes that are only read count as one byte of work.
+const READ_BYTES_PER_BYTE: usize = 8;
 
 /// What goes wrong in one batch. It also has the time of the batch, and limits the work for each record.
 #[derive(Debug)]
@@ -87,6 +91,13 @@ impl Faults {
             Failure::Null => (),
             Failure::Invalid(reason) => self.count(FaultKind::Failed, subject, reason, value),
             Failure::TooLarge if self.too_large.is_some() => (),
+            Failure::TooLarge if self.work_bytes > SQL_RECORD_WORK_BYTES_MAX => {
+                self.too_large = Some(format!(
+                    "{subject} is too large: the work for one record is limited to {} MiB; use shorter values, simpler \
+                     patterns or fewer lambdas",
+                    SQL_RECORD_WORK_BYTES_MAX >> 20
+                ));
+            }
             Failure::TooLarge => {
                 let (value_mib, work_mib) = (SQL_VALUE_BYTES_MAX >> 20, SQL_RECORD_WORK_BYTES_MAX >> 20);
                 self.too_large = Some(format!(
@@ -122,14 +133,24 @@ impl Faults {
         self.count(FaultKind::OtherUnit, subject, reason, value);
     }
 
-    /// Adds to the work for the record.
+    /// Adds to the work for the record. All work that the size of the record does not bound must pass here.
+    #[inline]
     pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), Failure> {
-        self.work_bytes = self.work_bytes.saturating_add(bytes);
+        let before = self.work_bytes;
+        self.work_bytes = before.saturating_add(bytes);
         if self.work_bytes > SQL_RECORD_WORK_BYTES_MAX || self.too_large.is_some() {
-            Err(Failure::TooLarge)
-        } else {
-            Ok(())
+            return Err(Failure::TooLarge);
         }
+        if before / WORK_STEP_BYTES != self.work_bytes / WORK_STEP_BYTES {
+            give_way_now();
+        }
+        Ok(())
+    }
+
+    /// Adds an operation that may read all of a value.
+    #[inline]
+    pub(crate) fn spend_reading(&mut self, value: &Value<'_>) -> Result<(), Failure> {
+        self.spend(1 + value.size_bytes() / READ_BYTES_PER_BYTE)
     }
 
     #[cold]

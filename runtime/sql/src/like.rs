@@ -2,6 +2,8 @@
 
 use std::mem;
 
+use levada_model::give_way;
+
 use crate::faults::Faults;
 use crate::value::Failure;
 
@@ -38,6 +40,8 @@ impl LikePattern {
     }
 
     pub(crate) fn matches(&self, text: &str, faults: &mut Faults) -> Result<bool, Failure> {
+        // A pattern that is no constant was parsed for this record.
+        faults.spend(self.0.iter().map(|part| size_of::<Part>() + part.text.len()).sum())?;
         let [first, middle @ .., last] = &self.0[..] else { return Ok(self.0[0].strip(text) == Some("")) };
         let Some(mut rest) = first.strip(text) else { return Ok(false) };
         // The earliest place of each part leaves the most text for the later ones.
@@ -68,6 +72,6 @@ impl Part {
             return Ok(text.split_once(&self.text).map(|(_, after)| after));
         }
         faults.spend(text.len().saturating_mul(self.text.len()) / COMPARISONS_PER_BYTE)?;
-        Ok(text.char_indices().find_map(|(at, _)| self.strip(&text[at..])))
+        Ok(text.char_indices().inspect(|_| give_way()).find_map(|(at, _)| self.strip(&text[at..])))
     }
 }

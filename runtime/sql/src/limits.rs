@@ -27,7 +27,8 @@ pub const SQL_COLUMNS_MAX: usize = 1_000;
 pub const SQL_COLLECTED_VALUES_MAX: usize = 1_000;
 /// Largest accumulator, computed value or compiled pattern.
 pub const SQL_VALUE_BYTES_MAX: usize = 1 << 20;
-/// Most bytes that the expressions for one record compute together, and most bytes of the rows for one record.
+/// Most work of the expressions for one record, and most bytes of the rows for one record. A computed byte is one byte of work, and
+/// so are eight bytes that are read. Searches, sorts and lambdas count by their steps.
 pub const SQL_RECORD_WORK_BYTES_MAX: usize = 64 << 20;
 /// Longest regular expression.
 pub const SQL_REGEX_BYTES_MAX: usize = 4 << 10;

@@ -50,6 +50,34 @@ fn a_request_of_any_size_passes_and_the_next_waits_for_the_debt() {
     balances.check(Quota::BytesIn, HUNDRED, Tick(1_000_000)).expect_err("a pause saves only one second's worth");
 }
 
+#[test]
+fn a_lower_quota_makes_no_debt_of_what_was_allowed_and_a_higher_one_shortens_the_wait() {
+    for (used, new, wait_ms) in [(100.0, 1, 1), (300.0, 10, 2_001), (300.0, 200, 501)] {
+        let (mut balances, new) = (Balances::default(), NonZeroU64::new(new).expect("not zero"));
+        balances.charge(Quota::Requests, HUNDRED, used, Tick(0));
+        assert_eq!(balances.check(Quota::Requests, new, Tick(0)).expect_err("it is used up").wait.as_millis(), wait_ms);
+        balances.check(Quota::Requests, new, Tick(wait_ms as u64 + 1)).expect("the wait is over");
+        balances.charge(Quota::Requests, new, new.get() as f64, Tick(wait_ms as u64 + 1));
+        balances.check(Quota::Requests, new, Tick(wait_ms as u64 + 1)).expect_err("the new rate applies");
+    }
+}
+
+#[test]
+fn small_requests_get_a_quarter_of_the_quota_while_a_large_one_is_paid_for() {
+    let (mut balances, mut passed) = (Balances::default(), 0);
+    balances.charge_incoming(HUNDRED, 10_000, Tick(0));
+    for now in (0..10_000).step_by(100).map(Tick) {
+        balances.check_incoming(HUNDRED, 26, now).expect_err("it is not small");
+        while balances.check_incoming(HUNDRED, 5, now).is_ok() {
+            balances.charge_incoming(HUNDRED, 5, now);
+            passed += 5;
+        }
+    }
+    assert_eq!(passed, 25 + 10 * 25);
+    let wait = balances.check(Quota::BytesIn, HUNDRED, Tick(10_000)).expect_err("it is in debt").wait;
+    assert_eq!(wait.as_secs(), (10_000 + passed - 100) / 100 - 10, "they are paid for too");
+}
+
 proptest! {
     #![proptest_config(seeded(200))]
 

@@ -1,11 +1,12 @@
 //! Counts what each principal uses at this node against its quotas. A principal without a quota is not counted.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use levada_access::{Balances, Quota, QuotaExceeded, Quotas};
-use levada_model::{Clock, Principal};
+use levada_model::{Clock, Principal, Tick};
 use parking_lot::Mutex;
 
 use super::Access;
@@ -39,8 +40,36 @@ impl Meter {
     /// # Errors
     /// When the balance of this quota is used up.
     pub fn check(&self, quota: Quota) -> Result<(), QuotaExceeded> {
-        let Some((quotas, usage)) = &self.0 else { return Ok(()) };
-        quotas.get(quota).map_or(Ok(()), |limit| usage.balances.lock().0.check(quota, limit, usage.clock.tick()))
+        self.with_balances(quota, |balances, limit, now| balances.check(quota, limit, now)).unwrap_or(Ok(()))
+    }
+
+    /// Checks that a request may pass, and counts it.
+    ///
+    /// # Errors
+    /// When the balance of requests is used up. The request then does not count, so that its retry passes after the wait.
+    pub fn admit_request(&self) -> Result<(), QuotaExceeded> {
+        self.check(Quota::Requests).map(|()| self.charge(Quota::Requests, 1))
+    }
+
+    /// Checks that so many bytes may come in. See [`Balances::check_incoming`].
+    ///
+    /// # Errors
+    /// When they have to wait.
+    pub fn check_incoming(&self, bytes: usize) -> Result<(), QuotaExceeded> {
+        let checked = self.with_balances(Quota::BytesIn, |all, limit, now| all.check_incoming(limit, bytes, now));
+        checked.unwrap_or(Ok(()))
+    }
+
+    /// Counts the bytes that this check has let pass.
+    pub fn charge_incoming(&self, bytes: usize) {
+        self.with_balances(Quota::BytesIn, |balances, limit, now| balances.charge_incoming(limit, bytes, now));
+    }
+
+    /// The bytes that one read may return: at most those of one second. A larger debt would stop the principal's other readers.
+    #[must_use]
+    pub fn limit_read(&self, max_bytes: usize) -> usize {
+        let limit = self.0.as_ref().and_then(|(quotas, _)| quotas.get(Quota::BytesOut));
+        limit.and_then(|limit| usize::try_from(limit.get()).ok()).map_or(max_bytes, |limit| limit.min(max_bytes))
     }
 
     /// Counts requests or bytes.
@@ -70,11 +99,14 @@ impl Meter {
     }
 
     fn subtract(&self, quota: Quota, amount: f64) {
-        if let Some((quotas, usage)) = &self.0
-            && let Some(limit) = quotas.get(quota)
-        {
-            usage.balances.lock().0.charge(quota, limit, amount, usage.clock.tick());
-        }
+        self.with_balances(quota, |balances, limit, now| balances.charge(quota, limit, amount, now));
+    }
+
+    /// None if the principal does not have this quota.
+    fn with_balances<T>(&self, quota: Quota, apply: impl FnOnce(&mut Balances, NonZeroU64, Tick) -> T) -> Option<T> {
+        let (quotas, usage) = self.0.as_ref()?;
+        let limit = quotas.get(quota)?;
+        Some(apply(&mut usage.balances.lock().0, limit, usage.clock.tick()))
     }
 }
 

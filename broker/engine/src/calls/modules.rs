@@ -40,10 +40,7 @@ impl Engine {
         if let Some(reason) = context.directory.fenced() {
             return Err(ModuleError::Fenced { reason: reason.to_string(), possible: false });
         }
-        let Ok(upload) = context.modules.uploads.clone().try_acquire_owned() else {
-            let reason = format!("{} uploads are in progress already", limits::MODULE_UPLOADS_MAX);
-            return Err(ModuleError::Busy(reason));
-        };
+        let upload = context.modules.uploads.try_take(who).map_err(|error| ModuleError::Busy(error.to_string()))?;
         let (changes, uploader, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());
         let put = run_to_completion(async move {
             let _upload = upload;

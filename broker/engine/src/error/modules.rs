@@ -3,7 +3,7 @@
 use levada_extension::{ModuleConfigError, ModuleLoadError};
 use levada_log::StorageError;
 use levada_metadata::ModuleUse;
-use levada_model::{ClusterError, Denied, ModuleName, ModuleRef, ProcessorName};
+use levada_model::{ClusterError, Denied, ModuleName, ModuleRef, ProcessorName, ShareUsed};
 use levada_partition::PartitionError;
 use thiserror::Error;
 
@@ -65,6 +65,9 @@ pub enum ModuleError {
         /// The largest number.
         limit: u64,
     },
+    /// The principal has its share of the modules.
+    #[error("{0}: delete one of its own")]
+    ShareUsed(#[from] ShareUsed),
     /// The request for a dry run is invalid.
     #[error("{0}")]
     DryRun(String),

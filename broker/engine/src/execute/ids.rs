@@ -6,12 +6,13 @@ use std::sync::Arc;
 use levada_model::{NodeId, Principal, TransactionalId, limits};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::places::{Place, Places};
 
 /// Ids that are used again and again, each by one request at a time. There are only as many as requests at the same
 /// time. Their names distribute them over the coordinators.
 pub(super) struct ExecuteIds {
-    permits: Arc<Semaphore>,
+    permits: Places,
     free: Mutex<FreeNumbers>,
 }
 
@@ -27,19 +28,22 @@ pub(super) struct ExecuteId {
     id: TransactionalId,
     ids: Arc<ExecuteIds>,
     number: Option<usize>,
-    _permit: OwnedSemaphorePermit,
+    _permit: Place,
 }
 
 impl Default for ExecuteIds {
     fn default() -> Self {
-        Self { permits: Arc::new(Semaphore::new(limits::EXECUTE_AT_ONCE_MAX)), free: Mutex::default() }
+        Self {
+            permits: Places::new(limits::EXECUTE_AT_ONCE_MAX, "transactions of one request"),
+            free: Mutex::default(),
+        }
     }
 }
 
 impl ExecuteIds {
     /// The id for the principal's `Idempotency-Key`, or a free one. Waits while too many are in use.
     pub(super) async fn take(self: &Arc<Self>, node: NodeId, who: &Principal, key: Option<&str>) -> ExecuteId {
-        let permit = self.permits.clone().acquire_owned().await.expect("it is never closed");
+        let permit = self.permits.take(who).await;
         let (id, number) = match key {
             Some(key) => (id_for_key(who, key), None),
             None => {

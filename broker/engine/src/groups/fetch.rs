@@ -110,7 +110,8 @@ impl MemberFetch<'_> {
         let (mut view, mut now) = self.poll(false).await?;
         let mut renew_at = Instant::now() + renewal_interval(&view);
         let known = KnownAssignment::new(&view, cursor.as_ref());
-        let mut reader = MemberReader::new(self.context.clone(), cursor);
+        let mut reader = MemberReader::new(self.context.clone(), self.who, cursor);
+        let max_bytes = self.context.access.meter(self.who).limit_read(max_bytes);
         let mut unclean_count = self.follow(&mut reader, &mut view).await?;
         let (mut rounds_left, mut is_refreshed) = (IDLE_READS_MIN, false);
         loop {

@@ -15,7 +15,7 @@ use levada_coordinator::{AssignmentEpoch, MemberView, OwnedPartition, PartitionS
 use levada_extension::{TopicPartition, murmur2};
 use levada_log::StorageError;
 use levada_metadata::StartPosition;
-use levada_model::{GroupName, Offset, TopicName};
+use levada_model::{GroupName, Offset, Principal, TopicName};
 use levada_partition::{Isolation, WaitingReader};
 use tokio::sync::Notify;
 
@@ -44,10 +44,10 @@ struct Held {
 }
 
 impl MemberReader {
-    pub(super) fn new(context: Arc<Context>, cursor: Option<GroupCursor>) -> Self {
+    pub(super) fn new(context: Arc<Context>, who: &Principal, cursor: Option<GroupCursor>) -> Self {
         let positions = cursor.into_iter().flat_map(|cursor| cursor.positions);
         let cursor = positions.map(|p| ((p.topic, p.partition), (p.epoch, p.next))).collect();
-        let set = PartitionSet::new(context.clone(), Isolation::ReadCommitted).cutting_batches();
+        let set = PartitionSet::new(context.clone(), who, Isolation::ReadCommitted).cutting_batches();
         Self { context, set, held: BTreeMap::new(), cursor, resets: Vec::new() }
     }
 

@@ -21,12 +21,12 @@ use levada_model::{ByteBudget, ModuleName, ModuleRef, Tick, limits};
 use levada_partition::LogDirectory;
 use levada_threads::{random_id, run_blocking};
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::Semaphore;
 
 use super::files::ModuleFiles;
 use super::user::LogTraces;
 use crate::access::Access;
 use crate::error::ModuleError;
+use crate::places::{Places, PlacesByKey};
 
 /// Where a node of a cluster gets the modules that its files do not have.
 pub(crate) trait ModuleSource: Send + Sync {
@@ -55,9 +55,11 @@ pub(crate) struct Modules {
     changing_files: Mutex<()>,
     /// Modules that are being compiled or stored: they are not removed, although no version may have them yet.
     uploading: Mutex<Vec<ModuleDigest>>,
-    pub(crate) uploads: Arc<Semaphore>,
+    pub(crate) uploads: Places,
     /// For the filtered reads of each module that run at the same time, so that a slow module delays only its own readers.
-    read_permits: Mutex<HashMap<ModuleName, Weak<Semaphore>>>,
+    pub(crate) filtered_reads: PlacesByKey<ModuleName>,
+    /// For the jobs in each queue of the host: that of a version, for one kind of work.
+    pub(super) jobs: PlacesByKey<(ModuleDigest, usize)>,
     /// Held by members that join with a module as assignor, and by changes of what the modules' names mean.
     pub(crate) joins: Arc<tokio::sync::RwLock<()>>,
 }
@@ -97,8 +99,9 @@ impl Modules {
             closing: AtomicBool::new(false),
             changing_files: Mutex::default(),
             uploading: Mutex::default(),
-            uploads: Arc::new(Semaphore::new(limits::MODULE_UPLOADS_MAX)),
-            read_permits: Mutex::default(),
+            uploads: Places::new(limits::MODULE_UPLOADS_MAX, "uploads of this node"),
+            filtered_reads: PlacesByKey::new(limits::FILTERED_READS_AT_ONCE_MAX, "reads of the module"),
+            jobs: PlacesByKey::new(limits::MODULE_QUEUE_JOBS_MAX, "waiting calls of the module"),
             joins: Arc::default(),
         }
     }
@@ -110,18 +113,6 @@ impl Modules {
     /// The memory for the reads of all clients.
     pub(crate) fn read_memory(&self) -> &ByteBudget {
         self.directory.reads()
-    }
-
-    /// The permits for reads through a module.
-    pub(crate) fn read_permits(&self, module: &ModuleName) -> Arc<Semaphore> {
-        let mut all = self.read_permits.lock();
-        if let Some(permits) = all.get(module).and_then(Weak::upgrade) {
-            return permits;
-        }
-        all.retain(|_, permits| permits.strong_count() > 0);
-        let permits = Arc::new(Semaphore::new(limits::FILTERED_READS_AT_ONCE_MAX));
-        all.insert(module.clone(), Arc::downgrade(&permits));
-        permits
     }
 
     /// Makes the modules match the metadata: removes unknown ones, and loads the versions that are in use. Returns false if the

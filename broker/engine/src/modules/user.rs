@@ -9,9 +9,9 @@ use std::sync::{Arc, Weak};
 
 use levada_access::{Quota, QuotaExceeded};
 use levada_extension::{ModuleBusy, ModuleVersion, ModuleWork};
-use levada_model::{Principal, TopicName, limits};
+use levada_model::{Principal, TopicName, leaves_reserve, limits};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::extension::run_on_host;
 use super::registry::Modules;
@@ -69,12 +69,25 @@ impl Modules {
 }
 
 impl ModuleUser {
+    /// The principal.
+    #[must_use]
+    pub fn who(&self) -> &Principal {
+        &self.who
+    }
+
     /// Checks that the principal has module time left.
     ///
     /// # Errors
     /// When its quota is used up.
     pub fn check_quota(&self) -> Result<(), QuotaExceeded> {
         self.modules.access.meter(&self.who).check(Quota::ModuleMs)
+    }
+
+    /// Returns when the principal has module time left.
+    pub async fn wait_for_quota(&self) {
+        while let Err(exceeded) = self.check_quota() {
+            sleep_until(Instant::now() + exceeded.pause()).await;
+        }
     }
 
     /// Runs a job that calls these versions, on a thread of the host for the first one, and waits for its result. Its time counts
@@ -89,7 +102,12 @@ impl ModuleUser {
         job: impl FnOnce() -> R + Send + 'static,
     ) -> Result<R, ModuleBusy> {
         let (user, all) = (self.clone(), versions.to_vec());
+        // The host has the limit itself, but knows no principals.
+        let queue = leaves_reserve(&self.who).then(|| self.modules.jobs.of((all[0].describe().digest, work as usize)));
+        let place = queue.map(|queue| queue.try_take(&self.who)).transpose();
+        let place = place.map_err(|error| ModuleBusy { reason: format!("{error}; try again") })?;
         run_on_host(&versions[0], work, move || {
+            let _place = place;
             let _traces: Vec<_> = all.iter().filter_map(|version| user.trace(version)).collect();
             let meter = user.modules.access.meter(&user.who);
             let began = meter.is_counting().then(|| (all[0].thread_cpu(), Instant::now()));

@@ -15,7 +15,6 @@ use levada_extension::{
 use levada_log::{Batch, RecordRef};
 use levada_model::{HeldBytes, ModuleRef, Offset, Principal, Record, TimestampType, TopicName, limits};
 use levada_threads::{CpuWork, run_cpu_work};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::counting;
@@ -23,6 +22,7 @@ use super::fetched::{Fetched, Filtered};
 use super::sections::Sections;
 use crate::error::{FetchError, FilteredAt, ModuleError};
 use crate::modules::{Extension, JudgedFront, Modules, judge_front};
+use crate::places::{Place, Places};
 
 /// Records that passed are copied if they are at most this part of the records before the filter.
 const COPIED_PART: usize = 4;
@@ -38,7 +38,7 @@ pub struct RecordFilter {
     /// The principal whose quota pays for it.
     who: Principal,
     /// For the reads through the module that run at the same time: their records wait in memory.
-    permits: Arc<Semaphore>,
+    permits: Places,
 }
 
 impl fmt::Debug for RecordFilter {
@@ -60,7 +60,7 @@ impl RecordFilter {
     ) -> Result<Self, ModuleError> {
         let extension = Arc::new(Extension::new(module.clone(), config));
         extension.check(modules, ModuleWork::Read).await?;
-        let permits = modules.read_permits(&module.name);
+        let permits = modules.filtered_reads.of(module.name.clone());
         Ok(Self { module: module.clone(), extension, modules: modules.clone(), who: who.clone(), permits })
     }
 
@@ -68,11 +68,11 @@ impl RecordFilter {
     ///
     /// # Errors
     /// [`FetchError::Filter`] with [`ModuleCallError::Busy`] after `MODULE_WAIT_MS_MAX`, and [`FetchError::Quota`].
-    pub(super) async fn permit(&self) -> Result<OwnedSemaphorePermit, FetchError> {
+    pub(super) async fn permit(&self) -> Result<Place, FetchError> {
         self.modules.user(&self.who, Arc::default()).check_quota()?;
         let wait = Duration::from_millis(limits::MODULE_WAIT_MS_MAX);
-        match timeout(wait, self.permits.clone().acquire_owned()).await {
-            Ok(permit) => Ok(permit.expect("it is never closed")),
+        match timeout(wait, self.permits.take(&self.who)).await {
+            Ok(permit) => Ok(permit),
             Err(_) => {
                 let reason = format!("{} reads wait for it already", limits::FILTERED_READS_AT_ONCE_MAX);
                 Err(FetchError::Filter { module: self.module.clone(), at: None, fault: ModuleBusy { reason }.into() })
@@ -159,7 +159,7 @@ pub(super) async fn filter_reads(
     filter: &RecordFilter,
     mut reads: Vec<(TopicName, Fetched)>,
     mut room: Room,
-    permit: OwnedSemaphorePermit,
+    permit: Place,
 ) -> Result<Vec<Fetched>, FetchError> {
     let batches = reads.iter().flat_map(|(_, fetched)| &fetched.batches);
     let bytes = batches.map(counting::unpacking_bytes).fold(0_usize, usize::saturating_add);
@@ -170,7 +170,7 @@ pub(super) async fn filter_reads(
     .await;
     let Gathered { sections, reads: sources, unpacked_bytes } = gathered;
     let given_bytes: usize = sections.iter().map(|section| section.records.len()).sum();
-    let memory = filter.modules.read_memory();
+    let memory = filter.modules.read_memory().of(&filter.who);
     let mut unpacked = memory.join();
     if !unpacked.set(unpacked_bytes) {
         return Err(FetchError::Overloaded);
@@ -210,7 +210,7 @@ async fn call(
     filter: &RecordFilter,
     sections: Vec<CallSection>,
     room: Room,
-    reserved: (OwnedSemaphorePermit, HeldBytes),
+    reserved: (Place, HeldBytes),
 ) -> Result<Judged, FetchError> {
     if sections.is_empty() {
         return Ok(Judged { outputs: Vec::new(), stop: None });

@@ -90,10 +90,11 @@ pub(crate) async fn kafka_fetch(
     who: &Principal,
     request: KafkaFetch,
 ) -> (Vec<Result<KafkaFetched, KafkaReadError>>, HeldBytes) {
-    let KafkaFetch { partitions, min_bytes, max_bytes: bytes_left, wait, isolation } = request;
+    let KafkaFetch { partitions, min_bytes, max_bytes, wait, isolation } = request;
+    let bytes_left = context.access.meter(who).limit_read(max_bytes);
     context.catalog.passes.wait_for_turn(partitions.len()).await;
     let mut reads: Vec<_> = partitions.iter().map(|wanted| PartitionRead::new(context, who, wanted)).collect();
-    let held = context.directory.reads().join();
+    let held = context.directory.reads().of(who).join();
     let mut progress =
         Progress { context, isolation, held, bytes_left, is_complete: false, is_overloaded: false, is_loading: false };
     let (deadline, woken, mut backoff) = (Deadline::new(wait, false), Arc::new(Notify::new()), BUSY_BACKOFF);

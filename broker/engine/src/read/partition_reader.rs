@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_log::{ReadChunk, ReadError};
 use levada_metadata::StartPosition;
-use levada_model::{Compression, HeldBytes, Offset, Timestamp, limits};
+use levada_model::{ByteBudget, Compression, HeldBytes, Offset, Timestamp, limits};
 use levada_partition::Isolation;
 
 use super::counting;
@@ -68,7 +68,18 @@ impl PartitionReader<'_> {
 
     /// The records from an offset on, without waiting.
     pub(crate) async fn read(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<Fetched, FetchError> {
-        let fetched = self.peek(from, max_records, max_bytes).await?;
+        self.read_in(self.context.directory.reads(), from, max_records, max_bytes).await
+    }
+
+    /// The same with the memory of one principal.
+    pub(crate) async fn read_in(
+        &self,
+        memory: &ByteBudget,
+        from: Offset,
+        max_records: usize,
+        max_bytes: usize,
+    ) -> Result<Fetched, FetchError> {
+        let fetched = self.peek_in(memory, from, max_records, max_bytes).await?;
         // The first and the last batch may have records outside of the read.
         let offsets = fetched.next_offset.0.saturating_sub(from.0);
         let (records, bytes) = fetched.size();
@@ -80,6 +91,16 @@ impl PartitionReader<'_> {
 
     /// As [`read`](Self::read), but the metrics do not count the records.
     pub(crate) async fn peek(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<Fetched, FetchError> {
+        self.peek_in(self.context.directory.reads(), from, max_records, max_bytes).await
+    }
+
+    async fn peek_in(
+        &self,
+        memory: &ByteBudget,
+        from: Offset,
+        max_records: usize,
+        max_bytes: usize,
+    ) -> Result<Fetched, FetchError> {
         // The offset may come from a node that is further ahead.
         self.context.learn_offset(self.partition, from).await.map_err(|error| self.error(error.into()))?;
         if let Some(gone) = self.gone() {
@@ -91,7 +112,7 @@ impl PartitionReader<'_> {
         if from > high_watermark {
             return Err(FetchError::BeyondEnd { partition: partition.index(), requested: from, high_watermark });
         }
-        let mut held = self.context.directory.reads().share(max_bytes, limits::READ_BYTES_DEFAULT);
+        let mut held = memory.share(max_bytes, limits::READ_BYTES_DEFAULT);
         let chunk = if from < bound {
             let max_bytes = held.bytes();
             // Reads that wait for a slow store must not fill the memory for reads.

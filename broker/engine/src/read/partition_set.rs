@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use levada_log::Damage;
 use levada_metadata::StartPosition;
-use levada_model::{Offset, PartitionIndex, TopicId};
+use levada_model::{ByteBudget, Offset, PartitionIndex, Principal, TopicId};
 use levada_partition::{Isolation, PartitionKey, WaitingReader};
 use tokio::sync::Notify;
 
@@ -35,6 +35,8 @@ pub(crate) struct Round {
 /// Partitions of any topics, with a position in each.
 pub(crate) struct PartitionSet {
     context: Arc<Context>,
+    /// The memory for the reads of its principal.
+    memory: ByteBudget,
     isolation: Isolation,
     topics: BTreeMap<TopicId, SeenTopic>,
     positions: BTreeMap<PartitionKey, Offset>,
@@ -56,9 +58,17 @@ struct SeenTopic {
     state: Arc<TopicState>,
 }
 
+impl Round {
+    /// Whether it has read nothing, not even records that do not count.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.reads.is_empty()
+    }
+}
+
 impl PartitionSet {
-    pub(crate) fn new(context: Arc<Context>, isolation: Isolation) -> Self {
+    pub(crate) fn new(context: Arc<Context>, who: &Principal, isolation: Isolation) -> Self {
         Self {
+            memory: context.directory.reads().of(who),
             context,
             isolation,
             topics: BTreeMap::new(),
@@ -419,7 +429,11 @@ impl PartitionSet {
             if is_at_end || !partition.try_load(from)? {
                 return reader.gone().map_or(Ok(None), Err);
             }
-            let read = partition.unless_stalled(from, self.isolation, reader.read(from, room.records, room.bytes));
+            let read = partition.unless_stalled(
+                from,
+                self.isolation,
+                reader.read_in(&self.memory, from, room.records, room.bytes),
+            );
             let Some(read) = read.await else { return Ok(None) };
             match read {
                 Err(FetchError::BelowStart { log_start_offset, .. }) => from = log_start_offset,

@@ -196,7 +196,7 @@ impl TopicsReader {
     }
 
     fn empty(context: &Arc<Context>, who: &Principal, isolation: Isolation) -> Self {
-        let set = PartitionSet::new(context.clone(), isolation);
+        let set = PartitionSet::new(context.clone(), who, isolation);
         Self {
             context: context.clone(),
             who: who.clone(),
@@ -270,7 +270,8 @@ impl TopicsReader {
         wait: Duration,
     ) -> Result<Vec<TopicPart>, FetchError> {
         let mut deadline = Deadline::new(wait, self.set.has_filter());
-        let mut backoff = BUSY_BACKOFF;
+        let (mut backoff, mut has_moved) = (BUSY_BACKOFF, false);
+        let max_bytes = self.context.access.meter(&self.who).limit_read(max_bytes);
         loop {
             if self.set.has_changed() {
                 self.follow_partitions();
@@ -281,7 +282,10 @@ impl TopicsReader {
             }
             let round = self.while_allowed(pin!(self.set.read_round(max_records.max(1), max_bytes.max(1)))).await?;
             let parts = match round {
-                Ok(round) => self.set.finish_round(round),
+                Ok(round) => {
+                    has_moved |= !round.is_empty();
+                    self.set.finish_round(round)
+                }
                 Err((_, error)) if error.is_busy() && deadline.wait_for_room(&mut backoff).await => continue,
                 Err((_, error)) if error.is_busy() && self.is_patient => {
                     #[expect(
@@ -291,6 +295,8 @@ impl TopicsReader {
                     sleep(PATIENT_WAIT).await;
                     return Ok(Vec::new());
                 }
+                // A retry would do the same work again, and perhaps fail at the same place.
+                Err((_, error)) if error.is_busy() && has_moved && self.set.has_filter() => return Ok(Vec::new()),
                 Err((_, error)) => return Err(error),
             };
             if !parts.is_empty() {

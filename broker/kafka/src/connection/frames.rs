@@ -4,7 +4,7 @@ use std::io::{self, IoSlice};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use levada_model::{Backoff, HeldBytes, limits};
+use levada_model::{Backoff, HeldBytes, Principal, limits};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -29,7 +29,7 @@ const MEMORY_WAIT_MAX: Duration = Duration::from_secs(5);
 /// the broker reads the rest.
 pub(super) struct FrameStart {
     pub(super) api: &'static Api,
-    length: usize,
+    pub(super) length: usize,
     /// The API's key and version. None for a message of SASL without a header.
     head: Option<[u8; 4]>,
 }
@@ -68,11 +68,11 @@ pub(super) async fn read_frame(
     shared: &Shared,
     input: &mut (impl AsyncRead + Unpin),
     FrameStart { api, length, head }: FrameStart,
-    largest_bytes: usize,
+    (who, largest_bytes): (&Principal, usize),
 ) -> Result<Frame, ConnectionError> {
     let transfer = Transfer::of_request(shared);
     let budget = if api.key == produce::Request::API.key { &shared.produces } else { &shared.other_requests };
-    let (mut bytes, mut memory) = (head.map(Vec::from).unwrap_or_default(), budget.join());
+    let (mut bytes, mut memory) = (head.map(Vec::from).unwrap_or_default(), budget.of(who).join());
     while bytes.len() < length {
         let received = bytes.len();
         if received >= memory.bytes() {

@@ -2,6 +2,7 @@
 //!
 //! The request that uses up a balance gets its response at once, with the time to wait. The broker reads no further request that
 //! needs this balance until it is positive again, on any connection of the principal. So a new connection gains nothing.
+//! Only a producer of small requests continues meanwhile, within the reserve of the quota.
 
 use std::time::Duration;
 
@@ -18,15 +19,17 @@ use crate::messages::{fetch, produce};
 pub(super) struct Throttle {
     meter: Meter,
     quotas: &'static [Quota],
+    /// How long the request has waited.
+    pub(super) waited: Duration,
 }
 
 impl Throttle {
     /// Returns when the principal may send a request of this API. It fails after `wait_max`, because the broker does not notice
-    /// meanwhile that the client has left.
+    /// meanwhile that the client has left. `bytes` decides whether a Produce request is small.
     pub(super) async fn pass(
         engine: &Engine,
         who: &Principal,
-        api: &Api,
+        (api, bytes): (&Api, usize),
         wait_max: Duration,
     ) -> Result<Self, QuotaExceeded> {
         let quotas: &[_] = if api.key == produce::Request::API.key {
@@ -41,8 +44,8 @@ impl Throttle {
         };
         let mut waited = Duration::ZERO;
         loop {
-            let throttle = Self { meter: engine.meter(who), quotas };
-            let pause = match throttle.longest_wait() {
+            let throttle = Self { meter: engine.meter(who), quotas, waited };
+            let pause = match throttle.longest_wait(bytes) {
                 None => return Ok(throttle),
                 Some(exceeded) if waited >= wait_max => return Err(exceeded),
                 Some(exceeded) => exceeded.pause(),
@@ -54,19 +57,26 @@ impl Throttle {
 
     /// Counts the request, with the bytes of its frame and of the records that it has read. The engine counts the time of modules.
     pub(super) fn charge(&self, frame_bytes: usize, read_bytes: usize) {
-        for (quota, amount) in [(Quota::Requests, 1), (Quota::BytesIn, frame_bytes), (Quota::BytesOut, read_bytes)] {
-            if self.quotas.contains(&quota) {
-                self.meter.charge(quota, amount);
+        for quota in self.quotas {
+            match quota {
+                Quota::Requests => self.meter.charge(*quota, 1),
+                Quota::BytesIn => self.meter.charge_incoming(frame_bytes),
+                Quota::BytesOut => self.meter.charge(*quota, read_bytes),
+                Quota::ModuleMs | Quota::Connections => (),
             }
         }
     }
 
     /// `throttle_time_ms` of the response.
-    pub(super) fn wait_ms(&self) -> i32 {
-        self.longest_wait().map_or(0, |exceeded| exceeded.wait.as_millis().try_into().unwrap_or(i32::MAX))
+    pub(super) fn wait_ms(&self, frame_bytes: usize) -> i32 {
+        self.longest_wait(frame_bytes).map_or(0, |exceeded| exceeded.wait.as_millis().try_into().unwrap_or(i32::MAX))
     }
 
-    fn longest_wait(&self) -> Option<QuotaExceeded> {
-        self.quotas.iter().filter_map(|quota| self.meter.check(*quota).err()).max_by_key(|exceeded| exceeded.wait)
+    fn longest_wait(&self, frame_bytes: usize) -> Option<QuotaExceeded> {
+        let checks = self.quotas.iter().map(|quota| match quota {
+            Quota::BytesIn => self.meter.check_incoming(frame_bytes),
+            _ => self.meter.check(*quota),
+        });
+        checks.filter_map(Result::err).max_by_key(|exceeded| exceeded.wait)
     }
 }

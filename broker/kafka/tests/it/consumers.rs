@@ -139,6 +139,10 @@ async fn invalid_heartbeats_are_rejected_with_a_message() {
             Request { subscribed_topic_regex: Some("(a{999}){999}".into()), ..join() },
             ErrorCode::INVALID_REGULAR_EXPRESSION,
         ),
+        (
+            Request { subscribed_topic_regex: Some(r"(?i)[\s\S]".repeat(1_000)), ..join() },
+            ErrorCode::INVALID_REGULAR_EXPRESSION,
+        ),
         (Request { server_assignor: Some("mine".into()), ..join() }, ErrorCode::UNSUPPORTED_ASSIGNOR),
         (Request { subscribed_topic_names: Some(many), ..join() }, ErrorCode::GROUP_MAX_SIZE_REACHED),
         (Request { member_id: String::new(), ..join() }, ErrorCode::INVALID_REQUEST),

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use crate::harness::Broker;
 use crate::principals::{bearer_message, subject};
-use crate::records::{BY_NAME, batch, fetch_request, produce, produce_request, store};
+use crate::records::{BY_NAME, batch, fetch_request, produce, produce_request, store, waiting_fetch};
 
 /// The clock of the broker stands still, so a request that is held back gets no response however long the test waits.
 const A_WHILE: Duration = Duration::from_millis(100);
@@ -41,6 +41,63 @@ async fn a_producer_over_its_rate_gets_the_time_to_wait_and_is_not_read_on_any_c
     assert_eq!((fetched.responses[0].partitions[0].high_watermark, fetched.throttle_time_ms), (1, 0));
     broker.clock.advance(response.throttle_time_ms.into());
     assert_eq!(second.receive(sent).await.responses[0].partition_responses[0].base_offset, 1);
+}
+
+#[tokio::test]
+async fn a_producer_of_small_requests_continues_while_another_one_waits() {
+    let (broker, mut large, token) = start(Quota::BytesIn, 10_000).await;
+    store(&mut large, 0, batch(&[&"a".repeat(400_000)])).await;
+    let (mut small, request) = (broker.client_with(&token).await, produce_request(0, batch(&["b"])));
+    for offset in 1..=3 {
+        let response = small.call_in(BY_NAME, &request).await;
+        assert_eq!((response.responses[0].partition_responses[0].base_offset, response.throttle_time_ms), (offset, 0));
+    }
+    large.send(BY_NAME, &request).await;
+    assert!(timeout(A_WHILE, large.receive_frame()).await.is_err(), "it has made the debt");
+}
+
+#[tokio::test]
+async fn a_request_that_waited_is_not_stored_if_its_client_has_given_up() {
+    for (acks, stored) in [(-1, 1), (0, 4)] {
+        let (broker, mut client, token) = start(Quota::BytesIn, 1_000).await;
+        let mut request = produce_request(0, batch(&[&"a".repeat(5_000)]));
+        produce(&mut client, &request).await;
+        request.acks = acks;
+        for _ in 0..3 {
+            client.send(BY_NAME, &request).await;
+        }
+        // The broker has one thread. So it has begun to wait when it has answered another client.
+        let mut other = broker.client_with(&token).await;
+        other.call_in(BY_NAME, &fetch_request(&[0])).await;
+        drop(client);
+        broker.change_access(vec![AccessChange::SetQuota(subject("a"), Quota::BytesIn, None)]).await;
+        broker.wait_for_metric("connections 1").await;
+        let fetched = other.call_in(BY_NAME, &waiting_fetch(&[stored - 1], 1)).await;
+        assert_eq!(fetched.responses[0].partitions[0].high_watermark, stored, "acks={acks}");
+    }
+}
+
+#[tokio::test]
+async fn a_fetch_returns_the_bytes_of_one_second_so_that_other_consumers_wait_no_longer() {
+    let (_broker, mut client, _) = start(Quota::BytesOut, 10_000).await;
+    for _ in 0..20 {
+        store(&mut client, 0, batch(&[&"a".repeat(1_500)])).await;
+    }
+    let response = client.call_in(BY_NAME, &waiting_fetch(&[0], 1 << 20)).await;
+    let bytes = response.responses[0].partitions[0].records.0.concat().len();
+    assert!((9_000..=10_000).contains(&bytes) && response.throttle_time_ms == 0, "{bytes}");
+}
+
+#[tokio::test]
+async fn the_connections_of_one_principal_leave_a_reserve() {
+    let broker = Broker::start().await.with_options(|options| options.max_connections = 5);
+    let (_first, token) = broker.user("a", &[(Topic, Read)]).await;
+    let _more = [broker.client_with(&token).await, broker.client_with(&token).await];
+    let mut fourth = broker.client().await;
+    fourth.call(&sasl_handshake::Request { mechanism: "OAUTHBEARER".into() }).await;
+    fourth.send(2, &sasl_authenticate::Request { auth_bytes: bearer_message(&token).into() }).await;
+    assert_eq!(fourth.receive_frame().await, None);
+    broker.user("b", &[(Topic, Read)]).await.0.call(&metadata::Request::default()).await;
 }
 
 #[tokio::test]

@@ -322,7 +322,7 @@ impl ProcessorService {
                 error
             })?;
         }
-        let _slot = self.dry_runs.acquire().await.map_err(ProcessorError::busy)?;
+        let _slot = self.dry_runs.acquire(who).await.map_err(ProcessorError::busy)?;
         let run =
             dry_run_processor(&self.engine, self.slices(), who, &spec, from, max_records, compared.as_ref()).await?;
         Ok(ProcessorDryRun {

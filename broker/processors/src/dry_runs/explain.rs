@@ -68,7 +68,7 @@ pub(crate) async fn explain_window(
     let partition = topic.as_ref().and_then(|topic| topic.state().partition(note.input().partition).cloned());
     let (Some(offsets), Some(topic), Some(partition)) = (offsets, topic, partition) else { return Ok(explanation) };
     partition.refresh().await?;
-    let _slot = slots.acquire().await.map_err(ProcessorError::busy)?;
+    let _slot = slots.acquire(who).await.map_err(ProcessorError::busy)?;
     let until = offsets.end().advance(1);
     let mut history = History::new(topic, partition.index(), partition.log_start().clamp(*offsets.start(), until));
     history

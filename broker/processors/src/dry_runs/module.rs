@@ -78,7 +78,7 @@ pub(crate) async fn dry_run_module(
     let members = if let DryRunInput::Group { members, .. } = &request.input { members.len() } else { 0 };
     let user = &engine.dry_run_user(who);
     user.check_quota().map_err(FetchError::from)?;
-    let slot = slots.acquire().await.map_err(|busy| ModuleError::Busy(busy.to_string()))?;
+    let slot = slots.acquire(who).await.map_err(|busy| ModuleError::Busy(busy.to_string()))?;
     let (topic, records, partitions) = read_input(engine, who, request.input).await?;
     let inputs = members + records.len();
     let time = records.iter().map(|record| record.timestamp).max().unwrap_or(Timestamp(0));

@@ -9,6 +9,7 @@ use levada_sql::{AggregatePlan, Fault, SqlAggregator};
 use levada_threads::run_blocking;
 
 use super::findings::WarningRule;
+use super::in_memory::Slices;
 use super::outcome::{Locate, Output};
 use super::progress::Counts;
 
@@ -117,6 +118,7 @@ impl LoadedAggregator {
     ) -> Result<R, String> {
         let this = self.clone();
         match &self.version {
+            None if self.source.plan.is_some() => Slices::of_tasks().run(move || Ok(job(&*this.create()?))).await,
             None => run_blocking(move || Ok(job(&*this.create()?))).await,
             Some((version, user)) => user
                 .run(std::slice::from_ref(version), work, move || Ok(job(&*this.create()?)))

@@ -13,7 +13,7 @@ use levada_engine::{CommandError, GroupError};
 use levada_extension::ModuleDigest;
 use levada_membership::Change;
 use levada_metadata::{Applied, Command, Image, ProcessorImage, ProcessorSpec, QuerySpec, Refusal, ResetImage};
-use levada_model::{Backoff, GroupName, ModuleRef, Principal, ProcessorName, limits};
+use levada_model::{Backoff, GroupName, ModuleRef, Principal, ProcessorName, ShareUse, ShareUsed, check_share, limits};
 use levada_threads::run_to_completion;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{sleep, timeout};
@@ -67,9 +67,12 @@ impl Processors {
                 // Again, because the processor may have been created or got another owner since.
                 authorize_put(&this.engine, &who, (&name, known.processors.get(&name).map(|old| &**old)), &spec)?;
                 refuse_stage(&known, &name)?;
+                check_processor_share(&known, &who, &[&name], &[])?;
                 let command = this.put_command(&known, &who.without_login(), &name, &spec).await?;
                 let proposed = this.propose_if(&who, command, Some(&spec), |image| {
-                    is_unchanged(&known, image, &name) && this.engine.are_modules_active(&checked)
+                    is_unchanged(&known, image, &name)
+                        && check_processor_share(image, &who, &[&name], &[]).is_ok()
+                        && this.engine.are_modules_active(&checked)
                 });
                 if let Some(change) = proposed.await? {
                     break (Definition::find(&known, &name), change);
@@ -378,6 +381,19 @@ pub(super) async fn finish_deletion(
         }
     }
     Ok(())
+}
+
+/// Checks that a change leaves the reserve of processors to other principals.
+pub(super) fn check_processor_share(
+    image: &Image,
+    who: &Principal,
+    put: &[&ProcessorName],
+    deleted: &[ProcessorName],
+) -> Result<(), ShareUsed> {
+    let kept: Vec<_> = image.processors.iter().filter(|(name, _)| !deleted.contains(name)).collect();
+    let own = kept.iter().filter(|(_, processor)| processor.owner == *who).count();
+    let new = put.iter().filter(|name| !image.processors.contains_key(**name)).count();
+    check_share(who, "processors", limits::PROCESSORS_MAX, ShareUse { all: kept.len(), own, new })
 }
 
 fn refuse_stage(image: &Image, name: &ProcessorName) -> Result<(), ProcessorError> {

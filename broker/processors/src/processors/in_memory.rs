@@ -31,6 +31,7 @@ use super::pipeline::Pipeline;
 use super::wording::in_sql_words;
 use crate::error::ProcessorError;
 pub use slices::Slices;
+pub(super) use slices::{BATCH_TIME, SliceSize};
 use state::State;
 pub(crate) use steps::Steps;
 pub(crate) use stored::read_stored;
@@ -107,6 +108,7 @@ pub enum RunError {
 pub struct MemoryRun {
     engine: EngineHandle,
     slices: Slices,
+    user: ModuleUser,
     mode: RunMode,
     /// For each source topic.
     steps: Vec<(TopicName, Steps)>,
@@ -175,6 +177,7 @@ impl MemoryRun {
         Ok(Self {
             engine: engine.clone(),
             slices: slices.clone(),
+            user: user.clone(),
             mode,
             steps,
             inputs: Vec::new(),
@@ -253,7 +256,12 @@ impl MemoryRun {
         let (state, tally, rows_max) = (operator.state.clone(), self.tally.clone(), operator.after.slice_records());
         let job = move |aggregator: &dyn Aggregator| state.lock().work(aggregator, moment, rows_max, &mut tally.lock());
         let results = match operator.aggregator.version() {
-            Some(_) => operator.aggregator.run(ModuleWork::Process, job).await,
+            Some(_) => {
+                if !matches!(self.mode, RunMode::DryRun { .. }) {
+                    self.user.wait_for_quota().await;
+                }
+                operator.aggregator.run(ModuleWork::Process, job).await
+            }
             None => {
                 let aggregator = operator.aggregator.clone();
                 self.slices.run(move || Ok(job(&*aggregator.create()?))).await

@@ -2,15 +2,18 @@
 //!
 //! Near the limit, the processors that use more than their equal share evict groups to scratch files. Keys stay in memory. If they
 //! exceed the limit, these processors stop reading, and the others continue. Turns and uncommitted changes cannot be evicted, so
-//! each has a small part of the limit.
+//! each has a small part of the limit. Each owner has an equal share, which its processors divide.
 
 mod allocator;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use levada_model::Principal;
 use levada_model::limits::{self, PROCESSOR_BATCHES_EACH_MAX};
 use levada_streams::Windows;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 pub(crate) use allocator::return_free_memory;
@@ -33,12 +36,14 @@ const TURN_WINDOWS_MIN: usize = 1_000;
 pub(super) struct StateMemory {
     pub(super) limit_bytes: u64,
     used_bytes: AtomicU64,
-    processors: AtomicU64,
+    /// The number of processors of each owner.
+    processors: Mutex<HashMap<Principal, u64>>,
 }
 
 /// The part of one processor.
 pub(super) struct MemoryShare {
     all: Arc<StateMemory>,
+    owner: Principal,
     used_bytes: AtomicU64,
     /// One permit for each turn of the usual size.
     turns: Semaphore,
@@ -46,7 +51,7 @@ pub(super) struct MemoryShare {
 
 impl StateMemory {
     pub(super) fn new(limit_bytes: u64) -> Self {
-        Self { limit_bytes, used_bytes: AtomicU64::new(0), processors: AtomicU64::new(0) }
+        Self { limit_bytes, used_bytes: AtomicU64::new(0), processors: Mutex::default() }
     }
 
     pub(super) fn used_bytes(&self) -> u64 {
@@ -85,9 +90,9 @@ impl StateMemory {
 }
 
 impl MemoryShare {
-    pub(super) fn new(all: Arc<StateMemory>) -> Self {
-        all.processors.fetch_add(1, Relaxed);
-        Self { all, used_bytes: AtomicU64::new(0), turns: Semaphore::new(PROCESSOR_BATCHES_EACH_MAX) }
+    pub(super) fn new(all: Arc<StateMemory>, owner: Principal) -> Self {
+        *all.processors.lock().entry(owner.clone()).or_default() += 1;
+        Self { all, owner, used_bytes: AtomicU64::new(0), turns: Semaphore::new(PROCESSOR_BATCHES_EACH_MAX) }
     }
 
     /// Waits for the memory of a turn. A turn cannot be smaller than the windows of one record. If they need more than their
@@ -112,8 +117,8 @@ impl MemoryShare {
 
     /// Whether the processor must stop reading.
     pub(super) fn is_exceeded(&self) -> bool {
-        let share = self.all.limit_bytes / self.all.processors.load(Relaxed);
-        self.all.used_bytes() > self.all.limit_bytes && self.used_bytes.load(Relaxed) > share
+        self.all.used_bytes() > self.all.limit_bytes
+            && self.used_bytes.load(Relaxed) > self.part_of(self.all.limit_bytes)
     }
 
     /// How much memory the processor should free by eviction.
@@ -123,14 +128,22 @@ impl MemoryShare {
             return 0;
         }
         let target = percent * EVICT_TO_PERCENT;
-        (used - target).min(self.used_bytes.load(Relaxed).saturating_sub(target / self.all.processors.load(Relaxed)))
+        (used - target).min(self.used_bytes.load(Relaxed).saturating_sub(self.part_of(target)))
+    }
+
+    fn part_of(&self, bytes: u64) -> u64 {
+        let processors = self.all.processors.lock();
+        bytes / processors.len() as u64 / processors[&self.owner]
     }
 }
 
 impl Drop for MemoryShare {
     fn drop(&mut self) {
         self.replace(self.used_bytes.load(Relaxed), 0);
-        self.all.processors.fetch_sub(1, Relaxed);
+        self.all.processors.lock().retain(|owner, count| {
+            *count -= u64::from(*owner == self.owner);
+            *count > 0
+        });
         return_free_memory();
     }
 }

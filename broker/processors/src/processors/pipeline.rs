@@ -15,10 +15,13 @@ use levada_extension::{
     CallBatch, CallRecord, CallSection, MalformedRecord, ModuleCallError, ModuleDigest, ModuleLoadError, ModuleVersion,
     ModuleWork, OutputRoom, Transform, Verdict,
 };
-use levada_model::{ModuleRef, Offset};
+use levada_model::{ModuleRef, Offset, run_while};
 use levada_sql::{RowCall, RowOutcome, RowOutput, RowProgram};
 use levada_threads::{CpuWork, run_cpu_work};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
+use super::in_memory::{BATCH_TIME, SliceSize, Slices};
 use super::input::Input;
 use super::keys::{Changes, Keying};
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
@@ -26,14 +29,15 @@ use super::scan::Scan;
 pub(crate) use build::InvalidDocument;
 pub(super) use build::{read_part, steps_at};
 
-/// The work of expressions does not follow from the size of their input. With this size, it never runs on a thread that serves
-/// requests.
-const SQL_WORK_BYTES_MIN: usize = 512 << 10;
+/// After this time, the steps of SQL give up on a batch of several records. It is then processed in parts.
+const SQL_BATCH_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The steps of a processor.
 pub(crate) struct Pipeline {
     /// One, or the right and then the left side of a join that reads one topic twice.
     branches: Vec<Branch>,
+    /// The records of a batch, if its steps are SQL without modules. Their work does not follow from their size.
+    sql_size: Mutex<SliceSize>,
 }
 
 /// The steps of a document, or of one side of its join.
@@ -82,6 +86,10 @@ pub(super) struct SteppedInput {
 }
 
 impl Pipeline {
+    fn of_branches(branches: Vec<Branch>) -> Self {
+        Self { branches, sql_size: Mutex::new(SliceSize::MAX) }
+    }
+
     /// The steps that are modules: index, module, and the digest of its version.
     pub(super) fn digests<'a>(
         &'a self,
@@ -105,15 +113,18 @@ impl Pipeline {
         Ok(Arc::new(Versions { steps: versions, user: user.clone() }))
     }
 
-    /// Runs the steps on the first records of a batch: on all if no step is a module, else on as many as fit a time
-    /// slice.
+    /// Runs the steps on the first records of a batch: on as many as fit a time slice if a step is SQL or a module, else on all.
     pub(crate) async fn run(self: &Arc<Self>, versions: &Arc<Versions>, batch: CallBatch) -> StepResult {
         let (this, all, records) = (self.clone(), versions.clone(), batch.record_count());
+        if versions.steps.is_empty() && self.has_sql() {
+            return Slices::on_behalf_of(
+                versions.user.who(),
+                Slices::of_tasks().run(move || this.judge_front(&all, batch)),
+            )
+            .await;
+        }
         if versions.steps.is_empty() {
             let bytes = batch.sections.iter().map(|section| section.records.len()).sum::<usize>();
-            let mut stages = self.branches.iter().flat_map(|branch| &branch.stages);
-            let has_sql = stages.any(|stage| matches!(stage, Stage::Rows(_) | Stage::Keyed(..)));
-            let bytes = if has_sql { bytes.max(SQL_WORK_BYTES_MIN) } else { bytes };
             let judged = run_cpu_work(CpuWork::Parse, bytes, move || this.judge(&all, batch)).await;
             return StepResult { records, judged };
         }
@@ -195,6 +206,20 @@ impl Pipeline {
         SteppedInput { input, judged, versions }
     }
 
+    /// Runs steps of SQL on as many of the first records as fit the time of a batch.
+    fn judge_front(&self, versions: &Versions, mut batch: CallBatch) -> StepResult {
+        let records_max = self.sql_size.lock().0;
+        if batch.record_count() > records_max
+            && let Ok((front, _)) = batch.split_at(records_max)
+        {
+            batch = front;
+        }
+        let (records, began) = (batch.record_count(), Instant::now());
+        let judged = self.judge(versions, batch);
+        self.sql_size.lock().aim_at(BATCH_TIME, records, began.elapsed());
+        StepResult { records, judged }
+    }
+
     fn judge_slice(&self, versions: &Versions, batch: CallBatch) -> StepResult {
         let cpu = || versions.steps.first().map_or(Duration::ZERO, |version| version.thread_cpu());
         let (all, mut slice) = (batch.record_count(), TimeSlice::new(&cpu, batch));
@@ -219,6 +244,15 @@ impl Pipeline {
 
     /// Runs the steps on a whole batch, on this thread.
     pub(crate) fn judge(&self, versions: &Versions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
+        if batch.record_count() <= 1 || !self.has_sql() {
+            return self.judge_branches(versions, batch);
+        }
+        let deadline = Instant::now() + SQL_BATCH_TIME_MAX;
+        let judged = run_while(move || Instant::now() < deadline, || self.judge_branches(versions, batch));
+        judged.unwrap_or_else(|| Err(StepError::Failed(Rejection::new("the records take too long together"))))
+    }
+
+    fn judge_branches(&self, versions: &Versions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
         let (last, others) = self.branches.split_last().expect("a pipeline has a branch");
         let versions = versions.steps.split_at(versions.steps.len() - last.modules().count());
         let right = others.first().map(|right| right.judge(versions.0, batch.clone())).transpose()?;
@@ -230,6 +264,11 @@ impl Pipeline {
             outputs = all;
         }
         Ok(judged.finish(outputs))
+    }
+
+    fn has_sql(&self) -> bool {
+        let mut stages = self.branches.iter().flat_map(|branch| &branch.stages);
+        stages.any(|stage| matches!(stage, Stage::Rows(_) | Stage::Keyed(..) | Stage::Call(..)))
     }
 
     fn step_count(&self) -> usize {

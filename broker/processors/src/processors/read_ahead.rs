@@ -33,8 +33,9 @@ impl Task {
         if !source.partition.try_load(from).unwrap_or(false) {
             return true;
         }
-        let permits = [&self.plan.permits, &processors.permits].map(|permits| permits.clone().try_acquire_owned());
-        if permits.iter().any(Result::is_err) {
+        let permits =
+            (self.plan.permits.clone().try_acquire_owned(), processors.permits.try_take(self.plan.user.who()));
+        if permits.0.is_err() || permits.1.is_err() {
             return false;
         }
         let (topic, partition, bytes) = (source.topic.clone(), source.partition.clone(), self.batch_bytes());

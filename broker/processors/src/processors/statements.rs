@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use levada_engine::CreateTopic;
 use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec, StateLayout};
-use levada_model::{Operation, Principal, ProcessorName, Resource, TopicId};
+use levada_model::{Operation, Principal, ProcessorName, Resource, ShareUsed, TopicId};
 use levada_threads::random_id;
 
 use super::Processors;
-use super::changes::{all_followed, complete, delete_command, finish_deletion, is_unchanged};
+use super::changes::{all_followed, check_processor_share, complete, delete_command, finish_deletion, is_unchanged};
 use super::check::check;
 use super::definition::Definition;
 use super::generations::state_conflict;
@@ -39,6 +39,7 @@ impl Processors {
         change: StatementChange,
     ) -> Result<bool, ProcessorError> {
         self.authorize_statement(who, &known, &change)?;
+        change.check_share(&known, who)?;
         let mut checked = Vec::new();
         for (_, spec) in &change.stages {
             checked.extend(check(&self.engine, who, spec, change.topic.as_ref().map(|topic| &topic.name)).await?);
@@ -53,7 +54,9 @@ impl Processors {
             let command = Command::All(this.statement_commands(&who, &known, &change).await?);
             let last = change.stages.last().map(|(_, spec)| &**spec);
             let proposed = this.propose_if(&who, command, last, |image| {
-                change.fits(&known, image) && this.engine.are_modules_active(&checked)
+                change.fits(&known, image)
+                    && change.check_share(image, &who).is_ok()
+                    && this.engine.are_modules_active(&checked)
             });
             let Some(applied) = proposed.await? else { return Ok(false) };
             let stages = this.notify_stages(&known, change.stages.iter().map(|(name, _)| name.clone()).collect(), true);
@@ -120,6 +123,10 @@ impl StatementChange {
     fn queries<'a>(&'a self, known: &'a Image) -> BTreeSet<&'a ProcessorName> {
         let deleted = self.deleted.iter().filter_map(|name| known.query_of(name)).map(QuerySpec::name);
         deleted.chain(self.stages.last().map(|(name, _)| name)).collect()
+    }
+
+    fn check_share(&self, image: &Image, who: &Principal) -> Result<(), ShareUsed> {
+        check_processor_share(image, who, &Vec::from_iter(self.stages.iter().map(|(name, _)| name)), &self.deleted)
     }
 
     /// Whether the statement would make the same change in `now` as in `known`.

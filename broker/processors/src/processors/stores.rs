@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::aggregation::Aggregation;
 use super::aggregator::LoadedAggregator;
-use super::memory::{MemoryShare, StateMemory, return_free_memory};
+use super::memory::{MemoryShare, return_free_memory};
 use super::note::Note;
 use super::positions::Position;
 use super::progress::{Progress, Report};
@@ -77,17 +77,12 @@ pub(super) type StateGuard = OwnedMappedMutexGuard<Option<WindowState>, WindowSt
 
 impl Stores {
     /// Stores that are not restored yet.
-    pub(super) fn new(
-        name: &ProcessorName,
-        state: &StateImage,
-        change_log: Arc<Topic>,
-        memory: Arc<StateMemory>,
-    ) -> Self {
+    pub(super) fn new(name: &ProcessorName, state: &StateImage, change_log: Arc<Topic>, memory: MemoryShare) -> Self {
         let layout = state.layout.clone();
         let input =
             layout.groups.map_or_else(|| state.spec.sources[0].topic.clone(), |_| StateLayout::groups_name(name));
         let input_id = layout.input();
-        let (generation, memory) = (state.generation, MemoryShare::new(memory));
+        let generation = state.generation;
         let shared = Arc::new(SharedState { generation, layout, input, input_id, change_log, memory });
         let all = (0..state.layout.task_count).map(|index| Store {
             shared: shared.clone(),

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use levada_access::QuotaExceeded;
 use levada_cluster::STREAM_TIME_LEVEL;
-use levada_engine::{Committed, ModuleUser, Topic, refresh_marks};
+use levada_engine::{Committed, ModuleUser, Place, Topic, refresh_marks};
 use levada_extension::{LogLevel, TopicPartition};
 use levada_metadata::ProcessorSpec;
 use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
@@ -204,13 +204,13 @@ impl Task {
 
     /// Waits for the permits to process a batch: first one of this processor, then one of all processors. None if the task must
     /// stop or commit before that. It first waits for records that come from the store, so that no other task waits for them.
-    pub(super) async fn permits(&self, processors: &Processors) -> Option<[OwnedSemaphorePermit; 2]> {
+    pub(super) async fn permits(&self, processors: &Processors) -> Option<(OwnedSemaphorePermit, Place)> {
         let permits = async {
             for source in &self.sources {
                 source.partition.wait_for_load(source.position.next).await;
             }
             let own = self.plan.permits.clone().acquire_owned().await.expect("it is never closed");
-            [own, processors.permits.clone().acquire_owned().await.expect("it is never closed")]
+            (own, processors.permits.take(self.plan.user.who()).await)
         };
         tokio::select! {
             biased;

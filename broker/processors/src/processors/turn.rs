@@ -24,12 +24,12 @@ use super::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
 use super::pipeline::SteppedInput;
 use super::session::Stored;
 use super::source::Batch;
-use super::task::{Task, Turn};
+use super::task::{Plan, Task, Turn};
 use super::types::{FailedRecord, ProcessorWaiting};
 use super::wording::in_words_of;
 
-/// How long a task that must stop waits for the modules of its sink.
-const STORE_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long a task that must stop waits for modules, and for the work of SQL.
+const STOP_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The batches of all sources of a task together have about this size, and so have those that it reads ahead.
 const BATCHES_BYTES: usize = 16 << 20;
 
@@ -39,6 +39,22 @@ pub(super) struct FailedPart {
     /// The offset at which the second half begins, if there are several records.
     pub(super) middle: Option<Offset>,
     pub(super) rejection: Rejection,
+}
+
+impl Plan {
+    /// Waits for work of a turn, but not for long after the tasks must stop. The turn is then given up: stored records are aborted,
+    /// or stored again with `at-least-once`.
+    pub(super) async fn unless_too_slow<T>(&self, work: impl Future<Output = T>) -> Result<T, Halt> {
+        let too_slow = async {
+            self.stopped().await;
+            sleep_until(Instant::now() + STOP_WAIT_MAX).await;
+        };
+        tokio::select! {
+            biased;
+            done = work => Ok(done),
+            () = too_slow => Err(Halt::Restart("the turn was too slow for the stop".to_owned())),
+        }
+    }
 }
 
 impl Task {
@@ -185,18 +201,8 @@ impl Task {
         records: Vec<ProduceRecord>,
     ) -> Result<Stored, Halt> {
         let (state, owner) = (topic.state_full(), self.plan.owner(processors));
-        let too_slow = async {
-            self.plan.stopped().await;
-            sleep_until(Instant::now() + STORE_WAIT_MAX).await;
-        };
-        tokio::select! {
-            biased;
-            stored = self.session.produce(processors, &owner, topic, records) => stored,
-            // Stored records are aborted, or stored again with `at-least-once`.
-            () = too_slow, if state.has_modules() => {
-                Err(Halt::Restart("the sink was too slow for the stop".to_owned()))
-            }
-        }
+        let stored = self.session.produce(processors, &owner, topic, records);
+        if state.has_modules() { self.plan.unless_too_slow(stored).await? } else { stored.await }
     }
 
     /// The most bytes of one batch.

@@ -12,13 +12,14 @@ use levada_model::{Offset, Timestamp, limits};
 use levada_streams::{Calls, ProcessError};
 use levada_threads::run_blocking;
 use tokio::sync::OnceCell;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::Processors;
 use super::aggregation::{Aggregation, idle_wait};
 use super::aggregator::LoadedAggregator;
 use super::definition::TaskId;
 use super::halt::Halt;
+use super::in_memory::{BATCH_TIME, SliceSize, Slices};
 use super::note::UsedModule;
 use super::notices::{Notice, NotifyRunner};
 use super::outcome::{BatchOutcome, Output, Rejection};
@@ -59,6 +60,8 @@ pub(super) struct WindowTask {
     attempts: u32,
     /// Most rows of the next call of the operator. It halves when the steps after it make too much of them.
     rows_max: usize,
+    /// Most records of the next call, if the aggregates are SQL. Their work does not follow from their size.
+    sql_size: SliceSize,
 }
 
 /// The result of one call of the operator.
@@ -170,6 +173,7 @@ impl WindowTask {
             failed_windows,
             attempts: 0,
             rows_max: usize::MAX,
+            sql_size: SliceSize::FIRST,
         }
     }
 
@@ -271,7 +275,10 @@ impl WindowTask {
             self.state().await.operator.release_time(limit);
         }
         let end = next_release.unwrap_or(batch.input.next);
-        let (first, last) = (batch.index_of(task.sources[0].position.next), batch.index_of(end));
+        let (first, mut last) = (batch.index_of(task.sources[0].position.next), batch.index_of(end));
+        if self.aggregation.is_sql() && self.aggregation.is_aggregate() {
+            last = last.min(batch.index_of(batch.offset_of(first + self.sql_size.0 - 1).advance(1)));
+        }
         let moment = Moment { time: processors.engine.now(), ..batch.input.batch.moment };
         let turn = match self.fold(task, processors, moment, batch.outputs.clone(), first..last).await? {
             FoldOutcome::Outputs(count) => {
@@ -329,23 +336,27 @@ impl WindowTask {
         let (counted, position) = (aggregator.clone(), task.sources[0].position.next);
         let rows_max = self.rows_max.min(processors.memory.turn_windows_max());
         let output = self.store.run(self.state().await, &aggregator, moment, move |state, calls| {
-            let outputs = &outputs[range];
+            let (outputs, began) = (&outputs[range], Instant::now());
             state.operator.set_plan_rows_max(rows_max);
             let outcome = state.operator.process(calls, &aggregation.keyed(outputs, ahead_ms))?;
             let results = aggregation.is_sql().then(|| aggregation.results(&outcome, calls));
             let mut output = WindowOutput::new(&plan, &aggregation, calls, outputs, outcome);
             let (used, last) = (&outputs[..output.outcome.used], (calls.topic.clone(), calls.partition, position));
             counted.count_faults(used, &last, &|output| source_location(output, calls), &mut output.unused);
-            Ok((output, results))
+            Ok((output, results, began.elapsed()))
         });
         let module = self.aggregation.module().cloned();
-        let (output, results) = match output.await.map_err(Halt::Backoff)? {
+        let output = Slices::on_behalf_of(task.plan.user.who(), output);
+        // Only the work of SQL can be interrupted.
+        let output = if self.aggregation.is_sql() { task.plan.unless_too_slow(output).await? } else { output.await };
+        let (output, results, time) = match output.map_err(Halt::Backoff)? {
             Ok(output) => output,
             Err(ProcessError::Unavailable(error)) => return Err(Halt::Backoff(error.to_string())),
             Err(ProcessError::Record(error)) => {
                 return Ok(FoldOutcome::RecordFailed(Rejection { module, ..Rejection::new(error) }));
             }
         };
+        self.sql_size.aim_at(BATCH_TIME, output.outcome.used, time);
         if let Some((row, error)) = output.outcome.failed.iter().find(|(row, _)| !self.failed_windows.contains(row)) {
             let on_error = &task.plan.spec.on_error;
             self.attempts += 1;
@@ -383,7 +394,9 @@ impl WindowTask {
         let (after, attempts) = (&self.aggregation.after, task.plan.spec.on_error.attempts);
         let bytes_max = if self.rows_max > 1 { RESULTS_BYTES_MAX } else { usize::MAX };
         let judged = match after.versions(&processors.engine, &task.plan.user).await {
-            Ok(versions) => after.run_all(&versions, batch.clone(), attempts, bytes_max).await,
+            Ok(versions) => {
+                task.plan.unless_too_slow(after.run_all(&versions, batch.clone(), attempts, bytes_max)).await?
+            }
             Err(reason) => Err(reason),
         };
         if let Ok(Some(_)) = judged {

@@ -11,7 +11,7 @@ use levada_sql::syntax::differs_only_by_case;
 use levada_sql::{Span, SqlError};
 use serde_json::Value;
 
-use super::{Answer, Attempt, Attempted, check_limits, checked_name, done};
+use super::{Answer, Attempt, Attempted, checked_name, done};
 use crate::catalog::stored_declaration;
 use crate::error::QueryCause;
 
@@ -33,8 +33,8 @@ impl Attempt<'_> {
         } else {
             self.check_case(&name, span)?;
         }
-        let others = self.image.declarations.len() - usize::from(old.is_some());
-        let stored = Some(check_limits(serde_json::to_string(&declaration), others, span)?);
+        let all = (self.image.declarations.values(), "streams and tables");
+        let stored = Some(self.to_stored(serde_json::to_string(&declaration), all, old.is_some(), span)?);
         let mut change = match query {
             Some(query) => self.query_change(&name, query, span)?,
             None => StatementChange::default(),

@@ -13,7 +13,7 @@ use levada_processors::StatementChange;
 use levada_sql::plan::{FunctionDeclaration, IfExists};
 use levada_sql::{Span, SqlError};
 
-use super::{Answer, Attempt, Attempted, check_limits, checked_name, done};
+use super::{Answer, Attempt, Attempted, checked_name, done};
 
 impl Attempt<'_> {
     pub(super) async fn create_function(
@@ -42,8 +42,8 @@ impl Attempt<'_> {
             true => self.check_module::<dyn Aggregator>(module, config).await?,
             false => self.check_module::<dyn Transform>(module, config).await?,
         }
-        let others = self.image.functions.len() - usize::from(exists);
-        let declaration = Some(check_limits(serde_json::to_string(function), others, span)?);
+        let all = (self.image.functions.values(), "functions");
+        let declaration = Some(self.to_stored(serde_json::to_string(function), all, exists, span)?);
         let declaration = Some(Command::DeclareFunction { name, declaration });
         self.apply(StatementChange { declaration, ..StatementChange::default() }, done).await
     }

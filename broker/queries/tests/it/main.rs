@@ -19,5 +19,6 @@ mod limits;
 mod meanings;
 mod push;
 mod query_access;
+mod shares;
 mod sqlite;
 mod statements;

@@ -10,8 +10,8 @@ use http::request::Parts;
 use http::{HeaderValue, Method, header};
 use levada_access::{ExternalIdentity, LoginError, Quota, QuotaExceeded};
 use levada_api::{ErrorCode, Problem};
-use levada_engine::{CountedConnection, Engine, Meter, Presented, RecentLogin};
-use levada_model::{Login, Principal, RequestSource};
+use levada_engine::{CountedConnection, Engine, Meter, NoPlace, Place, Places, Presented, RecentLogin};
+use levada_model::{Login, Principal, RequestSource, leaves_reserve};
 use parking_lot::Mutex;
 
 use super::head_rules::{Exemptions, HeadRules};
@@ -35,6 +35,8 @@ pub(crate) struct Gate {
     has_tls: bool,
     /// The paths of the files for browsers.
     open_files: Vec<&'static str>,
+    /// For the connections of principals. The acceptor limits all.
+    connections: Places,
 }
 
 /// The other end of a connection. Keep it until the socket is closed: it counts against the quota of connections.
@@ -48,6 +50,8 @@ pub(crate) struct Client {
     login: Mutex<RecentLogin>,
     /// The principal of its last request. Through a proxy, several principals can use one connection.
     counted: Mutex<Option<(Principal, CountedConnection)>>,
+    /// The place of that principal, if it has to leave the reserve to others.
+    place: Mutex<Option<Place>>,
 }
 
 impl Client {
@@ -64,6 +68,7 @@ impl Client {
             certificate,
             login: Mutex::default(),
             counted: Mutex::default(),
+            place: Mutex::default(),
         }
     }
 
@@ -89,8 +94,16 @@ impl Client {
         if counted.as_ref().is_none_or(|(last, _)| last != who) {
             *counted = Some((who.clone(), meter.connect()?));
         }
-        meter.check(Quota::Requests)?;
-        meter.charge(Quota::Requests, 1);
+        meter.admit_request()
+    }
+
+    /// Keeps a place among the connections of the node for the principal of a request.
+    fn take_place(&self, who: &Principal, places: &Places) -> Result<(), NoPlace> {
+        let mut place = self.place.lock();
+        place.take_if(|place| place.who() != who);
+        if place.is_none() && leaves_reserve(who) {
+            *place = Some(places.try_take(who)?);
+        }
         Ok(())
     }
 }
@@ -109,6 +122,7 @@ impl Gate {
             site: Arc::new(Site::new(options)?),
             has_tls: options.tls.is_some(),
             open_files,
+            connections: Places::new(options.max_connections, "connections of this node"),
         })
     }
 
@@ -157,6 +171,10 @@ impl Gate {
                     "a ticket only reads its own topics, with GET; use a token",
                 ));
             }
+            client.take_place(&who, &self.connections).map_err(|error| {
+                let problem = Problem::new(ErrorCode::QuotaExceeded, format!("{error}; close a connection"));
+                problem.with(|m| m.limit = Some(Quota::Connections.as_str().to_owned()))
+            })?;
             client.count(&who, &meter).map_err(|error| quota_exceeded(&error))?;
             if meter.is_counting() {
                 parts.extensions.insert(HasQuota);

@@ -17,8 +17,9 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use levada_access::Quota;
 use levada_api::media::PROBLEM;
-use levada_api::{ErrorCode, Problem};
-use levada_model::{ByteBudget, TopicName};
+use levada_api::{Effect, ErrorCode, Problem};
+use levada_model::{Principal, TopicName};
+use tokio::time::sleep_until;
 use tower::util::{BoxCloneSyncService, ServiceExt};
 use tower::{Layer, Service, service_fn};
 use tower_http::cors::{AllowHeaders, AllowOrigin, Cors, CorsLayer};
@@ -26,7 +27,7 @@ use uuid::Uuid;
 
 use super::head_rules::logged_path;
 use super::{Client, Gate};
-use crate::problems::topic_name;
+use crate::problems::{denied, topic_name};
 use crate::response::{
     ProblemResponse, as_iceberg_error, count_memory, is_catalog_path, is_event_stream_request, problem_as_event,
 };
@@ -38,6 +39,9 @@ const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const REQUEST_ID_BYTES_MAX: usize = 128;
 /// How long a browser may remember the response to a preflight.
 const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(600);
+/// After the end of its login, a handler has this time to finish, or to respond with a more exact error. A request that is younger is
+/// not watched, which would take a lock that all connections share.
+const LOGIN_END_PATIENCE: Duration = Duration::from_millis(400);
 
 type Inner = BoxCloneSyncService<Request, Response, Infallible>;
 
@@ -55,13 +59,13 @@ pub(crate) struct HttpService {
 struct GatedRouter {
     gate: Gate,
     router: Router,
-    unread: ByteBudget,
+    state: AppState,
 }
 
 impl HttpService {
     pub(crate) fn new(router: Router, gate: Gate, state: AppState) -> Self {
         let allowed = AllowOrigin::list(gate.head_rules.origins().iter().cloned());
-        let routes = Arc::new(GatedRouter { gate, router, unread: state.unread_responses().clone() });
+        let routes = Arc::new(GatedRouter { gate, router, state: state.clone() });
         let shared = Arc::clone(&routes);
         let inner = BoxCloneSyncService::new(service_fn(move |request: Request| {
             let (routes, (mut parts, body)) = (Arc::clone(&shared), request.into_parts());
@@ -130,14 +134,23 @@ impl HttpService {
 }
 
 impl GatedRouter {
-    /// Asks the gate and calls the router. Panics are caught, and every error becomes a problem.
+    /// Asks the gate and calls the router. Panics are caught, and every error becomes a problem. No handler outlives its login.
     async fn route(&self, mut parts: Parts, body: Body, client: &Client, id: &HeaderValue) -> Response {
         if let Err(problem) = self.gate.admit(&mut parts, client, id) {
             return ProblemResponse(problem).into_response();
         }
         let (method, uri) = (parts.method.clone(), parts.uri.clone());
+        let who = parts.extensions.get::<Principal>().filter(|who| !who.is_anonymous()).cloned();
         let response = self.router.clone().oneshot(Request::from_parts(parts, body));
-        let response = match AssertUnwindSafe(response).catch_unwind().await {
+        let response = tokio::select! {
+            biased;
+            response = AssertUnwindSafe(response).catch_unwind() => response,
+            Some(problem) = self.login_ended(who.as_ref()) => {
+                let effect = if method.is_safe() { Effect::None } else { Effect::Possible };
+                return ProblemResponse(problem.effect(effect)).into_response();
+            }
+        };
+        let response = match response {
             Ok(response) => response.unwrap_or_else(|never| match never {}),
             Err(_) => {
                 tracing::error!(%method, path = logged_path(&uri), "a handler panicked; this is a bug of the broker");
@@ -145,7 +158,16 @@ impl GatedRouter {
                 ProblemResponse(Problem::new(ErrorCode::Internal, detail)).into_response()
             }
         };
-        count_memory(as_problem(response, &method, &uri), &self.unread, &method, &uri)
+        count_memory(as_problem(response, &method, &uri), (self.state.unread_responses(), who.as_ref()), &method, &uri)
+    }
+
+    /// Returns a while after the login of a request has ended; at once and with none, if it has no login.
+    async fn login_ended(&self, who: Option<&Principal>) -> Option<Problem> {
+        let (who, engine) = (who?, self.state.engine().ok()?);
+        sleep_until((Instant::now() + LOGIN_END_PATIENCE).into()).await;
+        let ended = engine.until_denied(who, &|| engine.check_login(who)).await;
+        sleep_until((Instant::now() + LOGIN_END_PATIENCE).into()).await;
+        Some(denied(&ended))
     }
 }
 

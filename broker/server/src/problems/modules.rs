@@ -32,6 +32,9 @@ pub(crate) fn problem(error: ModuleError) -> Problem {
         ModuleError::TooMany { limit, .. } => {
             Problem::new(ErrorCode::ModulesFull, detail).with(|m| m.limit_value = Some(limit))
         }
+        ModuleError::ShareUsed(used) => {
+            Problem::new(ErrorCode::ModulesFull, detail).with(|m| m.limit_value = Some(used.own as u64))
+        }
         ModuleError::DryRun(_) => Problem::new(ErrorCode::InvalidField, detail),
         ModuleError::Fetch(error) => fetch::problem(&error),
         ModuleError::Busy(_) => Problem::new(ErrorCode::Overloaded, detail),

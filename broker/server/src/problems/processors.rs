@@ -25,6 +25,9 @@ pub(crate) fn problem(error: ProcessorError) -> Problem {
         ProcessorError::TooMany { limit } => {
             Problem::new(ErrorCode::ProcessorsFull, detail).with(|m| m.limit_value = Some(limit as u64))
         }
+        ProcessorError::ShareUsed { own, .. } => {
+            Problem::new(ErrorCode::ProcessorsFull, detail).with(|m| m.limit_value = Some(own as u64))
+        }
         ProcessorError::NoHost => Problem::new(ErrorCode::ModulesOff, detail),
         ProcessorError::Busy { possible, .. } => Problem::new(ErrorCode::Overloaded, detail).effect(effect(possible)),
         ProcessorError::Closing => Problem::new(ErrorCode::ShuttingDown, detail),

@@ -31,6 +31,7 @@ fn is_invalid_setting(error: &ModuleError) -> bool {
         | ModuleError::StateConflict { .. }
         | ModuleError::TooLarge { .. }
         | ModuleError::TooMany { .. }
+        | ModuleError::ShareUsed(_)
         | ModuleError::DryRun(_)
         | ModuleError::Fetch(_)
         | ModuleError::Busy(_)

@@ -57,6 +57,11 @@ impl FromRequest<AppState> for ModuleBytes {
     }
 }
 
+/// A budget, for the principal of a request.
+fn of_caller(all: &ByteBudget, parts: &http::request::Parts) -> ByteBudget {
+    parts.extensions.get().map_or_else(|| all.clone(), |who| all.of(who))
+}
+
 pub(super) async fn whole(
     request: Request,
     limits: BodyLimits,
@@ -68,7 +73,7 @@ pub(super) async fn whole(
     if body.size_hint().lower() > limits.bytes_max as u64 {
         return Err(too_large(limits).into());
     }
-    let mut input = InputMemory::new(all);
+    let mut input = InputMemory::new(&of_caller(all, &parts));
     let bytes = collect(body, limits, &mut input).await?;
     let mut held = input.into_held();
     let Some(encoding) = encoding else { return Ok((bytes, held)) };
@@ -213,7 +218,8 @@ impl FromRequest<AppState> for BodyStream {
     async fn from_request(request: Request, state: &AppState) -> Result<Self, ProblemResponse> {
         let (parts, body) = request.into_parts();
         let decompressor = encoding(&parts.headers)?.map(Decompressor::new);
-        let (line, window) = (InputMemory::new(state.incoming()), state.windows().join());
+        let (line, window) =
+            (InputMemory::new(&of_caller(state.incoming(), &parts)), of_caller(state.windows(), &parts).join());
         let (limits, input) = (state.limits(), Bytes::new());
         let allowed_bytes = limits.bytes_max as u64;
         Ok(Self { body, limits, decompressor, input, more: false, allowed_bytes, line, window })

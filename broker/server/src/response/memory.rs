@@ -12,7 +12,7 @@ use http::{Method, Uri};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use levada_api::{ErrorCode, Problem};
 use levada_model::limits::ANSWER_BYTES_FREE;
-use levada_model::{ByteBudget, HeldBytes};
+use levada_model::{ByteBudget, HeldBytes, Principal};
 
 use super::ProblemResponse;
 
@@ -70,13 +70,18 @@ impl ResponseMemory {
 
 /// Counts a large response until its client has read it. If the memory is full, an error replaces it, unless it reports what
 /// a request has changed.
-pub(crate) fn count_memory(response: Response, all: &ByteBudget, method: &Method, uri: &Uri) -> Response {
+pub(crate) fn count_memory(
+    response: Response,
+    (all, who): (&ByteBudget, Option<&Principal>),
+    method: &Method,
+    uri: &Uri,
+) -> Response {
     let size = response.body().size_hint().exact().and_then(|size| usize::try_from(size).ok()).unwrap_or(0);
     let is_counted = response.extensions().get::<IsCounted>().is_some();
     if size <= ANSWER_BYTES_FREE || is_counted || has_effect(method, uri) {
         return response;
     }
-    match ResponseMemory::reserve(all, size) {
+    match ResponseMemory::reserve(&who.map_or_else(|| all.clone(), |who| all.of(who)), size) {
         Ok(memory) => memory.with(response),
         Err(problem) => {
             let mut overloaded = ProblemResponse(problem).into_response();
@@ -97,7 +102,7 @@ mod tests {
     use super::*;
 
     fn respond(all: &ByteBudget, method: Method, path: &'static str, size: usize) -> Response {
-        count_memory(vec![b'x'; size].into_response(), all, &method, &Uri::from_static(path))
+        count_memory(vec![b'x'; size].into_response(), (all, None), &method, &Uri::from_static(path))
     }
 
     #[test]

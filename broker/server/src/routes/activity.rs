@@ -19,11 +19,13 @@ use futures_util::{StreamExt, stream};
 use http::HeaderMap;
 use levada_api::media::{EVENT_STREAM, JSON};
 use levada_api::{Problem, SampleList};
+use levada_engine::Engine;
+use levada_model::Principal;
 
 use crate::openapi::{ApiRouter, operation};
 use crate::problems::denied;
 use crate::request::{Params, accepts, invalid_value, json_integer, last_event_id};
-use crate::response::{ProblemResponse, RETRY_MS, streamed};
+use crate::response::{ProblemResponse, RETRY_MS, streamed, write_problem_event};
 use crate::state::{AppState, Caller, OpenEngine};
 
 /// The routes of this module.
@@ -35,8 +37,9 @@ pub(super) fn routes() -> ApiRouter {
 ///
 /// The broker takes one sample per second and keeps them in memory, so a restart removes them.
 ///
-/// With `Accept: text/event-stream` the response does not end: it has these samples, and then each new one. They are events without
-/// a name (`data`: the sample, `id`: its time). `Last-Event-ID` wins over `after`.
+/// With `Accept: text/event-stream` the response continues: it has these samples, and then each new one. They are events without
+/// a name (`data`: the sample, `id`: its time). `Last-Event-ID` wins over `after`. If the login or the permission ends, the last
+/// event is a `problem`.
 #[utoipa::path(get, path = "/v1/samples", operation_id = "read_samples", tag = "Cluster",
     params(
         ("after" = Option<u64>, Query, description = "Only samples with a higher `time`. An event stream has all new samples, even \
@@ -62,7 +65,7 @@ async fn read_samples(
     params.finish()?;
     engine.authorize_activity(&who).map_err(|error| denied(&error))?;
     let after = after.cast_signed().min(state.samples().newest_time());
-    Ok(streamed(if media == JSON { list(state, after) } else { events(state, after) }, media))
+    Ok(streamed(if media == JSON { list(state, after) } else { events(state, engine, who, after) }, media))
 }
 
 fn last_event(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
@@ -78,13 +81,25 @@ fn list(state: AppState, after: i64) -> Body {
     Body::from_stream(stream::iter(pieces.map(Ok::<_, Infallible>)))
 }
 
-fn events(state: AppState, after: i64) -> Body {
-    let events = stream::unfold((state, after), |(state, after)| async move {
-        let sample = tokio::select! {
-            sample = state.samples().wait_after(after) => sample,
+fn events(state: AppState, engine: Engine, who: Principal, after: i64) -> Body {
+    let events = stream::unfold(Some((state, engine, who, after)), |running| async move {
+        let (state, engine, who, after) = running?;
+        let check = &|| engine.authorize_activity(&who);
+        let next = tokio::select! {
+            biased;
+            lost = engine.until_denied(&who, check) => Err(lost),
             () = state.closing() => return None,
+            sample = state.samples().wait_after(after) => Ok(sample),
         };
-        Some((sample.event, (state, sample.time)))
+        Some(match next {
+            Ok(sample) => (sample.event, Some((state, engine, who, sample.time))),
+            Err(lost) => {
+                let mut event = Vec::new();
+                write_problem_event(&mut event, &denied(&lost));
+                event.push(b'\n');
+                (event.into(), None)
+            }
+        })
     });
     let first = stream::iter([Bytes::from(format!("retry: {RETRY_MS}\n\n"))]);
     Body::from_stream(first.chain(events).map(Ok::<_, Infallible>))

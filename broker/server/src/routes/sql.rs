@@ -164,9 +164,7 @@ fn respond(
 ) -> Response {
     let throttle = Throttle::new(&backend.engine, who);
     let mut output = QueryOutput::new(lines, throttle.clone()).admitted();
-    if framing == Framing::Events {
-        output.register(state, ReaderKind::EventStream, user_agent(headers), backend.engine.now());
-    }
+    output.register(state, who, ReaderKind::EventStream, user_agent(headers), backend.engine.now());
     throttle.count_response(response::stream(output, framing, state.heartbeat()))
 }
 

@@ -1,16 +1,17 @@
 //! The quotas of bytes for records and logs, and how a stream waits for a quota.
 //!
 //! Work begins only while its balance is positive, and its bytes are subtracted as they pass. A request that finds no balance gets
-//! 429. A stream calls [`pause`] and tries again, with all its checks. Not here: the quotas of requests and connections, which count
-//! before a route runs, and that of module time, which the engine counts.
+//! 429. A stream calls [`pause`] and tries again, with all its checks. Not here: the quotas of HTTP requests and connections, which
+//! count before a route runs, and that of module time, which the engine counts.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
-use axum::extract::Request;
+use axum::extract::{FromRequestParts, Request};
 use axum::response::Response;
 use bytes::Bytes;
+use http::request::Parts;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use levada_access::{Quota, QuotaExceeded};
 use levada_engine::Engine;
@@ -19,7 +20,7 @@ use tokio::time::sleep;
 
 use crate::problems::access::quota_exceeded;
 use crate::response::ProblemResponse;
-use crate::state::HasQuota;
+use crate::state::{AppState, Caller, HasQuota};
 
 /// The quotas of one client. Each call uses the current ones, so a change also reaches open streams.
 #[derive(Clone)]
@@ -27,6 +28,9 @@ pub(super) struct Throttle {
     engine: Engine,
     who: Principal,
 }
+
+/// Extracts the quotas for a response with records, or with what is computed from them; 429 if that balance is used up.
+pub(super) struct ReadQuota(pub(super) Throttle);
 
 /// A body whose bytes count against a quota.
 struct CountedBody {
@@ -69,6 +73,14 @@ impl Throttle {
         self.engine.meter(&self.who).check(quota)
     }
 
+    /// Counts a frame of a WebSocket as a request.
+    ///
+    /// # Errors
+    /// When the balance of requests is used up.
+    pub(super) fn admit_request(&self) -> Result<(), QuotaExceeded> {
+        self.engine.meter(&self.who).admit_request()
+    }
+
     /// Counts bytes that pass in no body.
     pub(super) fn charge(&self, quota: Quota, bytes: usize) {
         self.engine.meter(&self.who).charge(quota, bytes);
@@ -82,6 +94,15 @@ impl Throttle {
     /// Counts the body as it is sent.
     pub(super) fn count_response(self, response: Response) -> Response {
         response.map(|body| Body::new(CountedBody { body, throttle: self, quota: Quota::BytesOut }))
+    }
+}
+
+impl FromRequestParts<AppState> for ReadQuota {
+    type Rejection = ProblemResponse;
+
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, ProblemResponse> {
+        let Caller(who) = Caller::from_request_parts(parts, state).await?;
+        Throttle::admit(state.engine()?, &who, Quota::BytesOut).map(Self)
     }
 }
 

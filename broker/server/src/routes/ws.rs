@@ -83,7 +83,7 @@ async fn open_socket(
         match offer.upgrade.await {
             Ok(upgraded) => {
                 let open = state.metrics().open_websocket();
-                let socket = Socket::new(upgraded, state.limits().bytes_max, state.incoming()).await;
+                let socket = Socket::new(upgraded, state.limits().bytes_max, &state.incoming().of(&who)).await;
                 Session::new(socket, &state, engine, who, client).run(offer.connection.phase).await;
                 drop(open);
             }

@@ -2,6 +2,7 @@
 //! with only them it passes.
 
 mod rows;
+mod streams;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -2,6 +2,7 @@
 //! (the tests of `levada-queries`).
 
 mod live;
+mod work;
 
 use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};

@@ -145,7 +145,7 @@ fn concat(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn distinct(call: &mut Call<'_>) -> Result<Function, SqlError> {
     Ok(Function::new(Type::Array(call.expect_array(0)?.into()), |args| {
         let values = args.array(0)?;
-        spend_comparisons(args, values.len(), &values)?;
+        spend_sort(args, &values)?;
         let mut is_first = vec![false; values.len()];
         let order = sorted_indexes(&values, &|a, b| a.compare(b));
         order.chunk_by(|a, b| values[*a].compare(&values[*b]).is_eq()).for_each(|equal| is_first[equal[0]] = true);
@@ -185,7 +185,7 @@ fn sort(call: &mut Call<'_>) -> Result<Function, SqlError> {
     })?;
     Ok(Function::new(ty, move |args| {
         let (values, is_descending) = (args.array(0)?, *is_descending.get(args)?);
-        spend_comparisons(args, values.len(), &values)?;
+        spend_sort(args, &values)?;
         let keys: Vec<_> = values.iter().map(|value| value.borrowed().into_sort_key()).collect();
         let order = sorted_indexes(&keys, &|a, b| match is_descending && !a.is_null() && !b.is_null() {
             true => b.sort_order(a),
@@ -250,9 +250,18 @@ fn spend_comparisons(args: &mut Arguments<'_, '_>, count: usize, values: &[Value
     args.spend(count.saturating_mul(sizes.max().unwrap_or(0)) / 64)
 }
 
+/// A sort compares each value about log2(n) times.
+fn spend_sort(args: &mut Arguments<'_, '_>, values: &[Value<'_>]) -> Result<(), Failure> {
+    args.spend(values.len() * values.len().max(1).ilog2() as usize / 2)?;
+    spend_comparisons(args, values.len(), values)
+}
+
 /// Equal values keep their order.
 fn sorted_indexes(values: &[Value<'_>], compare: &dyn Fn(&Value<'_>, &Value<'_>) -> Ordering) -> Vec<usize> {
     let mut indexes: Vec<_> = (0..values.len()).collect();
-    indexes.sort_by(|a, b| compare(&values[*a], &values[*b]));
+    indexes.sort_by(|a, b| {
+        levada_model::give_way();
+        compare(&values[*a], &values[*b])
+    });
     indexes
 }

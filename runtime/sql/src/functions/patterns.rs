@@ -1,17 +1,20 @@
-//! Functions of regular expressions. The syntax is that of the crate `regex`, whose search for one match takes linear time.
-//!
-//! Each search may read the whole rest of the text, so all matches can take quadratic time. That counts as work for the record.
+//! Functions of regular expressions. Not here: how a pattern is compiled and searched (`search`).
 
-use regex::{Captures, Regex, RegexBuilder};
+mod search;
+
+use levada_model::folded_chars;
 
 use super::prepared::Prepared;
-use super::{Code, FunctionInfo, check_bytes, expect_types, spend_search};
-use crate::call::{Arguments, Call, Function};
+use super::{Code, FunctionInfo, check_bytes, expect_types};
+use crate::call::{Call, Function};
 use crate::error::SqlError;
 use crate::limits::{SQL_REGEX_BYTES_MAX, SQL_VALUE_BYTES_MAX};
 use crate::types::Type;
 use crate::value::{Failure, Value};
+use search::{Match, Regex};
 
+/// The work for each character of a class that ignores case.
+const FOLDING_WORK_BYTES: usize = 2;
 const NO_GROUP: Failure = Failure::Invalid("the pattern has no such group");
 
 pub(super) const FUNCTIONS: &[FunctionInfo] = &[
@@ -51,20 +54,19 @@ fn extract(call: &mut Call<'_>, is_all: bool) -> Result<Function, SqlError> {
     Ok(Function::new(ty, move |args| {
         let (regex, text) = (pattern.get(args)?, args.text(1)?);
         let group = if args.len() == 3 { args.int(2)? } else { 0 };
-        let group = usize::try_from(group).ok().filter(|group| *group < regex.captures_len()).ok_or(NO_GROUP)?;
-        spend_first_search(args, &regex, &text)?;
-        let mut bytes = 0;
-        let mut values = regex.captures_iter(&text).map(|captures| {
-            spend_search(args, text.len() - captures.get_match().end())?;
-            let Some(found) = captures.get(group) else { return Ok(Value::Null) };
-            bytes += found.len().max(size_of::<u64>());
-            check_bytes(bytes).map(|()| Value::String(found.as_str().to_owned().into()))
-        });
-        if is_all {
-            values.collect::<Result<_, _>>().map(Value::Array)
-        } else {
-            values.next().unwrap_or(Ok(Value::Null))
+        let group = usize::try_from(group).ok().filter(|group| *group < regex.group_count()).ok_or(NO_GROUP)?;
+        let (mut matches, mut values, mut bytes) = (regex.matches(&text, group > 0), Vec::new(), 0);
+        while let Some(found) = matches.next(args.faults())? {
+            let part = found.group(group);
+            bytes += part.map_or(0, str::len).max(size_of::<u64>());
+            check_bytes(bytes)?;
+            let value = part.map_or(Value::Null, |part| Value::String(part.to_owned().into()));
+            if !is_all {
+                return Ok(value);
+            }
+            values.push(value);
         }
+        Ok(if is_all { Value::Array(values.into()) } else { Value::Null })
     }))
 }
 
@@ -73,14 +75,13 @@ fn replace(call: &mut Call<'_>) -> Result<Function, SqlError> {
     expect_types(call, 0, &[const { Type::String }; 3])?;
     Ok(Function::new(Type::String, move |args| {
         let (text, regex, replacement) = (args.text(0)?, pattern.get(args)?, args.text(2)?);
-        spend_first_search(args, &regex, &text)?;
+        let mut matches = regex.matches(&text, replacement.contains('$') && regex.group_count() > 1);
         let (mut out, mut copied) = (String::new(), 0);
-        for captures in regex.captures_iter(&text) {
-            spend_search(args, text.len() - captures.get_match().end())?;
+        while let Some(found) = matches.next(args.faults())? {
             args.spend(replacement.len() / 4)?;
-            append(&mut out, &text[copied..captures.get_match().start()])?;
-            expand(&replacement, &regex, &captures, &mut out)?;
-            copied = captures.get_match().end();
+            append(&mut out, &text[copied..found.range.start])?;
+            expand(&replacement, &regex, &found, &mut out)?;
+            copied = found.range.end;
         }
         append(&mut out, &text[copied..])?;
         Ok(Value::String(out.into()))
@@ -88,31 +89,16 @@ fn replace(call: &mut Call<'_>) -> Result<Function, SqlError> {
 }
 
 fn pattern(call: &mut Call<'_>, index: usize) -> Result<Prepared<Regex>, SqlError> {
-    Prepared::new(call, index, "the pattern is invalid", |pattern| {
-        if pattern.len() > SQL_REGEX_BYTES_MAX {
-            return Err(format!("the pattern is too long: expected at most {SQL_REGEX_BYTES_MAX} bytes"));
-        }
-        let regex =
-            RegexBuilder::new(pattern).size_limit(SQL_VALUE_BYTES_MAX).dfa_size_limit(SQL_VALUE_BYTES_MAX).build();
-        regex.map_err(|error| match error {
-            // The lines before the last one repeat the pattern.
-            regex::Error::Syntax(text) => {
-                format!("invalid pattern: {}", text.lines().last().unwrap_or_default().trim_start_matches("error: "))
-            }
-            _ => format!(
-                r"the pattern needs more than {SQL_VALUE_BYTES_MAX} bytes: repeat less, or write [a-zA-Z0-9_] for \w"
-            ),
-        })
-    })
-}
-
-/// Also a search that finds nothing can try each part of the pattern at each byte.
-fn spend_first_search(args: &mut Arguments<'_, '_>, regex: &Regex, text: &str) -> Result<(), Failure> {
-    args.spend(text.len().saturating_mul(regex.as_str().len()) / 64)
+    let pattern = Prepared::new(call, index, "the pattern is invalid", Regex::new)?;
+    Ok(pattern.with_cost(|text, regex| {
+        let folded = if text.len() > SQL_REGEX_BYTES_MAX { 0 } else { folded_chars(text) };
+        // The compilation of an invalid pattern may have failed only at the limit of its size.
+        FOLDING_WORK_BYTES * folded + regex.map_or(SQL_VALUE_BYTES_MAX, Regex::compile_work_bytes)
+    }))
 }
 
 /// Java's rules: the number after `$` has as many digits as give an existing group, and `\` quotes the next character.
-fn expand(replacement: &str, regex: &Regex, captures: &Captures<'_>, out: &mut String) -> Result<(), Failure> {
+fn expand(replacement: &str, regex: &Regex, found: &Match<'_>, out: &mut String) -> Result<(), Failure> {
     let mut rest = replacement;
     while let Some(special) = rest.find(['$', '\\']) {
         append(out, &rest[..special])?;
@@ -122,7 +108,7 @@ fn expand(replacement: &str, regex: &Regex, captures: &Captures<'_>, out: &mut S
             (quoted, quoted.len())
         } else {
             let (group, length) = group_at(after, regex).ok_or(NO_GROUP)?;
-            (captures.get(group).map_or("", |found| found.as_str()), length)
+            (found.group(group).unwrap_or_default(), length)
         };
         append(out, text)?;
         rest = &after[length..];
@@ -133,11 +119,11 @@ fn expand(replacement: &str, regex: &Regex, captures: &Captures<'_>, out: &mut S
 /// The group that the text after a `$` names, and the length of that name.
 fn group_at(text: &str, regex: &Regex) -> Option<(usize, usize)> {
     if let Some((name, _)) = text.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
-        return Some((regex.capture_names().position(|known| known == Some(name))?, name.len() + 2));
+        return Some((regex.group_named(name)?, name.len() + 2));
     }
     let groups = text.chars().map_while(|digit| digit.to_digit(10)).scan(0, |group, digit| {
         *group = *group * 10 + digit as usize;
-        (*group < regex.captures_len()).then_some(*group)
+        (*group < regex.group_count()).then_some(*group)
     });
     groups.zip(1..).last()
 }

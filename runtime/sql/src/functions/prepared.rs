@@ -4,12 +4,14 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use levada_model::give_way_now;
+
 use crate::call::{Arguments, Call};
 use crate::error::SqlError;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
-/// What parsing adds to the work for a record. A regular expression can take milliseconds.
+/// What parsing adds to the work for a record, at least.
 const PARSE_OPERATIONS: usize = 16_000;
 
 /// Its error says what is wrong, and the remedy.
@@ -22,6 +24,8 @@ pub(super) enum Prepared<T> {
         parse: Parser<T>,
         /// What is counted for a text that cannot be parsed.
         cause: &'static str,
+        /// The further bytes of work, by the text and the result of the parser.
+        cost: fn(&str, Option<&T>) -> usize,
         last: Mutex<Option<(String, Option<Arc<T>>)>>,
     },
 }
@@ -35,8 +39,9 @@ impl<T> Prepared<T> {
     ) -> Result<Self, SqlError> {
         call.expect(index, &Type::String)?;
         let Some(Value::String(text)) = call.constant(index) else {
-            return Ok(Self::Computed { index, parse, cause, last: Mutex::default() });
+            return Ok(Self::Computed { index, parse, cause, cost: |_, _| 0, last: Mutex::default() });
         };
+        give_way_now();
         parse(text).map(|parsed| Self::Constant(parsed.into())).map_err(|detail| call.error(Some(index), detail))
     }
 
@@ -51,15 +56,29 @@ impl<T> Prepared<T> {
         if index < call.len() { Self::new(call, index, cause, parse) } else { Ok(Self::Constant(default.into())) }
     }
 
+    /// For a parser that can do much work for a short text.
+    pub(super) fn with_cost(mut self, work_bytes: fn(&str, Option<&T>) -> usize) -> Self {
+        if let Self::Computed { cost, .. } = &mut self {
+            *cost = work_bytes;
+        }
+        self
+    }
+
     pub(super) fn get(&self, args: &mut Arguments<'_, '_>) -> Result<Arc<T>, Failure> {
-        let (text, parse, cause, last) = match self {
+        let (text, parse, cause, cost, last) = match self {
             Self::Constant(parsed) => return Ok(Arc::clone(parsed)),
-            Self::Computed { index, parse, cause, last } => (args.text(*index)?, parse, cause, last),
+            Self::Computed { index, parse, cause, cost, last } => (args.text(*index)?, parse, cause, cost, last),
         };
-        let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
-        last.take_if(|(known, _)| *known != text);
-        args.spend(if last.is_none() { PARSE_OPERATIONS } else { 0 })?;
-        let (_, parsed) = last.get_or_insert_with(|| (text.to_string(), parse(&text).ok().map(Arc::new)));
-        parsed.clone().ok_or(Failure::Invalid(cause))
+        if let Some((known, parsed)) = &*last.lock().unwrap_or_else(PoisonError::into_inner)
+            && *known == text
+        {
+            return parsed.clone().ok_or(Failure::Invalid(cause));
+        }
+        // Without the lock: the work may pause here, and the tasks of a processor share it.
+        args.spend(PARSE_OPERATIONS)?;
+        let parsed = parse(&text).ok().map(Arc::new);
+        *last.lock().unwrap_or_else(PoisonError::into_inner) = Some((text.to_string(), parsed.clone()));
+        args.faults().spend(cost(&text, parsed.as_deref()))?;
+        parsed.ok_or(Failure::Invalid(cause))
     }
 }

@@ -317,6 +317,10 @@ impl<'a> Run<'a> {
     }
 
     fn find(&mut self, name: &str, is_exact: bool, among: &[Spread]) -> Value<'a> {
+        if let Err(failure) = among.iter().try_for_each(|spread| self.faults.spend_reading(&self.slots[spread.slot])) {
+            self.faults.fail(name, failure, &Value::Null);
+            return Value::Null;
+        }
         let members = among.iter().flat_map(|spread| {
             let object = if let Value::Json(text) = &self.slots[spread.slot] { text } else { "" };
             json::members(object).map(|(name, value)| (Cow::Borrowed(&*spread.prefix) + name, value))

@@ -9,3 +9,4 @@ mod rows;
 #[path = "../../fuzz/statements.rs"]
 mod statements;
 mod syntax;
+mod work;

@@ -25,7 +25,7 @@
       <State
         kind="empty"
         title="{topic} has no readers"
-        text="Consumer groups, processors, WebSockets and event streams appear here."
+        text="Consumer groups, processors, queries, WebSockets and event streams appear here."
       >
         <a class="btn" href={href('processors', undefined, { new: 1, source: topic })}>
           Read it with a processor
@@ -38,16 +38,17 @@
             <tr><th>Reader</th><th>Kind</th><th class="opt">Details</th><th class="num">Lag</th></tr>
           </thead>
           <tbody>
-            {#each list as { kind, name, lag, members, since, filter, node }, index (index)}
+            {#each list as { kind, name, lag, members, since, filter, node, principal, query }, index (index)}
               <tr>
                 <td class="name clip" title={name}>
                   {#if kind === 'group' || kind === 'processor'}<a href={href(`${kind}s`, name)}>
                       <b>{name}</b>
                     </a>{:else}{name || 'Unknown client'}{/if}
                 </td>
-                <td class="mid">{KINDS[kind]}</td>
+                <td class="mid">{query ? 'Query' : KINDS[kind]}</td>
                 <td class="mid opt">
                   {#if members !== null}{plural(members, 'member')}{/if}
+                  {#if principal && principal !== 'anonymous'}of {principal}{/if}
                   {#if since !== null}since <Time ms={since} />{/if}
                   {#if node !== null && samples.latest?.cluster}at node {node}{/if}
                   {#if filter}with the filter {filter}{/if}

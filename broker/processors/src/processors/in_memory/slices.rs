@@ -1,62 +1,123 @@
-//! The CPU time of queries and dry runs. They work in short slices, in turn, on at most half as many threads as the machine has
-//! cores. So they leave the others, and all threads that serve requests, to producers and consumers.
+//! The CPU time of SQL. Its work runs in slices, in turn, on few threads. So it leaves all threads that serve requests to producers
+//! and consumers.
+//!
+//! Callers choose so few records that a slice is short. One that is not gives up its turn between two steps, and continues after the
+//! others. A slice ends there if its caller is gone.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use levada_model::in_background;
+use levada_engine::{Place, Places};
 use levada_model::limits::MODULE_CALL_RECORDS_MAX;
+use levada_model::{Principal, in_background, run_while};
 use levada_threads::{is_simulated, run_blocking};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
-/// About how long a slice takes.
+/// About how long a turn takes.
 pub(super) const SLICE: Duration = Duration::from_millis(10);
+/// About how long a processor's task works on one batch. It has more to do for each batch than a query has.
+pub(crate) const BATCH_TIME: Duration = Duration::from_millis(250);
 /// The records of a first slice, whose cost is not known.
 const FIRST_RECORDS: usize = 16;
 
+tokio::task_local! {
+    static PRINCIPAL: Principal;
+}
+
 /// The threads for slices; clones are the same ones.
 #[derive(Clone)]
-pub struct Slices(Arc<Semaphore>);
+pub struct Slices {
+    /// For the slices that have begun. Each of them keeps a thread and its memory, also while it waits for its next turn.
+    places: Places,
+    turns: Arc<Semaphore>,
+    /// Whether work offers its core to waiting threads.
+    is_background: bool,
+}
 
-/// How many records fit a slice, as the last slices have shown.
+/// How many records fit a time, as the last ones have shown.
 #[derive(Clone, Copy)]
-pub(super) struct SliceSize(pub(super) usize);
+pub(crate) struct SliceSize(pub(crate) usize);
 
 impl Slices {
+    /// For queries and dry runs: half of the cores.
     pub(crate) fn new() -> Self {
-        // A simulation must be the same on every machine.
-        let cores = if is_simulated() { 2 } else { available_parallelism().map_or(2, usize::from) };
-        Self(Arc::new(Semaphore::new((cores / 2).max(1))))
+        Self::with_threads((cores() / 2).max(1), true)
     }
 
-    /// Runs a slice when those that came before it have run. It keeps its turn to its end, even if the future is dropped.
+    /// For the tasks of processors: all cores of the process.
+    pub(crate) fn of_tasks() -> Self {
+        static OF_PROCESS: LazyLock<Slices> = LazyLock::new(|| Slices::with_threads(cores(), false));
+        if is_simulated() { Self::with_threads(cores(), false) } else { OF_PROCESS.clone() }
+    }
+
+    /// Runs work whose slices count for a principal. All other slices count for the broker.
+    pub fn on_behalf_of<F: Future>(who: &Principal, work: F) -> impl Future<Output = F::Output> + use<F> {
+        PRINCIPAL.scope(who.clone(), work)
+    }
+
+    /// Runs a slice when it is its turn. If the future is dropped, the slice ends at its next [step](levada_model::give_way).
     pub async fn run<T: Send + 'static>(&self, slice: impl FnOnce() -> T + Send + 'static) -> T {
-        let turn = self.turn().await;
-        run_blocking(move || {
-            let done = in_background(slice);
-            drop(turn);
+        let (place, turn) = self.turn().await;
+        let caller = Arc::new(());
+        let (check, is_background) = (self.take_turns(turn, &caller), self.is_background);
+        let done = run_blocking(move || {
+            let done = run_while(check, || if is_background { in_background(slice) } else { slice() });
+            drop(place);
             done
-        })
-        .await
+        });
+        done.await.expect("only the slice of a dropped future ends early")
     }
 
-    pub(super) async fn turn(&self) -> OwnedSemaphorePermit {
-        self.0.clone().acquire_owned().await.expect("it is never closed")
+    pub(super) async fn turn(&self) -> (Place, OwnedSemaphorePermit) {
+        let place = self.places.take(&PRINCIPAL.try_get().unwrap_or_else(|_| Principal::broker())).await;
+        (place, self.turns.clone().acquire_owned().await.expect("it is never closed"))
+    }
+
+    fn with_threads(threads: usize, is_background: bool) -> Self {
+        // The share of one principal is more than the threads.
+        let places = Places::new(2 * threads + 2, "slices");
+        Self { places, turns: Arc::new(Semaphore::new(threads)), is_background }
+    }
+
+    /// The check between the steps of a slice. It lets the waiting slices go first, and says whether the caller is still there.
+    fn take_turns(&self, first: OwnedSemaphorePermit, caller: &Arc<()>) -> impl FnMut() -> bool + Send + use<> {
+        let (turns, caller, runtime) = (self.turns.clone(), Arc::downgrade(caller), Handle::current());
+        let (mut turn, mut began) = (Some(first), Instant::now());
+        move || {
+            if began.elapsed() >= SLICE && !is_simulated() {
+                drop(turn.take());
+                turn = runtime.block_on(turns.clone().acquire_owned()).ok();
+                began = Instant::now();
+            }
+            caller.strong_count() > 0
+        }
     }
 }
 
 impl SliceSize {
-    pub(super) const FIRST: Self = Self(FIRST_RECORDS);
-    pub(super) const MAX: Self = Self(MODULE_CALL_RECORDS_MAX);
+    pub(crate) const FIRST: Self = Self(FIRST_RECORDS);
+    pub(crate) const MAX: Self = Self(MODULE_CALL_RECORDS_MAX);
 
-    /// Notes the time that so many records have taken. The size grows in steps, because the next records may cost more.
+    /// Notes the time that so many records have taken in a slice.
     pub(super) fn note(&mut self, records: usize, time: Duration) {
-        let fitting = SLICE.as_nanos() * records as u128 / time.as_nanos().max(1);
-        if records >= self.0 / 2 || time > SLICE {
+        self.aim_at(SLICE, records, time);
+    }
+
+    /// The same for work that should take `target`. The size grows in steps, because the next records may cost more.
+    pub(crate) fn aim_at(&mut self, target: Duration, records: usize, time: Duration) {
+        let fitting = target.as_nanos() * records as u128 / time.as_nanos().max(1);
+        if records >= self.0 / 2 || time > target {
             self.0 = fitting.clamp(1, (self.0 * 4).min(Self::MAX.0) as u128) as usize;
         }
     }
+}
+
+fn cores() -> usize {
+    // A simulation must be the same on every machine.
+    if is_simulated() { 2 } else { available_parallelism().map_or(2, usize::from) }
 }
 
 #[cfg(test)]
@@ -93,8 +154,31 @@ mod tests {
             assert_ne!(begun.recv().await, Some(std::thread::current().id()));
         }
         callers.shutdown().await;
-        assert_eq!((slices.0.available_permits(), begun.len()), (0, 0));
+        assert_eq!((slices.turns.available_permits(), begun.len()), (0, 0));
         drop(held);
         slices.run(|| ()).await;
+    }
+
+    #[tokio::test]
+    async fn endless_slices_of_one_principal_let_another_pass_and_end_with_their_callers() {
+        let (slices, (alive, mut ended)) = (Slices::with_threads(1, true), unbounded_channel());
+        let mut endless = JoinSet::new();
+        for _ in 0..20 {
+            let (slices, alive) = (slices.clone(), alive.clone());
+            let slice = move || {
+                alive.send(()).expect("the test listens");
+                loop {
+                    levada_model::give_way();
+                }
+            };
+            endless.spawn(Slices::on_behalf_of(&Principal::named("a"), async move { slices.run::<()>(slice).await }));
+        }
+        for _ in 0..3 {
+            ended.recv().await.expect("the share of a principal begins");
+        }
+        Slices::on_behalf_of(&Principal::named("b"), slices.run(|| ())).await;
+        assert!(ended.is_empty());
+        drop((endless, alive));
+        while ended.recv().await.is_some() {}
     }
 }

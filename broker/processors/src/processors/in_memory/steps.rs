@@ -18,6 +18,8 @@ pub(crate) struct Steps {
     pipeline: Arc<Pipeline>,
     versions: Arc<Versions>,
     size: SliceSize,
+    /// Whose quota its modules wait for. None without modules, and in a dry run, which would keep its place meanwhile.
+    payer: Option<ModuleUser>,
 }
 
 impl Steps {
@@ -36,7 +38,7 @@ impl Steps {
         // The host ends the slices of modules.
         let has_modules = pipeline.digests(&versions).next().is_some();
         let size = if has_modules { SliceSize::MAX } else { SliceSize::FIRST };
-        Ok(Self { pipeline, versions, size })
+        Ok(Self { pipeline, versions, size, payer: (has_modules && !is_dry_run).then(|| user.clone()) })
     }
 
     pub(super) fn slice_records(&self) -> usize {
@@ -63,13 +65,16 @@ impl Steps {
                     batches.pop_front_if(|rest| rest.sections.is_empty());
                     return Ok(judged);
                 }
-                // The outputs may be too large together.
+                // The records may take too long together, or their outputs may be too large.
                 Err(_) if records > 1 => {
-                    self.size = SliceSize(records / 2);
+                    self.size = SliceSize(self.size.0.min(records / 2));
                     return Ok(BatchOutcome::default());
                 }
                 Err(_) => (),
             }
+        }
+        if let Some(payer) = &self.payer {
+            payer.wait_for_quota().await;
         }
         // This also finds the record that makes a batch fail.
         let mut rest = batches.clone();

@@ -64,7 +64,7 @@ impl Pipeline {
         };
         match branches.is_empty() {
             true => Err(InvalidDocument::new(format!("no side of the join reads {topic}")).at("/sources")),
-            false => Ok(Self { branches }),
+            false => Ok(Self::of_branches(branches)),
         }
     }
 
@@ -74,7 +74,7 @@ impl Pipeline {
     /// When a pointer is invalid.
     pub(crate) fn regrouped(spec: &AggregationSpec) -> Result<Self, InvalidDocument> {
         let stages = vec![Stage::Scan(Scan::first().end_with_group(spec, true)?)];
-        Ok(Self { branches: vec![Branch { stages, step_count: 0 }] })
+        Ok(Self::of_branches(vec![Branch { stages, step_count: 0 }]))
     }
 
     /// For the results of an operator, which have these columns: the steps that follow, and the sink's row.
@@ -84,7 +84,7 @@ impl Pipeline {
         steps: &[ProcessorStep],
     ) -> Result<Self, InvalidDocument> {
         let builder = Builder { stages: Vec::new(), step_count: 0, scan: Scan::default(), chain: None, columns };
-        Ok(Self { branches: vec![builder.add_steps(steps)?.end_with_sink(spec)?] })
+        Ok(Self::of_branches(vec![builder.add_steps(steps)?.end_with_sink(spec)?]))
     }
 
     /// The columns of the rows after the steps of a document without a join.

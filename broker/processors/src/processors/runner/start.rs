@@ -19,6 +19,7 @@ use crate::processors::aggregation::Aggregation;
 use crate::processors::definition::{Definition, TaskId};
 use crate::processors::forward_task::ForwardTask;
 use crate::processors::halt::{Halt, TaskEnd};
+use crate::processors::memory::MemoryShare;
 use crate::processors::permissions::module_user;
 use crate::processors::pipeline::{InvalidDocument, Pipeline};
 use crate::processors::regroup_task::RegroupTask;
@@ -163,8 +164,10 @@ impl Runner {
             self.unfenced.remove(&TaskId::Regroup);
         }
         let log = internal_topic(processors, state.layout.change_log).await?;
-        let stores =
-            self.stores.get_or_insert_with(|| Arc::new(Stores::new(&self.name, state, log, processors.memory.clone())));
+        let stores = self.stores.get_or_insert_with(|| {
+            let memory = MemoryShare::new(processors.memory.clone(), definition.image.owner.clone());
+            Arc::new(Stores::new(&self.name, state, log, memory))
+        });
         let mut restores = JoinSet::new();
         for store in &stores.all {
             let task = TaskId::Window(store.index);

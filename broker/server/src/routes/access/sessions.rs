@@ -3,7 +3,7 @@
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
-use levada_access::{AccessRefusal, LoginError, Quota, Secret};
+use levada_access::{AccessRefusal, LoginError, Secret};
 use levada_api::{CreateSession, LoginCode, LoginInfo, SecretText, Whoami};
 use levada_engine::{AccessError, Engine, OwnAccess, Presented};
 use levada_model::limits::SESSION_LIFETIME_MS;
@@ -72,8 +72,7 @@ pub(super) async fn open_session(
     })?;
     // The gate has not counted the request, since it did not know the principal.
     let meter = engine.meter(&who);
-    meter.check(Quota::Requests).map_err(|error| quota_exceeded(&error))?;
-    meter.charge(Quota::Requests, 1);
+    meter.admit_request().map_err(|error| quota_exceeded(&error))?;
     let session = match engine.create_session(&who).await {
         Err(AccessError::Refused(AccessRefusal::NoCredential(_))) => {
             return Err(login_failed(&LoginError::Revoked).into());

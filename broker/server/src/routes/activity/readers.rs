@@ -20,8 +20,8 @@ use crate::state::{AppState, Caller, OpenBackend};
 
 /// List the readers of topics
 ///
-/// Readers are consumer groups, processors, and the open WebSocket subscriptions and event streams of all nodes. A client that reads
-/// with single requests and has no group is not listed, because the broker keeps nothing of it.
+/// Readers are consumer groups, processors, and the open WebSocket subscriptions, event streams and queries of all nodes. A client
+/// that reads with single requests and has no group is not listed, because the broker keeps nothing of it.
 #[utoipa::path(get, path = "/v1/readers", operation_id = "list_readers", tag = "Read",
     params(("topic" = Option<String>, Query, description = "Only the readers of this topic")),
     responses((status = 200, description = "The readers", body = ReaderList)))]
@@ -106,5 +106,16 @@ fn of_processor(info: &ProcessorInfo) -> impl Iterator<Item = Reader> {
 
 fn reader(topic: &TopicName, kind: ReaderKind, name: &str) -> Reader {
     let (topic, name) = (topic.to_string(), name.to_owned());
-    Reader { topic, kind, name, lag: None, members: None, since: None, filter: None, node: None }
+    Reader {
+        topic,
+        kind,
+        name,
+        lag: None,
+        members: None,
+        since: None,
+        filter: None,
+        node: None,
+        principal: None,
+        query: false,
+    }
 }

@@ -2,6 +2,7 @@
 
 mod group;
 
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use levada_api::{
     DryRunDifference, DryRunFault, DryRunModule, DryRunOutput, DryRunSide, DryRunVerdict, GroupPartition, ModuleDryRun,
@@ -20,6 +21,7 @@ use crate::problems::modules::problem;
 use crate::problems::{invalid_field, produce, topic_name};
 use crate::request::{JsonBody, ModulePath, NoParams};
 use crate::response::{Json, ProblemResponse, raw_json};
+use crate::routes::throttle::ReadQuota;
 use crate::state::{Caller, OpenProcessors};
 
 /// Try a version of a module
@@ -41,8 +43,9 @@ pub(super) async fn dry_run(
     Caller(who): Caller,
     ModulePath(name): ModulePath,
     _: NoParams,
+    ReadQuota(throttle): ReadQuota,
     JsonBody(request): JsonBody<DryRunModule>,
-) -> Result<Json<ModuleDryRun>, ProblemResponse> {
+) -> Result<Response, ProblemResponse> {
     let world = request.world;
     let report = processors.dry_run_module(&who, &name, engine_request(request).await?).await;
     let report = report.map_err(|error| match error {
@@ -55,7 +58,9 @@ pub(super) async fn dry_run(
         error => problem(error),
     })?;
     let size = report.records.iter().map(|given| given.record.size_bytes()).sum();
-    Ok(Json(run_cpu_work(CpuWork::Parse, size, move || Ok::<_, Problem>(response(world, report))).await?))
+    Ok(throttle.count_response(
+        run_cpu_work(CpuWork::Parse, size, move || Json(response(world, report)).into_response()).await,
+    ))
 }
 
 /// Converts the request for the engine.

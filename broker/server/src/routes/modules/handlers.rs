@@ -154,7 +154,7 @@ pub(super) async fn wasm(
     let size_bytes = versions.iter().find(|it| it.version == version).map_or(0, |it| it.size_bytes);
     // Reserved before the module is read, since many clients may request it at once.
     let size_bytes = usize::try_from(size_bytes).unwrap_or(usize::MAX);
-    let memory = ResponseMemory::reserve(state.unread_responses(), size_bytes)?;
+    let memory = ResponseMemory::reserve(&state.unread_responses().of(&who), size_bytes)?;
     let wasm = engine.module_wasm(&who, &name, version).await.map_err(problem)?;
     Ok(memory.with(([(header::CONTENT_TYPE, WASM)], wasm).into_response()))
 }

@@ -17,6 +17,7 @@ use crate::problems::invalid_field;
 use crate::problems::processors::problem;
 use crate::request::{NoParams, ProcessorPath};
 use crate::response::{Json, ProblemResponse, ResponseMemory, to_line};
+use crate::routes::throttle::ReadQuota;
 use crate::state::{AppState, Caller, OpenProcessors};
 
 /// Records that a dry run reads if the request has no `max_records`.
@@ -45,6 +46,7 @@ pub(super) async fn dry_run(
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
+    ReadQuota(throttle): ReadQuota,
     DocumentBody(document): DocumentBody,
 ) -> Result<Response, ProblemResponse> {
     let Document { spec, from, max_records, compare_with } = document;
@@ -61,12 +63,12 @@ pub(super) async fn dry_run(
     let others = report.differences.iter().flatten().filter_map(|(_, other)| other.as_ref());
     let size = report.rows.iter().chain(others).map(|row| size_of_val(row) + row.3.size_bytes()).sum();
     // The engine has begun the next dry run, so the report counts as a response while it waits for a thread.
-    let memory = ResponseMemory::reserve(state.unread_responses(), size)?;
+    let memory = ResponseMemory::reserve(&state.unread_responses().of(&who), size)?;
     let response = run_cpu_work(CpuWork::Parse, size, move || {
         let _memory = memory;
         Json(response(report)).into_response()
     });
-    Ok(response.await)
+    Ok(throttle.count_response(response.await))
 }
 
 /// Reads `compare_with` of a dry run of processor `name`.

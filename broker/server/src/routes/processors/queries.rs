@@ -1,5 +1,6 @@
 //! Queries of the state of a processor, and the explanation of one window.
 
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use levada_api::{ErrorCode, ExplainedModule, ExplainedRecord, Problem, StateEntry, StatePage, WindowExplanation};
 use levada_extension::GroupWindow;
@@ -10,6 +11,7 @@ use serde_json::value::RawValue;
 use crate::problems::processors::problem;
 use crate::request::{Page, PageParams, Params, ProcessorPath, next_cursor};
 use crate::response::{Json, ProblemResponse, raw_json};
+use crate::routes::throttle::ReadQuota;
 use crate::state::{Caller, OpenProcessors};
 
 /// Query the state of a processor
@@ -39,14 +41,16 @@ pub(super) async fn state(
     OpenProcessors(processors): OpenProcessors,
     Caller(who): Caller,
     ProcessorPath(name): ProcessorPath,
+    ReadQuota(throttle): ReadQuota,
     params: Params,
-) -> Result<Json<StatePage>, ProblemResponse> {
+) -> Result<Response, ProblemResponse> {
     let query = read_query(params)?;
     let has_pages = !query.largest_first;
     let (entries, has_more) = processors.processor_state(&who, &name, query).await.map_err(problem)?;
     let entries: Vec<_> = entries.into_iter().map(entry).collect();
     let next_cursor = entries.last().filter(|_| has_pages && has_more).map(Cursor::after);
-    Ok(Json(StatePage { entries, next_cursor, omissions: omissions(&processors, &who, &name).await }))
+    let page = StatePage { entries, next_cursor, omissions: omissions(&processors, &who, &name).await };
+    Ok(throttle.count_response(Json(page).into_response()))
 }
 
 /// Explain a window

@@ -147,7 +147,7 @@ impl Upload {
     /// # Errors
     /// If the body has lines, and none is stored.
     async fn until_stored(&mut self) -> Result<Bytes, Problem> {
-        let (mut results, mut held) = (Vec::new(), self.app.incoming().join());
+        let (mut results, mut held) = (Vec::new(), self.app.incoming().of(&self.target.who).join());
         while self.accepted == 0 && self.refused < LEADING_REFUSED_LINES_MAX {
             let sent = if self.refused == 0 {
                 timeout(FIRST_LINE_WAIT, self.collect_lines()).await.unwrap_or_default()

@@ -88,6 +88,8 @@ pub(super) async fn read_topic(
         let registration = state.readers().register(LiveReader {
             topics: vec![topic.clone()],
             kind: ReaderKind::EventStream,
+            who: who.clone(),
+            is_query: false,
             client: user_agent(&headers),
             since: engine.now(),
             filter: module.clone(),

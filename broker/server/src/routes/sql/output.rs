@@ -2,7 +2,7 @@
 
 use levada_access::{Quota, QuotaExceeded};
 use levada_api::{Problem, ReaderKind, SqlChunk};
-use levada_model::Timestamp;
+use levada_model::{Principal, Timestamp};
 use levada_queries::SqlLines;
 
 use crate::problems::sql::{FieldsIn, problem};
@@ -30,11 +30,25 @@ impl QueryOutput {
     }
 
     /// Lists the query among the readers of its topics.
-    pub(crate) fn register(&mut self, state: &AppState, kind: ReaderKind, client: String, since: Timestamp) {
+    pub(crate) fn register(
+        &mut self,
+        state: &AppState,
+        who: &Principal,
+        kind: ReaderKind,
+        client: String,
+        since: Timestamp,
+    ) {
         let topics = self.lines.topics().to_vec();
         if !topics.is_empty() {
-            self.registration =
-                Some(state.readers().register(LiveReader { topics, kind, client, since, filter: None }));
+            self.registration = Some(state.readers().register(LiveReader {
+                topics,
+                kind,
+                who: who.clone(),
+                is_query: true,
+                client,
+                since,
+                filter: None,
+            }));
         }
     }
 

@@ -13,7 +13,7 @@ use super::member::Member;
 use super::socket::Outgoing;
 use super::subscription::Subscription;
 use crate::metrics::GaugeGuard;
-use crate::routes::throttle::Throttle;
+use crate::routes::throttle::{Throttle, pause};
 use crate::state::AppState;
 
 /// Commands that may wait for one subscription.
@@ -89,6 +89,13 @@ pub(super) async fn serve(
     subscribe: Subscribe,
     mut channels: Channels,
 ) {
+    // It waits like any stream. Clients do not expect that a subscription of records must be repeated.
+    while let Err(exceeded) = channels.throttle.admit_request() {
+        if channels.commands.is_closed() {
+            return;
+        }
+        pause(exceeded).await;
+    }
     let Subscribe { id, of, isolation, form, filter, progress } = subscribe;
     let context = SubscriptionContext { engine, state, who, client, id, isolation, form, filter, progress };
     let last = match of {

@@ -8,6 +8,7 @@ use super::credit::CreditBalance;
 use super::frame_queue::error_frame;
 use super::socket::Outgoing;
 use crate::backend::Backend;
+use crate::problems::access::quota_exceeded;
 use crate::problems::invalid_field;
 use crate::problems::sql::{FieldsIn, problem};
 use crate::routes::sql::QueryOutput;
@@ -46,6 +47,10 @@ async fn run(
 ) -> Option<Vec<Outgoing>> {
     let Backend { engine, queries, .. } = state.opened_backend().await;
     let mut queue = LineQueue::new(channels.id.clone());
+    if let Err(exceeded) = channels.throttle.admit_request() {
+        state.metrics().quota_exceeded(exceeded.quota);
+        return Some(queue.fail(quota_exceeded(&exceeded)));
+    }
     // The start may wait for writers, and the session must not wait for it with its commands.
     let mut starting = std::pin::pin!(queries.query(who, request));
     let started = loop {
@@ -60,7 +65,7 @@ async fn run(
         Ok(lines) => QueryOutput::new(lines, channels.throttle.clone()),
         Err(error) => return Some(queue.fail(problem(error, FieldsIn::Json))),
     };
-    output.register(state, ReaderKind::Websocket, client, engine.now());
+    output.register(state, who, ReaderKind::Websocket, client, engine.now());
     loop {
         tokio::select! {
             biased;

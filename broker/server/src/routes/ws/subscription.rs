@@ -120,6 +120,8 @@ impl Subscription {
         let registration = context.state.readers().register(LiveReader {
             topics: topics.clone(),
             kind: ReaderKind::Websocket,
+            who: context.who.clone(),
+            is_query: false,
             client: context.client.to_string(),
             since: context.engine.now(),
             filter: filter.clone(),

@@ -22,6 +22,18 @@ const MANAGES: &[&str] = &["alter cluster"];
 const READS_IN: &[&str] = &["read topic in"];
 const MEMBER: &[&str] = &["read group g", "read topic in"];
 
+/// For each operation that can stream: a request whose response does not end, and its permissions.
+pub(super) const STREAMS: &[(&str, &[&str])] = &[
+    ("GET /v1/samples", SEES_CLUSTER),
+    ("GET /v1/topics/t/records?filter=module:m", &["read topic t", "read module m"]),
+    ("GET /v1/topics/t/partitions/0/records?offset=0&filter=module:m", &["read topic t", "read module m"]),
+    ("GET /v1/modules/m/logs", &["read module m"]),
+    ("GET /v1/processors/p/logs", &["read processor p"]),
+    ("GET /v1/sql?sql=SELECT+n+FROM+t+EMIT+CHANGES", &["read topic t"]),
+    (r#"POST /v1/sql {"sql": "SELECT n FROM t EMIT CHANGES"}"#, &["read topic t"]),
+    ("POST /v1/topics/t/records", &["write topic t"]),
+];
+
 #[rustfmt::skip]
 pub(super) const ROWS: &[Row] = &[
     // Any principal may ask for these.

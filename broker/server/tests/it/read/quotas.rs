@@ -124,3 +124,74 @@ async fn a_stream_of_a_log_pauses_until_its_quota_is_removed() {
     node.set_quota(&user, Quota::BytesOut, 0).await;
     assert_eq!(events.expect("message").await.0["message"], "called with 1");
 }
+
+#[tokio::test]
+async fn each_read_returns_the_bytes_of_one_second_so_that_other_readers_wait_no_longer() {
+    let node = Secured::with_topics(|_| {}).await;
+    let user = node.user("user").await;
+    let member = node.join(&user).await;
+    for _ in 0..10 {
+        node.store("t", 3000).await;
+    }
+    node.set_quota(&user, Quota::BytesOut, 10_000).await;
+    for path in ["/v1/topics/t/partitions/0/records?offset=0", "/v1/topics/t/records?from=earliest", &member] {
+        let read = node.get_as(&user.token, path).await.expect(200).json();
+        assert_eq!(read["records"].as_array().map(Vec::len), Some(3), "{path}");
+        node.clock.advance(2000);
+    }
+}
+
+#[tokio::test]
+async fn dry_runs_and_states_count_as_reads() {
+    let node = Secured::with_topics(|_| {}).await;
+    let user = node.user("user").await;
+    node.store("t", 3000).await;
+    node.set_quota(&user, Quota::BytesOut, 1000).await;
+    for (path, body) in [
+        ("/v1/modules/m/dry-run", json!({ "world": "transform", "topic": "t" })),
+        ("/v1/processors/p/dry-run", json!({ "sources": [{ "topic": "t" }], "sink": { "topic": "other" } })),
+    ] {
+        node.json_as(&user.token, Method::POST, path, &body).await.expect(200);
+        node.json_as(&user.token, Method::POST, path, &body).await.expect(429);
+        node.get_as(&user.token, "/v1/processors/p/state").await.expect(429);
+        node.clock.advance(60_000);
+    }
+}
+
+#[tokio::test]
+async fn a_filtered_read_that_uses_up_the_module_time_returns_the_position_that_it_has_reached() {
+    let node = Secured::with_topics(|_| {}).await;
+    let user = node.user("user").await;
+    let records: Vec<_> =
+        [["drop"; 5].as_slice(), &["last"]].concat().iter().map(|it| json!({ "value_text": it })).collect();
+    node.json(Method::POST, "/v1/topics/t/records", &json!({ "records": records })).await.expect(200);
+    node.set_quota(&user, Quota::ModuleMs, 1000).await;
+    for (path, position) in [("partitions/0/records?offset=", "next_offset"), ("records?from=", "cursor")] {
+        let mut from = "earliest".to_owned();
+        for reads in 1.. {
+            let path = format!("/v1/topics/t/{path}{from}&filter=module:m&max_records=2");
+            let read = node.get_as(&user.token, &path).await.expect(200).json();
+            node.clock.advance(10_000);
+            if read["records"] != json!([]) {
+                assert_eq!((reads, &read["records"][0]["offset"]), (3, &json!(5)));
+                break;
+            }
+            from = read[position].to_string().replace('"', "");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_connections_of_one_principal_leave_a_reserve() {
+    let node = Secured::with_topics(|options| options.server.max_connections = 8).await;
+    let [a, b] = [node.user("a").await, node.user("b").await];
+    let mut open = Vec::new();
+    for (user, status) in [[(&a, 200); 6].as_slice(), &[(&a, 429), (&b, 200)]].concat() {
+        let mut client = Raw::connect(node.node.address()).await;
+        client
+            .send(format!("GET /v1/whoami HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {}\r\n\r\n", user.token))
+            .await;
+        client.answer().await.expect("a response").expect(status);
+        open.push(client);
+    }
+}

@@ -68,6 +68,30 @@ async fn a_subscription_and_a_member_pause_and_continue_without_a_gap() {
 }
 
 #[tokio::test]
+async fn each_subscribe_is_a_request_and_the_list_of_readers_names_its_principal() {
+    let node = Secured::with_topics(|_| {}).await;
+    let user = node.user("user").await;
+    let mut client = open(&node, &user).await;
+    node.set_quota(&user, Quota::Requests, 1).await;
+    let query = |id: &str| json!({ "type": "subscribe", "id": id, "sql": "SELECT n FROM t EMIT CHANGES" });
+    client.send(query("first")).await;
+    client.expect("sql").await;
+    let reader = &node.get("/v1/readers").await.json()["readers"][0];
+    assert_eq!((&reader["principal"], &reader["query"]), (&json!("user"), &json!(true)));
+    client.send(json!({ "type": "unsubscribe", "id": "first" })).await;
+    client.until("unsubscribed").await;
+    client.send(query("second")).await;
+    assert_exceeds(&client.expect("error").await["problem"], Quota::Requests, 1..=1);
+
+    client.send(json!({ "type": "subscribe", "id": "records", "topics": ["t"] })).await;
+    client.answers().await;
+    node.get("/v1/readers").await;
+    client.answers().await;
+    node.clock.advance(1);
+    client.expect("subscribed").await;
+}
+
+#[tokio::test]
 async fn a_socket_counts_as_a_connection_until_it_is_closed() {
     let node = Secured::with_topics(|_| {}).await;
     let user = node.user("user").await;

@@ -1,0 +1,209 @@
+//! A number of places that principals share, such as those of running queries. Each principal leaves the [reserve](levada_model::share_of) to the
+//! others, and waiting principals take turns.
+//!
+//! Not here: shared memory (`levada_model::ByteBudget`).
+
+use std::collections::{HashMap, VecDeque};
+use std::hash::Hash;
+use std::sync::Arc;
+
+use levada_model::{Principal, ShareUse, ShareUsed, check_share};
+use parking_lot::Mutex;
+use thiserror::Error;
+use tokio::sync::oneshot;
+
+/// The places; clones are the same ones.
+#[derive(Clone)]
+pub struct Places(Arc<Shared>);
+
+/// Separate places for each key, such as for each module.
+pub(crate) struct PlacesByKey<K> {
+    what: &'static str,
+    limit: usize,
+    all: Mutex<HashMap<K, Places>>,
+}
+
+/// One place, until this is dropped.
+pub struct Place {
+    places: Places,
+    who: Principal,
+}
+
+/// Why a principal gets no place now.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum NoPlace {
+    /// None is free.
+    #[error("all {limit} {what} are in use")]
+    Full {
+        /// What the places are for.
+        what: &'static str,
+        /// Their number.
+        limit: usize,
+    },
+    /// The free ones are for other principals.
+    #[error(transparent)]
+    Reserved(#[from] ShareUsed),
+}
+
+struct Shared {
+    what: &'static str,
+    limit: usize,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    taken: usize,
+    taken_by: HashMap<Principal, usize>,
+    /// The principal whose turn is next comes first. None of them may have a free place.
+    waiting: VecDeque<(Principal, VecDeque<oneshot::Sender<Place>>)>,
+}
+
+impl Places {
+    /// `what` names them in errors, such as "queries of this node".
+    #[must_use]
+    pub fn new(limit: usize, what: &'static str) -> Self {
+        Self(Arc::new(Shared { what, limit, state: Mutex::default() }))
+    }
+
+    /// The number of places that are in use.
+    #[must_use]
+    pub fn taken(&self) -> usize {
+        self.0.state.lock().taken
+    }
+
+    /// A place without a wait.
+    ///
+    /// # Errors
+    /// See [`NoPlace`].
+    pub fn try_take(&self, who: &Principal) -> Result<Place, NoPlace> {
+        self.take_in(&mut self.0.state.lock(), who)
+    }
+
+    /// Waits for a place. The calls of one principal get theirs in order.
+    pub async fn take(&self, who: &Principal) -> Place {
+        match self.take_or_queue(who) {
+            Ok(place) => place,
+            Err(later) => later.await.expect("only the sender of a dropped call is dropped"),
+        }
+    }
+
+    fn take_or_queue(&self, who: &Principal) -> Result<Place, oneshot::Receiver<Place>> {
+        let mut state = self.0.state.lock();
+        self.take_in(&mut state, who).map_err(|_| {
+            let (sender, receiver) = oneshot::channel();
+            match state.waiting.iter_mut().find(|(waiting, _)| waiting == who) {
+                Some((_, calls)) => {
+                    if calls.len() == calls.capacity() {
+                        calls.retain(|call| !call.is_closed());
+                    }
+                    calls.push_back(sender);
+                }
+                None => state.waiting.push_back((who.clone(), [sender].into())),
+            }
+            receiver
+        })
+    }
+
+    fn take_in(&self, state: &mut State, who: &Principal) -> Result<Place, NoPlace> {
+        let Shared { what, limit, .. } = *self.0;
+        if state.taken >= limit {
+            return Err(NoPlace::Full { what, limit });
+        }
+        let own = state.taken_by.get(who).copied().unwrap_or(0);
+        check_share(who, what, limit, ShareUse { all: state.taken, own, new: 1 })?;
+        state.taken += 1;
+        state.taken_by.insert(who.clone(), own + 1);
+        Ok(Place { places: self.clone(), who: who.clone() })
+    }
+
+    /// The next waiting call that may have a place, with that place.
+    fn next_turn(&self, state: &mut State) -> Option<(oneshot::Sender<Place>, Place)> {
+        let mut index = 0;
+        while let Some((who, calls)) = state.waiting.get_mut(index) {
+            while calls.pop_front_if(|call| call.is_closed()).is_some() {}
+            if calls.is_empty() {
+                state.waiting.remove(index);
+                continue;
+            }
+            let who = who.clone();
+            if let Ok(place) = self.take_in(state, &who) {
+                let (who, mut calls) = state.waiting.remove(index).expect("it was just read");
+                let call = calls.pop_front().expect("it is not empty");
+                state.waiting.push_back((who, calls));
+                return Some((call, place));
+            }
+            index += 1;
+        }
+        None
+    }
+}
+
+impl Place {
+    /// Who has it.
+    #[must_use]
+    pub fn who(&self) -> &Principal {
+        &self.who
+    }
+}
+
+impl<K: Eq + Hash> PlacesByKey<K> {
+    pub(crate) fn new(limit: usize, what: &'static str) -> Self {
+        Self { what, limit, all: Mutex::default() }
+    }
+
+    pub(crate) fn of(&self, key: K) -> Places {
+        let mut all = self.all.lock();
+        if !all.contains_key(&key) {
+            all.retain(|_, places| Arc::strong_count(&places.0) > 1);
+        }
+        all.entry(key).or_insert_with(|| Places::new(self.limit, self.what)).clone()
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let mut state = self.places.0.state.lock();
+        state.taken -= 1;
+        let own = state.taken_by.get_mut(&self.who).expect("it has this place");
+        *own -= 1;
+        if *own == 0 {
+            state.taken_by.remove(&self.who);
+        }
+        let turns: Vec<_> = std::iter::from_fn(|| self.places.next_turn(&mut state)).collect();
+        drop(state);
+        for (call, place) in turns {
+            // If the call was just dropped, the place goes to the next one.
+            drop(call.send(place));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn a_principal_leaves_the_reserve_and_its_long_queue_delays_another_by_one_turn() {
+        let places = Places::new(4, "places");
+        let [a, b, c] = ["a", "b", "c"].map(Principal::named);
+        let mut of_a: Vec<_> = std::iter::from_fn(|| places.try_take(&a).ok()).collect();
+        let error = places.try_take(&a).err().expect("it has its share").to_string();
+        assert_eq!(error, "a has 3 of the 4 places, and the rest is in use or reserved for other principals");
+        let of_b = places.try_take(&b).expect("the reserve");
+        assert!(matches!(places.try_take(&Principal::operator()), Err(NoPlace::Full { .. })));
+
+        let mut calls = [&b, &b, &b, &c].map(|who| Box::pin(places.take(who)));
+        assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
+        let [dropped, second, mut third, of_c] = calls;
+        drop((dropped, of_b));
+        drop(second.now_or_never().expect("it is the first of b that still waits"));
+        let of_c = of_c.now_or_never().expect("b has had its turn");
+        assert!((&mut third).now_or_never().is_none());
+        of_a.clear();
+        drop((of_c, third.now_or_never().expect("places are free")));
+        assert_eq!(places.taken(), 0);
+    }
+}

@@ -1,0 +1,77 @@
+//! The work to compile a regular expression that ignores case. The compiler visits each character of a class, and cannot be
+//! interrupted: `(?i)[\s\S]` takes about 50 ms. So this estimates the work from the syntax, before it begins.
+
+use std::convert::Infallible;
+
+use regex_syntax::ast::{self, Ast, ClassPerlKind, ClassSetItem, Flag, Flags, Visitor};
+
+use crate::limits::PATTERN_LARGE_CLASSES_MAX;
+
+/// The characters of a class that may have all of them.
+const ALL_CHARS: usize = char::MAX as usize;
+/// About the characters of `\w`.
+const WORD_CHARS: usize = 150_000;
+
+#[derive(Default)]
+struct Classes {
+    ignores_case: bool,
+    chars: usize,
+}
+
+/// Checks that a pattern compiles in about a second.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn check_case_folding(pattern: &str) -> Result<(), String> {
+    if folded_chars(pattern) / ALL_CHARS > PATTERN_LARGE_CLASSES_MAX {
+        return Err(format!(
+            "the pattern ignores case, and has more than {PATTERN_LARGE_CLASSES_MAX} large classes: leave out (?i)"
+        ));
+    }
+    Ok(())
+}
+
+/// At most so many characters are visited. None are for an invalid pattern.
+#[must_use]
+pub fn folded_chars(pattern: &str) -> usize {
+    let Ok(tree) = ast::parse::Parser::new().parse(pattern) else { return 0 };
+    let Ok(chars) = ast::visit(&tree, Classes::default());
+    chars
+}
+
+impl Visitor for Classes {
+    type Output = usize;
+    type Err = Infallible;
+
+    fn visit_pre(&mut self, tree: &Ast) -> Result<(), Infallible> {
+        match tree {
+            Ast::Flags(set) => self.ignores_case |= ignores_case(&set.flags),
+            Ast::Group(group) => self.ignores_case |= group.flags().is_some_and(ignores_case),
+            Ast::ClassUnicode(_) => self.chars += ALL_CHARS,
+            _ => (),
+        }
+        Ok(())
+    }
+
+    fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), Infallible> {
+        self.chars += match item {
+            ClassSetItem::Range(range) => range.end.c as usize - range.start.c as usize,
+            ClassSetItem::Unicode(_) => ALL_CHARS,
+            ClassSetItem::Perl(class) if class.negated => ALL_CHARS,
+            ClassSetItem::Ascii(class) if class.negated => ALL_CHARS,
+            // The outer class visits all characters of an inner one again.
+            ClassSetItem::Bracketed(_) => ALL_CHARS,
+            ClassSetItem::Perl(class) if class.kind == ClassPerlKind::Word => WORD_CHARS,
+            _ => 0,
+        };
+        Ok(())
+    }
+
+    fn finish(self) -> Result<usize, Infallible> {
+        Ok(if self.ignores_case { self.chars } else { 0 })
+    }
+}
+
+fn ignores_case(flags: &Flags) -> bool {
+    flags.flag_state(Flag::CaseInsensitive) == Some(true)
+}
