@@ -383,7 +383,7 @@ static KEYS: [ConfigKey; 30] = [
     ConfigKey {
         name: "segment.ms",
         rule: "an integer from 1 to 2^53 - 1",
-        effect: "a new segment starts when the first append of the active one is older than this",
+        effect: "a new segment starts when the first append of the active one is older than this, or than retention.ms",
         default: || json!(WEEK_MS),
         check: |v| integer_in(v, 1, JSON_MAX),
     },

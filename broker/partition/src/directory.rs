@@ -308,9 +308,11 @@ impl LogDirectory {
     /// A log's options. A retiring partition rolls at every maintenance, so that retention can remove all of it.
     pub fn log_options(&self, config: &TopicConfig, retiring: bool) -> LogOptions {
         let local_ms = local_retention(config).and_then(|limits| limits.ms).unwrap_or(i64::MAX);
+        // Retention removes only sealed segments, and a quiet topic fills none.
+        let retention_ms = config.retention_ms.filter(|_| config.cleanup.delete).unwrap_or(i64::MAX);
         LogOptions {
             segment_bytes: config.segment_bytes.min(self.file_bytes_max),
-            segment_ms: if retiring { 1 } else { config.segment_ms.min(local_ms) },
+            segment_ms: if retiring { 1 } else { config.segment_ms.min(local_ms).min(retention_ms) },
             retention_bytes: config.retention_bytes,
             retention_ms: config.retention_ms,
             producer_expiration_ms: i64::try_from(self.producer_expiration.as_millis()).unwrap_or(i64::MAX),

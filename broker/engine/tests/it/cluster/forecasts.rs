@@ -190,7 +190,7 @@ fn a_processor_has_a_rate_and_one_node_reports_it_also_after_a_failover() {
             let info = node.processors.processor(&me(), &processor).await.expect("a processor");
             let Forecast { state, catch_up_ms, loss } = node.processors.processor_forecast(&info).await;
             assert_eq!((state, catch_up_ms), (ForecastState::Known, None));
-            assert!((loss.expect("a loss").in_ms / 1_000 + load.seconds()).abs_diff(660) <= 2);
+            assert!((loss.expect("a loss").in_ms / 1_000 + load.seconds()).abs_diff(120) <= 2);
             reports.extend(node.processors.processor_lags().await.into_iter().map(|(name, lag)| (name, lag.total())));
         }
         assert_eq!(reports, [(processor.clone(), load.written - done)]);

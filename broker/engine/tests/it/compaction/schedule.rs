@@ -54,7 +54,7 @@ async fn each_cleanup_policy_does_what_it_names() {
         engine.run_maintenance().await;
         assert_eq!(engine.stats().segments_removed > 0, deletes, "{policy}");
         engine.run_compaction();
-        assert!(count(&engine, "t").await > 0, "{policy}: the active segment stays");
+        assert_eq!(count(&engine, "t").await == 0, deletes, "{policy}: the active segment has expired too");
     }
 }
 
