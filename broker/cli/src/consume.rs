@@ -8,7 +8,8 @@ use std::process::ExitCode;
 use anyhow::ensure;
 use bytes::Bytes;
 use clap::Args;
-use levada_client::{Backoff, Client, FetchQuery, FollowEvent, Record};
+use levada_api::ErrorCode;
+use levada_client::{Backoff, Client, ClientError, FetchQuery, FollowEvent, Record};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
@@ -220,6 +221,7 @@ impl TopicReader<'_> {
     async fn read_partition(&self, partition: u32, end: u64, printer: &mut RecordPrinter) -> anyhow::Result<()> {
         let mut offset = self.from.to_owned();
         let (mut was_connected, mut backoff) = (false, Backoff::default());
+        let mut waiting = Waiting::default();
         while printer.left > 0 {
             let query = FetchQuery {
                 offset: Some(offset.clone()),
@@ -231,12 +233,13 @@ impl TopicReader<'_> {
                 Ok(fetched) => fetched,
                 // As `Client::follow` does for a whole topic.
                 Err(error) if self.follow && was_connected && error.is_retryable() => {
+                    waiting.note(&error);
                     tokio::time::sleep_until(Instant::now() + backoff.next_pause(error.retry_after())).await;
                     continue;
                 }
                 Err(error) => return Err(error.into()),
             };
-            (was_connected, backoff) = (true, Backoff::default());
+            (was_connected, backoff, waiting) = (true, Backoff::default(), Waiting::default());
             fetched.gaps.iter().for_each(|gap| note(format!("gap: {gap}")));
             let records = fetched.records.iter().filter(|record| record.offset < end);
             printer.print_all(records.map(|record| (self.topic, record)))?;
@@ -290,6 +293,20 @@ fn until(text: &str) -> Result<Until, String> {
 /// Prints how to read the records after --max.
 fn note_cursor(cursor: &str) {
     note(format!("to continue, use --from {cursor}"));
+}
+
+/// Says why a reader gets no records, once for each problem that the broker reports.
+#[derive(Default)]
+struct Waiting(Option<ErrorCode>);
+
+impl Waiting {
+    fn note(&mut self, error: &ClientError) {
+        if let Some(problem) = error.problem()
+            && self.0.replace(problem.code) != Some(problem.code)
+        {
+            note(format!("waiting: {error}"));
+        }
+    }
 }
 
 /// Prints records up to a maximum.

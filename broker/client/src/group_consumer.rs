@@ -59,6 +59,18 @@ impl GroupConsumer {
     /// If the first request fails, or the server reports an error that is not retryable (e.g. the topic does not exist, or another
     /// consumer uses the instance id).
     pub async fn next(&mut self, query: &GroupQuery) -> Result<GroupFetched, ClientError> {
+        self.next_retrying_if(query, &mut |_| true).await
+    }
+
+    /// As [`next`](Self::next), but `retries` gets each retryable error first. So the caller can show why it waits, or give up.
+    ///
+    /// # Errors
+    /// Also the error for which `retries` returns false.
+    pub async fn next_retrying_if(
+        &mut self,
+        query: &GroupQuery,
+        retries: &mut (dyn FnMut(&ClientError) -> bool + Send),
+    ) -> Result<GroupFetched, ClientError> {
         loop {
             match self.try_next(query).await {
                 Ok(fetched) => {
@@ -66,7 +78,7 @@ impl GroupConsumer {
                     return Ok(fetched);
                 }
                 Err(error) if is_unknown_member(&error) => self.member = None,
-                Err(error) if self.has_joined && error.is_retryable() => {
+                Err(error) if self.has_joined && error.is_retryable() && retries(&error) => {
                     let pause = self.backoff.next_pause(error.retry_after());
                     tokio::time::sleep_until(Instant::now() + pause).await;
                 }

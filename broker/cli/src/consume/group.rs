@@ -13,7 +13,7 @@ use serde::Serialize;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
-use super::{RecordPrinter, WAIT_MS};
+use super::{RecordPrinter, WAIT_MS, Waiting};
 use crate::failure::Usage;
 use crate::group::partitions_text;
 use crate::input::json_argument;
@@ -147,8 +147,17 @@ impl Member {
                 wait_ms: Some(if follow { WAIT_MS } else { END_WAIT_MS }),
                 ..GroupQuery::default()
             };
+            let mut waiting = Waiting::default();
+            let retries = &mut |error: &ClientError| {
+                // As without a group, a read up to the end does not wait for the store.
+                let waits = follow || error.problem().is_none_or(|problem| problem.code != ErrorCode::StoreUnavailable);
+                if waits {
+                    waiting.note(error);
+                }
+                waits
+            };
             let fetched = tokio::select! {
-                fetched = self.consumer.next(&query) => fetched?,
+                fetched = self.consumer.next_retrying_if(&query, retries) => fetched?,
                 () = shutdown.requested() => return Ok(()),
             };
             self.heartbeats.follow(self.consumer.member_id());
