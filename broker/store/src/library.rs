@@ -5,17 +5,20 @@ use std::iter;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 use levada_threads::{CpuWork, run_cpu_work};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
+use levada_tls::HandshakeError;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, Checksum};
 use object_store::client::HttpError;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{
-    ClientOptions, GetOptions, GetRange, ObjectStore, PutOptions, PutPayload, RetryConfig, StaticCredentialProvider,
+    Certificate, ClientOptions, GetOptions, GetRange, ObjectStore, PutOptions, PutPayload, RetryConfig,
+    StaticCredentialProvider,
 };
 
 use crate::backend::{Answer, Backend, Failure, Listed};
@@ -25,9 +28,7 @@ use crate::signing::Hashes;
 use crate::transfers::Transfers;
 use crate::url::Location;
 
-/// The time for one request, such as the PUT of a full object.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5 * 60);
-/// A read fails after this time without a byte.
+/// A read or a deletion fails after this time without a byte. On a slow link it may take any time. The caller limits a PUT.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The library retries so often, within this time. After that, the caller backs off.
 const RETRIES: usize = 2;
@@ -35,6 +36,8 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// No object of a broker is larger, so a larger one is not loaded.
 const GET_BYTES_MAX: u64 = 1 << 30;
 const CAUSE_CHARS_MAX: usize = 300;
+/// The variable that names a file with further certificate authorities, as for the tools of AWS.
+const CA_BUNDLE: &str = "AWS_CA_BUNDLE";
 
 /// The variables that select a web identity or the role of a container. Without them, the library uses the role of the instance.
 const PLATFORM_VARIABLES: [(&str, AmazonS3ConfigKey); 7] = [
@@ -63,6 +66,9 @@ const REMEDIES: [(&str, &str); 8] = [
 pub(crate) struct Library {
     /// Uploads have connections of their own, with other time-outs than reads.
     uploads: Arc<dyn ObjectStore>,
+    /// A bucket with Object Lock accepts only PUTs with a checksum. Other servers may reject one, and it costs time.
+    uploads_with_checksum: Arc<dyn ObjectStore>,
+    needs_checksum: AtomicBool,
     reads: Arc<dyn ObjectStore>,
     /// The prefix in the bucket, or the directory.
     prefix: PathBuf,
@@ -72,20 +78,41 @@ pub(crate) struct Library {
 impl Library {
     /// Calls nothing and creates nothing.
     pub(crate) fn open(options: &StoreOptions, environment: Environment<'_>) -> Result<Self, OptionsError> {
-        let transfers = Transfers::default();
-        match &options.url.0 {
+        let (clients, prefix): ([Arc<dyn ObjectStore>; 3], _) = match &options.url.0 {
             Location::Directory(directory) => {
                 let files = Arc::new(LocalFileSystem::new().with_fsync(true));
-                Ok(Self { uploads: files.clone(), reads: files, prefix: directory.clone(), transfers })
+                ([files.clone(), files.clone(), files], directory.clone())
             }
             Location::Bucket { name, prefix } => {
                 let (builder, http) = configure_s3(options, environment)?;
                 let builder = builder.with_bucket_name(name);
-                let uploads = build_s3(builder.clone().with_crypto_provider(Arc::new(Hashes)), http.clone())?;
-                let reads = build_s3(builder, http.with_read_timeout(SILENCE_TIMEOUT))?;
-                Ok(Self { uploads, reads, prefix: prefix.into(), transfers })
+                let uploads = builder.clone().with_crypto_provider(Arc::new(Hashes));
+                let clients = [
+                    build_s3(uploads.clone(), http.clone())?,
+                    build_s3(uploads.with_checksum_algorithm(Checksum::SHA256), http.clone())?,
+                    build_s3(builder, http.with_read_timeout(SILENCE_TIMEOUT))?,
+                ];
+                (clients, prefix.into())
             }
-        }
+        };
+        let [uploads, uploads_with_checksum, reads] = clients;
+        let (needs_checksum, transfers) = Default::default();
+        Ok(Self { uploads, uploads_with_checksum, needs_checksum, reads, prefix, transfers })
+    }
+
+    fn put_with(&self, uploads: Arc<dyn ObjectStore>, path: &str, payload: PutPayload) -> Answer<'_, ()> {
+        let path = self.locate(path);
+        self.transfers.run(Box::pin(async move {
+            let (path, bytes) = (path?, payload.content_length());
+            let mut put = async move { uploads.put_opts(&path, payload, PutOptions::default()).await }.boxed();
+            // The first poll hashes all bytes for the signature. On a thread of the transfers, that would stop other calls.
+            let (early, put) = run_cpu_work(CpuWork::Parse, bytes, move || ((&mut put).now_or_never(), put)).await;
+            match early {
+                Some(result) => result?,
+                None => put.await?,
+            };
+            Ok(())
+        }))
     }
 
     fn locate(&self, path: &str) -> Result<Path, Failure> {
@@ -98,18 +125,19 @@ impl Library {
 
 impl Backend for Library {
     fn put<'a>(&'a self, path: &'a str, pieces: Vec<Bytes>) -> Answer<'a, ()> {
-        let (uploads, path, payload) = (self.uploads.clone(), self.locate(path), PutPayload::from_iter(pieces));
-        self.transfers.run(Box::pin(async move {
-            let (path, bytes) = (path?, payload.content_length());
-            let mut put = async move { uploads.put_opts(&path, payload, PutOptions::default()).await }.boxed();
-            // The first poll hashes all bytes for the signature. On a thread of the transfers, that would stop other calls.
-            let (early, put) = run_cpu_work(CpuWork::Parse, bytes, move || ((&mut put).now_or_never(), put)).await;
-            match early {
-                Some(result) => result?,
-                None => put.await?,
-            };
-            Ok(())
-        }))
+        Box::pin(async move {
+            let payload = PutPayload::from_iter(pieces);
+            if !self.needs_checksum.load(Ordering::Relaxed) {
+                match self.put_with(self.uploads.clone(), path, payload.clone()).await {
+                    // AWS and MinIO have different codes for this, and both name the header.
+                    Err(failure) if failure.cause.to_ascii_lowercase().contains("content-md5") => {
+                        self.needs_checksum.store(true, Ordering::Relaxed);
+                    }
+                    result => return result,
+                }
+            }
+            self.put_with(self.uploads_with_checksum.clone(), path, payload).await
+        })
     }
 
     fn get<'a>(&'a self, path: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes> {
@@ -152,10 +180,10 @@ impl Backend for Library {
     }
 
     fn delete(&self, paths: Vec<String>) -> Answer<'_, ()> {
-        let uploads = self.uploads.clone();
+        let client = self.reads.clone();
         let paths: Result<Vec<_>, _> = paths.iter().map(|path| self.locate(path)).collect();
         self.transfers.run(Box::pin(async move {
-            let mut results = uploads.delete_stream(stream::iter(paths?).map(Ok).boxed());
+            let mut results = client.delete_stream(stream::iter(paths?).map(Ok).boxed());
             while let Some(result) = results.next().await {
                 match result.map_err(Failure::from) {
                     Err(failure) if !failure.is_not_found => return Err(failure),
@@ -179,6 +207,8 @@ impl From<object_store::Error> for Failure {
         cause = cause.chars().take(CAUSE_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect();
         if let Some((_, remedy)) = REMEDIES.iter().find(|(known, _)| Some(*known) == code) {
             cause = format!("{cause}; {remedy}");
+        } else if let Some(handshake) = HandshakeError::find(&error) {
+            cause = format!("{handshake}; {}", handshake.remedy(CA_BUNDLE, "--store-endpoint"));
         } else if causes(&error).any(|cause| cause.is::<HttpError>()) {
             cause = format!("{cause}; check the network, and --store-endpoint, --store-region and --store-credentials");
         }
@@ -191,13 +221,14 @@ fn configure_s3(
     options: &StoreOptions,
     environment: Environment<'_>,
 ) -> Result<(AmazonS3Builder, ClientOptions), OptionsError> {
-    let endpoint = options.checked_endpoint()?;
+    let endpoint = options.find_endpoint(environment)?;
     let is_plain = endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("http:"));
     let keys = options.find_keys(environment)?;
     let http = ClientOptions::new()
-        .with_timeout(REQUEST_TIMEOUT)
+        .with_timeout_disabled()
         .with_allow_http(is_plain)
         .with_no_system_certificates(is_plain && keys.is_some());
+    let http = read_authorities(environment)?.into_iter().fold(http, ClientOptions::with_root_certificate);
     let mut builder = AmazonS3Builder::new()
         .with_region(options.find_region(environment)?)
         .with_retry(RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() })
@@ -217,6 +248,17 @@ fn configure_s3(
         }
     }
     Ok((builder, http))
+}
+
+/// The certificates that count beside those of the system.
+fn read_authorities(environment: Environment<'_>) -> Result<Vec<Certificate>, OptionsError> {
+    let Some(path) = variable(environment, CA_BUNDLE) else { return Ok(Vec::new()) };
+    let pem = std::fs::read(&path)
+        .map_err(|error| OptionsError::invalid(CA_BUNDLE, &path, &format!("the file cannot be read: {error}")))?;
+    match Certificate::from_pem_bundle(&pem) {
+        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
+        _ => Err(OptionsError::invalid(CA_BUNDLE, &path, "expected a PEM file with BEGIN CERTIFICATE")),
+    }
 }
 
 fn build_s3(builder: AmazonS3Builder, http: ClientOptions) -> Result<Arc<dyn ObjectStore>, OptionsError> {
@@ -239,4 +281,54 @@ fn innermost<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) 
 fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
     rest.split('<').next()
+}
+
+#[cfg(test)]
+mod tests {
+    use levada_tls::testing::TestAuthority;
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::Credentials;
+
+    /// Answers each request with 404.
+    async fn serve(listener: TcpListener, acceptor: levada_tls::Acceptor) {
+        while let Ok((stream, _)) = listener.accept().await {
+            let Ok(stream) = acceptor.accept(stream).await else { continue };
+            let mut lines = BufReader::new(stream).lines();
+            while lines.next_line().await.is_ok_and(|line| line.is_some_and(|line| !line.is_empty())) {}
+            _ = lines.get_mut().write_all(b"HTTP/1.1 404 No\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").await;
+            _ = lines.get_mut().shutdown().await;
+        }
+    }
+
+    fn open(options: &StoreOptions, bundle: Option<PathBuf>) -> Result<Library, OptionsError> {
+        Library::open(options, &|name| Some(bundle.as_ref()?.display().to_string()).filter(|_| name == CA_BUNDLE))
+    }
+
+    #[tokio::test]
+    async fn a_private_authority_counts_if_the_variable_names_it_and_the_error_says_so() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let authority = TestAuthority::open(folder.path());
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let options = StoreOptions {
+            endpoint: Some(format!("https://{}", listener.local_addr().expect("it is bound"))),
+            credentials: Credentials::Keys(AccessKeys { id: "test".into(), secret: "test".into(), token: None }),
+            ..StoreOptions::new("s3://logs".parse().expect("a URL"))
+        };
+        tokio::spawn(serve(listener, authority.acceptor()));
+
+        let failure = open(&options, None).expect("valid").get("one", None).await.expect_err("it is not trusted");
+        assert!(failure.cause.ends_with("name the certificate of its authority with AWS_CA_BUNDLE"), "{failure:?}");
+        let trusting = open(&options, Some(authority.file())).expect("valid");
+        let failure = trusting.get("one", None).await.expect_err("the server has nothing");
+        assert!(failure.is_not_found, "{failure:?}");
+
+        std::fs::write(folder.path().join("text"), "no certificate").expect("the folder takes it");
+        for (file, rule) in [("text", "expected a PEM file"), ("absent", "the file cannot be read")] {
+            let error = open(&options, Some(folder.path().join(file))).err().expect(rule).to_string();
+            assert!(error.contains(CA_BUNDLE) && error.contains(rule), "{error}");
+        }
+    }
 }

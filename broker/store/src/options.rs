@@ -14,13 +14,18 @@ const CACHE_BYTES_MIN: usize = 4 << 20;
 const ENDPOINT_FLAG: &str = "--store-endpoint";
 const REGION_FLAG: &str = "--store-region";
 const CREDENTIALS_FLAG: &str = "--store-credentials";
+/// The variables that select a source of [`Credentials::Platform`] only together.
+const PLATFORM_PAIRS: [[&str; 2]; 2] = [
+    ["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
+    ["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
+];
 
 /// How to reach a store.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
     /// The directory or bucket.
     pub url: StoreUrl,
-    /// The address of an S3 server; none is AWS.
+    /// The address of an S3 server. None is `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`, and without these AWS.
     pub endpoint: Option<String>,
     /// None is `AWS_REGION` or `AWS_DEFAULT_REGION`. Without these, a server at an endpoint gets `us-east-1`.
     pub region: Option<String>,
@@ -88,12 +93,20 @@ impl StoreOptions {
             )));
         }
         self.region.as_deref().map(|region| parse_region(REGION_FLAG, region)).transpose()?;
-        self.checked_endpoint().map(drop)
+        self.find_endpoint(&|_| None).map(drop)
     }
 
     /// The endpoint, with its scheme in lower case and without a final slash.
-    pub(crate) fn checked_endpoint(&self) -> Result<Option<String>, OptionsError> {
-        self.endpoint.as_deref().map(parse_endpoint).transpose()
+    pub(crate) fn find_endpoint(&self, environment: Environment<'_>) -> Result<Option<String>, OptionsError> {
+        if let Some(endpoint) = &self.endpoint {
+            return parse_endpoint(ENDPOINT_FLAG, endpoint).map(Some);
+        }
+        for name in ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"] {
+            if let Some(endpoint) = variable(environment, name) {
+                return parse_endpoint(name, &endpoint).map(Some);
+            }
+        }
+        Ok(None)
     }
 
     pub(crate) fn find_region(&self, environment: Environment<'_>) -> Result<String, OptionsError> {
@@ -105,7 +118,7 @@ impl StoreOptions {
                 return parse_region(name, &region);
             }
         }
-        match self.endpoint {
+        match self.find_endpoint(environment)? {
             Some(_) => Ok("us-east-1".to_owned()),
             None => Err(OptionsError(format!(
                 "the region of {} is unknown: set {REGION_FLAG} or AWS_REGION, or {ENDPOINT_FLAG} if the server is not AWS",
@@ -118,7 +131,7 @@ impl StoreOptions {
     pub(crate) fn find_keys(&self, environment: Environment<'_>) -> Result<Option<AccessKeys>, OptionsError> {
         const NAMES: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
         let values = match &self.credentials {
-            Credentials::Platform => return Ok(None),
+            Credentials::Platform => return check_platform(environment).map(|()| None),
             Credentials::Keys(keys) => [Some(keys.id.clone()), Some(keys.secret.clone()), keys.token.clone()],
             Credentials::Env => NAMES.map(|name| variable(environment, name)),
         };
@@ -179,6 +192,21 @@ pub(crate) fn variable(environment: Environment<'_>, name: &str) -> Option<Strin
     environment(name).map(|value| trim(&value).to_owned()).filter(|value| !value.is_empty())
 }
 
+/// With half of a pair, the library would take the role of the instance without a word.
+fn check_platform(environment: Environment<'_>) -> Result<(), OptionsError> {
+    for [first, second] in PLATFORM_PAIRS {
+        let (set, unset) = match [first, second].map(|name| variable(environment, name).is_some()) {
+            [true, false] => (first, second),
+            [false, true] => (second, first),
+            _ => continue,
+        };
+        return Err(OptionsError(format!(
+            "{set} is set, but {unset} is not: with {CREDENTIALS_FLAG} platform set both, or neither for the role of this machine"
+        )));
+    }
+    Ok(())
+}
+
 fn parse_region(source: &str, text: &str) -> Result<String, OptionsError> {
     let text = clean(source, text)?;
     if (1..=63).contains(&text.len()) && text.bytes().all(is_in_label) {
@@ -188,8 +216,8 @@ fn parse_region(source: &str, text: &str) -> Result<String, OptionsError> {
 }
 
 /// The library parses an endpoint only at the first call, and panics if that fails. So the rules here are strict.
-fn parse_endpoint(text: &str) -> Result<String, OptionsError> {
-    let text = clean(ENDPOINT_FLAG, text)?;
+fn parse_endpoint(source: &str, text: &str) -> Result<String, OptionsError> {
+    let text = clean(source, text)?;
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
     let (scheme, rest) = (scheme.to_ascii_lowercase(), rest.trim_end_matches('/'));
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
@@ -204,7 +232,7 @@ fn parse_endpoint(text: &str) -> Result<String, OptionsError> {
     } else {
         return Ok(format!("{scheme}://{rest}"));
     };
-    Err(OptionsError::invalid(ENDPOINT_FLAG, text, rule))
+    Err(OptionsError::invalid(source, text, rule))
 }
 
 fn is_authority(authority: &str) -> bool {
@@ -261,6 +289,33 @@ mod tests {
         for (pairs, expected) in cases {
             let message = bucket().find_keys(&environment(pairs)).expect_err(expected).to_string();
             assert!(message.starts_with(expected) && !message.contains("hunter2"), "{message}");
+        }
+    }
+
+    #[test]
+    fn the_endpoint_is_the_flag_then_the_variable_for_s3_and_then_the_general_one() {
+        const GENERAL: (&str, &str) = ("AWS_ENDPOINT_URL", "HTTP://127.0.0.1:1/");
+        let both = environment(&[GENERAL, ("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:2")]);
+        let with_flag = StoreOptions { endpoint: Some("http://127.0.0.1:3".into()), ..bucket() };
+        assert_eq!(with_flag.find_endpoint(&both), Ok(Some("http://127.0.0.1:3".into())));
+        assert_eq!(bucket().find_endpoint(&both), Ok(Some("http://127.0.0.1:2".into())));
+        assert_eq!(bucket().find_endpoint(&environment(&[GENERAL])), Ok(Some("http://127.0.0.1:1".into())));
+        assert_eq!(bucket().find_region(&environment(&[GENERAL])).as_deref(), Ok("us-east-1"));
+        assert_eq!(bucket().find_endpoint(&environment(&[("AWS_ENDPOINT_URL", " ")])), Ok(None));
+        let error = bucket().find_endpoint(&environment(&[("AWS_ENDPOINT_URL", "minio")])).expect_err("no scheme");
+        assert!(error.to_string().starts_with(r#"invalid value "minio" for AWS_ENDPOINT_URL"#), "{error}");
+    }
+
+    #[test]
+    fn the_platform_needs_both_variables_of_a_pair_or_neither() {
+        let options = StoreOptions { credentials: Credentials::Platform, ..bucket() };
+        assert_eq!(options.find_keys(&environment(&[])), Ok(None));
+        for pair @ [first, second] in PLATFORM_PAIRS {
+            assert_eq!(options.find_keys(&|name| pair.contains(&name).then(|| "x".into())), Ok(None));
+            for (set, unset) in [(first, second), (second, first)] {
+                let error = options.find_keys(&|name| (name == set).then(|| "x".into())).expect_err(set);
+                assert!(error.to_string().starts_with(&format!("{set} is set, but {unset} is not")), "{error}");
+            }
         }
     }
 

@@ -4,6 +4,8 @@ use std::fmt;
 use std::path::{Component, Path, PathBuf};
 use std::str::FromStr;
 
+use levada_model::is_blank;
+
 use crate::error::OptionsError;
 
 const FLAG: &str = "--store-url";
@@ -88,7 +90,7 @@ impl fmt::Display for StoreUrl {
 
 /// Removes the white space and byte order marks that an editor or a copy leaves around a value.
 pub(crate) fn trim(text: &str) -> &str {
-    text.trim_matches(|c: char| c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}'))
+    text.trim_matches(is_blank)
 }
 
 /// Trims the value of a flag, and rejects quotes around it and invisible characters in it.
@@ -98,7 +100,7 @@ pub(crate) fn clean<'a>(flag: &str, text: &'a str) -> Result<&'a str, OptionsErr
     if text.starts_with(QUOTES) || text.ends_with(QUOTES) {
         return Err(OptionsError::invalid(flag, text, "the value includes quotation marks; remove them"));
     }
-    match text.chars().find(|c| c.is_control() || matches!(c, '\u{a0}' | '\u{feff}' | '\u{200b}')) {
+    match text.chars().find(|c| c.is_control() || (is_blank(*c) && *c != ' ')) {
         Some(c) => {
             let rule = format!("the value includes the invisible character U+{:04X}; remove it", u32::from(c));
             Err(OptionsError::invalid(flag, text, &rule))

@@ -53,6 +53,20 @@ async fn without_an_answer_the_error_names_the_flags_that_select_the_server() {
     assert!(cause.contains("; check the network, and --store-endpoint"), "{cause}");
 }
 
+#[tokio::test]
+async fn a_bucket_with_object_lock_gets_a_checksum_with_each_put() {
+    let message =
+        "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object Lock parameters";
+    let (endpoint, server) =
+        answer(3, 400, format!("<Error><Code>InvalidRequest</Code><Message>{message}</Message></Error>"));
+    let store = StoreRoot::open(&options_for(&endpoint, "s3://logs")).expect("valid options").store(STORE);
+    for _ in 0..2 {
+        store.put("one", bytes::Bytes::new()).await.expect_err("the server rejects all");
+    }
+    let heads = server.join().expect("it ends");
+    assert_eq!(Vec::from_iter(heads.iter().map(|head| head.contains("x-amz-checksum-sha256: "))), [false, true, true]);
+}
+
 /// Starts a server that gives so many requests the same answer, and then returns their heads.
 fn answer(requests: usize, status: u16, body: String) -> (String, JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
