@@ -94,7 +94,8 @@ pub use sql::{
     SqlChunk, SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlRequest, SqlResult,
 };
 pub use store::{
-    Backup, BackupList, BehindPartition, IcebergTable, Store, StoreState, StoreTotals, StoredBackup, Tier,
+    Backup, BackupList, BadObject, BehindPartition, FailedUpload, IcebergTable, ObjectKind, Store, StoreCheck,
+    StoreState, StoreTotals, StoredBackup, Tier,
 };
 pub use time::read_time;
 pub use topics::{

@@ -1,4 +1,4 @@
-//! The object store: its state, its backups, and what a topic has in it.
+//! The object store: its state, its checks, its backups, and what a topic has in it.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -21,6 +21,26 @@ pub struct Store {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub last_backup: Option<StoredBackup>,
+    /// Missing or damaged objects that the cluster or its newest backup needs; at most 200. `POST /v1/store/verify` lists all.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub bad_objects: Vec<BadObject>,
+    /// Partitions whose last upload has failed.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub failed_uploads: Vec<FailedUpload>,
+    /// When the whole store was last compared with the manifests, in milliseconds since 1970; absent if it was not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub checked_at: Option<i64>,
+    /// When a sweep last succeeded, in milliseconds since 1970; absent if none has. A sweep deletes what no backup needs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub swept_at: Option<i64>,
+    /// Why the last sweep failed; absent if it did not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub sweep_error: Option<String>,
     /// Topics without `remote.storage.enable`. A backup has their settings, but none of their records.
     pub topics_without_tier: Vec<String>,
     /// Sums for the cluster.
@@ -35,10 +55,87 @@ pub enum StoreState {
     Unused,
     /// It works.
     Ok,
+    /// It answers, but uploads or the sweep fail: see `failed_uploads` and `sweep_error`.
+    Failing,
+    /// It answers, but objects are missing or damaged: see `bad_objects`.
+    Damaged,
     /// Calls of the responding node fail. Uploads, cold reads, backups and tables wait.
     Unavailable,
     /// A restored cluster or a copy of a data directory uses it. This cluster writes nothing to it.
     TakenOver,
+}
+
+/// An object of the store that is missing or damaged.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BadObject {
+    /// Its name after the URL of the store.
+    pub path: String,
+    /// What it has.
+    pub kind: ObjectKind,
+    /// The topic of records, a manifest or a table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub topic: Option<String>,
+    /// The partition of records or a manifest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub partition: Option<u32>,
+    /// The first offset that cannot be read from the store without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub start_offset: Option<u64>,
+    /// The offset after the last of these.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub end_offset: Option<u64>,
+    /// What is wrong with it.
+    pub cause: String,
+    /// Why this request could not repair it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub repair_error: Option<String>,
+}
+
+/// What an object of the store has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ObjectKind {
+    /// Records of a partition.
+    Records,
+    /// The list of a partition's objects, or a part of it.
+    Manifest,
+    /// Rows or metadata of a table.
+    Table,
+    /// A module.
+    Module,
+    /// The metadata and offsets of a backup.
+    Backup,
+}
+
+/// A partition whose leader cannot upload. Its disk grows meanwhile.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FailedUpload {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: u32,
+    /// Its leader.
+    pub node: u32,
+    /// Why the last upload failed.
+    pub error: String,
+}
+
+/// The result of a check of the store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StoreCheck {
+    /// Number of checked objects.
+    pub objects: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// The objects that are missing or damaged. The store is whole if there is none.
+    pub bad_objects: Vec<BadObject>,
+    /// The objects that were bad, and that this request has written again or replaced.
+    pub repaired: Vec<BadObject>,
 }
 
 /// What is on the disks and what is in the store. Each partition counts once, as its leader has it.
@@ -65,6 +162,10 @@ pub struct Backup {
     pub time: i64,
     /// The exceptions: partitions whose upload did not finish in time.
     pub behind: Vec<BehindPartition>,
+    /// Missing or damaged objects that it needs. With one of these, it can be restored only in part.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub bad_objects: Vec<BadObject>,
 }
 
 /// A partition whose newest records a backup lacks.
@@ -117,7 +218,7 @@ pub struct IcebergTable {
     pub rows: u64,
     /// Rows with a `record_error`: their value is not JSON, or does not fit the schema.
     pub bad_rows: u64,
-    /// Offsets that were truncated before the table had them.
+    /// Offsets that the table lacks: they were removed or damaged before it had them, or a restore gave up their file.
     pub skipped: u64,
     /// Offsets that are not in the table yet.
     pub lag: u64,

@@ -9,14 +9,19 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use levada_engine::{EngineHandle, UploadMark};
 use levada_membership::MetadataError;
-use levada_metadata::{Command, Image, StoreChange};
+use levada_metadata::{BadObject, Command, Image, StoreChange, StoreHealth};
 use levada_model::{BackupId, Offset, PartitionIndex, Principal, Timestamp, TopicId, TopicName};
 use levada_store::{Store, names};
+use levada_threads::boxed;
 
+use crate::check::Depth;
 use crate::error::ArchiveError;
 use crate::format::{Backup, Mark, Positions};
+use crate::health::Health;
 use crate::owner::{check_owner, new_id};
 
+/// How long a backup on request waits for uploads.
+pub(crate) const BACKUP_WAIT_DEFAULT: Duration = Duration::from_secs(30);
 /// How often a backup takes a new number, because that of another request came between.
 const ATTEMPTS: usize = 10;
 
@@ -29,14 +34,35 @@ pub struct BackupMade {
     pub time: Timestamp,
     /// The tiered partitions whose leaders did not upload all these records in time.
     pub behind: Vec<(TopicName, PartitionIndex)>,
+    /// The missing or damaged objects that it needs.
+    pub bad: Vec<BadObject>,
 }
 
-/// Makes a backup. It waits for uploads for `wait` at most.
-pub(crate) async fn back_up(
-    engine: &EngineHandle,
+/// Makes a backup, and checks that it is whole.
+pub(crate) async fn back_up_and_check(
+    health: &Health,
     who: &Principal,
     wait: Duration,
 ) -> Result<BackupMade, ArchiveError> {
+    let (made, store) = back_up(health, who, wait).await?;
+    let bad = match health.check_all(&store, Depth::Sizes).await {
+        Ok(findings) => findings.bad_objects(),
+        Err(error) => {
+            tracing::warn!(id = %made.id, %error, "a backup is stored, but the check of its objects failed");
+            health.known().bad
+        }
+    };
+    Ok(BackupMade { bad, ..made })
+}
+
+/// Makes a backup without a check. It waits for uploads for `wait` at most.
+#[boxed]
+pub(crate) async fn back_up(
+    health: &Health,
+    who: &Principal,
+    wait: Duration,
+) -> Result<(BackupMade, Store), ArchiveError> {
+    let engine = &health.engine;
     let store = open_store(engine).await?;
     check_owner(engine, &store).await?;
     let groups = engine.saved_groups().await?;
@@ -45,7 +71,7 @@ pub(crate) async fn back_up(
     let marks = read_marks(engine).await;
     let unreached = engine.upload_to(marks.iter().filter_map(upload_mark).collect(), wait).await;
     let (id, image) = add_backup(engine, who, &store).await?;
-    put_modules(engine, &store, &image).await?;
+    put_modules(engine, &store, &image, &health.known()).await?;
 
     let mut positions = Positions { marks, behind: Vec::new(), groups };
     let mut behind = Vec::new();
@@ -63,7 +89,7 @@ pub(crate) async fn back_up(
     let finished = StoreChange::FinishBackup { store: store.id(), backup };
     engine.propose(&Principal::broker(), Command::ChangeStore(finished)).await?;
     tracing::info!(%id, size_bytes = backup.size_bytes, partitions_behind = behind.len(), "a backup was made");
-    Ok(BackupMade { id, time, behind })
+    Ok((BackupMade { id, time, behind, bad: Vec::new() }, store))
 }
 
 /// The store in an image, if the cluster has begun to use one.
@@ -144,8 +170,13 @@ async fn add_backup(
     Err(ArchiveError::Conflict("too many other backups are made at the same time; try again".to_owned()))
 }
 
-/// Stores the modules of an image that the store does not have.
-async fn put_modules(engine: &EngineHandle, store: &Store, image: &Image) -> Result<(), ArchiveError> {
+/// Stores the modules of an image that the store does not have, or has damaged.
+async fn put_modules(
+    engine: &EngineHandle,
+    store: &Store,
+    image: &Image,
+    known: &StoreHealth,
+) -> Result<(), ArchiveError> {
     if image.modules.is_empty() {
         return Ok(());
     }
@@ -153,7 +184,8 @@ async fn put_modules(engine: &EngineHandle, store: &Store, image: &Image) -> Res
     for (name, module) in &image.modules {
         for version in &module.versions {
             let key = names::module(version.digest);
-            if listed.binary_search_by(|it| it.key.cmp(&key)).is_ok_and(|at| listed[at].bytes == version.size_bytes) {
+            let found = listed.binary_search_by(|it| it.key.cmp(&key));
+            if found.is_ok_and(|at| listed[at].bytes == version.size_bytes) && !known.is_bad(&key) {
                 continue;
             }
             let wasm = engine.module_bytes(version).await.map_err(|error| {

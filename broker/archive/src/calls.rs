@@ -2,20 +2,22 @@
 
 use std::time::Duration;
 
-use levada_metadata::{Command, FinishedBackup, Image, StoreChange};
+use futures_util::future::join3;
+use levada_engine::FailedUpload;
+use levada_metadata::{Command, FinishedBackup, Image, StoreChange, StoreHealth};
 use levada_model::{Operation, Principal, Resource, StoreId, TopicName};
 use levada_store::{Store, StoreRoot, StoreStats};
 use levada_threads::{boxed, random_id};
 use tokio::time::timeout;
 
-use crate::backup::{BackupMade, back_up, store_of, uses_store};
+use crate::backup::{BACKUP_WAIT_DEFAULT, BackupMade, back_up_and_check, store_of, uses_store};
 use crate::error::ArchiveError;
+use crate::repair::{Verified, VerifyOptions, verify};
 use crate::service::ArchiveService;
 use crate::{format, owner, schedule};
 
 /// The longest wait for uploads that a client may ask for.
 pub const BACKUP_WAIT_MAX: Duration = Duration::from_mins(10);
-const BACKUP_WAIT_DEFAULT: Duration = Duration::from_secs(30);
 /// How long a description waits for the quorum, and then for the store. It must also answer while they are down.
 const DESCRIBE_WAIT: Duration = Duration::from_secs(3);
 
@@ -26,23 +28,31 @@ pub struct StoreDescription {
     pub url: String,
     /// None until the cluster first uses it.
     pub id: Option<StoreId>,
-    /// Whether the cluster can write to it.
+    /// Whether it works.
     pub state: StoreState,
-    /// Why it cannot.
+    /// Why it does not, and what to do.
     pub error: Option<String>,
+    /// What checks and sweeps have found.
+    pub health: StoreHealth,
+    /// The partitions whose last upload has failed.
+    pub failed_uploads: Vec<FailedUpload>,
     /// The newest backup.
     pub last_backup: Option<FinishedBackup>,
     /// The topics of users whose records no backup has.
     pub topics_without_tier: Vec<TopicName>,
 }
 
-/// Whether a cluster can write to its store.
+/// Whether the store of a cluster works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreState {
-    /// It has not written to it yet.
+    /// The cluster has not written to it yet.
     Unused,
-    /// It can.
+    /// It works.
     Ok,
+    /// It answers, but uploads or the sweep fail.
+    Failing,
+    /// It answers, but objects are missing or damaged.
+    Damaged,
     /// The store does not answer this node, or has rejected its last call.
     Unavailable,
     /// Another cluster uses the store.
@@ -61,19 +71,32 @@ impl ArchiveService {
         _ = timeout(DESCRIBE_WAIT, self.engine.catch_up()).await;
         let (image, root) = (self.engine.image(), self.engine.store().map(|store| &store.root));
         let (own, id) = (image.store.as_deref(), image.store.as_ref().map(|own| own.id));
-        let error = match root.filter(|_| uses_store(&self.engine, &image)) {
-            None => None,
-            Some(_) if own.is_some_and(|own| own.is_taken_over) => Some(ArchiveError::TakenOver.to_string()),
-            Some(root) => probe(root, id).await,
+        let error = async {
+            match root.filter(|_| uses_store(&self.engine, &image)) {
+                None => None,
+                Some(_) if own.is_some_and(|own| own.is_taken_over) => Some(ArchiveError::TakenOver.to_string()),
+                Some(root) => probe(root, id).await,
+            }
         };
+        // A read may just have found a bad object.
+        let sighted = async {
+            if let Some(store) = store_of(&self.engine, &image) {
+                _ = timeout(DESCRIBE_WAIT, self.health.follow_sightings(&store)).await;
+            }
+        };
+        let (error, failed_uploads, ()) = join3(error, self.engine.failed_uploads(), sighted).await;
+        let health = self.health.known();
+        let state = state_of(&image, error.is_some(), &health, &failed_uploads);
         let untiered = image.topics.iter().filter(|(name, topic)| {
             !name.is_internal() && !image.stored.get(&topic.id).is_some_and(|stored| stored.has_tier)
         });
         Ok(StoreDescription {
             url: root.map(|root| root.url().to_owned()).unwrap_or_default(),
             id,
-            state: state_of(&image, error.is_some()),
-            error,
+            state,
+            error: error.or_else(|| explain(&health, &failed_uploads)),
+            health,
+            failed_uploads,
             last_backup: own.and_then(|own| own.last_backup),
             topics_without_tier: untiered.map(|(name, _)| name.clone()).collect(),
         })
@@ -86,7 +109,26 @@ impl ArchiveService {
     #[boxed]
     pub async fn back_up(&self, who: &Principal, wait: Option<Duration>) -> Result<BackupMade, ArchiveError> {
         self.authorize(who)?;
-        back_up(&self.engine, who, wait.unwrap_or(BACKUP_WAIT_DEFAULT).min(BACKUP_WAIT_MAX)).await
+        back_up_and_check(&self.health, who, wait.unwrap_or(BACKUP_WAIT_DEFAULT).min(BACKUP_WAIT_MAX)).await
+    }
+
+    /// Checks the objects that the cluster and its newest backup need. It ends when `who` loses the permission.
+    ///
+    /// # Errors
+    /// See [`ArchiveError`]. A bad object is no error.
+    #[boxed]
+    pub async fn verify_store(&self, who: &Principal, options: VerifyOptions) -> Result<Verified, ArchiveError> {
+        let store = self.used_store(who).await?;
+        let verified = async {
+            let _turn = self.verifying.lock().await;
+            verify(&self.health, who, &store, options).await
+        };
+        let check = &|| self.engine.check_access(who, Operation::Alter, Resource::Cluster);
+        tokio::select! {
+            biased;
+            verified = verified => verified,
+            denied = self.engine.until_denied(who, check) => Err(denied.into()),
+        }
     }
 
     /// The readable backups in the store, newest first, also those of earlier owners.
@@ -126,7 +168,20 @@ impl ArchiveService {
     /// The state of the store according to this node's last calls. It makes no call.
     #[must_use]
     pub fn store_state(&self) -> StoreState {
-        state_of(&self.engine.image(), self.engine.store().is_some_and(|store| store.root.failure().is_some()))
+        let has_failed = self.engine.store().is_some_and(|store| store.root.failure().is_some());
+        state_of(&self.engine.image(), has_failed, &self.health.known(), &self.engine.failed_uploads_here())
+    }
+
+    /// What checks and sweeps have found. It makes no call.
+    #[must_use]
+    pub fn store_health(&self) -> StoreHealth {
+        self.health.known()
+    }
+
+    /// The partitions of this node whose last upload has failed.
+    #[must_use]
+    pub fn failed_uploads_here(&self) -> Vec<FailedUpload> {
+        self.engine.failed_uploads_here()
     }
 
     /// The counts of this node's client for the store.
@@ -152,13 +207,32 @@ impl ArchiveService {
     }
 }
 
-fn state_of(image: &Image, has_failed: bool) -> StoreState {
+fn state_of(image: &Image, has_failed: bool, health: &StoreHealth, failed_uploads: &[FailedUpload]) -> StoreState {
     match &image.store {
         Some(own) if own.is_taken_over => StoreState::TakenOver,
         _ if has_failed => StoreState::Unavailable,
-        Some(_) => StoreState::Ok,
         None => StoreState::Unused,
+        _ if health.bad_count() > 0 => StoreState::Damaged,
+        _ if health.sweep_error.is_some() || !failed_uploads.is_empty() => StoreState::Failing,
+        _ => StoreState::Ok,
     }
+}
+
+/// The worst fault of a store that answers.
+fn explain(health: &StoreHealth, failed_uploads: &[FailedUpload]) -> Option<String> {
+    if health.bad_count() > 0 {
+        let objects = match health.bad_count() {
+            1 => "1 object is".to_owned(),
+            count => format!("{count} objects are"),
+        };
+        return Some(format!(
+            "{objects} missing or damaged, so the backups are not whole; a repair uploads again what the disks have"
+        ));
+    }
+    if let Some(FailedUpload { topic, partition, node, error }) = failed_uploads.first() {
+        return Some(format!("node {node} cannot upload partition {partition} of {topic}, so its disk grows: {error}"));
+    }
+    health.sweep_error.as_ref().map(|error| format!("the sweep fails, so deleted records stay in the store: {error}"))
 }
 
 /// Why the store is unavailable, if it is. A full one answers reads, so the last write counts too.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use levada_engine::{GroupError, NewDirectoryError};
 use levada_log::StorageError;
 use levada_membership::MetadataError;
+use levada_metadata::{BadObject, ObjectKind};
 use levada_model::{BackupId, ClusterError, Denied, StoreId};
 use levada_store::StoreError;
 use thiserror::Error;
@@ -51,6 +52,9 @@ pub enum ClaimError {
         "the store's owner has begun to delete what is older than the backup {0}; restore that backup or a later one"
     )]
     Swept(BackupId),
+    /// An object that the cluster would need is missing or damaged.
+    #[error("the store lacks {0}")]
+    Lacks(Box<BadObject>),
     /// Another claim came at the same time.
     #[error("another restore or take-over of this store runs at the same time; try again when it has ended")]
     Contested,
@@ -78,13 +82,13 @@ pub enum RestoreError {
     /// The store does not have the requested backup.
     #[error("there is no backup {0}; `levada store backups` lists those that exist")]
     NoSuchBackup(BackupId),
-    /// The backup, or an object that it needs, is missing or damaged.
-    #[error("the backup {backup} is not whole, so nothing was restored (--backup selects an earlier one): {error}")]
+    /// The backup, or objects that it needs, are missing or damaged.
+    #[error("{}", explain_damage(*backup, bad))]
     Incomplete {
         /// The backup.
         backup: BackupId,
-        /// The first such object.
-        error: StoreError,
+        /// All such objects.
+        bad: Vec<BadObject>,
     },
     /// The new cluster cannot become the owner of the store.
     #[error("nothing was restored: {0}")]
@@ -109,16 +113,6 @@ impl ArchiveError {
     /// A take-over or a new store came between two steps.
     pub(crate) fn store_changed() -> Self {
         Self::Conflict("another request has changed the store or its owner at the same time; try again".to_owned())
-    }
-}
-
-impl RestoreError {
-    /// Names the backup that a missing or damaged object belongs to.
-    pub(crate) fn in_backup(self, backup: BackupId) -> Self {
-        match self {
-            Self::Store(error) if error.is_damage() => Self::Incomplete { backup, error },
-            other => other,
-        }
     }
 }
 
@@ -152,4 +146,15 @@ fn explain_choice(url: &str, requested: Option<StoreId>, found: &[StoreId]) -> S
         Some(id) => format!("there is no store {id} at {url}; it has {ids}"),
         None => format!("there are several stores at {url}; select one with --store-id: {ids}"),
     }
+}
+
+fn explain_damage(backup: BackupId, bad: &[BadObject]) -> String {
+    let lines = bad.iter().map(|bad| format!("- {bad}")).collect::<Vec<_>>().join("\n");
+    let remedy = if bad.iter().any(|bad| bad.kind == ObjectKind::Backup) {
+        "Select an earlier backup with --backup; `levada store backups` lists them."
+    } else {
+        "Put them back from a copy of the store, or restore the rest with --skip-damaged. If the old cluster still runs, \
+         `levada store verify --repair` uploads again what its disks have."
+    };
+    format!("the backup {backup} is not whole, so nothing was restored. These objects are bad:\n{lines}\n{remedy}")
 }

@@ -140,6 +140,7 @@ impl BackupObject {
         let bytes = store.get_range(&self.key(), 0..HEADER_BYTES_MAX).await;
         match bytes.and_then(|it| Ok(read_header(&it, self.id).map_err(|error| store.damaged(&self.key(), error))?.0)) {
             Ok(Header { id, time, .. }) => Ok(Some(FinishedBackup { id, time, size_bytes: self.size_bytes })),
+            Err(StoreError::Missing { .. }) => Ok(None),
             Err(error) if error.is_damage() => {
                 tracing::warn!(%error, "a backup cannot be read");
                 Ok(None)

@@ -1,10 +1,11 @@
-//! What a cluster keeps in the object store besides its tiers: backups and tables. It also deletes what no backup needs, and
-//! builds a new cluster from a backup.
+//! What a cluster keeps in the object store besides its tiers: backups and tables. It also checks that the store is whole,
+//! deletes what no backup needs, and builds a new cluster from a backup.
 //!
 //! [`ArchiveService`] stands above the engine and has the calls of clients; [`restore`] and [`list_backups`] need no engine.
 //! Not here: uploads and cold reads (the engine), the store's client (`levada_store`), and the files of a table (`levada_table`).
 
 // What is in the store.
+mod check;
 mod error;
 mod format;
 mod reach;
@@ -12,7 +13,9 @@ mod table;
 
 // Who may change it, and the changes.
 mod backup;
+mod health;
 mod owner;
+mod repair;
 mod restore;
 mod sweep;
 
@@ -25,6 +28,8 @@ pub use backup::BackupMade;
 pub use calls::{BACKUP_WAIT_MAX, StoreDescription, StoreState};
 pub use error::{ArchiveError, ClaimError, RestoreError};
 pub use levada_metadata::FinishedBackup as BackupSummary;
+pub use levada_metadata::{BadObject, ObjectKind, StoreHealth};
+pub use repair::{Verified, VerifyOptions};
 pub use restore::{
     BehindPartition, RestoreOptions, RestoreProgress, RestoreReport, RestoreStep, list_backups, restore,
 };

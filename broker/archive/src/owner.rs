@@ -3,6 +3,7 @@
 //! A sweep writes its floor and then looks for claims; a new owner writes its claim and then looks for floors. So at least one
 //! of them sees the other, and gives up.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,9 +14,9 @@ use levada_store::Store;
 use levada_store::names::{self, BackupKind};
 use levada_threads::random_id;
 
+use crate::check::{Check, Depth};
 use crate::error::{ArchiveError, ClaimError};
 use crate::format::BackupObject;
-use crate::reach::check_rows;
 
 /// What a cluster saw when it found that it owns its store.
 pub(crate) struct Ownership {
@@ -59,7 +60,11 @@ pub(crate) async fn take_over(engine: &EngineHandle, who: &Principal, store: &St
     let newest = own.backups.last().copied().unwrap_or(BackupId { generation: own.generation, number: 0, random: 0 });
     let claimed = async {
         check_floors(&BackupObject::list(store).await?, newest)?;
-        check_rows(store, &image, &|_, _| ()).await?;
+        let findings = Check::new(store, Depth::Sizes, &BTreeSet::new()).topics(&[&image], None, &|_, _| ()).await?;
+        // What was bad before is no loss through the other cluster.
+        if let Some((bad, _)) = findings.bad.into_iter().find(|(bad, _)| !own.health.is_bad(bad.key())) {
+            return Err(ClaimError::Lacks(Box::new(bad)));
+        }
         claim(store, newest).await
     };
     let generation = match claimed.await {

@@ -1,24 +1,57 @@
-//! The objects that the rows of an image reach, and the check that they all exist. Not here: what is deleted (`sweep`).
+//! The objects that the rows of an image reach. Not here: whether they are whole (`check`), and what is deleted (`sweep`).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use futures_util::future::join_all;
-use levada_metadata::{Image, TableRow, TierRow};
-use levada_model::{PartitionIndex, TopicId};
-use levada_store::{Listed, Store, StoreError, names};
+use levada_metadata::{Image, ObjectKind, TableRow, TierRow};
+use levada_model::{ModuleDigest, Offset, PartitionIndex, Timestamp, TopicId};
+use levada_store::{Entry, Listed, Listing, Store, StoreError, names};
 
-use crate::format::CALLS_MAX;
 use crate::table;
 
 /// The row of a partition's tier, or of a table.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Row<'a> {
     Tier(TopicId, PartitionIndex, &'a TierRow),
     Table(TopicId, &'a TableRow),
 }
 
-/// The names of objects, each with its size if that is known.
-pub(crate) type Reached = BTreeMap<String, Option<u64>>;
+/// Objects by their keys.
+pub(crate) type Reached = BTreeMap<String, Needed>;
+
+/// An object that something needs.
+#[derive(Clone)]
+pub(crate) struct Needed {
+    pub(crate) content: Content,
+    /// The size that it must have, if that is known.
+    pub(crate) bytes: Option<u64>,
+    /// Set if it is missing or damaged. Then the objects that it names are not known.
+    pub(crate) error: Option<StoreError>,
+}
+
+/// What an object has.
+#[derive(Clone)]
+pub(crate) enum Content {
+    Records(TopicId, PartitionIndex, Entry),
+    /// With the offsets of its row.
+    Manifest(TopicId, PartitionIndex, Range<Offset>),
+    Page(TopicId, PartitionIndex, Entry),
+    Table,
+    Module(ModuleDigest),
+    Backup,
+}
+
+impl Content {
+    pub(crate) fn kind(&self) -> ObjectKind {
+        match self {
+            Self::Records(..) => ObjectKind::Records,
+            Self::Manifest(..) | Self::Page(..) => ObjectKind::Manifest,
+            Self::Table => ObjectKind::Table,
+            Self::Module(_) => ObjectKind::Module,
+            Self::Backup => ObjectKind::Backup,
+        }
+    }
+}
 
 impl<'a> Row<'a> {
     /// The rows of a topic, also those that are turned off.
@@ -45,21 +78,25 @@ impl<'a> Row<'a> {
         &rest[..rest.partition_point(|it| it.key.starts_with(&directory))]
     }
 
-    /// Reads what it reaches from the store itself, not from the cache.
+    /// Reads what it reaches from the store itself, not from the cache. It fails only if the store is unavailable.
     pub(crate) async fn reach(self, store: &Store) -> Result<Reached, StoreError> {
-        let mut reached = Reached::new();
         match self {
-            Self::Tier(topic, partition, TierRow { manifest: Some(manifest), .. }) => {
-                let files = store.tier(topic, partition).reach(manifest).await?;
-                reached.extend(files.into_iter().map(|(key, bytes)| (key, Some(bytes))));
-            }
-            Self::Tier(..) => {}
+            Self::Tier(topic, partition, row) => reach_tier(store, topic, partition, row).await,
             Self::Table(topic, row) => {
-                reached.extend(table::reached(store, topic, row).await?.into_iter().map(|key| (key, None)));
+                let files = table::reached(store, topic, row).await?.into_iter().map(|(key, read)| {
+                    let bytes = read.clone().ok().flatten();
+                    (key, Needed { content: Content::Table, bytes, error: read.err() })
+                });
+                Ok(files.collect())
             }
         }
-        Ok(reached)
     }
+}
+
+/// What a row knows of its manifest, if it has one. It has no times of appends, so these are `now`.
+pub(crate) fn listing_of(row: &TierRow, now: Timestamp) -> Option<Listing> {
+    let name = row.manifest.as_ref()?.to_string();
+    Some(Listing { name, end: row.end, bytes: row.bytes, last_epoch: row.last_epoch, appends: [now; 2] })
 }
 
 /// The objects of a topic's table and tier, sorted by name.
@@ -69,40 +106,32 @@ pub(crate) async fn list_topic(store: &Store, topic: TopicId) -> Result<Vec<List
     Ok(listed)
 }
 
-/// Checks that all objects exist that the image reaches. `progress` gets the number of checked rows, and that of all.
-pub(crate) async fn check_rows(
+async fn reach_tier(
     store: &Store,
-    image: &Image,
-    progress: &(dyn Fn(u64, u64) + Sync),
-) -> Result<(), StoreError> {
-    let mut rows = Vec::new();
-    for topic in image.stored.keys() {
-        rows.extend(Row::all_of(image, *topic));
-    }
-    rows.retain(|row| !matches!(row, Row::Table(_, TableRow { commit: None, .. })));
-    // Two listings in all: a restore may have thousands of topics.
-    let mut listed = store.list(names::TABLES).await?;
-    listed.extend(store.list(names::TIER).await?);
-    let mut done = 0;
-    for some in rows.chunks(CALLS_MAX) {
-        for reached in join_all(some.iter().map(|row| row.reach(store))).await {
-            check_listed(store, &reached?, &listed)?;
+    topic: TopicId,
+    partition: PartitionIndex,
+    row: &TierRow,
+) -> Result<Reached, StoreError> {
+    let (tier, mut reached) = (store.tier(topic, partition), Reached::new());
+    let Some(manifest) = &row.manifest else { return Ok(reached) };
+    let content = Content::Manifest(topic, partition, row.start.unwrap_or_default()..row.end);
+    let (key, contents) = (tier.key_of(manifest), tier.contents(manifest).await);
+    let contents = match contents {
+        Err(error) if error.is_damage() => {
+            return Ok([(key, Needed { content, bytes: None, error: Some(error) })].into());
         }
-        done += some.len() as u64;
-        progress(done, rows.len() as u64);
+        contents => contents?,
+    };
+    reached.insert(key, Needed { content, bytes: None, error: None });
+    for (page, error) in contents.pages {
+        reached.insert(
+            tier.key_of(&page.name),
+            Needed { content: Content::Page(topic, partition, page), bytes: None, error },
+        );
     }
-    Ok(())
-}
-
-/// Checks that a listing, sorted by name, has all of these objects.
-pub(crate) fn check_listed(store: &Store, reached: &Reached, listed: &[Listed]) -> Result<(), StoreError> {
-    for (key, bytes) in reached {
-        let Ok(index) = listed.binary_search_by(|it| it.key.cmp(key)) else {
-            return Err(StoreError::Missing { url: store.url_of(key) });
-        };
-        if let Some(bytes) = bytes.filter(|bytes| *bytes != listed[index].bytes) {
-            return Err(store.damaged(key, format!("it has {} bytes instead of {bytes}", listed[index].bytes)));
-        }
+    for object in contents.objects {
+        let (key, bytes) = (tier.key_of(&object.name), Some(object.file_bytes()));
+        reached.insert(key, Needed { content: Content::Records(topic, partition, object), bytes, error: None });
     }
-    Ok(())
+    Ok(reached)
 }

@@ -6,6 +6,7 @@
 mod plan;
 mod report;
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,18 +15,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::future::join_all;
 use levada_engine::NewDirectory;
 use levada_log::{Storage, StorageError};
-use levada_metadata::{FinishedBackup, Image, StoreImage};
-use levada_model::{BackupId, Clock, ModuleDigest, StoreId};
-use levada_store::names::{self, BackupKind};
-use levada_store::{Store, StoreRoot};
+use levada_metadata::{FinishedBackup, HealthChange, ObjectKind, StoreImage};
+use levada_model::{BackupId, Clock, ModuleDigest, StoreId, Timestamp};
+use levada_store::names::BackupKind;
+use levada_store::{Entry, Store, StoreError, StoreRoot, Tier};
 use levada_threads::{boxed, run_blocking};
 
 use self::plan::{Download, Plan};
 pub use self::report::{BehindPartition, RestoreReport};
+use crate::check::{Check, Depth, get_module};
 use crate::error::RestoreError;
-use crate::format::{self, Backup, BackupObject};
+use crate::format::{self, BackupObject};
 use crate::owner::{check_floors, claim, withdraw};
-use crate::reach::{Reached, check_listed, check_rows};
+use crate::reach::listing_of;
+use crate::table::without_objects;
 
 /// What an empty data directory may have: its lock, the folder of a file system's root, the default store, and the metadata
 /// that a failed restore did not finish.
@@ -49,6 +52,10 @@ pub struct RestoreOptions {
     pub clock: Arc<dyn Clock>,
     /// Whether to end after the check. A dry run writes nothing, and does not read the data directory.
     pub dry_run: bool,
+    /// Whether the check reads all bytes. Otherwise it reads the manifests and what is downloaded, and compares the other sizes.
+    pub reads_all: bool,
+    /// Whether it restores the rest if objects are missing or damaged.
+    pub skips_damaged: bool,
 }
 
 /// How far a restore is.
@@ -65,7 +72,7 @@ pub struct RestoreProgress {
 /// The steps of a restore that can take long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreStep {
-    /// Checks that all objects exist; counts partitions and tables.
+    /// Checks the objects; counts partitions and tables.
     Check,
     /// Downloads modules and compacted topics; counts bytes.
     Download,
@@ -80,6 +87,8 @@ struct Writer<'a> {
     directory: Arc<NewDirectory>,
     progress: OnProgress<'a>,
     downloaded_bytes: AtomicU64,
+    skips_damaged: bool,
+    now: Timestamp,
 }
 
 /// The id of a store, and its readable backups, newest first.
@@ -101,24 +110,52 @@ pub async fn list_backups(
 /// See [`RestoreError`]. The directory is then empty again.
 #[boxed]
 pub async fn restore(options: RestoreOptions, progress: OnProgress<'_>) -> Result<RestoreReport, RestoreError> {
-    let RestoreOptions { store, store_id, backup, storage, data_dir, clock, dry_run } = options;
+    let RestoreOptions { store, store_id, backup, storage, data_dir, clock, dry_run, reads_all, skips_damaged } =
+        options;
     if !dry_run && let Some(name) = used_names(&*storage, &data_dir)?.into_iter().min() {
         return Err(RestoreError::NotEmpty { data_dir, name });
     }
     let store = select_store(&store, store_id).await?;
     let object = select_backup(&store, backup).await?;
-    let id = object.id;
-    let plan = Arc::new(read_plan(&store, &object, progress).await.map_err(|error| error.in_backup(id))?);
+    // A restore that skips nothing checks its downloads while it makes them.
+    let mut depth = if dry_run || skips_damaged { Depth::Downloads } else { Depth::Sizes };
+    if reads_all {
+        depth = Depth::All;
+    }
+    let mut plan = read_plan(&store, &object, depth, progress).await?;
+    if depth == Depth::Sizes && !plan.report.bad_objects.is_empty() {
+        plan = read_plan(&store, &object, Depth::Downloads, progress).await?;
+    }
+    if !skips_damaged && !plan.report.bad_objects.is_empty() {
+        return Err(RestoreError::Incomplete { backup: object.id, bad: plan.report.bad_objects });
+    }
+    let (plan, now) = (Arc::new(plan), clock.now());
     if dry_run {
         return Ok(plan.report.clone());
     }
     let directory = Arc::new(run_blocking(move || NewDirectory::create(storage, data_dir, clock)).await?);
-    let writer = Writer { store: &store, plan, directory: directory.clone(), progress, downloaded_bytes: 0.into() };
+    let writer = Writer {
+        store: &store,
+        plan,
+        directory: directory.clone(),
+        progress,
+        downloaded_bytes: 0.into(),
+        skips_damaged,
+        now,
+    };
     let written = writer.write().await;
     if written.is_err() {
         run_blocking(move || directory.clear()).await;
     }
-    written.map_err(|error| error.in_backup(id))
+    if let Err(RestoreError::Store(error)) = &written
+        && error.is_damage()
+    {
+        let bad = read_plan(&store, &object, Depth::Downloads, progress).await?.report.bad_objects;
+        if !bad.is_empty() {
+            return Err(RestoreError::Incomplete { backup: object.id, bad });
+        }
+    }
+    written
 }
 
 impl Writer<'_> {
@@ -135,41 +172,79 @@ impl Writer<'_> {
         run_blocking(move || directory.store_groups(&plan.image, &plan.groups, &|at| plan.end_of(at))).await?;
 
         let claim = claim(self.store, self.plan.report.backup).await?;
-        let own =
-            StoreImage { last_backup: Some(self.plan.backup), ..StoreImage::new(self.store.id(), claim.generation) };
-        let (image, directory) =
-            (Image { store: Some(Arc::new(own)), ..self.plan.image.clone() }, self.directory.clone());
-        if let Err(error) = run_blocking(move || directory.finish(&image)).await {
+        if let Err(error) = self.write_metadata(claim.generation).await {
             withdraw(self.store, claim).await;
-            return Err(error.into());
+            return Err(error);
         }
         Ok(RestoreReport { cluster_id: Some(self.plan.image.cluster_id), ..self.plan.report.clone() })
     }
 
-    async fn download_module(&self, digest: ModuleDigest) -> Result<(), RestoreError> {
-        let key = names::module(digest);
-        let (wasm, directory) = (self.store.get(&key).await?, self.directory.clone());
-        if ModuleDigest::of(&wasm) != digest {
-            return Err(self.store.damaged(&key, "its bytes do not have the digest in its name").into());
+    /// The new cluster knows the skipped objects, and its tables go without their bad files.
+    async fn write_metadata(&self, generation: u64) -> Result<(), RestoreError> {
+        let (mut image, bad) = (self.plan.image.clone(), &self.plan.report.bad_objects);
+        let mut own =
+            StoreImage { last_backup: Some(self.plan.backup), ..StoreImage::new(self.store.id(), generation) };
+        if !bad.is_empty() {
+            own.health.apply(&HealthChange::checked(Some(self.now), Vec::new(), bad));
         }
+        image.store = Some(Arc::new(own));
+        let files = bad.iter().filter(|bad| bad.kind == ObjectKind::Table);
+        let keys = files.clone().map(|bad| bad.key().to_owned()).collect();
+        for name in files.filter_map(|bad| bad.topic.as_ref()).collect::<BTreeSet<_>>() {
+            let topic = image.topics[name].id;
+            let stored = Arc::make_mut(image.stored.get_mut(&topic).expect("the check has found its row"));
+            stored.table = Arc::new(without_objects(self.store, topic, &stored.table, &keys, self.now).await?);
+        }
+        let directory = self.directory.clone();
+        Ok(run_blocking(move || directory.finish(&image)).await?)
+    }
+
+    async fn download_module(&self, digest: ModuleDigest) -> Result<(), RestoreError> {
+        let Some(wasm) = self.unless_skipped(get_module(self.store, digest).await)? else { return Ok(()) };
         self.count_bytes(wasm.len() as u64);
+        let directory = self.directory.clone();
         Ok(run_blocking(move || directory.store_module(digest, &wasm)).await?)
     }
 
+    /// The offsets of a skipped object become a gap in the log.
     async fn download_log(&self, download: &Download) -> Result<(), RestoreError> {
-        let Download { topic, partition, start, .. } = download.clone();
+        let Download { topic, partition, row, start } = download.clone();
         let tier = self.store.tier(topic.id, partition);
-        let objects = tier.objects(&download.manifest).await?;
+        let objects = self.list_objects(&tier, download).await?;
         let (base, directory) = (objects.first().map_or(start, |first| first.base), self.directory.clone());
         let mut log = run_blocking(move || directory.create_log(&topic, partition, base)).await?;
-        let mut left = download.bytes;
+        if objects.is_empty() {
+            let (end, epoch) = (row.end, row.last_epoch.unwrap_or_default());
+            log = run_blocking(move || log.append_lost(end, epoch).map(|()| log)).await?;
+        }
+        let mut left = row.bytes;
         for object in objects {
-            let chunk = tier.download(&object).await?;
-            log = run_blocking(move || log.append(chunk, object.last_append).map(|()| log)).await?;
+            let chunk = self.unless_skipped(tier.download(&object).await)?;
+            let appended = run_blocking(move || match chunk {
+                Some(chunk) => log.append(chunk, object.last_append).map(|()| log),
+                None => log.append_lost(object.end, object.last_epoch).map(|()| log),
+            });
+            log = appended.await?;
             self.count_bytes(object.bytes.min(left));
             left = left.saturating_sub(object.bytes);
         }
         Ok(run_blocking(move || log.close(start)).await?)
+    }
+
+    /// None are left if a bad manifest is skipped, and their footers do not show which they are.
+    async fn list_objects(&self, tier: &Tier, download: &Download) -> Result<Vec<Entry>, StoreError> {
+        let Some(listing) = listing_of(&download.row, self.now) else { return Ok(Vec::new()) };
+        match self.unless_skipped(tier.objects(&listing.name).await)? {
+            Some(objects) => Ok(objects),
+            None => Ok(tier.find_listed(&listing).await?.unwrap_or_default()),
+        }
+    }
+
+    fn unless_skipped<T>(&self, read: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
+        match read {
+            Err(error) if error.is_damage() && self.skips_damaged => Ok(None),
+            read => read.map(Some),
+        }
     }
 
     fn count_bytes(&self, bytes: u64) {
@@ -197,17 +272,26 @@ async fn select_backup(store: &Store, requested: Option<BackupId>) -> Result<Bac
     Ok(*object)
 }
 
-/// Reads a backup, and checks that the store has all its objects.
-async fn read_plan(store: &Store, object: &BackupObject, progress: OnProgress<'_>) -> Result<Plan, RestoreError> {
-    let backup = Backup::get(store, object.id).await?;
-    check_rows(store, &backup.image, &|done, total| {
-        progress(RestoreProgress { step: RestoreStep::Check, done, total })
-    })
-    .await?;
-    let plan =
+/// Reads a backup, and checks its objects. The report of the plan has the bad ones.
+#[boxed]
+async fn read_plan(
+    store: &Store,
+    object: &BackupObject,
+    depth: Depth,
+    progress: OnProgress<'_>,
+) -> Result<Plan, RestoreError> {
+    let suspects = BTreeSet::new();
+    let check = Check::new(store, depth, &suspects);
+    let (mut findings, backup) = check.backup(object.id).await?;
+    let Some(backup) = backup else {
+        return Err(RestoreError::Incomplete { backup: object.id, bad: findings.bad_objects() });
+    };
+    let progress = &|done, total| progress(RestoreProgress { step: RestoreStep::Check, done, total });
+    findings.add(check.topics(&[&backup.image], None, progress).await?);
+    findings.add(check.modules(&backup.image).await?);
+    let mut plan =
         Plan::new(store.id(), backup, object.size_bytes).map_err(|refusal| store.damaged(&object.key(), refusal))?;
-    let modules: Reached = plan.modules.iter().map(|(digest, bytes)| (names::module(*digest), Some(*bytes))).collect();
-    check_listed(store, &modules, &store.list(names::MODULES).await?)?;
+    plan.report.bad_objects = findings.bad_objects();
     Ok(plan)
 }
 

@@ -1,22 +1,27 @@
-//! When the controller checks the owner, makes backups and sweeps. All are safe on any node and at any time, so nothing here needs
-//! a fence.
+//! When the controller checks the owner and the objects, makes backups and sweeps. All are safe on any node and at any time, so
+//! nothing here needs a fence.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use levada_cluster::STORE_LEVEL;
 use levada_engine::EngineHandle;
-use levada_metadata::Image;
+use levada_metadata::{HealthChange, Image};
 use levada_model::Principal;
-use levada_store::STORE_BACKOFF;
+use levada_store::{STORE_BACKOFF, Store};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::backup::{back_up, store_of, uses_store};
+use crate::backup::{back_up_and_check, store_of, uses_store};
+use crate::check::Depth;
 use crate::error::ArchiveError;
+use crate::health::Health;
 use crate::owner::check_owner;
 use crate::sweep::{BACKUPS_MAX, sweep};
 
 /// The number of sweeps in the time for which backups are kept.
 const SWEEPS_PER_KEEP: u32 = 4;
+/// The shortest time between two checks that failed reads cause.
+const SIGHTINGS_INTERVAL: Duration = Duration::from_secs(10);
 /// The limits of both options.
 const TIME_MIN: Duration = Duration::from_millis(100);
 const TIME_MAX: Duration = Duration::from_hours(10 * 365 * 24);
@@ -73,12 +78,13 @@ pub(crate) async fn check_owner_once(engine: EngineHandle) {
 }
 
 /// Runs until the metadata close. The interval counts from the last backup, so restarts and failovers delay none.
-pub(crate) async fn back_up_regularly(engine: EngineHandle, options: ArchiveOptions) {
+pub(crate) async fn back_up_regularly(health: Arc<Health>, options: ArchiveOptions) {
+    let engine = health.engine.clone();
     let (started, mut backoff) = (Instant::now(), STORE_BACKOFF);
     while wait_for_duty(&engine).await {
         let mut wait = options.backup_interval.saturating_sub(backup_age(&engine).unwrap_or_else(|| started.elapsed()));
         if wait.is_zero() {
-            match back_up(&engine, &Principal::broker(), options.backup_interval / 2).await {
+            match back_up_and_check(&health, &Principal::broker(), options.backup_interval / 2).await {
                 Ok(_) => backoff.reset(),
                 Err(error) => {
                     tracing::warn!(%error, "a backup failed");
@@ -91,22 +97,64 @@ pub(crate) async fn back_up_regularly(engine: EngineHandle, options: ArchiveOpti
 }
 
 /// Runs until the metadata close. The first sweep comes early, for a node that restarts more often than it would sweep.
-pub(crate) async fn sweep_regularly(engine: EngineHandle, options: ArchiveOptions) {
+pub(crate) async fn sweep_regularly(health: Arc<Health>, options: ArchiveOptions) {
+    let (engine, mut check_at) = (health.engine.clone(), Instant::now());
     let (period, mut backoff) = (options.backup_keep / SWEEPS_PER_KEEP, STORE_BACKOFF);
     sleep_until(Instant::now() + period.min(options.backup_interval)).await;
     while wait_for_duty(&engine).await {
         let (begun, store) = (Instant::now(), store_of(&engine, &engine.image()));
-        if let Some(store) = store
-            && let Err(error) = sweep(&engine, &store, options.backup_keep).await
-        {
-            tracing::warn!(%error, "a sweep of the store failed");
-            sleep_until(Instant::now() + backoff.next_wait()).await;
-            continue;
+        if let Some(store) = store {
+            let mut result = sweep(&engine, &store, options.backup_keep).await;
+            // Also if nothing can be deleted, but not with each retry.
+            if begun >= check_at && !matches!(result, Err(ArchiveError::TakenOver)) {
+                match health.check_all(&store, Depth::Sizes).await {
+                    Ok(_) => check_at = begun + period / 2,
+                    Err(error) => result = result.and(Err(error)),
+                }
+            }
+            note_sweep(&health, &store, &result).await;
+            if result.is_err() {
+                sleep_until(Instant::now() + backoff.next_wait()).await;
+                continue;
+            }
         }
         backoff.reset();
         // It ends early if very many backups are made.
         let count_max = backup_count(&engine.image()).max(BACKUPS_MAX) + BACKUPS_MAX / 10;
         _ = timeout_at(begun + period, engine.wait_for_image(move |image| backup_count(image) > count_max)).await;
+    }
+}
+
+/// Runs on each node until the engine closes. So a read that finds a bad object does not wait for the next backup or sweep.
+pub(crate) async fn follow_sightings(health: Arc<Health>) {
+    let engine = &health.engine;
+    let Some(root) = engine.store().map(|store| &store.root) else { return };
+    while !engine.is_closing() {
+        root.sightings().wait_for(|all| (!all.is_empty()).then_some(())).await;
+        if let Some(store) = store_of(engine, &engine.image())
+            && let Err(error) = health.follow_sightings(&store).await
+        {
+            tracing::warn!(%error, "an object that may be bad is not checked yet");
+        }
+        sleep_until(Instant::now() + SIGHTINGS_INTERVAL).await;
+    }
+}
+
+async fn note_sweep(health: &Health, store: &Store, result: &Result<(), ArchiveError>) {
+    let change = match result {
+        Ok(()) => HealthChange::Swept(health.engine.now()),
+        Err(error) => {
+            tracing::warn!(%error, "a sweep of the store failed");
+            // Another owner shows by itself, and a conflict means that another node sweeps.
+            let is_known = health.known().sweep_error == Some(error.to_string());
+            if is_known || matches!(error, ArchiveError::TakenOver | ArchiveError::Conflict(_)) {
+                return;
+            }
+            HealthChange::SweepFailed(error.to_string())
+        }
+    };
+    if let Err(error) = health.note(store, change).await {
+        tracing::warn!(%error, "the result of a sweep was not stored");
     }
 }
 

@@ -1,5 +1,7 @@
 //! The parts of this crate as a whole, and what the engine calls. Not here: the calls of clients (`calls`).
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
 use levada_engine::{EngineHandle, Service};
 use levada_model::Vital;
@@ -7,7 +9,8 @@ use levada_peers::{PeerMessage, PeerRejection};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::schedule::{ArchiveOptions, back_up_regularly, check_owner_once, sweep_regularly};
+use crate::health::Health;
+use crate::schedule::{ArchiveOptions, back_up_regularly, check_owner_once, follow_sightings, sweep_regularly};
 use crate::table::Tables;
 
 /// The backups, sweeps and tables of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts and
@@ -15,6 +18,9 @@ use crate::table::Tables;
 pub struct ArchiveService {
     pub(crate) engine: EngineHandle,
     pub(crate) tables: Tables,
+    pub(crate) health: Arc<Health>,
+    /// Locked by the check on request that runs, which bounds their memory.
+    pub(crate) verifying: tokio::sync::Mutex<()>,
     options: ArchiveOptions,
     /// The regular backups and sweeps. Empty before the start, and none after the stop.
     tasks: Mutex<Option<JoinSet<()>>>,
@@ -24,16 +30,24 @@ impl ArchiveService {
     /// The options must have passed their [check](ArchiveOptions::check).
     #[must_use]
     pub fn new(engine: EngineHandle, options: ArchiveOptions) -> Self {
-        Self { tables: Tables::new(engine.clone()), engine, options, tasks: Mutex::new(Some(JoinSet::new())) }
+        Self {
+            tables: Tables::new(engine.clone()),
+            health: Arc::new(Health::new(engine.clone())),
+            verifying: ().into(),
+            engine,
+            options,
+            tasks: Mutex::new(Some(JoinSet::new())),
+        }
     }
 
     fn start_tasks(&self) {
         let mut tasks = self.tasks.lock();
         let Some(tasks) = tasks.as_mut().filter(|tasks| tasks.is_empty()) else { return };
-        let work: [BoxFuture<'static, ()>; 3] = [
+        let work: [BoxFuture<'static, ()>; 4] = [
             Box::pin(check_owner_once(self.engine.clone())),
-            Box::pin(back_up_regularly(self.engine.clone(), self.options)),
-            Box::pin(sweep_regularly(self.engine.clone(), self.options)),
+            Box::pin(back_up_regularly(self.health.clone(), self.options)),
+            Box::pin(sweep_regularly(self.health.clone(), self.options)),
+            Box::pin(follow_sightings(self.health.clone())),
         ];
         for work in work {
             tasks.spawn(async {

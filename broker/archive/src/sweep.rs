@@ -61,13 +61,21 @@ impl Sweep<'_> {
         if listed.is_empty() {
             return Ok(0);
         }
+        let mut skipped = Vec::new();
         for rows in rows.chunks(CALLS_MAX) {
             for unreached in join_all(rows.iter().map(|row| self.unreached(*row, &listed))).await {
-                garbage.extend(unreached?);
+                match unreached {
+                    Err(error) if error.is_damage() => skipped.push(error),
+                    unreached => garbage.extend(unreached?),
+                }
             }
         }
         // After the listing: a later owner may have written some of these objects, and a topic may have been created.
         let Ownership { image, own, .. } = self.confirm().await?;
+        // Not before: after a pause of this node, a later sweep may have deleted the manifests of the base.
+        for error in skipped {
+            tracing::warn!(%error, "the sweep skips a directory");
+        }
         let was_there_since_base = has_topic(&self.base.image, topic)
             || has_topic(&image, topic)
             || own.deletions.iter().any(|(deleted, _)| *deleted == topic);
@@ -82,7 +90,7 @@ impl Sweep<'_> {
     }
 
     /// The objects that a row of the base does not reach, and that were written for an earlier version of it. No command can
-    /// publish them any more.
+    /// publish them any more. It fails if a file is bad that names others.
     async fn unreached(&self, row: Row<'_>, listed: &[Listed]) -> Result<Vec<String>, StoreError> {
         let older = row.among(listed).iter().filter(|it| match names::parse(&it.key) {
             Some(Name::Tier { version, .. } | Name::Table { version, .. }) => version < row.version(),
@@ -92,14 +100,11 @@ impl Sweep<'_> {
         if keys.is_empty() {
             return Ok(keys);
         }
-        match row.reach(self.store).await {
-            Ok(reached) => keys.retain(|key| !reached.contains_key(key)),
-            Err(error) if error.is_damage() => {
-                tracing::warn!(%error, "the sweep skips a directory");
-                keys.clear();
-            }
-            Err(error) => return Err(error),
+        let reached = row.reach(self.store).await?;
+        if let Some(error) = reached.values().find_map(|needed| needed.error.clone()) {
+            return Err(error);
         }
+        keys.retain(|key| !reached.contains_key(key));
         Ok(keys)
     }
 
@@ -142,6 +147,8 @@ async fn select_base(
     }
     while let Some(id) = old.pop() {
         match Backup::get(store, id).await {
+            // A later sweep has deleted it since the listing.
+            Err(StoreError::Missing { .. }) => {}
             Err(error) if error.is_damage() => tracing::warn!(%error, "a backup cannot be read"),
             read => return read.map(Some),
         }

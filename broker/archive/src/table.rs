@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 
 pub use calls::{LoadedTable, TableStatus};
 pub use error::CatalogError;
-pub(crate) use files::{reached, without_objects};
+pub(crate) use files::{check_file, reached, without_objects};
 use memory::Memory;
 pub use memory::TABLES_MEMORY_BYTES;
 use task::Task;

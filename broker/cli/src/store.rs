@@ -1,12 +1,14 @@
-//! `levada store`: shows the object store, makes and lists backups, and changes its owner. Not here: a restore (`restore.rs`).
+//! `levada store`: shows the object store, makes and lists backups, and changes its owner. Not here: a restore (`restore.rs`), and
+//! a check (`verify.rs`).
 
 mod restore;
+mod verify;
 
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
-use levada_api::{Backup, Store, StoreState, StoreTotals, StoredBackup};
+use levada_api::{Backup, BadObject, Store, StoreState, StoreTotals, StoredBackup};
 use levada_model::StoreId;
 use levada_store::{StoreOptions, StoreRoot};
 
@@ -19,9 +21,11 @@ const NAMES_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StoreCommand {
-    /// Show the state of the store, the last backup, and how many bytes are on the disks and in the store.
+    /// Show the state of the store, its bad objects and failed uploads, the last backup, and the bytes on the disks and in the store.
     Describe,
-    /// Make a backup now.
+    /// Check that the store has all objects that the cluster and its newest backup need, and repair it.
+    Verify(verify::VerifyCommand),
+    /// Make a backup now. The exit code is 1 if objects that it needs are missing or damaged.
     Backup {
         /// How long to wait for uploads, at most 600000. The backup lacks the newest records of slower partitions. [default: 30000]
         #[arg(long, value_name = "MS")]
@@ -47,7 +51,7 @@ pub(crate) struct StoreArgs {
     /// The store, as `levada serve` got it. Without that option it was `file://` and the folder `store` of the data directory.
     #[arg(long, env = "LEVADA_STORE_URL", hide_env_values = true, value_name = "URL")]
     store_url: Option<String>,
-    /// The address of the S3 server, if it is not AWS.
+    /// The address of the S3 server, if it is not AWS. Without it, `AWS_ENDPOINT_URL` counts.
     #[arg(long, env = "LEVADA_STORE_ENDPOINT", hide_env_values = true, value_name = "URL")]
     store_endpoint: Option<String>,
     /// The region of the bucket. Without it, `AWS_REGION` counts.
@@ -92,8 +96,9 @@ pub(crate) async fn run(
         StoreCommand::Backup { wait_ms } => {
             let backup = connection.client().await?.create_backup(wait_ms).await?;
             printer.result(&backup, backup_text(&backup))?;
-            return Ok(ExitCode::SUCCESS);
+            return Ok(if backup.bad_objects.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
+        StoreCommand::Verify(command) => return verify::run(command, &connection.client().await?, printer).await,
         StoreCommand::Backups(store) => return list_backups(&store, connection, printer).await,
         StoreCommand::Restore(command) => return restore::run(command, printer).await,
     };
@@ -121,6 +126,8 @@ fn store_text(store: &Store) -> String {
     let state = match store.state {
         StoreState::Unused => "unused",
         StoreState::Ok => "ok",
+        StoreState::Failing => "failing",
+        StoreState::Damaged => "damaged",
         StoreState::Unavailable => "unavailable",
         StoreState::TakenOver => "taken over",
     };
@@ -132,6 +139,9 @@ fn store_text(store: &Store) -> String {
         ("state", Some(state.to_owned())),
         ("error", store.error.clone()),
         ("last backup", backup.or_else(|| Some("none".to_owned()))),
+        ("last check", store.checked_at.map(time_text)),
+        ("last sweep", store.swept_at.map(time_text)),
+        ("sweep error", store.sweep_error.clone()),
         ("on the disks", Some(HumanBytes(local_bytes).to_string())),
         ("in the store", Some(HumanBytes(store_bytes).to_string())),
         ("not uploaded yet", Some(HumanBytes(pending_bytes).to_string())),
@@ -139,20 +149,47 @@ fn store_text(store: &Store) -> String {
         ("tables", Some(tables.to_string())),
         ("without a tier", without_tier),
     ];
-    table(["store", &store.url], rows.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?])))
+    let mut text =
+        table(["store", &store.url], rows.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?])));
+    if !store.failed_uploads.is_empty() {
+        let failed = store.failed_uploads.iter().take(NAMES_MAX);
+        let rows = failed.map(|it| [it.topic.clone(), it.partition.to_string(), it.node.to_string(), it.error.clone()]);
+        let failed = table(["TOPIC", "PARTITION", "NODE", "ERROR"], rows);
+        text += &format!("\n\nfailed uploads:\n{failed}{}", more_text(store.failed_uploads.len()));
+    }
+    if !store.bad_objects.is_empty() {
+        text += &format!("\n\nbad objects:\n{}", bad_text(&store.bad_objects));
+    }
+    text
 }
 
-fn backup_text(Backup { id, time, behind }: &Backup) -> String {
-    let text = format!("made backup {id}, with the records of tiered topics up to {}", time_text(*time));
-    if behind.is_empty() {
-        return text;
+fn backup_text(Backup { id, time, behind, bad_objects }: &Backup) -> String {
+    let mut text = format!("made backup {id}, with the records of tiered topics up to {}", time_text(*time));
+    if !behind.is_empty() {
+        let behind: Vec<_> = behind.iter().map(|it| format!("{}:{}", it.topic, it.partition)).collect();
+        text += &format!(
+            "\nit lacks the newest records of these partitions, which were not uploaded in time: {}\n\
+             `levada store describe` shows the uploads that fail",
+            names(&behind)
+        );
     }
-    let behind: Vec<_> = behind.iter().map(|it| format!("{}:{}", it.topic, it.partition)).collect();
+    if !bad_objects.is_empty() {
+        text += &format!("\nit is not whole, because it needs these bad objects:\n{}", bad_text(bad_objects));
+    }
+    text
+}
+
+fn bad_text(objects: &[BadObject]) -> String {
+    let listed = verify::objects_table(&objects[..objects.len().min(NAMES_MAX)]);
     format!(
-        "{text}\nit lacks the newest records of these partitions, which were not uploaded in time: {}\n\
-         `levada store describe` at their leaders shows whether these reach the store",
-        names(&behind)
+        "{listed}{}\n`levada store verify --repair` uploads again what the disks still have",
+        more_text(objects.len())
     )
+}
+
+/// The line after a table that shows only the first of so many rows.
+fn more_text(rows: usize) -> String {
+    if rows > NAMES_MAX { format!("\nand {} more (see --output json)", rows - NAMES_MAX) } else { String::new() }
 }
 
 fn names(names: &[String]) -> String {

@@ -17,9 +17,9 @@ use crate::{Backoff, ClientError};
 
 /// Longest silence within a response: above the longest `wait_ms` and several heartbeats of a live stream.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
-/// The same for requests that wait for a backup, or make the server compile a module. This takes minutes of CPU time on a busy
-/// machine, and the server compiles one module at a time.
-const PATIENT_SILENCE_MAX: Duration = Duration::from_secs(1800);
+/// The same for requests that wait for a backup, make the server compile a module, or make it read its whole object store, which can
+/// take days. TCP's keep-alive finds a server that is gone.
+const PATIENT_SILENCE_MAX: Duration = Duration::from_hours(7 * 24);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long one request waits for the quota of its principal.
 const QUOTA_WAIT_MAX: Duration = Duration::from_secs(30);

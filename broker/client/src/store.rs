@@ -1,6 +1,6 @@
-//! Requests about the object store: describe it, make and list backups, take it over, forget it.
+//! Requests about the object store: describe it, check it, make and list backups, take it over, forget it.
 
-use levada_api::{Backup, BackupList, Store, StoredBackup};
+use levada_api::{Backup, BackupList, Store, StoreCheck, StoredBackup};
 use reqwest::Method;
 
 use crate::{Client, ClientError};
@@ -12,6 +12,15 @@ impl Client {
     /// See [`ClientError`].
     pub async fn store(&self) -> Result<Store, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", "store"])?).await
+    }
+
+    /// Compares the store with the manifests. With `read` it checks all bytes, and with `repair` it uploads bad objects again.
+    ///
+    /// # Errors
+    /// See [`ClientError`]. A bad object is no error.
+    pub async fn verify_store(&self, read: bool, repair: bool) -> Result<StoreCheck, ClientError> {
+        let request = self.patient(Method::POST, &["v1", "store", "verify"])?;
+        self.send_for_json(request.query(&[("read", read), ("repair", repair)])).await
     }
 
     /// Makes a backup. It waits for uploads at most `wait_ms`, or the server's default time.

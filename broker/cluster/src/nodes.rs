@@ -45,6 +45,9 @@ pub const PAYLOAD_LEVEL: u32 = 9;
 /// From this feature level on, topics may have a tier or a table, and the metadata may have the rows of an object store.
 pub const STORE_LEVEL: u32 = 7;
 
+/// From this feature level on, the metadata may have the health of the object store, and nodes repair its objects for each other.
+pub const STORE_CHECK_LEVEL: u32 = 9;
+
 /// From this feature level on, nodes know rebalances, and report their disks, their listeners and the rates of their topics.
 pub const UPKEEP_LEVEL: u32 = 8;
 

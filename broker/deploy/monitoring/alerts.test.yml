@@ -486,6 +486,50 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'levada_store_bad_objects{job="levada", instance="a"}', values: 0x9 2x20 0x30}
+      - {series: 'levada_store_bad_objects{job="levada", instance="b"}', values: 0x9 2x20 0x30}
+      - {series: 'levada_store_bad_objects{job="levada-b", instance="c"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: LevadaStoreDamaged, eval_time: 10m, exp_alerts: []}
+      - alertname: LevadaStoreDamaged
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: levada}
+            exp_annotations:
+              summary: 'The object store of levada has 2 missing or damaged objects.'
+              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#the-object-store-is-damaged
+      - {alertname: LevadaStoreDamaged, eval_time: 31m, exp_alerts: []}
+
+  - interval: 1m
+    input_series:
+      - {series: 'levada_store_failing_uploads{job="levada", instance="a"}', values: 0x9 3x60}
+      - {series: 'levada_store_failing_uploads{job="levada", instance="b"}', values: 0x11 1x4 0x54}
+    alert_rule_test:
+      - {alertname: LevadaUploadsFail, eval_time: 19m, exp_alerts: []}
+      - alertname: LevadaUploadsFail
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada, instance: a}
+            exp_annotations:
+              summary: 'a cannot upload 3 partitions.'
+              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#uploads-or-sweeps-fail
+
+  - interval: 1m
+    input_series:
+      - {series: 'levada_store_sweep_failing{job="levada", instance="a"}', values: 0x9 1x60}
+      - {series: 'levada_store_sweep_failing{job="levada-b", instance="c"}', values: 0x9 1x9 0x50}
+    alert_rule_test:
+      - {alertname: LevadaSweepFails, eval_time: 39m, exp_alerts: []}
+      - alertname: LevadaSweepFails
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada}
+            exp_annotations:
+              summary: 'Deleted records of levada stay in the object store, because its sweep fails.'
+              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#uploads-or-sweeps-fail
+
+  - interval: 1m
+    input_series:
       - {series: 'levada_store_pending_bytes{job="levada", instance="a"}', values: 0+10x99}
       - series: 'levada_store_pending_bytes{job="levada", instance="b"}'
         values: 0+1000x9 0+1000x9 0+1000x9 0+1000x9 0+1000x9 0+1000x9 0+1000x9 0+1000x9 0+1000x9 0+1000x9

@@ -268,6 +268,30 @@ groups:
           summary: 'Another cluster owns the object store of {{ $labels.job }}.'
           runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#the-object-store-is-taken-over
 
+      - alert: LevadaStoreDamaged
+        expr: max by (job) (levada_store_bad_objects) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The object store of {{ $labels.job }} has {{ $value }} missing or damaged objects.'
+          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#the-object-store-is-damaged
+
+      - alert: LevadaUploadsFail
+        expr: levada_store_failing_uploads > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot upload {{ $value }} partitions.'
+          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#uploads-or-sweeps-fail
+
+      - alert: LevadaSweepFails
+        expr: max by (job) (levada_store_sweep_failing) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Deleted records of {{ $labels.job }} stay in the object store, because its sweep fails.'
+          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#uploads-or-sweeps-fail
+
       # The value rises and falls with each upload. Here its lowest point is above its highest point of an hour ago.
       - alert: LevadaUploadsFallBehind
         expr: min_over_time(levada_store_pending_bytes[30m]) > max_over_time(levada_store_pending_bytes[30m] offset 1h)

@@ -31,7 +31,7 @@ use crate::groups::{GroupOptions, Groups};
 use crate::module_changes::ModuleChanges;
 use crate::produce::RecordWriter;
 use crate::service::Service;
-use crate::tier::Uploader;
+use crate::tier::{LocalRetention, Uploader};
 use crate::topics::TopicChanges;
 use crate::transactions::Transactions;
 use crate::{maintenance, start};
@@ -159,6 +159,7 @@ pub(crate) struct Parts {
     pub(crate) writer: Arc<RecordWriter>,
     pub(crate) dead_letters: Arc<DeadLetters>,
     pub(crate) uploader: Arc<Uploader>,
+    pub(crate) local_retention: Arc<LocalRetention>,
     pub(crate) executor: Executor,
     pub(crate) module_changes: Arc<ModuleChanges>,
     audit: Arc<AuditTopic>,
@@ -251,7 +252,7 @@ impl Engine {
     pub async fn run_maintenance(&self) {
         self.parts.groups.shards().tick();
         self.parts.transactions.shards().tick();
-        maintenance::run(&self.parts.topics).await;
+        maintenance::run(&self.parts.topics, &self.parts.local_retention).await;
         self.parts.audit.flush().await;
     }
 

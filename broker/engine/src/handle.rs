@@ -34,7 +34,7 @@ use crate::modules::{Extension, FromModule, ModuleUser};
 use crate::produce::{Accepted, ProduceRecord, ProduceRequest, Produced, RecordWriter};
 use crate::read::{FetchRequest, Fetched, PartitionReader, fetch};
 use crate::start;
-use crate::tier::{UploadMark, Uploader};
+use crate::tier::{FailedUpload, Repair, RepairError, UploadMark, Uploader};
 use crate::topics::{CreateTopic, ProposeError, TopicChanges};
 use crate::transactions::Transactions;
 
@@ -193,6 +193,29 @@ impl EngineHandle {
     #[boxed]
     pub async fn upload_to(&self, marks: Vec<UploadMark>, wait: Duration) -> Vec<UploadMark> {
         self.uploader.upload_to(marks, wait).await
+    }
+
+    /// Uploads records again from the disk of a replica, on whatever node.
+    #[boxed]
+    pub async fn repair_tier(
+        &self,
+        topic: TopicId,
+        partition: PartitionIndex,
+        repair: Repair,
+    ) -> Result<(), RepairError> {
+        self.uploader.repair((topic, partition), repair).await
+    }
+
+    /// The partitions whose last upload has failed, on all nodes that answer, sorted.
+    #[boxed]
+    pub async fn failed_uploads(&self) -> Vec<FailedUpload> {
+        self.uploader.failed_anywhere().await
+    }
+
+    /// Those of them that this node leads.
+    #[must_use]
+    pub fn failed_uploads_here(&self) -> Vec<FailedUpload> {
+        self.uploader.failed_here()
     }
 
     /// Applies a command that changes no topic, module or processor, and has its own condition. The audit topic names `who`.

@@ -112,7 +112,7 @@ pub use read::{
     OffsetQuery, PartitionAddress, Positions, RecordFilter, TimeOffset, TopicPart, TopicReader, TopicStart,
     TopicsReader, TopicsStart, UnpackedStart, Volume, VolumeRequest,
 };
-pub use tier::UploadMark;
+pub use tier::{FailedUpload, Repair, RepairError, UploadMark};
 pub use topics::{
     AlterTopic, CreateTopic, PartitionDescription, PartitionState, TierDescription, TopicDescription, TopicPage,
     Truncated,

@@ -10,13 +10,14 @@ use levada_threads::run_blocking;
 use tokio::time::{self, Instant, MissedTickBehavior, sleep_until};
 
 use crate::context::Context;
+use crate::tier::LocalRetention;
 use crate::topics::{TopicChanges, apply_retention, remove_old_aside};
 
 /// How often the broker checks a full disk for space.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the maintenance at every interval, until the future is dropped.
-pub(crate) async fn run_regularly(topics: Arc<TopicChanges>, interval: Duration) {
+pub(crate) async fn run_regularly(topics: Arc<TopicChanges>, local: Arc<LocalRetention>, interval: Duration) {
     let mut ticks = time::interval(interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The first tick comes at once, and the logs were just opened.
@@ -27,7 +28,7 @@ pub(crate) async fn run_regularly(topics: Arc<TopicChanges>, interval: Duration)
             _ = ticks.tick() => {}
             () = full_disk_due(&topics.context().directory) => {}
         }
-        run(&topics).await;
+        run(&topics, &local).await;
     }
 }
 
@@ -40,11 +41,12 @@ pub(crate) async fn follow_hangs(topics: Arc<TopicChanges>) {
 }
 
 /// Runs the maintenance of all topics once.
-pub(crate) async fn run(topics: &Arc<TopicChanges>) {
+pub(crate) async fn run(topics: &Arc<TopicChanges>, local: &Arc<LocalRetention>) {
     topics.context().access.maintain();
     topics.maintain_full_disk().await;
     let context = topics.context().clone();
     run_blocking(move || maintain_logs(&context)).await;
+    local.apply().await;
     apply_retention(topics).await;
     let retiring: Vec<_> =
         topics.context().catalog.topics().iter().filter(|topic| topic.state().has_retiring()).cloned().collect();

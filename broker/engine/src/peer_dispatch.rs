@@ -13,7 +13,7 @@ use crate::compaction::{CompactReplicas, CompactionStates};
 use crate::engine::Engine;
 use crate::groups::{GroupKind, GroupSelection, ReadGroupActivity, ReadOutlooks};
 use crate::shards::{LeaderEpochs, ShardCall};
-use crate::tier::UploadTo;
+use crate::tier::{ReadFailedUploads, RepairTier, UploadTo};
 use crate::transactions::TransactionKind;
 
 impl Engine {
@@ -74,6 +74,12 @@ impl Engine {
                 peers.serve(message, |call: ReplicaSizes| async move { call.answer(&parts.context) }).await
             }
             UploadTo::NAME => peers.serve(message, |call| async move { parts.uploader.request(&call) }).await,
+            ReadFailedUploads::NAME => {
+                peers.serve(message, |ReadFailedUploads| async { parts.uploader.failed_here() }).await
+            }
+            RepairTier::NAME => {
+                peers.serve(message, |call| async move { parts.uploader.serve_repair(&call).await }).await
+            }
             _ => parts.service.serve_peer(name, message).await,
         }
     }

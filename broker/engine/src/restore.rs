@@ -10,7 +10,7 @@ use levada_cluster::ClusterTiming;
 use levada_coordinator::SavedGroup;
 use levada_extension::TopicPartition;
 use levada_log::{
-    AbortedTransaction, Append, AppendError, BatchBuf, CoordinatorEpoch, LogIdentity, LogSnapshot, Marker,
+    AbortedTransaction, Append, AppendError, BatchBuf, CoordinatorEpoch, Damage, LogIdentity, LogSnapshot, Marker,
     PartitionLog, ReadChunk, SequenceCheck, Storage, StorageError, TransactionEnd,
 };
 use levada_membership::ReplicatedMetadata;
@@ -127,7 +127,7 @@ impl NewDirectory {
             let mut log = self.create_log(topic, partition, row.start_at)?;
             for records in records.chunks(BATCH_RECORDS_MAX) {
                 let (batch, check) = Entry::Records(records.to_vec()).batch(log.now);
-                log.append_new(batch, check)?;
+                log.append_new(batch, check, log.leader_epoch)?;
             }
             log.close(row.start_at)?;
         }
@@ -170,26 +170,50 @@ impl NewLog {
         Ok(())
     }
 
+    /// Marks the offsets from its end up to `end` as lost, so that readers are told of a gap. `epoch` is that of the last of them.
+    pub fn append_lost(&mut self, end: Offset, epoch: LeaderEpoch) -> Result<(), NewDirectoryError> {
+        // Their markers may be among the lost batches. The next marker of their producers would then decide for them.
+        self.end_transactions(epoch, end)?;
+        while self.log.marks().log_end < end {
+            let lost = self.log.reader().cover_damage(Damage { from: self.log.marks().log_end, to: end }, epoch);
+            self.log.append_stored(lost, self.now)?;
+            self.log.write(self.now)?;
+        }
+        Ok(())
+    }
+
     /// Ends the open transactions, commits all batches, and sets the log start.
     ///
     /// Only records below the last stable offset were copied. So each transaction had ended, even if its marker came later.
     pub fn close(mut self, start: Offset) -> Result<(), NewDirectoryError> {
-        for open in self.log.open_transactions() {
-            let is_aborted = self.aborted.iter().any(|it| it.producer_id == open.producer_id);
-            let end = if is_aborted { TransactionEnd::Abort } else { TransactionEnd::Commit };
-            // No coordinator knows this producer any more, so the epoch of an earlier one must not reject the marker.
-            let marker = Marker { end, coordinator_epoch: CoordinatorEpoch(i32::MAX) };
-            let epoch = ProducerEpoch(open.producer_epoch.0.saturating_add(1));
-            self.append_new(marker.batch(open.producer_id, epoch, self.now), SequenceCheck::Marker)?;
-        }
+        self.end_transactions(self.leader_epoch, Offset(u64::MAX))?;
         self.log.sync()?;
         self.log.raise_high_watermark(self.log.marks().log_end);
         self.log.truncate_front(start)?;
         Ok(self.log.close()?)
     }
 
-    fn append_new(&mut self, batch: BatchBuf, check: SequenceCheck) -> Result<(), NewDirectoryError> {
-        self.log.stage(Append { batch, check, expected_offset: None }, self.leader_epoch, self.now)?;
+    /// Appends a marker for each open transaction, while there are offsets below `end`.
+    fn end_transactions(&mut self, leader_epoch: LeaderEpoch, end: Offset) -> Result<(), NewDirectoryError> {
+        let free = usize::try_from(end.0.saturating_sub(self.log.marks().log_end.0)).unwrap_or(usize::MAX);
+        for open in self.log.open_transactions().into_iter().take(free) {
+            let is_aborted = self.aborted.iter().any(|it| it.producer_id == open.producer_id);
+            let end = if is_aborted { TransactionEnd::Abort } else { TransactionEnd::Commit };
+            // No coordinator knows this producer any more, so the epoch of an earlier one must not reject the marker.
+            let marker = Marker { end, coordinator_epoch: CoordinatorEpoch(i32::MAX) };
+            let epoch = ProducerEpoch(open.producer_epoch.0.saturating_add(1));
+            self.append_new(marker.batch(open.producer_id, epoch, self.now), SequenceCheck::Marker, leader_epoch)?;
+        }
+        Ok(())
+    }
+
+    fn append_new(
+        &mut self,
+        batch: BatchBuf,
+        check: SequenceCheck,
+        epoch: LeaderEpoch,
+    ) -> Result<(), NewDirectoryError> {
+        self.log.stage(Append { batch, check, expected_offset: None }, epoch, self.now)?;
         Ok(self.log.write(self.now)?)
     }
 }

@@ -2,11 +2,17 @@
 //!
 //! Not here: the rows that say what the store has (`levada_metadata`), and the objects (`levada_store`).
 
+mod local_retention;
 mod objects;
+mod repair;
 mod upload;
 mod upload_marks;
 mod uploader;
 
+pub(crate) use local_retention::LocalRetention;
+pub(crate) use repair::RepairTier;
+pub use repair::{Repair, RepairError};
 pub use upload_marks::UploadMark;
 pub(crate) use upload_marks::UploadTo;
-pub(crate) use uploader::Uploader;
+pub use uploader::FailedUpload;
+pub(crate) use uploader::{ReadFailedUploads, Uploader};

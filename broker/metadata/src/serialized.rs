@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::{Applied, Command, Refusal};
+use crate::{Applied, Command, Refusal, StoreChange};
 
 /// Formats 1 and 2 were never stored or sent.
 const FIRST_FORMAT: u32 = 3;
@@ -24,8 +24,10 @@ const SQL_FORMAT: u32 = 7;
 const STORE_FORMAT: u32 = 8;
 /// It adds rebalances, new partitions that are spread by topic, and the listeners of nodes.
 const UPKEEP_FORMAT: u32 = 9;
+/// It adds the health of the object store.
+const HEALTH_FORMAT: u32 = 10;
 /// The newest format.
-const FORMAT: u32 = UPKEEP_FORMAT;
+const FORMAT: u32 = HEALTH_FORMAT;
 
 /// Bytes that are no command or result that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -88,6 +90,7 @@ impl Command {
             Self::AlterIsr(entries) if entries.iter().any(|entry| entry.change.epoch_start.is_some()) => {
                 EPOCH_START_FORMAT
             }
+            Self::ChangeStore(StoreChange::ChangeHealth { .. }) => HEALTH_FORMAT,
             Self::ChangeTiers(_) | Self::CommitTable { .. } | Self::ChangeStore(_) => STORE_FORMAT,
             Self::Rebalance(_) | Self::Spread(_) | Self::SetListeners { .. } => UPKEEP_FORMAT,
             Self::All(commands) => commands.iter().map(Self::format).fold(SQL_FORMAT, u32::max),

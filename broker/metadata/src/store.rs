@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_model::{BackupId, StoreId, Timestamp, TopicId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Applied, Image, Refusal};
+use crate::{Applied, HealthChange, Image, Refusal, StoreHealth};
 
 /// The object store in the metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +23,9 @@ pub struct StoreImage {
     pub is_taken_over: bool,
     /// Deleted topics that had rows, each with the [last number](Self::last_number) at its deletion.
     pub deletions: Vec<(TopicId, u64)>,
+    /// What checks and sweeps have found. It is empty, and not stored, while a node does not know it.
+    #[serde(default, skip_serializing_if = "StoreHealth::is_empty")]
+    pub health: StoreHealth,
 }
 
 /// A backup that was stored.
@@ -79,6 +82,13 @@ pub enum StoreChange {
         /// The generation that it has claimed; higher than its last one.
         generation: u64,
     },
+    /// Reports the result of a check or a sweep.
+    ChangeHealth {
+        /// The store.
+        store: StoreId,
+        /// The result.
+        change: HealthChange,
+    },
     /// Gives up all objects: the rows of all topics become empty.
     Forget {
         /// A new id, whose folder has its first object.
@@ -90,7 +100,15 @@ impl StoreImage {
     /// A store without own backups.
     #[must_use]
     pub fn new(id: StoreId, generation: u64) -> Self {
-        Self { id, generation, backups: Vec::new(), last_backup: None, is_taken_over: false, deletions: Vec::new() }
+        Self {
+            id,
+            generation,
+            backups: Vec::new(),
+            last_backup: None,
+            is_taken_over: false,
+            deletions: Vec::new(),
+            health: StoreHealth::default(),
+        }
     }
 
     /// The number of the newest own backup; 0 without one.
@@ -122,8 +140,9 @@ impl StoreImage {
                 self.is_taken_over = true
             }
             StoreChange::TakeOver { store, generation } if store == self.id && generation > self.generation => {
-                self = Self { last_backup: self.last_backup, ..Self::new(store, generation) };
+                self = Self { last_backup: self.last_backup, health: self.health, ..Self::new(store, generation) };
             }
+            StoreChange::ChangeHealth { store, ref change } if store == self.id => self.health.apply(change),
             StoreChange::Forget { id } if id != self.id => self = Self::new(id, 1),
             _ => return None,
         }

@@ -1,17 +1,41 @@
 //! The calls of one node to its store: their errors, their counts, and whether the store is available.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use levada_model::Backoff;
+use levada_threads::WatchedValue;
 use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
 
 use crate::backend::{Backend, Failure, Listed};
 use crate::error::StoreError;
 
 /// The waits of a task between its tries while the store fails.
 pub const STORE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+
+/// A PUT gets this time, and a second for each [`PUT_BYTES_PER_SECOND`].
+const PUT_TIME: Duration = Duration::from_mins(5);
+const PUT_BYTES_PER_SECOND: usize = 64 << 10;
+/// After time-outs, a PUT gets at most so many times as long.
+const PUT_FACTOR_MAX: u32 = 32;
+/// Most objects in the [`Sightings`] of a node.
+const SIGHTINGS_MAX: usize = 1_000;
+
+/// What a node has learned about objects in passing, by their keys. A read may have used an old manifest, so only a check decides
+/// whether the cluster lacks the object.
+pub type Sightings = WatchedValue<BTreeMap<String, Sighting>>;
+
+/// What a node has learned about an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sighting {
+    /// It was missing or damaged.
+    Bad,
+    /// The node has written it again.
+    Repaired,
+}
 
 /// What a node has done with its store since it started.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,6 +55,7 @@ pub(crate) struct Client {
     backend: Box<dyn Backend>,
     url: String,
     state: Mutex<State>,
+    pub(crate) sightings: Sightings,
 }
 
 #[derive(Default)]
@@ -38,6 +63,16 @@ struct State {
     stats: StoreStats,
     /// The failure of the last call, by [`Direction`]. They are apart because a full store still answers reads.
     failures: [Option<StoreError>; 2],
+    /// None unless a PUT has run out of time.
+    slow_link: Option<SlowLink>,
+}
+
+/// The library does not say whether bytes still flow. So each time-out doubles the time of the next PUTs, until one ends.
+#[derive(Clone, Copy)]
+struct SlowLink {
+    factor: u32,
+    /// The size of the PUT that ran out of time. A smaller one says nothing about the link.
+    bytes: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -48,7 +83,7 @@ pub(crate) enum Direction {
 
 impl Client {
     pub(crate) fn new(backend: Box<dyn Backend>, url: String) -> Self {
-        Self { backend, url, state: Mutex::default() }
+        Self { backend, url, state: Mutex::default(), sightings: Sightings::default() }
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -69,9 +104,31 @@ impl Client {
 
     pub(crate) async fn put(&self, path: &str, pieces: Vec<Bytes>) -> Result<(), StoreError> {
         let bytes: usize = pieces.iter().map(Bytes::len).sum();
-        self.note(Direction::Write, path, self.backend.put(path, pieces).await)?;
-        self.state.lock().stats.uploaded_bytes += bytes as u64;
+        let usual_time = PUT_TIME + Duration::from_secs((bytes / PUT_BYTES_PER_SECOND) as u64);
+        let factor = self.state.lock().slow_link.map_or(1, |slow| slow.factor);
+        let began = Instant::now();
+        let Ok(result) = timeout(usual_time * factor, self.backend.put(path, pieces)).await else {
+            self.state.lock().slow_link = Some(SlowLink { factor: PUT_FACTOR_MAX.min(2 * factor), bytes });
+            let minutes = began.elapsed().as_secs() / 60;
+            let cause = format!(
+                "{bytes} bytes were not stored within {minutes} minutes; check the link to the store. The next try waits longer"
+            );
+            return Err(self.fail(Direction::Write, path, cause));
+        };
+        self.note(Direction::Write, path, result)?;
+        let mut state = self.state.lock();
+        state.stats.uploaded_bytes += bytes as u64;
+        state.slow_link.take_if(|slow| bytes >= slow.bytes && began.elapsed() < usual_time);
         Ok(())
+    }
+
+    pub(crate) fn note_sighting(&self, key: &str, sighting: Sighting) {
+        self.sightings.modify(|all| {
+            // A call that began before a repair can fail after it.
+            if sighting == Sighting::Repaired || (all.len() < SIGHTINGS_MAX && !all.contains_key(key)) {
+                all.insert(key.to_owned(), sighting);
+            }
+        });
     }
 
     /// None if the object is not there, which does not show that the store is available.

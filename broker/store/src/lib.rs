@@ -25,7 +25,7 @@ mod transfers;
 mod url;
 
 pub use backend::Listed;
-pub use client::{STORE_BACKOFF, StoreStats};
+pub use client::{STORE_BACKOFF, Sighting, Sightings, StoreStats};
 pub use error::{OptionsError, StoreError};
 pub use manifest::Entry;
 pub use object::{ObjectBuilder, ObjectFacts};
@@ -33,5 +33,5 @@ pub use options::{AccessKeys, Credentials, StoreOptions};
 #[cfg(feature = "sim")]
 pub use sim::{Call, Faults, Pause, SimStore};
 pub use store::{Store, StoreRoot};
-pub use tier::{ColdBatches, Published, Tier};
+pub use tier::{ColdBatches, Contents, Listing, Published, Tier};
 pub use url::StoreUrl;

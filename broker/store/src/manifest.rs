@@ -55,6 +55,12 @@ impl Entry {
         if self.largest_timestamp <= now { self.largest_timestamp.max(self.last_append) } else { self.last_append }
     }
 
+    /// The size of an object's file.
+    #[must_use]
+    pub fn file_bytes(&self) -> u64 {
+        self.bytes + self.footer_bytes
+    }
+
     fn is_valid(&self, extension: &str) -> bool {
         FileName::parse(&self.name).is_some_and(|name| name.extension == extension)
             && self.base < self.end

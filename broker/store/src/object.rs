@@ -145,14 +145,10 @@ impl ObjectBuilder {
         let Self { blocks, mut pieces, epochs, bytes, end, .. } = self;
         let ObjectFacts { aborted, first_append, last_append } = facts;
         let end = end.expect("an object has a batch");
-        let (base, last_epoch) = (epochs[0].offset, epochs[epochs.len() - 1].epoch);
-        let largest_timestamp = blocks.iter().map(|block| block.largest_timestamp).fold(NO_TIMESTAMP, Ord::max);
         let footer = Footer { format: trailer::FORMAT, topic, partition, end, bytes, epochs, aborted, blocks };
-        let footer = trailer::seal(serde_json::to_vec(&footer).expect("plain fields"));
-        let footer_bytes = footer.len() as u64;
-        pieces.push(footer);
-        let entry =
-            Entry { name, base, end, bytes, footer_bytes, largest_timestamp, first_append, last_append, last_epoch };
+        let sealed = trailer::seal(serde_json::to_vec(&footer).expect("plain fields"));
+        let entry = footer.entry(name, sealed.len() as u64, [first_append, last_append]).expect("a batch has an epoch");
+        pieces.push(sealed);
         (entry, pieces)
     }
 
@@ -166,14 +162,35 @@ impl ObjectBuilder {
 impl Footer {
     /// Decodes the footer of the object that an entry describes.
     pub(crate) fn decode(bytes: &[u8], owner: (TopicId, PartitionIndex), entry: &Entry) -> Result<Self, String> {
-        let footer: Self = serde_json::from_slice(trailer::open(bytes)?).map_err(trailer::unknown_json)?;
-        trailer::check_head(footer.format, (footer.topic, footer.partition), owner)?;
+        let footer = Self::parse(bytes, owner)?;
         let is_valid = (footer.end, footer.bytes) == (entry.end, entry.bytes)
             && footer.epochs.first().is_some_and(|first| first.offset == entry.base)
             && footer.blocks.first().is_some_and(|first| (first.base, first.position) == (entry.base, 0))
             && (0..footer.blocks.len())
                 .all(|block| !footer.offsets_of(block).is_empty() && !footer.positions_of(block).is_empty());
         if is_valid { Ok(footer) } else { Err("it is not the object that the manifest describes".to_owned()) }
+    }
+
+    /// Decodes a footer that no entry describes.
+    pub(crate) fn parse(bytes: &[u8], owner: (TopicId, PartitionIndex)) -> Result<Self, String> {
+        let footer: Self = serde_json::from_slice(trailer::open(bytes)?).map_err(trailer::unknown_json)?;
+        trailer::check_head(footer.format, (footer.topic, footer.partition), owner)?;
+        Ok(footer)
+    }
+
+    /// The entry of its object; none if it has no epoch.
+    pub(crate) fn entry(&self, name: String, footer_bytes: u64, appends: [Timestamp; 2]) -> Option<Entry> {
+        Some(Entry {
+            name,
+            base: self.epochs.first()?.offset,
+            end: self.end,
+            bytes: self.bytes,
+            footer_bytes,
+            largest_timestamp: self.blocks.iter().map(|block| block.largest_timestamp).fold(NO_TIMESTAMP, Ord::max),
+            first_append: appends[0],
+            last_append: appends[1],
+            last_epoch: self.epochs.last()?.epoch,
+        })
     }
 
     /// The block with an offset; the first for an offset below the object.

@@ -43,6 +43,8 @@ pub struct Faults {
     pub latency: Duration,
     /// A call waits for a random time of at most this, before its effect and again after it.
     pub jitter: Duration,
+    /// A PUT also waits so long for each KiB of its object.
+    pub time_per_kib: Duration,
     /// All calls fail.
     pub is_down: bool,
     /// All PUTs fail.
@@ -148,6 +150,13 @@ impl SimStore {
         *object = bytes.into();
     }
 
+    /// Removes the last byte of an object, if it exists.
+    pub fn cut(&self, path: &str) {
+        if let Some(object) = self.0.lock().objects.get_mut(path) {
+            object.truncate(object.len().saturating_sub(1));
+        }
+    }
+
     /// Removes an object.
     pub fn remove(&self, path: &str) {
         self.0.lock().objects.remove(path);
@@ -216,9 +225,12 @@ impl SimStore {
 
 impl Backend for SimStore {
     fn put<'a>(&'a self, path: &'a str, pieces: Vec<Bytes>) -> Answer<'a, ()> {
-        Box::pin(self.call(Call::Put, path, move |state| {
-            state.objects.insert(path.to_owned(), pieces.concat().into());
-        }))
+        Box::pin(async move {
+            let object = Bytes::from(pieces.concat());
+            let time = self.0.lock().faults.time_per_kib * (object.len() >> 10) as u32;
+            pass(time).await;
+            self.call(Call::Put, path, move |state| drop(state.objects.insert(path.to_owned(), object))).await
+        })
     }
 
     fn get<'a>(&'a self, path: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes> {

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::backend::{Backend, Listed};
 use crate::cache::Cache;
-use crate::client::{Client, Direction, STORE_BACKOFF, StoreStats};
+use crate::client::{Client, Direction, STORE_BACKOFF, Sighting, Sightings, StoreStats};
 use crate::error::{OptionsError, StoreError};
 use crate::library::Library;
 use crate::options::StoreOptions;
@@ -102,6 +102,12 @@ impl StoreRoot {
         self.0.client.failure()
     }
 
+    /// The objects that calls have found bad, or have repaired. The caller removes those that it has checked.
+    #[must_use]
+    pub fn sightings(&self) -> &Sightings {
+        &self.0.client.sightings
+    }
+
     /// The counts of this client.
     #[must_use]
     pub fn stats(&self) -> StoreStats {
@@ -134,10 +140,18 @@ impl Store {
         self.client().url_of(&self.path_of(key))
     }
 
-    /// The error for an object whose content is invalid.
+    /// The error for an object whose content is invalid. The object is noted in the [sightings](StoreRoot::sightings).
     #[must_use]
     pub fn damaged(&self, key: &str, cause: impl fmt::Display) -> StoreError {
+        self.client().note_sighting(key, Sighting::Bad);
         StoreError::Damaged { url: self.url_of(key), cause: cause.to_string() }
+    }
+
+    /// The same for an object that does not exist.
+    #[must_use]
+    pub fn missing(&self, key: &str) -> StoreError {
+        self.client().note_sighting(key, Sighting::Bad);
+        StoreError::Missing { url: self.url_of(key) }
     }
 
     /// Writes `store.json`. Call it only before the id is in the metadata: later it would hide a wrong URL from
@@ -184,9 +198,11 @@ impl Store {
             }
             Some(Ok(Marker { format, .. })) => format!("it has the format {format}; use a newer version of Levada"),
             Some(Err(_)) => format!(r#"it is damaged; replace it with {{"format":1,"id":"{}"}}"#, self.id),
-            None => {
-                "it is missing; check that --store-url is the same on all nodes, and that a directory is mounted".into()
-            }
+            None => format!(
+                "it is missing; check that --store-url is the same on all nodes, and that a directory is mounted. If you have \
+                 changed the URL, copy the folder {} from the former store",
+                self.id
+            ),
         };
         Err(self.client().fail(Direction::Read, &self.path_of(MARKER), cause))
     }
@@ -276,13 +292,21 @@ impl Store {
         self.client().put(&self.path_of(key), pieces).await
     }
 
+    /// Writes an object in place of a bad one, between two checks that this is the cluster's store.
+    pub(crate) async fn put_again(&self, key: &str, pieces: Vec<Bytes>) -> Result<(), StoreError> {
+        self.confirm().await?;
+        self.put_pieces(key, pieces).await?;
+        self.client().note_sighting(key, Sighting::Repaired);
+        self.confirm().await
+    }
+
     async fn get_part(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
         if let Some(bytes) = self.client().get(&self.path_of(key), range).await? {
             return Ok(bytes);
         }
         // With a wrong URL every object is missing, but nothing is lost.
         self.check().await?;
-        Err(StoreError::Missing { url: self.url_of(key) })
+        Err(self.missing(key))
     }
 
     fn client(&self) -> &Client {

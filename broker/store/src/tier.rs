@@ -1,8 +1,9 @@
 //! The objects of one partition: how their files are loaded, with and without the cache.
 //!
-//! Not here: writing (`writing`), reads by offset (`reading`), and searches (`searching`).
+//! Not here: writing (`writing`), reads by offset (`reading`), searches (`searching`), and repairs (`repairing`).
 
 mod reading;
+mod repairing;
 mod searching;
 mod writing;
 
@@ -23,6 +24,7 @@ use crate::object::Footer;
 use crate::store::Store;
 
 pub use reading::ColdBatches;
+pub use repairing::Listing;
 pub use writing::Published;
 
 /// About the size of a manifest, before it is loaded.
@@ -34,6 +36,16 @@ const MANIFEST_BYTES: usize = 128 << 10;
 pub struct Tier {
     store: Store,
     owner: (TopicId, PartitionIndex),
+}
+
+/// What a manifest reaches, as far as it can be read.
+pub struct Contents {
+    /// The size of the manifest's file.
+    pub bytes: u64,
+    /// Its pages, each with its error if it is missing or damaged.
+    pub pages: Vec<(Entry, Option<StoreError>)>,
+    /// The objects of the manifest and of its readable pages, oldest first.
+    pub objects: Vec<Entry>,
 }
 
 /// An object whose footer is loaded.
@@ -75,23 +87,55 @@ impl Tier {
     /// The names and sizes of all files that a manifest reaches: itself, its pages and its objects. It does not use the cache.
     #[boxed]
     pub async fn reach(&self, manifest: &str) -> Result<Vec<(String, u64)>, StoreError> {
-        let (all, bytes) = self.get_with_all_objects(manifest).await?;
-        let mut files = vec![(self.key_of(manifest), bytes)];
-        files.extend(all.pages.iter().map(|page| (self.key_of(&page.name), page.footer_bytes)));
-        files.extend(all.objects.iter().map(|object| (self.key_of(&object.name), object.bytes + object.footer_bytes)));
+        let all = self.contents(manifest).await?.whole()?;
+        let mut files = vec![(self.key_of(manifest), all.bytes)];
+        files.extend(all.pages.iter().map(|(page, _)| (self.key_of(&page.name), page.footer_bytes)));
+        files.extend(all.objects.iter().map(|object| (self.key_of(&object.name), object.file_bytes())));
         Ok(files)
     }
 
     /// All objects of a manifest, oldest first. It does not use the cache.
     #[boxed]
     pub async fn objects(&self, manifest: &str) -> Result<Vec<Entry>, StoreError> {
-        Ok(self.get_with_all_objects(manifest).await?.0.objects)
+        Ok(self.contents(manifest).await?.whole()?.objects)
+    }
+
+    /// Reads a manifest and its pages, and continues after a bad page. It does not use the cache.
+    #[boxed]
+    pub async fn contents(&self, name: &str) -> Result<Contents, StoreError> {
+        self.manifest_key(name)?;
+        let (manifest, bytes) = self.get_manifest(name).await?;
+        let mut all = Contents { bytes, pages: Vec::new(), objects: Vec::new() };
+        for entry in manifest.pages {
+            match self.get_page(&entry).await {
+                Ok(page) => {
+                    all.objects.extend(page.objects);
+                    all.pages.push((entry, None));
+                }
+                Err(error) if error.is_damage() => all.pages.push((entry, Some(error))),
+                Err(error) => return Err(error),
+            }
+        }
+        all.objects.extend(manifest.objects);
+        Ok(all)
+    }
+
+    /// Checks with one small GET that an object exists, is not cut off, and has its footer. It does not use the cache.
+    #[boxed]
+    pub async fn check_footer(&self, object: &Entry) -> Result<(), StoreError> {
+        self.footer_get(object).await.map(drop)
+    }
+
+    /// The key of one of its files.
+    #[must_use]
+    pub fn key_of(&self, name: &str) -> String {
+        format!("{}/{name}", names::tier_directory(self.owner.0, self.owner.1))
     }
 
     /// All batches of an object as they are stored, with its aborted transactions. It does not use the cache.
     #[boxed]
     pub async fn download(&self, object: &Entry) -> Result<ReadChunk, StoreError> {
-        let bytes = self.get_exactly(&object.name, 0..object.bytes + object.footer_bytes).await?;
+        let bytes = self.get_exactly(&object.name, 0..object.file_bytes()).await?;
         let (owner, entry) = (self.owner, object.clone());
         let chunk = run_cpu_work(CpuWork::Check, bytes.len(), move || decode_object(&bytes, owner, &entry)).await;
         chunk.map_err(|cause| self.damaged(&object.name, &cause))
@@ -161,7 +205,7 @@ impl Tier {
     fn footer_get(&self, entry: &Entry) -> Get {
         let (tier, entry) = (self.clone(), entry.clone());
         Box::pin(async move {
-            let bytes = tier.get_exactly(&entry.name, entry.bytes..entry.bytes + entry.footer_bytes).await?;
+            let bytes = tier.get_exactly(&entry.name, entry.bytes..entry.file_bytes()).await?;
             let (owner, name, size) = (tier.owner, entry.name.clone(), bytes.len());
             let footer = run_cpu_work(CpuWork::Unpack, size, move || Footer::decode(&bytes, owner, &entry)).await;
             Ok((Arc::new(footer.map_err(|cause| tier.damaged(&name, &cause))?) as Value, size))
@@ -189,18 +233,10 @@ impl Tier {
         Ok((manifest.map_err(|cause| self.damaged(name, &cause))?, size as u64))
     }
 
-    /// As [`get_manifest`](Self::get_manifest), but the objects of the pages are among its objects.
-    async fn get_with_all_objects(&self, name: &str) -> Result<(Manifest, u64), StoreError> {
-        self.manifest_key(name)?;
-        let (mut manifest, bytes) = self.get_manifest(name).await?;
-        let mut objects = Vec::new();
-        for entry in &manifest.pages {
-            let (page, _) = self.get_manifest(&entry.name).await?;
-            page.check_page(entry).map_err(|cause| self.damaged(&entry.name, &cause))?;
-            objects.extend(page.objects);
-        }
-        manifest.objects.splice(..0, objects);
-        Ok((manifest, bytes))
+    async fn get_page(&self, entry: &Entry) -> Result<Manifest, StoreError> {
+        let (page, _) = self.get_manifest(&entry.name).await?;
+        page.check_page(entry).map_err(|cause| self.damaged(&entry.name, &cause))?;
+        Ok(page)
     }
 
     async fn get_exactly(&self, name: &str, positions: Range<u64>) -> Result<Bytes, StoreError> {
@@ -217,12 +253,18 @@ impl Tier {
         key.ok_or_else(|| self.damaged(name, "this is not the name of a manifest"))
     }
 
-    fn key_of(&self, name: &str) -> String {
-        format!("{}/{name}", names::tier_directory(self.owner.0, self.owner.1))
-    }
-
     fn damaged(&self, name: &str, cause: &str) -> StoreError {
         self.store.damaged(&self.key_of(name), cause)
+    }
+}
+
+impl Contents {
+    /// Fails with the error of the first bad page.
+    fn whole(self) -> Result<Self, StoreError> {
+        match self.pages.iter().find_map(|(_, error)| error.clone()) {
+            Some(error) => Err(error),
+            None => Ok(self),
+        }
     }
 }
 

@@ -7,6 +7,8 @@ use levada_model::{PartitionIndex, TopicId};
 /// The number of the format of footers and manifests.
 pub(crate) const FORMAT: u32 = 1;
 const MAGIC: [u8; 4] = *b"LVOB";
+/// The size of a trailer.
+pub(crate) const BYTES: usize = 12;
 
 /// Appends the trailer to a JSON text.
 pub(crate) fn seal(mut json: Vec<u8>) -> Bytes {
@@ -19,7 +21,8 @@ pub(crate) fn seal(mut json: Vec<u8>) -> Bytes {
 
 /// Returns the JSON of what [`seal`] made, or says what is wrong.
 pub(crate) fn open(sealed: &[u8]) -> Result<&[u8], String> {
-    let Some((json, trailer)) = sealed.split_last_chunk::<12>().filter(|(_, trailer)| trailer.ends_with(&MAGIC)) else {
+    let Some((json, trailer)) = sealed.split_last_chunk::<BYTES>().filter(|(_, trailer)| trailer.ends_with(&MAGIC))
+    else {
         return Err("it does not end with LVOB".to_owned());
     };
     let [length, crc, _] = [0, 1, 2].map(|index| u32::from_be_bytes(trailer.as_chunks().0[index]));
@@ -27,6 +30,11 @@ pub(crate) fn open(sealed: &[u8]) -> Result<&[u8], String> {
         return Err(format!("its JSON has {} bytes, and the trailer declares {length}", json.len()));
     }
     check_crc(json, crc).map(|()| json)
+}
+
+/// The size of the JSON and the trailer, as a trailer declares it.
+pub(crate) fn sealed_bytes(trailer: &[u8]) -> Option<u64> {
+    Some(u64::from(u32::from_be_bytes(*trailer.first_chunk()?)) + BYTES as u64)
 }
 
 pub(crate) fn check_crc(bytes: &[u8], declared: u32) -> Result<(), String> {

@@ -324,22 +324,24 @@ impl Draft<'_> {
     }
 }
 
-/// The paths of the files that a metadata file, a manifest list or a manifest needs. A table consists of all that its metadata
-/// file reaches in this way.
+/// Checks a file, and returns the paths of the files that it needs, with their sizes if it has them. A table consists of all that
+/// its metadata file reaches in this way.
 ///
 /// # Errors
 /// If the file is damaged.
-pub fn references(path: &str, content: &[u8]) -> Result<Vec<String>, TableError> {
+pub fn references(path: &str, content: &[u8]) -> Result<Vec<(String, Option<u64>)>, TableError> {
     Ok(match FileKind::of(path) {
-        Some(FileKind::Data) => Vec::new(),
+        Some(FileKind::Data) => FileKind::Data.check(path, content).map(|()| Vec::new())?,
         Some(FileKind::Manifest) => {
-            manifest::read_manifest(path, content)?.into_iter().filter(Entry::is_live).map(|file| file.path).collect()
+            let files = manifest::read_manifest(path, content)?.into_iter().filter(Entry::is_live);
+            files.map(|file| (file.path, Some(file.bytes))).collect()
         }
         Some(FileKind::ManifestList) => {
-            manifest::read_list(path, content)?.into_iter().map(|listed| listed.path).collect()
+            manifest::read_list(path, content)?.into_iter().map(|listed| (listed.path, Some(listed.bytes))).collect()
         }
         Some(FileKind::Metadata) | None => {
-            Metadata::read(path, content)?.snapshots.iter().map(|snapshot| path_of(&snapshot.manifest_list)).collect()
+            let snapshots = Metadata::read(path, content)?.snapshots;
+            snapshots.iter().map(|snapshot| (path_of(&snapshot.manifest_list), None)).collect()
         }
     })
 }

@@ -10,6 +10,13 @@ export type Usage = Pick<Schemas['StoreTotals'], 'local_bytes' | 'store_bytes' |
 /** Each description makes a call of the store, and a cloud charges for calls. */
 export const STORE_POLL_MS = 10_000;
 
+const FAULTS: Partial<Record<Store['state'], string>> = {
+  failing: 'Uploads or sweeps of the object store fail',
+  damaged: 'The object store is not whole',
+  unavailable: 'The object store is unavailable',
+  'taken-over': 'Another cluster has taken the object store over',
+};
+
 export function readStore(): Promise<Store> {
   return unwrap(api.GET('/v1/store'));
 }
@@ -33,6 +40,10 @@ export function hasTier({ partitions }: Schemas['Topic']): boolean {
 
 /** What is wrong with the store, as a title. */
 export function faultOf({ state }: Store): string | undefined {
-  if (state === 'unavailable') return 'The object store is unavailable';
-  return state === 'taken-over' ? 'Another cluster has taken the object store over' : undefined;
+  return FAULTS[state];
+}
+
+/** Whether the store takes no writes of this cluster at all. */
+export function isStopped({ state }: Store): boolean {
+  return state === 'unavailable' || state === 'taken-over';
 }

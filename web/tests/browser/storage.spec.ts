@@ -1,5 +1,5 @@
 // The object store, in a directory: tiers, backups and tables.
-import { renameSync, writeFileSync } from 'node:fs';
+import { readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect, expectAccessible, test } from './harness';
 
@@ -40,6 +40,16 @@ test('a topic gets a tier, a table and a backup, and a lost store shows with its
   await expectAccessible(page);
 
   const folder = fileURLToPath((await broker.request<{ url: string }>('GET', '/v1/store')).url);
+  const names = readdirSync(folder, { recursive: true, encoding: 'utf8' });
+  for (const name of names.filter((name) => name.endsWith('.parquet'))) rmSync(`${folder}/${name}`);
+  await page.getByRole('button', { name: 'Check names and sizes' }).click();
+  await expect(page.locator('h1')).toHaveText('The object store is not whole');
+  await page.getByRole('button', { name: 'Repair from the disks' }).click();
+  await expect(page.getByRole('row', { name: /^orders File of the table/ }).first()).toContainText(
+    'not repaired',
+  );
+  await expectAccessible(page);
+
   renameSync(folder, `${folder}.away`);
   writeFileSync(folder, '');
   await page.goto('/');

@@ -8,7 +8,8 @@ use levada_cluster::FIRST_NODE;
 use levada_coordinator::SavedGroup;
 use levada_engine::TopicPartition;
 use levada_metadata::{
-    Command, FinishedBackup, Image, ProcessorSpec, Refusal, ResetImage, SourcePosition, StateLayout, TopicImage,
+    Command, FinishedBackup, Image, ProcessorSpec, Refusal, ResetImage, SourcePosition, StateLayout, TierRow,
+    TopicImage,
 };
 use levada_model::{ClusterId, ModuleDigest, Offset, PartitionIndex, ProcessorName, StoreId, TopicId};
 use levada_threads::random_id;
@@ -35,9 +36,8 @@ pub(super) struct Plan {
 pub(super) struct Download {
     pub(super) topic: Arc<TopicImage>,
     pub(super) partition: PartitionIndex,
-    pub(super) manifest: Arc<str>,
+    pub(super) row: Arc<TierRow>,
     pub(super) start: Offset,
-    pub(super) bytes: u64,
 }
 
 /// The log start and the end of each restored partition.
@@ -58,7 +58,7 @@ impl Plan {
         image.deletions.clear();
         let downloads = list_downloads(&image, &offsets);
         report.download_bytes =
-            modules.iter().map(|(_, bytes)| *bytes).chain(downloads.iter().map(|it| it.bytes)).sum();
+            modules.iter().map(|(_, bytes)| *bytes).chain(downloads.iter().map(|it| it.row.bytes)).sum();
         let backup = FinishedBackup { id, time, size_bytes };
         Ok(Self { backup, image, groups: positions.groups, modules, downloads, report, offsets })
     }
@@ -104,9 +104,8 @@ fn list_downloads(image: &Image, offsets: &Offsets) -> Vec<Download> {
     for topic in image.topics.values().filter(|topic| topic.is_compacted()) {
         downloads.extend(topic.rows().filter_map(|(partition, _)| {
             let range = offsets.get(&TopicPartition { topic: topic.id, partition }).filter(|it| !it.is_empty())?;
-            let tier = image.tier(topic.id, partition)?;
-            let manifest = tier.manifest.clone()?;
-            Some(Download { topic: topic.clone(), partition, manifest, start: range.start, bytes: tier.bytes })
+            let row = image.tier(topic.id, partition).filter(|row| row.manifest.is_some())?.clone();
+            Some(Download { topic: topic.clone(), partition, row, start: range.start })
         }));
     }
     downloads

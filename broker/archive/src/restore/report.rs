@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 
 use levada_coordinator::SavedGroup;
-use levada_metadata::Image;
+use levada_metadata::{BadObject, Image, ObjectKind};
 use levada_model::{BackupId, ClusterId, Offset, PartitionIndex, ProcessorName, StoreId, Timestamp, TopicName};
 use serde::Serialize;
 
@@ -28,6 +28,8 @@ pub struct RestoreReport {
     pub tables: Vec<TopicName>,
     /// The tiered partitions that may lack records from before the backup's time.
     pub behind: Vec<BehindPartition>,
+    /// The missing or damaged objects that the restore goes without.
+    pub bad_objects: Vec<BadObject>,
     /// The processors that continue from their offsets when they are resumed.
     pub paused_processors: Vec<ProcessorName>,
     /// The processors that have lost their state. They are paused too, and begin at the first records of their sources.
@@ -76,6 +78,7 @@ impl RestoreReport {
             empty_topics: Vec::new(),
             tables: Vec::new(),
             behind: Vec::new(),
+            bad_objects: Vec::new(),
             paused_processors: Vec::new(),
             reset_processors: Vec::new(),
             groups: groups.iter().filter(|group| !group.name.is_internal()).count(),
@@ -96,12 +99,46 @@ impl RestoreReport {
         report
     }
 
+    fn write_bad_objects(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.bad_objects.is_empty() {
+            return Ok(());
+        }
+        writeln!(f, "\nSkipped, because these objects are bad:")?;
+        self.bad_objects.iter().try_for_each(|bad| writeln!(f, "- {bad}"))?;
+        let mut results: Vec<_> = self.bad_objects.iter().map(|bad| self.result_of(bad)).collect();
+        results.sort_unstable();
+        results.dedup();
+        results.iter().try_for_each(|result| writeln!(f, "{result}"))
+    }
+
+    /// What a user must know about a skipped object.
+    fn result_of(&self, bad: &BadObject) -> &'static str {
+        let is_compacted = bad.topic.as_ref().is_some_and(|topic| self.compacted_topics.contains(topic));
+        match bad.kind {
+            ObjectKind::Records | ObjectKind::Manifest if is_compacted => {
+                "A compacted topic has a gap at the offsets that cannot be read. A key that was written or deleted there is absent, or has an older value."
+            }
+            ObjectKind::Records => {
+                "A read of these records gets `store-damaged`, until you put the object back or truncate the partition after it."
+            }
+            ObjectKind::Manifest => {
+                "A partition without its manifest has no cold reads and no uploads. Run `levada store verify --repair` in the new cluster."
+            }
+            ObjectKind::Table => {
+                "A table lacks the rows of its bad files. `levada topic describe` counts them as skipped."
+            }
+            ObjectKind::Module | ObjectKind::Backup => {
+                "Upload a bad module again, or delete it: backups fail until then."
+            }
+        }
+    }
+
     fn write_losses(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "\nLost:")?;
         writeln!(
             f,
             "- Records and changes after {} may be lost. A later transaction can be partly there.",
-            in_utc(self.time)
+            self.time.to_iso()
         )?;
         write_list(f, "These topics had no tier, and are empty", &self.empty_topics)?;
         for BehindPartition { topic, partition, end, high_watermark } in &self.behind {
@@ -138,12 +175,15 @@ impl Display for RestoreReport {
             Some(id) => {
                 writeln!(f, "Restored the backup {backup} of the store {store_id} as node 1 of the new cluster {id}.")?
             }
-            None => writeln!(
-                f,
-                "The backup {backup} of the store {store_id} has all its objects. This was a dry run: nothing was changed."
-            )?,
+            None => {
+                let state = if self.bad_objects.is_empty() { "has all its objects" } else { "is not whole" };
+                writeln!(
+                    f,
+                    "The backup {backup} of the store {store_id} {state}. This was a dry run: nothing was changed."
+                )?
+            }
         }
-        writeln!(f, "\nIn the backup of {}:", in_utc(self.time))?;
+        writeln!(f, "\nIn the backup of {}:", self.time.to_iso())?;
         write_list(f, "Topics whose records stay in the store", &self.tiered_topics)?;
         write_list(f, "Compacted topics, which a restore downloads", &self.compacted_topics)?;
         write_list(f, "Tables", &self.tables)?;
@@ -151,6 +191,7 @@ impl Display for RestoreReport {
             f,
             "- Groups: {groups}. Modules: {modules}. SQL declarations: {declarations}. Principals: {principals}."
         )?;
+        self.write_bad_objects(f)?;
         self.write_losses(f)
     }
 }
@@ -161,8 +202,4 @@ fn write_list(f: &mut Formatter<'_>, title: &str, names: &[impl Display]) -> fmt
     write!(f, "- {title}: {first}")?;
     rest.iter().try_for_each(|name| write!(f, ", {name}"))?;
     writeln!(f, ".")
-}
-
-fn in_utc(time: Timestamp) -> String {
-    jiff::Timestamp::from_millisecond(time.0).map_or_else(|_| format!("{} ms", time.0), |time| time.to_string())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use levada_metadata::{Image, TopicImage};
+use levada_metadata::{Image, ObjectKind, StoreHealth, TopicImage};
 use levada_model::{Operation, Principal, Resource, TopicId, TopicName};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_store::StoreError;
@@ -38,7 +38,7 @@ pub struct TableStatus {
     pub skipped: u64,
     /// The offsets between its positions and the last stable offsets.
     pub lag: u64,
-    /// Why it does not advance, or cannot merge its small files.
+    /// Why it does not advance, cannot merge its small files, or cannot be read.
     pub error: Option<String>,
 }
 
@@ -68,7 +68,8 @@ impl ArchiveService {
         let image = self.tables.engine.image();
         let topic = topic_with_table(&image, name)?;
         let status = self.tables.status(&image, topic);
-        Some(TableStatus { error: self.tables.ask_error(&image, topic).await, ..status })
+        let error = self.tables.ask_error(&image, topic).await.or_else(|| bad_file(&self.health.known(), name));
+        Some(TableStatus { error, ..status })
     }
 
     /// The tables whose task runs on this node.
@@ -198,6 +199,11 @@ impl Tables {
             },
         }
     }
+}
+
+fn bad_file(health: &StoreHealth, name: &TopicName) -> Option<String> {
+    let bad = health.bad.iter().find(|bad| bad.kind == ObjectKind::Table && bad.topic.as_ref() == Some(name))?;
+    Some(format!("it lacks rows, because its file {} is missing or damaged; run `levada store verify`", bad.path))
 }
 
 fn topic_with_table<'a>(image: &'a Image, name: &TopicName) -> Option<&'a Arc<TopicImage>> {

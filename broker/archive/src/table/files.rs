@@ -1,10 +1,10 @@
 //! The files of one table in the store: reading and writing them by their paths, and which of them a row reaches.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::future::{BoxFuture, join_all, try_join_all};
 use levada_engine::EngineHandle;
 use levada_metadata::{Image, TableCommit, TableRow};
 use levada_model::{Offset, Timestamp, TopicId, in_background};
@@ -43,21 +43,47 @@ pub(super) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send +
     run_cpu_work(CpuWork::Parse, usize::MAX, || in_background(work)).await
 }
 
-/// The keys of all objects that a row reaches through any of its snapshots. The version hint is not among them.
-///
-/// # Errors
-/// If a file that names others cannot be read.
+/// The keys of all objects that a row reaches through any of its snapshots, with their sizes if they are known. A file that names
+/// others has its error instead, if it is missing or damaged. The version hint is not among them.
 #[boxed]
-pub(crate) async fn reached(store: &Store, topic: TopicId, row: &TableRow) -> Result<BTreeSet<String>, StoreError> {
+pub(crate) async fn reached(
+    store: &Store,
+    topic: TopicId,
+    row: &TableRow,
+) -> Result<BTreeMap<String, Result<Option<u64>, StoreError>>, StoreError> {
     let folder = Folder::new(store.clone(), topic);
-    let mut unread = Vec::from_iter(row.commit.as_ref().map(metadata_path));
-    let mut keys = BTreeSet::from_iter(unread.iter().map(|path| folder.key(path)));
+    let mut unread = Vec::from_iter(row.commit.as_ref().map(|commit| folder.key(&metadata_path(commit))));
+    let mut reached = BTreeMap::from_iter(unread.iter().map(|key| (key.clone(), Ok(None))));
     while !unread.is_empty() {
-        let paths = unread.split_off(unread.len().saturating_sub(GETS_MAX));
-        let named = try_join_all(paths.into_iter().map(|path| folder.references(path))).await?;
-        unread.extend(named.into_iter().flatten().filter(|path| keys.insert(folder.key(path)) && has_references(path)));
+        let keys = unread.split_off(unread.len().saturating_sub(GETS_MAX));
+        let all_named = join_all(keys.iter().map(|key| check_file(store, key))).await;
+        for (key, named) in keys.into_iter().zip(all_named) {
+            match named {
+                Ok(named) => {
+                    for (key, bytes) in named.into_iter().map(|(path, bytes)| (folder.key(&path), bytes)) {
+                        if !reached.contains_key(&key) && has_references(&key) {
+                            unread.push(key.clone());
+                        }
+                        reached.entry(key).or_insert(Ok(bytes));
+                    }
+                }
+                Err(error) if error.is_damage() => drop(reached.insert(key, Err(error))),
+                Err(error) => return Err(error),
+            }
+        }
     }
-    Ok(keys)
+    Ok(reached)
+}
+
+/// Reads and checks a file of a table. Returns its [`references`].
+#[boxed]
+pub(crate) async fn check_file(store: &Store, key: &str) -> Result<Vec<(String, Option<u64>)>, StoreError> {
+    let content = with_retries(&|| Box::pin(store.get(key))).await?;
+    let path = key.to_owned();
+    compute(move || references(&path, &content)).await.map_err(|error| match error {
+        TableError::Damaged { cause, .. } => store.damaged(key, cause),
+        other => store.damaged(key, other),
+    })
 }
 
 /// The row of a table without the objects that a restore has given up. It PUTs new metadata. The rows that the table loses count as
@@ -150,11 +176,6 @@ impl Folder {
     async fn get(&self, path: &str) -> Result<Bytes, StoreError> {
         let key = self.key(path);
         with_retries(&|| Box::pin(self.store.get(&key))).await
-    }
-
-    async fn references(&self, path: String) -> Result<Vec<String>, StoreError> {
-        let (key, content) = (self.key(&path), self.get(&path).await?);
-        compute(move || references(&path, &content)).await.map_err(|error| self.store.damaged(&key, error))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Backups, restores, sweeps, and which cluster owns a store.
 
 mod calls;
+mod damage;
 mod owners;
 mod restores;
 mod secrets;

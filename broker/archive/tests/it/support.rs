@@ -207,6 +207,8 @@ impl Site {
             data_dir,
             clock,
             dry_run: false,
+            reads_all: false,
+            skips_damaged: false,
         }
     }
 

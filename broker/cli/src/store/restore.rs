@@ -35,9 +35,15 @@ pub(crate) struct RestoreCommand {
     /// Confirm that everything after the backup is lost, and that the old cluster loses the store.
     #[arg(long, group = "intent")]
     accept_loss: bool,
-    /// Only check that the store has all objects of the backup, and print what a restore would lose.
+    /// Only check the objects of the backup as a restore does, and print what a restore would lose.
     #[arg(long, group = "intent")]
     dry_run: bool,
+    /// Check all bytes of all objects first. Without it, the records that stay in the store are checked by their names and sizes.
+    #[arg(long)]
+    read: bool,
+    /// Restore the rest if objects are missing or damaged. The report names them, and says what is lost.
+    #[arg(long)]
+    skip_damaged: bool,
 }
 
 /// Shows the progress on standard error: a bar on a terminal, else a line for each tenth of a step.
@@ -64,6 +70,8 @@ pub(super) async fn run(command: RestoreCommand, mut printer: Printer) -> anyhow
         storage,
         data_dir,
         dry_run: command.dry_run,
+        reads_all: command.read,
+        skips_damaged: command.skip_damaged,
     };
     let bar = if is_interactive() { ProgressBar::no_length() } else { ProgressBar::hidden() };
     let progress = Progress { bar, shown: Mutex::new(None) };

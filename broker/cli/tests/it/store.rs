@@ -1,6 +1,6 @@
 //! `levada store`, and the options of the object store.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -13,6 +13,13 @@ const SECRET: &str = "hunter2";
 
 fn path_text(path: &Path) -> &str {
     path.to_str().expect("it is text")
+}
+
+fn files_in(path: &Path) -> Vec<PathBuf> {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flat_map(|entry| files_in(&entry.expect("an entry").path())).collect(),
+        Err(_) => vec![path.to_owned()],
+    }
 }
 
 fn describe(server: &Server, what: &[&str]) -> Value {
@@ -63,6 +70,49 @@ fn records_leave_the_disk_and_come_back_with_a_restore_that_takes_the_store_over
     assert_eq!(describe(&old, &["store", "describe"])["state"], "taken-over");
     assert_eq!(describe(&old, &["store", "take-over"])["state"], "ok");
     assert!(new.levada(&["store", "backup"]).failed(1).contains("store-taken-over"));
+}
+
+#[test]
+fn a_bad_object_fails_each_command_that_names_it_until_it_is_repaired_or_skipped() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let (bucket, restored) = (dir.path().join("bucket"), dir.path().join("restored"));
+    let url = format!("--store-url=file://{}", bucket.display());
+    let server = Server::on(&dir.path().join("old"), &[&url]);
+    server.pipe(&["produce", "orders"], "1\n2\n3\n").ok();
+    server.levada(&["store", "backup"]).ok();
+    let object = files_in(&bucket).into_iter().find(|path| path_text(path).ends_with(".batches")).expect("an object");
+    let name = path_text(object.strip_prefix(&bucket).expect("it is in the bucket"));
+    let mut bytes = std::fs::read(&object).expect("it is listed");
+    bytes[20] ^= 1;
+    write_file(&object, bytes);
+
+    assert!(server.levada(&["store", "verify"]).ok().contains("--read also finds changed bytes"));
+    for command in [&["store", "verify", "--read"][..], &["store", "backup"]] {
+        let printed = server.levada(command);
+        assert!(printed.out.contains("not whole") && printed.out.contains(name), "{printed:?}");
+        printed.failed(1);
+    }
+    let text = server.levada(&["store", "describe"]).ok();
+    assert!(["damaged", "orders", "0 to 2", name].iter().all(|part| text.contains(part)), "{text}");
+    let restore = ["store", "restore", &url, "--read", "--data-dir", path_text(&restored), "--dry-run"];
+    let error = levada(&restore).failed(1);
+    assert!(error.contains(name) && error.contains("--skip-damaged"), "{error}");
+    assert!(levada(&[&restore[..], &["--skip-damaged"]].concat()).ok().contains(name));
+
+    assert!(server.levada(&["store", "verify", "--repair"]).ok().contains("the store is whole"));
+    levada(&restore).ok();
+}
+
+#[test]
+fn a_member_of_a_group_says_that_the_store_is_unavailable() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let url = format!("--store-url=file://{}/bucket", dir.path().display());
+    let server = Server::on(&dir.path().join("data"), &[&url, "--maintenance-interval-ms=20"]);
+    server.levada(&["topic", "create", "t", "--config", "local.retention.ms=1"]).ok();
+    server.pipe(&["produce", "t"], "1\n").ok();
+    wait_for(|| describe(&server, &["topic", "describe", "t"])["partitions"][0]["tier"]["local_start_offset"] == 1);
+    std::fs::rename(dir.path().join("bucket"), dir.path().join("away")).expect("it is moved");
+    assert!(server.levada(&["consume", "t", "--group", "g"]).failed(1).contains("store-unavailable"));
 }
 
 #[test]

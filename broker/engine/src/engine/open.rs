@@ -41,7 +41,7 @@ use crate::service::{Service, Services};
 use crate::shards::{start_ticker, update_topic_config};
 use crate::start::{self, Start};
 use crate::storage_quotas::StorageQuotas;
-use crate::tier::Uploader;
+use crate::tier::{LocalRetention, Uploader};
 use crate::topics::{Reconciler, Reserve, TopicChanges};
 use crate::transactions::{TransactionKind, Transactions};
 
@@ -267,6 +267,7 @@ impl Parts {
         ));
         let dead_letters = Arc::new(DeadLetters::new(topics.clone(), groups.clone(), transactions.clone()));
         let uploader = Arc::new(Uploader::new(context.clone()));
+        let local_retention = Arc::new(LocalRetention::new(context.clone(), uploader.clone()));
         let services = new_services(EngineHandle {
             context: context.clone(),
             topics: topics.clone(),
@@ -294,6 +295,7 @@ impl Parts {
             writer,
             dead_letters,
             uploader,
+            local_retention,
             are_logs_sound: AtomicBool::new(false),
             closed: tokio::sync::Mutex::new(false),
             log_threads: Mutex::new(Some(directory.start())),
@@ -324,7 +326,11 @@ impl Parts {
         context.spawn(run_controller(context.clone(), self.heartbeats.links()));
         context.spawn(run_upkeep(context.clone()));
         context.spawn(update_internal_topics(context.clone()));
-        context.spawn(maintenance::run_regularly(self.topics.clone(), maintenance_interval));
+        context.spawn(maintenance::run_regularly(
+            self.topics.clone(),
+            self.local_retention.clone(),
+            maintenance_interval,
+        ));
         context.spawn(maintenance::follow_hangs(self.topics.clone()));
         context.spawn(self.audit.clone().run());
         context.spawn(self.uploader.clone().run());

@@ -8,7 +8,7 @@ use std::thread;
 use levada_log::{Batch, Damage, LogReader, ReadError};
 use levada_model::{LeaderEpoch, Offset, Timestamp};
 use levada_partition::Partition;
-use levada_store::{ObjectBuilder, ObjectFacts};
+use levada_store::{Entry, ObjectBuilder, ObjectFacts};
 use thiserror::Error;
 
 /// The most that one read takes from a file. Between reads, the threads of requests can get the core.
@@ -49,6 +49,22 @@ pub(super) struct NewObject {
 }
 
 impl Source {
+    /// The part of a log that is in an object; none unless the replica has all of it, and knows that it is stable.
+    pub(super) fn of_object(replica: Arc<Partition>, object: &Entry) -> Option<Self> {
+        let (start, end, local_start) = (object.base, object.end, replica.local_start());
+        let has_all = local_start <= start && end <= replica.last_stable_offset();
+        let object_bytes_max = object.bytes as usize;
+        has_all.then_some(Self {
+            replica,
+            start,
+            stored_end: end,
+            local_start,
+            first_stored: start,
+            end,
+            object_bytes_max,
+        })
+    }
+
     /// The bytes from an offset up to the end.
     pub(super) fn bytes_from(&self, from: Offset) -> Result<u64, ReadError> {
         bytes_between(self.replica.reader(), from, self.end)

@@ -55,6 +55,8 @@ pub(super) struct Upload {
     pub(super) tier: Tier,
     /// A backup or local retention needs the records before this. Later ones wait until they fill an object.
     pub(super) wanted_end: Offset,
+    /// Whether it copies the whole log, because the store has lost objects. The log must have all records from the log start on.
+    pub(super) replaces_all: bool,
     pub(super) now: Timestamp,
 }
 
@@ -78,12 +80,25 @@ struct Plan {
 #[derive(Default)]
 struct Tries(u32);
 
+impl UploadError {
+    /// Whether only a change of the partition came between two steps, such as retention that has passed an offset.
+    pub(super) fn is_race(&self) -> bool {
+        matches!(
+            self,
+            Self::Changing
+                | Self::Read(ReadError::BelowStart { .. })
+                | Self::Source(SourceError::Read(ReadError::BelowStart { .. }))
+        )
+    }
+}
+
 impl Upload {
     /// Whether the row must change, whatever the size of the log. It reads no file.
     pub(super) fn is_wanted(&self) -> bool {
         let start_has_moved =
             self.topic.config.cleanup.compact && self.row.start.is_some_and(|it| it < self.replica.log_start());
         self.row.has_dead_entries
+            || self.replaces_all
             || (self.copies()
                 && (start_has_moved || self.wanted_end.min(self.replica.last_stable_offset()) > self.row.end))
     }
@@ -108,7 +123,7 @@ impl Upload {
     #[boxed]
     pub(super) async fn run(self: Arc<Self>, memory: &Semaphore) -> Result<TierChange, UploadError> {
         let last = match &self.row.manifest {
-            Some(manifest) if self.copies() => self.last_object(manifest).await?,
+            Some(manifest) if self.copies() && !self.replaces_all => self.last_object(manifest).await?,
             _ => None,
         };
         let upload = self.clone();
@@ -159,7 +174,7 @@ impl Upload {
         let pause = is_compacted.then(|| self.replica.pause_compaction().ok_or(UploadError::Changing)).transpose()?;
         let UploadRange { log_start, local_start, to } =
             self.replica.begin_upload(self.marks)?.ok_or(UploadError::Changing)?;
-        let keeps_objects = !is_compacted || (last.is_some() && !self.must_replace_all()?);
+        let keeps_objects = if is_compacted { last.is_some() && !self.must_replace_all()? } else { !self.replaces_all };
         let (start, stored_end) = match self.row.start {
             Some(start) if !is_compacted => (start, self.row.end),
             _ => (log_start, if keeps_objects { self.row.end.max(log_start) } else { log_start }),
@@ -170,7 +185,8 @@ impl Upload {
         let source = Source { replica, start, stored_end, local_start, first_stored, end, object_bytes_max };
         let from = match last.filter(|_| keeps_objects && stored_end < end) {
             Some(last) if self.may_replace(&last, &source)? => last.base,
-            _ => stored_end,
+            _ if keeps_objects => stored_end,
+            _ => start,
         };
         Ok(Plan { source: Arc::new(source), from, keeps_objects, pause })
     }
@@ -203,8 +219,9 @@ impl Upload {
     /// Whether the last object is small and young, and the log has all that is in it. Blocks.
     fn may_replace(&self, last: &Entry, source: &Source) -> Result<bool, ReadError> {
         let small_bytes = SMALL_OBJECT_BYTES.min(source.object_bytes_max / 2);
+        let retention_ms = self.topic.config.retention_ms.unwrap_or(i64::MAX);
         if last.bytes >= small_bytes as u64
-            || self.now.0.saturating_sub(last.first_append.0) >= self.topic.config.segment_ms
+            || self.now.0.saturating_sub(last.first_append.0) >= self.topic.config.segment_ms.min(retention_ms)
             || last.base < source.local_start.max(self.replica.dropped_end())
         {
             return Ok(false);
@@ -227,10 +244,10 @@ impl Upload {
         while from < source.end {
             let to_measure = source.clone();
             let bytes = run_blocking(move || to_measure.bytes_from(from)).await? as usize;
-            let has_enough = added.len() == limits::TIER_UPLOAD_OBJECTS_MAX
+            let has_enough = added.len() >= limits::TIER_UPLOAD_OBJECTS_MAX
                 || (from > source.stored_end && began.elapsed() >= UPLOAD_TIME)
                 || (bytes < source.object_bytes_max && from >= self.wanted_end.max(source.stored_end));
-            if has_enough && !config.cleanup.compact {
+            if has_enough && from >= source.stored_end && !config.cleanup.compact {
                 break;
             }
             let bytes =
@@ -252,7 +269,7 @@ impl Upload {
         Ok(())
     }
 
-    fn copies(&self) -> bool {
+    pub(super) fn copies(&self) -> bool {
         self.topic.config.tier.is_some_and(|tier| !tier.is_copy_disabled)
     }
 

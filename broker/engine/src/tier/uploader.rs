@@ -7,23 +7,50 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use levada_cluster::STORE_CHECK_LEVEL;
 use levada_metadata::{Command, Image, TierEntry};
-use levada_model::{Backoff, LeaderEpoch, Offset, PartitionIndex, limits};
+use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, limits};
 use levada_partition::PartitionKey;
+use levada_peers::PeerCall;
 use levada_store::{STORE_BACKOFF, Store, StoreError};
 use levada_threads::{WatchedValue, boxed, run_blocking};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout};
 
 use super::upload::{Need, Upload, UploadError};
 use super::upload_marks::UploadTo;
+use crate::broadcast::ANSWER_WAIT_MAX;
 use crate::catalog::{Topic, Visits};
 use crate::context::Context;
 
 const VISIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Most partitions of a node that upload at the same time.
 const UPLOADS_AT_ONCE: usize = 32;
+
+/// A partition whose last upload has failed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FailedUpload {
+    /// The topic.
+    pub topic: TopicName,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// Its leader.
+    pub node: NodeId,
+    /// Why it failed.
+    pub error: String,
+}
+
+/// Asks a node for its failed uploads.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadFailedUploads;
+
+impl PeerCall for ReadFailedUploads {
+    const NAME: &'static str = "read-failed-uploads";
+    type Response = Vec<FailedUpload>;
+}
 
 /// Copies the partitions that this node leads to the object store.
 pub(crate) struct Uploader {
@@ -32,7 +59,7 @@ pub(crate) struct Uploader {
     visits: Mutex<Visits>,
     requested: Notify,
     turns: Semaphore,
-    memory: Semaphore,
+    pub(super) memory: Semaphore,
     /// Changes whose objects are written.
     unpublished: Mutex<Vec<TierEntry>>,
     /// Locked by the upload that publishes for all.
@@ -57,6 +84,8 @@ struct Progress {
     requested_end: Offset,
     /// No object is full while the leader's epoch and the topic's version are these, and its appended bytes are below this count.
     idle_until: Option<(LeaderEpoch, u64, u64)>,
+    /// Why its last upload failed.
+    error: Option<String>,
     retry: Retry,
 }
 
@@ -100,6 +129,12 @@ impl Uploader {
         }
     }
 
+    /// Ends the waits after failures, because their cause may be gone.
+    pub(super) fn retry_now(&self) {
+        self.schedule.modify(Schedule::end_waits);
+        self.requested.notify_one();
+    }
+
     /// Notes the marks of a backup, which are uploaded soon.
     pub(crate) fn request(&self, call: &UploadTo) {
         self.schedule.modify(|schedule| {
@@ -113,6 +148,38 @@ impl Uploader {
             }
         });
         self.requested.notify_one();
+    }
+
+    /// The failed uploads of this node.
+    pub(crate) fn failed_here(&self) -> Vec<FailedUpload> {
+        let image = self.context.metadata.image();
+        let errors: Vec<_> = self.schedule.read(|schedule| {
+            schedule.partitions.iter().filter_map(|(key, progress)| Some((*key, progress.error.clone()?))).collect()
+        });
+        let failed = errors.into_iter().filter_map(|(key, error)| {
+            // It may have lost its tier or its leadership since.
+            self.upload_of(&image, key)?;
+            let topic = image.topics.by_id(key.0)?.0.clone();
+            Some(FailedUpload { topic, partition: key.1, node: self.context.node(), error })
+        });
+        failed.collect()
+    }
+
+    /// The failed uploads of all nodes that answer, sorted.
+    pub(crate) async fn failed_anywhere(&self) -> Vec<FailedUpload> {
+        let mut nodes = self.context.other_nodes();
+        nodes.retain(|node| self.can_check(*node));
+        let asked = nodes.into_iter().map(|node| self.context.ask(node, &ReadFailedUploads, ANSWER_WAIT_MAX));
+        let mut failed: Vec<_> = join_all(asked).await.into_iter().flatten().flatten().collect();
+        failed.extend(self.failed_here());
+        failed.sort_unstable();
+        failed
+    }
+
+    /// Whether a node knows the calls about failed uploads and repairs.
+    pub(super) fn can_check(&self, node: NodeId) -> bool {
+        let image = self.context.metadata.image();
+        image.nodes.members().any(|(id, member)| id == node && member.details.feature_level >= STORE_CHECK_LEVEL)
     }
 
     pub(super) fn context(&self) -> &Context {
@@ -179,7 +246,7 @@ impl Uploader {
     }
 
     /// None unless the cluster owns a store, the partition has a tier, and this node is its settled leader in this image.
-    fn upload_of(&self, image: &Image, (id, index): PartitionKey) -> Option<(Upload, Store)> {
+    pub(super) fn upload_of(&self, image: &Image, (id, index): PartitionKey) -> Option<(Upload, Store)> {
         let (row, running) = (image.tier(id, index)?, self.context.catalog.topics().by_id(id)?.clone());
         let topic = running.state_full();
         let replica = topic.partition(index)?.leading()?;
@@ -190,48 +257,61 @@ impl Uploader {
         // After `cluster recover`, the log can begin beyond the row's end. Readers need an object that reports the gap.
         let wanted_end = replica.wanted_end().max(marks.stored.map_or(Offset(0), |_| replica.local_start()));
         let now = self.context.directory.time_range().latest;
-        let upload = Upload { replica, topic, row: row.clone(), marks, tier: store.tier(id, index), wanted_end, now };
+        let upload = Upload {
+            replica,
+            topic,
+            row: row.clone(),
+            marks,
+            tier: store.tier(id, index),
+            wanted_end,
+            replaces_all: false,
+            now,
+        };
         (upload.replica.settled_in() == Some(marks.leader_epoch)).then_some((upload, store))
     }
 
     async fn upload_while_due(self: Arc<Self>, key: PartitionKey) {
         let result = loop {
-            match self.upload(key).await {
+            match self.upload(key, false).await {
                 Ok(true) => self.schedule.modify(|schedule| {
                     (schedule.retry, schedule.progress(key).retry) = Default::default();
                 }),
                 other => break other,
             }
         };
+        let image = self.context.metadata.image();
         self.schedule.modify(|schedule| {
             schedule.progress(key).is_running = false;
-            let (topic, partition) = key;
-            match result {
-                // The next visit tries again.
-                Ok(_) | Err(UploadError::Changing) => (),
-                Err(error @ (UploadError::Store(StoreError::Unavailable { .. }) | UploadError::Metadata(_))) => {
+            // Otherwise the next visit tries again.
+            let Some(error) = result.err().filter(|error| !error.is_race()) else { return };
+            schedule.progress(key).error = Some(error.to_string());
+            match error {
+                UploadError::Store(StoreError::Unavailable { .. }) | UploadError::Metadata(_) => {
                     if !schedule.retry.is_waiting() {
                         tracing::warn!(%error, "the uploads of this node wait, and are tried again");
                         schedule.retry.note_failure();
                     }
                 }
-                Err(error) => {
-                    tracing::warn!(%topic, %partition, %error, "an upload failed, and is tried again");
+                _ => {
+                    let topic = image.topics.by_id(key.0).map(|(name, _)| name.as_str());
+                    tracing::warn!(topic, partition = %key.1, %error, "an upload failed, and is tried again");
                     schedule.progress(key).retry.note_failure();
                 }
             }
         });
     }
 
-    /// Returns whether the row has changed, so that more may be due.
+    /// Returns whether the row has changed, so that more may be due. For `replaces_all`, see [`Upload::replaces_all`].
     #[boxed]
-    async fn upload(&self, key: PartitionKey) -> Result<bool, UploadError> {
+    pub(super) async fn upload(&self, key: PartitionKey, replaces_all: bool) -> Result<bool, UploadError> {
         let turn = self.turns.acquire().await.expect("it is never closed");
         let Some((mut upload, store)) = self.upload_of(&self.context.metadata.image(), key) else { return Ok(false) };
-        let requested_end =
-            self.schedule.read(|all| (!all.retry.is_waiting()).then(|| all.partitions[&key].requested_end));
-        let Some(requested_end) = requested_end else { return Ok(false) };
-        upload.wanted_end = upload.wanted_end.max(requested_end);
+        if !replaces_all && self.schedule.read(|schedule| schedule.retry.is_waiting()) {
+            return Ok(false);
+        }
+        let requested_end = self.schedule.read(|schedule| schedule.partitions.get(&key).map(|it| it.requested_end));
+        upload.wanted_end = upload.wanted_end.max(requested_end.unwrap_or_default());
+        upload.replaces_all = replaces_all;
         let (upload, (topic, partition)) = (Arc::new(upload), key);
         let (leader_epoch, version) = (upload.marks.leader_epoch, upload.row.version);
         let (appended, to_measure) = (upload.replica.appended().bytes.get(), upload.clone());
@@ -241,12 +321,14 @@ impl Uploader {
         };
         self.schedule.modify(|schedule| schedule.progress(key).idle_until = idle_until);
         if idle_until.is_some() {
+            self.schedule.modify(|schedule| schedule.progress(key).error = None);
             return Ok(false);
         }
         store.confirm().await?;
         let change = upload.run(&self.memory).await?;
         drop(turn);
         self.publish(&store, TierEntry { topic, partition, leader_epoch, version, change }).await?;
+        self.schedule.modify(|schedule| schedule.progress(key).error = None);
         // With any answer, or none, only the image says what is published.
         Ok(self.context.metadata.image().tier(topic, partition).is_some_and(|row| row.version > version))
     }

@@ -1,7 +1,7 @@
 //! Retention of topics with a tier. The leader raises the log start by a command, and only then removes segments.
 //!
 //! It needs a quorum and no store: without the manifest it judges the local segments alone. Not here: local retention
-//! (`levada_partition`), and the manifest without the removed objects (`tier`).
+//! and the manifest without the removed objects (`tier`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -27,6 +27,8 @@ const SQL_CLUSTER_FORMAT: u32 = 4;
 const STORE_CLUSTER_FORMAT: u32 = 5;
 /// The format of that row if a node has a listener with a name. Earlier versions do not know the field.
 const LISTENERS_CLUSTER_FORMAT: u32 = 6;
+/// The format of that row in a file with the health of an object store. Earlier versions do not know the field.
+const HEALTH_CLUSTER_FORMAT: u32 = 7;
 /// The format of the identity while the directory has a journal. Earlier versions reject it: they would not replay the journal.
 const JOURNAL_IDENTITY_FORMAT: u32 = 2;
 /// The format of partitions with the start of an epoch. The others keep format 1, which older nodes read in a snapshot.
@@ -90,7 +92,9 @@ struct ProcessorRow<S> {
 impl ClusterRow {
     /// The stored value for an image.
     pub(crate) fn encode(image: &Image) -> Vec<u8> {
-        let format = if image.nodes.0.values().any(|node| !node.kafka_listeners.is_empty()) {
+        let format = if image.store.as_ref().is_some_and(|store| !store.health.is_empty()) {
+            HEALTH_CLUSTER_FORMAT
+        } else if image.nodes.0.values().any(|node| !node.kafka_listeners.is_empty()) {
             LISTENERS_CLUSTER_FORMAT
         } else if image.store.is_some() || !image.stored.is_empty() {
             STORE_CLUSTER_FORMAT
@@ -107,7 +111,7 @@ impl ClusterRow {
 
     /// Reads the stored value.
     pub(crate) fn decode(value: &[u8]) -> Result<Self, String> {
-        decode(LISTENERS_CLUSTER_FORMAT, value)
+        decode(HEALTH_CLUSTER_FORMAT, value)
     }
 }
 

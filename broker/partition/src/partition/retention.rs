@@ -1,10 +1,11 @@
 //! Removing the oldest records of a partition: by retention, or on request. Not here: compaction.
 //!
-//! With a tier, only a command raises the log start. The log follows it, and local retention removes what the store has.
+//! With a tier, only a command raises the log start. The log follows it, and local retention removes what the caller has found in the store.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use levada_cluster::PlantedFault;
 use levada_log::{PartitionLog, ReadError, Retained, SegmentExtent, StorageError};
 use levada_model::{Offset, RateMeter, TimeRange, Timestamp};
 
@@ -27,6 +28,24 @@ impl Partition {
         let Some(log) = &mut *held else { return Ok(()) };
         let retained = log.retain(now, self.expirable_end(kept_from))?;
         self.finish_retention(log, now, retained).map(drop)
+    }
+
+    /// Removes the segments that local retention allows, as far as the caller has found their objects in the store. Blocks.
+    pub fn retain_locally(&self, now: TimeRange, found_end: Offset) -> Result<(), Arc<StorageError>> {
+        let mut held = self.log.lock();
+        let (Some(log), Some(limits), tier) = (&mut *held, self.tier.limits(), self.tier()) else { return Ok(()) };
+        if !tier.is_tiered || self.leads_in() != Some(tier.leader_epoch) {
+            return Ok(());
+        }
+        let found_end = if PlantedFault::UnstoredRemoved.is_planted() { Offset(u64::MAX) } else { found_end };
+        let end = found_end.min(self.last_stable_offset()).min(tier.removable_end(true));
+        let retained = log.retain_within(limits, now, end)?;
+        self.report_safe_end(&log.marks());
+        self.directory.counters().segments_removed.add(retained.segments as u64);
+        self.wake_followers(&self.replica.lock());
+        drop(held);
+        self.close_files_at_limit();
+        Ok(())
     }
 
     /// Removes the records below an offset; with a tier, only those that the store has or that are below its start. Returns the new
@@ -77,18 +96,24 @@ impl Partition {
     fn retain_tiered(&self, log: &mut PartitionLog, now: TimeRange) -> Result<Retained, Arc<StorageError>> {
         let (tier, limits) = (self.tier(), self.tier.limits());
         self.tier.wanted_end.store(0, Ordering::Release);
+        self.tier.uploaded_end.store(0, Ordering::Release);
         // The row of a later leader says nothing about this log.
         if self.leads_in() != Some(tier.leader_epoch) {
             return Ok(Retained::default());
         }
         let local_start = self.local_start();
-        let mut retained = log.remove_below(tier.removable_end(false))?;
+        let retained = log.remove_below(tier.removable_end(false))?;
         if let Some(limits) = limits.filter(|_| !tier.is_taken_over) {
             let stable = self.last_stable_offset();
-            retained = retained + log.retain_within(limits, now, stable.min(tier.removable_end(true)))?;
-            // A segment that cannot be judged was logged above, or will be.
-            let wanted_end = self.reader.retention_start(limits, now.earliest, Offset(0), stable).ok().flatten();
-            self.tier.wanted_end.store(wanted_end.unwrap_or_default().0, Ordering::Release);
+            let uploaded = stable.min(tier.removable_end(true));
+            for (mark, end) in [(&self.tier.wanted_end, stable), (&self.tier.uploaded_end, uploaded)] {
+                match self.reader.retention_start(limits, now.earliest, Offset(0), end) {
+                    Ok(start) => mark.store(start.unwrap_or_default().0, Ordering::Release),
+                    Err(error) => {
+                        tracing::warn!(path = %self.path.display(), %error, "retention cannot judge a segment")
+                    }
+                }
+            }
         }
         if self.local_start() > local_start {
             self.wake_followers(&self.replica.lock());

@@ -21,6 +21,7 @@ pub(super) struct Tier {
     /// None if the topic has no local retention.
     limits: Mutex<Option<RetentionLimits>>,
     pub(super) wanted_end: AtomicU64,
+    pub(super) uploaded_end: AtomicU64,
 }
 
 /// What a leader may upload.
@@ -41,6 +42,7 @@ impl Tier {
             marks: Mutex::default(),
             limits: Mutex::new(local_retention(config)),
             wanted_end: AtomicU64::new(0),
+            uploaded_end: AtomicU64::new(0),
         }
     }
 
@@ -89,6 +91,11 @@ impl Partition {
     /// The offset below which local retention removes segments as soon as the store has them, as of the last maintenance.
     pub fn wanted_end(&self) -> Offset {
         Offset(self.tier.wanted_end.load(Ordering::Acquire))
+    }
+
+    /// The end of those of these segments that are uploaded. They wait for [`retain_locally`](Self::retain_locally).
+    pub fn uploaded_end(&self) -> Offset {
+        Offset(self.tier.uploaded_end.load(Ordering::Acquire))
     }
 
     /// Syncs the log, and returns what may be uploaded for the row that has these marks. From now on the log start moves only with

@@ -31,6 +31,7 @@ fn publish(nodes: &[Node], marks: TierMarks) {
 /// Runs the maintenance when all records are old. Returns the log start and the local start.
 fn maintain(node: &Node) -> (u64, u64) {
     node.partition.maintain(Timestamp(9_000).into(), KEEPS_NOTHING).expect("the disk works");
+    node.partition.retain_locally(Timestamp(9_000).into(), KEEPS_NOTHING).expect("the disk works");
     starts(node)
 }
 

@@ -2,6 +2,7 @@
 
 use levada_archive::{ArchiveService, StoreState, TableStatus};
 use levada_engine::Stats;
+use levada_model::Timestamp;
 use prometheus_client::registry::Registry;
 
 use super::bounded::{BoundedMetric, Rest};
@@ -14,15 +15,37 @@ const TABLE_GAUGES: [TableGauge; 5] = [
     ("table_lag", "Offsets that are not in the table yet", |table| table.lag),
     ("table_rows", "Rows of the table", |table| table.rows),
     ("table_bad_rows", "Rows whose value does not fit the schema", |table| table.bad_rows),
-    ("table_skipped", "Offsets that were truncated before the table had them", |table| table.skipped),
+    ("table_skipped", "Offsets that the table lacks, because they were removed or damaged", |table| table.skipped),
     ("table_failing", "1 while an error stops the table", |table| table.error.is_some().into()),
 ];
 
 pub(super) fn register(registry: &mut Registry, engine: &Stats, archive: &ArchiveService) {
     let (state, store) = (archive.store_state(), archive.store_stats());
+    let health = archive.store_health();
     for (name, help, value) in [
         ("store_available", "0 while calls of the object store fail", u64::from(state != StoreState::Unavailable)),
         ("store_taken_over", "1 while another cluster owns the object store", (state == StoreState::TakenOver).into()),
+        (
+            "store_bad_objects",
+            "Missing or damaged objects that the cluster or its newest backup needs",
+            health.bad_count(),
+        ),
+        (
+            "store_failing_uploads",
+            "Partitions that this node leads and cannot upload",
+            archive.failed_uploads_here().len() as u64,
+        ),
+        (
+            "store_sweep_failing",
+            "1 while the sweep fails, so that deleted records stay in the store",
+            health.sweep_error.is_some().into(),
+        ),
+        (
+            "store_checked_timestamp_seconds",
+            "When the whole store was last checked; 0 if it was not",
+            seconds(health.last_check.map(|check| check.time)),
+        ),
+        ("store_swept_timestamp_seconds", "When a sweep last succeeded; 0 if none has", seconds(health.swept_at)),
         ("store_bytes", "Bytes in the object store of the partitions that this node leads", engine.store_bytes),
         (
             "store_pending_bytes",
@@ -50,4 +73,8 @@ pub(super) fn register(registry: &mut Registry, engine: &Stats, archive: &Archiv
         let series = tables.iter().map(|(topic, table)| (vec![topic.to_string()], value(table)));
         registry.register(name, help, BoundedMetric::gauge(&["topic"], Rest::Sum, series.collect()));
     }
+}
+
+fn seconds(time: Option<Timestamp>) -> u64 {
+    time.map_or(0, |time| time.0.max(0).unsigned_abs() / 1000)
 }

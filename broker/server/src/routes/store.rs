@@ -1,12 +1,13 @@
-//! The object store: its state, its backups and its owner. Not here: a restore, which runs without a broker.
+//! The object store: its state, its check, its backups and its owner. Not here: a restore, which runs without a broker.
 
 use std::time::Duration;
 
 use http::StatusCode;
 use levada_api::{
-    Backup, BackupList, BehindPartition, ErrorCode, Problem, Store, StoreState, StoreTotals, StoredBackup,
+    Backup, BackupList, BadObject, BehindPartition, ErrorCode, FailedUpload, ObjectKind, Problem, Store, StoreCheck,
+    StoreState, StoreTotals, StoredBackup,
 };
-use levada_archive::{BackupSummary, StoreDescription};
+use levada_archive::{BackupSummary, StoreDescription, VerifyOptions};
 use levada_engine::Engine;
 use levada_model::limits::LIST_LIMIT_MAX;
 use levada_model::{Principal, TableConfig, TierConfig};
@@ -21,6 +22,7 @@ use crate::state::{Caller, OpenBackend};
 pub(super) fn routes() -> ApiRouter {
     ApiRouter::default()
         .route(operation!(describe))
+        .route(operation!(verify))
         .route(operation!(back_up))
         .route(operation!(list_backups))
         .route(operation!(take_over))
@@ -39,6 +41,37 @@ async fn describe(
     _: NoParams,
 ) -> Result<Json<Store>, ProblemResponse> {
     Ok(described(&engine, archive.describe_store(&who).await?).await)
+}
+
+/// Check that the store is whole, and repair it
+///
+/// It compares the store with the manifests of the cluster and of its newest backup. A bad object is no error of this request:
+/// `bad_objects` lists it. With `read`, the response comes when the node has downloaded the whole store.
+#[utoipa::path(post, path = "/v1/store/verify", operation_id = "check_store", tag = "Object store",
+    params(
+        ("read" = Option<bool>, Query, description = "Check all bytes, and not only names and sizes"),
+        ("repair" = Option<bool>, Query, description = "Upload bad objects again from the disks of any node, and then make a backup"),
+    ),
+    responses(
+        (status = 200, description = "What the check has found", body = StoreCheck),
+        (status = 409, description = "`store-unused`, `store-taken-over`, `store-conflict`"),
+        (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
+    ))]
+async fn verify(
+    OpenBackend(Backend { archive, .. }): OpenBackend,
+    Caller(who): Caller,
+    mut params: Params,
+) -> Result<Json<StoreCheck>, ProblemResponse> {
+    let options = VerifyOptions { reads: params.flag("read")?, repairs: params.flag("repair")? };
+    params.finish()?;
+    let verified = archive.verify_store(&who, options).await?;
+    let bad = verified.bad.into_iter().map(|(bad, repair_error)| BadObject { repair_error, ..bad_object(bad) });
+    Ok(Json(StoreCheck {
+        objects: verified.objects,
+        bytes: verified.bytes,
+        bad_objects: bad.collect(),
+        repaired: verified.repaired.into_iter().map(bad_object).collect(),
+    }))
 }
 
 /// Make a backup
@@ -62,7 +95,8 @@ async fn back_up(
     let made = archive.back_up(&who, wait).await?;
     let behind =
         made.behind.iter().map(|(topic, index)| BehindPartition { topic: topic.to_string(), partition: index.0 });
-    let backup = Backup { id: made.id.to_string(), time: made.time.0, behind: behind.collect() };
+    let bad_objects = made.bad.into_iter().map(bad_object).collect();
+    let backup = Backup { id: made.id.to_string(), time: made.time.0, behind: behind.collect(), bad_objects };
     Ok((StatusCode::CREATED, Json(backup)))
 }
 
@@ -125,17 +159,30 @@ async fn forget(
 }
 
 async fn described(engine: &Engine, store: StoreDescription) -> Json<Store> {
+    let failed_uploads = store.failed_uploads.into_iter().map(|failed| FailedUpload {
+        topic: failed.topic.to_string(),
+        partition: failed.partition.0,
+        node: failed.node.0,
+        error: failed.error,
+    });
     Json(Store {
         url: store.url,
         id: store.id.map(|id| id.to_string()),
         state: match store.state {
             levada_archive::StoreState::Unused => StoreState::Unused,
             levada_archive::StoreState::Ok => StoreState::Ok,
+            levada_archive::StoreState::Failing => StoreState::Failing,
+            levada_archive::StoreState::Damaged => StoreState::Damaged,
             levada_archive::StoreState::Unavailable => StoreState::Unavailable,
             levada_archive::StoreState::TakenOver => StoreState::TakenOver,
         },
         error: store.error,
         last_backup: store.last_backup.as_ref().map(stored_backup),
+        bad_objects: store.health.bad.into_iter().map(bad_object).collect(),
+        failed_uploads: failed_uploads.collect(),
+        checked_at: store.health.last_check.map(|check| check.time.0),
+        swept_at: store.health.swept_at.map(|time| time.0),
+        sweep_error: store.health.sweep_error,
         topics_without_tier: store.topics_without_tier.iter().map(ToString::to_string).collect(),
         totals: totals(engine).await,
     })
@@ -166,4 +213,23 @@ async fn totals(engine: &Engine) -> StoreTotals {
 
 fn stored_backup(backup: &BackupSummary) -> StoredBackup {
     StoredBackup { id: backup.id.to_string(), time: backup.time.0, bytes: backup.size_bytes }
+}
+
+fn bad_object(bad: levada_archive::BadObject) -> BadObject {
+    BadObject {
+        path: bad.path,
+        kind: match bad.kind {
+            levada_archive::ObjectKind::Records => ObjectKind::Records,
+            levada_archive::ObjectKind::Manifest => ObjectKind::Manifest,
+            levada_archive::ObjectKind::Table => ObjectKind::Table,
+            levada_archive::ObjectKind::Module => ObjectKind::Module,
+            levada_archive::ObjectKind::Backup => ObjectKind::Backup,
+        },
+        topic: bad.topic.map(|topic| topic.to_string()),
+        partition: bad.partition.map(|partition| partition.0),
+        start_offset: bad.offsets.as_ref().map(|offsets| offsets.start.0),
+        end_offset: bad.offsets.map(|offsets| offsets.end.0),
+        cause: bad.cause,
+        repair_error: None,
+    }
 }

@@ -80,7 +80,7 @@ impl Stored {
         let (mut reached, mut next) = (BTreeSet::new(), vec![self.metadata_path.clone()]);
         while let Some(path) = next.pop() {
             if reached.insert(path.clone()) && has_references(&path) {
-                next.extend(references(&path, &self.files[&path]).expect("whole"));
+                next.extend(references(&path, &self.files[&path]).expect("whole").into_iter().map(|(path, _)| path));
             }
         }
         self.files.retain(|path, _| reached.contains(path));

@@ -1,7 +1,7 @@
 // The sentence that answers "is everything all right?". It names the worst problem.
 
 import { findDisks, type Cluster } from '../../api/cluster';
-import { faultOf, type Store } from '../../api/store';
+import { faultOf, isStopped, type Store } from '../../api/store';
 import { whyUnavailable } from '../../api/topics';
 import { describeForecast, findUrgent } from '../../forecast';
 import { plural } from '../../format';
@@ -52,8 +52,12 @@ function* findProblems(inventory: Inventory, store?: Store, cluster?: Cluster): 
   yield* findLosses(inventory);
   for (const disk of cluster ? findDisks(cluster, 'low') : []) yield { ...disk, href: href('server') };
   const fault = store && faultOf(store);
-  if (fault) yield { title: fault, reason: 'Uploads, backups and tables wait.', href: href('storage') };
-  for (const { name, table } of fault ? [] : topics) {
+  const isWaiting = store && isStopped(store);
+  if (fault) {
+    const reason = isWaiting ? 'Uploads, backups and tables wait.' : (store.error ?? '');
+    yield { title: fault, reason, href: href('storage') };
+  }
+  for (const { name, table } of isWaiting ? [] : topics) {
     if (table?.error)
       yield {
         title: `The table of ${name} has stopped`,

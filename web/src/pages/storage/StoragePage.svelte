@@ -16,6 +16,7 @@
   import { session } from '../../state/session.svelte';
   import Backups from './Backups.svelte';
   import { describeLocalRetention } from './retention';
+  import StoreCheck from './StoreCheck.svelte';
   import StoreFault from './StoreFault.svelte';
   import Tables from './Tables.svelte';
   import UsageFigures from './UsageFigures.svelte';
@@ -73,7 +74,9 @@
   {/if}
   {#snippet actions()}
     {#if isUsed}
-      <span class="done mid" role="status">{made ? 'The backup is in the store.' : ''}</span>
+      <span class="done mid" role="status">
+        {made?.bad_objects.length === 0 ? 'The backup is in the store.' : ''}
+      </span>
       <button class="btn go" disabled={backup.busy} onclick={() => backup.run(backUp)}>
         {backup.busy ? 'Backing up…' : 'Back up'}
       </button>
@@ -84,6 +87,11 @@
 {#if store && fault}<StoreFault {store} onchange={() => resource.refresh()} />{/if}
 <div class="stack results">
   <Problem error={backup.error ?? resource.error} />
+  {#if made?.bad_objects.length}
+    <Notice title="The backup is not whole">
+      It needs {plural(made.bad_objects.length, 'missing or damaged object')}. A repair makes a new backup.
+    </Notice>
+  {/if}
   {#if made?.behind.length}
     <Notice title="The backup lacks the newest records">
       The upload of {formatSome(made.behind.map(({ topic, partition }) => `${topic}/${partition}`))} did not finish
@@ -91,6 +99,8 @@
     </Notice>
   {/if}
 </div>
+
+{#if store && isUsed}<StoreCheck {store} onchange={() => resource.refresh()} />{/if}
 
 <Loaded resource={topics} what="the topics">
   {#snippet children(all)}

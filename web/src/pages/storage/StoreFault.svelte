@@ -1,7 +1,7 @@
 <!-- @component Why the store does not work, what that means, and what to do. -->
 <script lang="ts">
   import { api, unwrap } from '../../api/client';
-  import type { Store } from '../../api/store';
+  import { isStopped, type Store } from '../../api/store';
   import Confirm from '../../components/Confirm.svelte';
 
   let { store, onchange }: { store: Store; onchange: () => void } = $props();
@@ -16,14 +16,16 @@
 
 <div class="stack fault">
   <p class="error" role="alert">{store.error}</p>
-  <p class="mid">
-    Writes and reads of the records on disk continue. Uploads, reads of older records, backups and tables
-    wait, and the disks fill meanwhile.
-    {#if store.state === 'unavailable'}
-      Check the bucket or directory, its keys and the network; the broker retries by itself. If the store is
-      lost for ever, <code class="nb">levada store forget --accept-loss</code> continues without its records.
-    {/if}
-  </p>
+  {#if isStopped(store)}
+    <p class="mid">
+      Writes and reads of the records on disk continue. Uploads, reads of older records, backups and tables
+      wait, and the disks fill meanwhile.
+      {#if store.state === 'unavailable'}
+        Check the bucket or directory, its keys and the network; the broker retries by itself. If the store is
+        lost for ever, <code class="nb">levada store forget --accept-loss</code> continues without its records.
+      {/if}
+    </p>
+  {/if}
   {#if store.state === 'taken-over'}
     <div class="actions">
       <button class="btn danger" onclick={() => (confirming = true)}>Take the store back</button>

@@ -28,8 +28,13 @@ fn a_restore_at_any_step_of_a_sweep_is_whole_or_fails() {
     {
         on_site(1, async |site| {
             let first = two_backups(&site).await;
-            let (pause, new) = (site.bucket.pause_before(call, part), site.empty_site().await);
+            let (mut pause, new) = (site.bucket.pause_before(Call::Put, ".floor"), site.empty_site().await);
             pause.reached().await;
+            // Only now, because the checks of earlier sweeps list the tiers too.
+            if !is_restored {
+                pause = site.bucket.pause_before(call, part);
+                pause.reached().await;
+            }
             let restored = restore(RestoreOptions { backup: Some(first), ..new.restore_options() }, &|_| ()).await;
             drop(pause);
             pass(KEEP / 2).await;

@@ -15,6 +15,7 @@ const DOWN: Faults = Faults {
     lose_percent: 0,
     latency: Duration::ZERO,
     jitter: Duration::ZERO,
+    time_per_kib: Duration::ZERO,
     is_down: true,
     is_full: false,
 };

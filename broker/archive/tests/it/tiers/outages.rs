@@ -157,3 +157,18 @@ fn a_damaged_manifest_stops_only_its_partition_until_it_is_repaired_or_its_recor
         });
     }
 }
+
+#[test]
+fn a_backlog_is_uploaded_over_a_link_on_which_an_object_needs_longer_than_a_put_gets() {
+    on_site(1, async |site| {
+        create_on(&site, &[&[1]], &[]).await;
+        site.back_up().await;
+        site.bucket.set_faults(Faults { time_per_kib: 8 * 60 * SECOND, ..Faults::default() });
+        write(&site, 0..4).await;
+        pass(6 * 60 * SECOND).await;
+        let described = site.node(1).archive.describe_store(&me()).await.expect("a description");
+        assert!(described.error.is_some_and(|error| error.contains("were not stored within 5 minutes")));
+        pass(8 * 60 * SECOND).await;
+        assert_eq!(row(&site).end, Offset(3));
+    });
+}

@@ -105,7 +105,7 @@ fn a_forecast_counts_each_record_once_and_local_retention_is_no_loss() {
             let forecast = site.node(1).describe_group(&me(), &group).await.expect("a group").forecast;
             assert_eq!(forecast.loss.map(|loss| loss.in_ms.cast_signed() / MINUTE_MS), minutes);
         }
-        for (minutes, start) in [(2, 0), (1, 6)] {
+        for (minutes, start) in [(2, 0), (1, 7)] {
             age(&site, minutes).await;
             assert_eq!(starts(&site, 1).0, start);
         }
@@ -264,4 +264,32 @@ fn local_retention_stops_with_the_uploads_and_turning_the_tier_off_drops_the_col
         .await;
         assert_records(&site, 3..7).await;
     });
+}
+
+#[test]
+fn the_records_of_a_quiet_topic_expire_on_all_replicas() {
+    for has_tier in [false, true] {
+        on_site(2, async |site| {
+            let settings = [
+                ("remote.storage.enable", json!(has_tier)),
+                ("local.retention.bytes", json!(-2)),
+                ("retention.ms", json!(MINUTE_MS + 30_000)),
+            ];
+            create_on(&site, &[&[1, 2]], &settings).await;
+            write(&site, 0..1).await;
+            site.back_up().await;
+            age(&site, 1).await;
+            assert_records(&site, 0..1).await;
+            age(&site, 1).await;
+            eventually("the follower has followed", async || starts(&site, 2) == (1, 1)).await;
+            for node in [1, 2] {
+                let id = site.node(1).topic_id("t").to_string();
+                let first = format!("{:020}.log", 0);
+                assert!(!site.disk(node).paths().iter().any(|path| path.contains(&id) && path.ends_with(&first)));
+            }
+            assert!(!has_tier || row(&site).manifest.is_none());
+            write(&site, 1..2).await;
+            assert_records(&site, 1..2).await;
+        });
+    }
 }

@@ -283,8 +283,8 @@ fn uploads_that_end_together_share_a_command() {
         site.bucket.set_faults(Faults { latency: Duration::from_millis(30), ..Faults::default() });
         let before = site.bucket.calls(Call::Get);
         assert_eq!(site.back_up().await.behind, []);
-        // Each upload reads `store.json`, and so does each command.
-        let commands = site.bucket.calls(Call::Get) - before - 30;
+        // Each upload reads `store.json`, and so does each command. The check reads each manifest, and the backup.
+        let commands = site.bucket.calls(Call::Get) - before - 30 - 31;
         assert!(commands <= 3, "{commands}");
     });
 }

@@ -187,6 +187,7 @@ pub(super) const ROWS: &[Row] = &[
     ("GET /v1/store", MANAGES, Status(200)),
     ("GET /v1/store/backups", MANAGES, Status(200)),
     ("POST /v1/store/backups", MANAGES, Status(201)),
+    ("POST /v1/store/verify", MANAGES, Status(200)),
     ("POST /v1/store/take-over", MANAGES, Status(200)),
     // The last row, because the table then begins again, and changes its topic's description.
     ("DELETE /v1/store?accept_loss=true", MANAGES, Status(200)),

@@ -1,4 +1,4 @@
-//! The object store: unused, with a tier and a table, and lost.
+//! The object store: unused, with a tier and a table, damaged, and lost.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ pub(crate) async fn run(harness: &Harness) {
     let url = StoreUrl::directory(&bucket).expect("a path");
     let own = Harness::start_under(Arc::clone(&harness.contract), |options| options.store.url = Some(url)).await;
     with_a_tier(&own).await;
+    while_it_is_damaged(&own, &bucket).await;
     with_a_table(&own).await;
     while_it_is_lost(&own, &bucket).await;
 }
@@ -34,7 +35,7 @@ async fn while_it_is_unused(harness: &Harness) {
     let unused = describe(harness, "/v1/store").await;
     assert_eq!((&unused["state"], &unused["id"], unused.get("last_backup")), (&json!("unused"), &Value::Null, None));
     assert_eq!(describe(harness, "/v1/store/backups").await, json!({ "backups": [] }));
-    for path in ["/v1/store/backups", "/v1/store/take-over"] {
+    for path in ["/v1/store/backups", "/v1/store/take-over", "/v1/store/verify"] {
         assert_eq!(post(harness, path).await.expect(409).code(), "store-unused");
     }
     assert_eq!(harness.delete("/v1/store?accept_loss=true").await.expect(409).code(), "store-unused");
@@ -74,6 +75,31 @@ async fn with_a_tier(harness: &Harness) {
     assert_eq!(post(harness, "/v1/store/take-over").await.expect(200).json()["id"], used["id"]);
 }
 
+async fn while_it_is_damaged(harness: &Harness, bucket: &Path) {
+    let id = describe(harness, "/v1/store").await["id"].clone();
+    let mut object = bucket.join(id.as_str().expect("an id")).join("tier");
+    // Down to the only object with records.
+    while object.is_dir() {
+        let paths = std::fs::read_dir(&object).expect("a directory").map(|entry| entry.expect("an entry").path());
+        let mut paths = paths.filter(|path| path.extension().is_none_or(|extension| extension == "batches"));
+        object = paths.next().expect("it has an object");
+    }
+    std::fs::remove_file(&object).expect("it is removed");
+    let path = object.strip_prefix(bucket).expect("it is in the bucket");
+    let bad = json!([{
+        "path": path, "kind": "records", "topic": "tiered", "partition": 0, "start_offset": 0, "end_offset": 2,
+        "cause": "it is missing",
+    }]);
+    assert_eq!(post(harness, "/v1/store/verify").await.expect(200).json()["bad_objects"], bad);
+    let damaged = describe(harness, "/v1/store").await;
+    assert_eq!((&damaged["state"], &damaged["bad_objects"]), (&json!("damaged"), &bad));
+    assert_eq!(harness.metric("levada_store_bad_objects").await, 1);
+
+    let repaired = post(harness, "/v1/store/verify?read=true&repair=true").await.expect(200).json();
+    assert_eq!((&repaired["repaired"], &repaired["bad_objects"]), (&bad, &json!([])));
+    assert_eq!(harness.metric("levada_store_bad_objects").await, 0);
+}
+
 async fn with_a_table(harness: &Harness) {
     let change = json!({ "config": { "iceberg.enable": true, "iceberg.commit.ms": 1 } });
     harness.json(Method::PATCH, "/v1/topics/local", &change).await.expect(200);
@@ -95,6 +121,7 @@ async fn while_it_is_lost(harness: &Harness, bucket: &Path) {
     let id = describe(harness, "/v1/store").await["id"].clone();
     std::fs::rename(bucket, bucket.with_extension("lost")).expect("it is moved");
     assert_eq!(post(harness, "/v1/store/backups?wait_ms=0").await.expect(503).code(), "store-unavailable");
+    assert_eq!(post(harness, "/v1/store/verify").await.expect(503).code(), "store-unavailable");
     let lost = describe(harness, "/v1/store").await;
     assert_eq!((&lost["state"], lost["error"].is_string()), (&json!("unavailable"), true));
     assert_eq!(harness.metric("levada_store_available").await, 0);

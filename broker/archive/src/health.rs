@@ -1,0 +1,170 @@
+//! What a running cluster checks in its store, and where it keeps the result. Not here: the check itself (`check`).
+//!
+//! The result is in the metadata, so all nodes show it, also after a restart. Until all nodes know that part of the metadata, each
+//! keeps its own results in memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use levada_cluster::STORE_CHECK_LEVEL;
+use levada_engine::EngineHandle;
+use levada_metadata::{Command, HealthChange, Image, StoreChange, StoreHealth};
+use levada_model::{Principal, StoreId, TopicId};
+use levada_store::names::{self, Name};
+use levada_store::{Sighting, Store};
+use levada_threads::boxed;
+use parking_lot::Mutex;
+
+use crate::check::{Check, Depth, Findings};
+use crate::error::ArchiveError;
+
+/// The health of a cluster's store, as one node reads and changes it.
+pub(crate) struct Health {
+    pub(crate) engine: EngineHandle,
+    /// What this node has found while the metadata could not have it.
+    local: Mutex<Option<(StoreId, StoreHealth)>>,
+    /// Locked while sightings are checked.
+    following: tokio::sync::Mutex<()>,
+}
+
+impl Health {
+    pub(crate) fn new(engine: EngineHandle) -> Self {
+        Self { engine, local: Mutex::default(), following: ().into() }
+    }
+
+    /// What is known now.
+    pub(crate) fn known(&self) -> StoreHealth {
+        let Some(own) = self.engine.image().store.clone() else { return StoreHealth::default() };
+        match &*self.local.lock() {
+            Some((id, health)) if *id == own.id && own.health.is_empty() => health.clone(),
+            _ => own.health.clone(),
+        }
+    }
+
+    /// Checks all that the cluster and its newest backup need, and notes the result.
+    pub(crate) async fn check_all(&self, store: &Store, depth: Depth) -> Result<Findings, ArchiveError> {
+        self.check_with(store, depth, BTreeSet::new()).await
+    }
+
+    /// The same, and it reads all bytes of these objects, as it does of the known bad ones.
+    #[boxed]
+    pub(crate) async fn check_with(
+        &self,
+        store: &Store,
+        depth: Depth,
+        mut suspects: BTreeSet<String>,
+    ) -> Result<Findings, ArchiveError> {
+        let known = self.known().bad;
+        suspects.extend(known.iter().map(|bad| bad.key().to_owned()));
+        let findings = self.check(store, depth, suspects, None).await?;
+        let judged = known.into_iter().map(|bad| bad.path).collect();
+        self.note(store, HealthChange::checked(Some(self.engine.now()), judged, &findings.bad_objects())).await?;
+        Ok(findings)
+    }
+
+    /// Checks the topics in which this node has come across a bad object that is not known, or has repaired one.
+    #[boxed]
+    pub(crate) async fn follow_sightings(&self, store: &Store) -> Result<(), ArchiveError> {
+        let _following = self.following.lock().await;
+        let sightings = store.root().sightings().read(Clone::clone);
+        self.check_sightings(store, sightings.clone()).await?;
+        // Not before, because a read may not come again.
+        store.root().sightings().modify(|all| all.retain(|key, sighting| sightings.get(key) != Some(sighting)));
+        Ok(())
+    }
+
+    async fn check_sightings(
+        &self,
+        store: &Store,
+        mut sightings: BTreeMap<String, Sighting>,
+    ) -> Result<(), ArchiveError> {
+        let known = self.known();
+        sightings.retain(|key, sighting| *sighting == Sighting::Repaired || !known.is_bad(key));
+        let topics: BTreeSet<_> = sightings.keys().filter_map(|key| topic_of(key)).collect();
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let mut known = known.bad;
+        known.retain(|bad| topic_of(bad.key()).is_some_and(|topic| topics.contains(&topic)));
+        let suspects = known.iter().map(|bad| bad.key().to_owned()).chain(sightings.into_keys()).collect();
+        let findings = self.check(store, Depth::Sizes, suspects, Some(&topics)).await?;
+        if known.is_empty() && findings.bad.is_empty() {
+            return Ok(());
+        }
+        let judged = known.into_iter().map(|bad| bad.path).collect();
+        self.note(store, HealthChange::checked(None, judged, &findings.bad_objects())).await
+    }
+
+    /// Keeps the result of a check or sweep.
+    pub(crate) async fn note(&self, store: &Store, change: HealthChange) -> Result<(), ArchiveError> {
+        let before = self.known();
+        let mut after = before.clone();
+        after.apply(&change);
+        for bad in after.bad.iter().filter(|bad| !before.is_bad(bad.key())) {
+            tracing::error!(object = %bad, "the store is not whole; run `levada store verify --repair`");
+        }
+        if self.engine.image().nodes.feature_level() < STORE_CHECK_LEVEL {
+            *self.local.lock() = Some((store.id(), after));
+            return Ok(());
+        }
+        let change = StoreChange::ChangeHealth { store: store.id(), change };
+        self.engine.propose(&Principal::broker(), Command::ChangeStore(change)).await?;
+        *self.local.lock() = None;
+        Ok(())
+    }
+
+    /// An object counts as bad only if a later image still needs it: during a long check, a sweep may delete what the first one had.
+    async fn check(
+        &self,
+        store: &Store,
+        depth: Depth,
+        mut suspects: BTreeSet<String>,
+        only: Option<&BTreeSet<TopicId>>,
+    ) -> Result<Findings, ArchiveError> {
+        suspects.extend(store.root().sightings().read(|all| Vec::from_iter(all.keys().cloned())));
+        let mut findings = self.check_once(store, &Check::new(store, depth, &suspects), only, only.is_none()).await?;
+        if findings.bad.is_empty() {
+            return Ok(findings);
+        }
+        let found: BTreeSet<_> = findings.bad.iter().map(|(bad, _)| bad.key().to_owned()).collect();
+        let topics = found.iter().filter_map(|key| topic_of(key)).collect();
+        let again = Check::new(store, Depth::Sizes, &found);
+        findings.bad = self.check_once(store, &again, Some(&topics), only.is_none()).await?.bad;
+        findings.bad.retain(|(bad, _)| found.contains(bad.key()));
+        // Otherwise the check would cause the next one.
+        store.root().sightings().modify(|all| all.retain(|key, it| *it == Sighting::Repaired || !found.contains(key)));
+        Ok(findings)
+    }
+
+    /// With `has_backup`, the findings include the object of the newest backup, and its modules.
+    async fn check_once(
+        &self,
+        store: &Store,
+        check: &Check<'_>,
+        only: Option<&BTreeSet<TopicId>>,
+        has_backup: bool,
+    ) -> Result<Findings, ArchiveError> {
+        self.engine.catch_up().await?;
+        let image = self.engine.image();
+        let own = image.store.as_ref().filter(|own| own.id == store.id()).ok_or_else(ArchiveError::store_changed)?;
+        let (mut of_backup, backup) = match own.last_backup {
+            Some(last) => check.backup(last.id).await?,
+            None => (Findings::default(), None),
+        };
+        let images: Vec<&Image> = backup.iter().map(|backup| &backup.image).chain([&*image]).collect();
+        let mut findings = check.topics(&images, only, &|_, _| ()).await?;
+        if has_backup {
+            if let Some(backup) = &backup {
+                of_backup.add(check.modules(&backup.image).await?);
+            }
+            findings.add(of_backup);
+        }
+        Ok(findings)
+    }
+}
+
+fn topic_of(key: &str) -> Option<TopicId> {
+    match names::parse(key)? {
+        Name::Tier { topic, .. } | Name::Table { topic, .. } => Some(topic),
+        _ => None,
+    }
+}

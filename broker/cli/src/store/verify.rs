@@ -1,0 +1,72 @@
+//! `levada store verify`, and the table of bad objects that other commands show too. Not here: the check itself (`levada_archive`).
+
+use std::process::ExitCode;
+
+use clap::Args;
+use indicatif::HumanBytes;
+use levada_api::{BadObject, ObjectKind, StoreCheck};
+use levada_client::Client;
+
+use crate::output::{Printer, table};
+
+#[derive(Debug, Args)]
+#[command(after_help = "The exit code is 1 if an object is missing or damaged at the end.")]
+pub(crate) struct VerifyCommand {
+    /// Check all bytes, and not only names and sizes. The node then downloads the whole store.
+    #[arg(long)]
+    read: bool,
+    /// Upload bad objects again from the disks of any node, and then make a backup.
+    #[arg(long)]
+    repair: bool,
+}
+
+pub(super) async fn run(command: VerifyCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
+    let check = client.verify_store(command.read, command.repair).await?;
+    printer.result(&check, check_text(&check, &command))?;
+    Ok(if check.bad_objects.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+pub(super) fn objects_table(objects: &[BadObject]) -> String {
+    let rows = objects.iter().map(|object| {
+        let kind = match object.kind {
+            ObjectKind::Records => "records",
+            ObjectKind::Manifest => "manifest",
+            ObjectKind::Table => "table",
+            ObjectKind::Module => "module",
+            ObjectKind::Backup => "backup",
+        };
+        let offsets = object.start_offset.zip(object.end_offset);
+        let repair = object.repair_error.as_ref().map(|error| format!("; not repaired: {error}"));
+        [
+            kind.to_owned(),
+            object.topic.clone().unwrap_or_default(),
+            object.partition.map(|partition| partition.to_string()).unwrap_or_default(),
+            offsets.map(|(start, end)| format!("{start} to {}", end.saturating_sub(1))).unwrap_or_default(),
+            object.path.clone(),
+            format!("{}{}", object.cause, repair.unwrap_or_default()),
+        ]
+    });
+    table(["KIND", "TOPIC", "PARTITION", "OFFSETS", "OBJECT", "CAUSE"], rows)
+}
+
+fn check_text(check: &StoreCheck, command: &VerifyCommand) -> String {
+    let what = if command.read { "all bytes" } else { "the names and sizes" };
+    let mut parts = vec![format!("checked {what} of {} objects ({})", check.objects, HumanBytes(check.bytes))];
+    if !check.repaired.is_empty() {
+        parts.push(format!("repaired:\n{}", objects_table(&check.repaired)));
+    }
+    if check.bad_objects.is_empty() {
+        parts
+            .push(format!("the store is whole{}", if command.read { "" } else { "; --read also finds changed bytes" }));
+        return parts.join("\n");
+    }
+    parts.push(format!("the store is not whole:\n{}", objects_table(&check.bad_objects)));
+    let remedy = if command.repair {
+        "put these objects back from a copy of the store. Or give them up: truncate the partition after their offsets, or turn \
+         iceberg.enable off and on for a table. Then run this command again"
+    } else {
+        "`levada store verify --repair` uploads again what the disks still have"
+    };
+    parts.push(remedy.to_owned());
+    parts.join("\n")
+}
