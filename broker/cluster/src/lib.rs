@@ -32,6 +32,7 @@ pub use nodes::{
     RESERVATION_LEVEL, SKIP_ASSIGNMENT_LEVEL, SQL_LEVEL, STORE_CHECK_LEVEL, STORE_LEVEL, STREAM_TIME_LEVEL,
     TABLE_FORMS_LEVEL, UPKEEP_LEVEL,
 };
+pub use nodes::{EXACT_SUM_LEVEL, PENDING_ROWS_LEVEL, SINK_TIME_LEVEL};
 pub use placement::Placement;
 pub use row::{EpochStart, PartitionImage, RowView, Stage, TopicRules};
 pub use sessions::{DeathCause, Sessions};

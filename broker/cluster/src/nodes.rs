@@ -36,6 +36,15 @@ pub const FIXED_EPOCH_LEVEL: u32 = 3;
 /// From this feature level on, coordinators know the participants that the transactional id of a processor has reserved.
 pub const RESERVATION_LEVEL: u32 = 5;
 
+/// From this feature level on, the row of a processor's sink may name a `timestamp`.
+pub const SINK_TIME_LEVEL: u32 = 9;
+
+/// From this feature level on, the accumulator of a built-in sum may have the rest of its rounding.
+pub const EXACT_SUM_LEVEL: u32 = 9;
+
+/// From this feature level on, stream time waits for the pending rows of writers, and a release record may be the last one.
+pub const PENDING_ROWS_LEVEL: u32 = 9;
+
 /// From this feature level on, the metadata may have declarations of SQL, and documents with rows, expressions, joins and tables.
 pub const SQL_LEVEL: u32 = 6;
 

@@ -31,9 +31,9 @@ pub use levada_metadata::{
 };
 pub use levada_streams::{StateEntry, StateQuery};
 pub use processors::{
-    FailedRecord, Freshness, InputRole, MemoryRun, Omission, ProcessorInfo, ProcessorReset, ProcessorState,
-    ProcessorTask, ProcessorWaiting, ReadSize, ResetOutcome, RunError, RunMode, RunStep, SinkRecord, Slices,
-    StatementChange, StoredRecords, WriterLag,
+    FailedRecord, Freshness, InputRole, MemoryRun, Omission, PendingRows, ProcessorInfo, ProcessorReset,
+    ProcessorState, ProcessorTask, ProcessorWaiting, ReadSize, ResetOutcome, RunError, RunMode, RunStep, SinkRecord,
+    Slices, StatementChange, StoredRecords, WriterLag,
 };
 pub use service::ProcessorService;
 pub use stats::ProcessorStats;

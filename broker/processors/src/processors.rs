@@ -108,7 +108,7 @@ pub use types::{
 };
 pub(crate) use window_output::source_location;
 pub(crate) use wording::in_words_of;
-pub use writers::WriterLag;
+pub use writers::{PendingRows, WriterLag};
 
 /// The processors on this node. Each node has a runner for each processor, which runs the tasks of that node.
 ///

@@ -6,6 +6,7 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
+use levada_cluster::SINK_TIME_LEVEL;
 use levada_engine::EngineHandle;
 use levada_metadata::Image;
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, ProcessorName, Resource, TopicConfig, TopicName};
@@ -117,12 +118,15 @@ impl plan::Catalog for Catalog<'_> {
     }
 
     fn source_names(&self) -> Vec<String> {
-        // The first test saves reading the declaration.
-        let declared = self.image.declarations.keys();
-        let declared =
-            declared.filter(|name| self.sees(Resource::Topic(name)) || self.visible_declaration(name).is_some());
         let undeclared = self.topics().filter(|name| !self.image.declarations.contains_key(name));
-        declared.chain(undeclared).map(ToString::to_string).collect()
+        self.declared_names().into_iter().chain(undeclared.map(ToString::to_string)).collect()
+    }
+
+    fn declared_names(&self) -> Vec<String> {
+        // The first test saves reading the declaration.
+        let names = self.image.declarations.keys();
+        let visible = names.filter(|name| self.sees(Resource::Topic(name)) || self.visible_declaration(name).is_some());
+        visible.map(ToString::to_string).collect()
     }
 
     fn function(&self, name: &str) -> Option<FunctionDeclaration> {
@@ -136,5 +140,9 @@ impl plan::Catalog for Catalog<'_> {
     fn has_processor(&self, name: &str) -> bool {
         let Image { processors, states, .. } = self.image;
         ProcessorName::new(name).is_ok_and(|name| processors.contains_key(&name) || states.contains_key(&name))
+    }
+
+    fn knows_sink_time(&self) -> bool {
+        self.image.nodes.feature_level() >= SINK_TIME_LEVEL
     }
 }

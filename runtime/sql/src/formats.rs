@@ -12,7 +12,7 @@ use crate::syntax::{ColumnDefinition, ColumnRole, parse_columns};
 use crate::types::Type;
 use crate::value::Value;
 
-pub(crate) use keys::{KeyLayout, read_text_key, read_window, write_text_key};
+pub(crate) use keys::{KeyLayout, format_name, read_text_key, read_window, write_text_key};
 
 /// Where the columns of a stream or a table are in its records.
 pub(crate) struct Layout {
@@ -57,13 +57,13 @@ impl Layout {
         Ok(Self { columns, key, value })
     }
 
-    /// The key for the values of the key columns, or for `ROWKEY` if there are none.
+    /// The key for the values of the key columns, or for `ROWKEY` if there are none. There is no key if all are NULL.
     pub(crate) fn key(&self, values: &[Value<'_>]) -> Result<Option<Vec<u8>>, String> {
         if self.key.is_windowed {
             return Err("the keys of windows cannot be written".to_owned());
         }
         let mut key = Vec::new();
-        Ok(self.key.write(values, &mut key).then_some(key))
+        Ok(self.key.write_unless_null(values, &mut key).then_some(key))
     }
 
     /// The value for the values of all columns.

@@ -6,6 +6,7 @@ mod bounds;
 mod catalog;
 mod clock;
 mod declarations;
+mod expectations;
 mod grouping;
 mod joins;
 mod names;
@@ -13,6 +14,7 @@ mod outputs;
 mod properties;
 mod queries;
 mod ratios;
+mod sample;
 mod select;
 mod stages;
 mod trees;
@@ -21,6 +23,8 @@ mod writes;
 
 pub use catalog::{Catalog, Column, Declaration, FunctionDeclaration, TopicFacts};
 pub use clock::topics_to_sample;
+pub use expectations::FieldPath;
+pub use sample::Sample;
 pub use types::{
     CreatePlan, NewRecord, NewTopic, OpenFields, PersistentQuery, Plan, QueryPlan, QuerySource, Settings, SortKey,
     Stage,

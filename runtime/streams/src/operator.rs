@@ -178,6 +178,21 @@ impl Operator {
         }
     }
 
+    /// Forgets the times that are still held. Only later records advance stream time beyond the releases so far.
+    pub fn forget_held_time(&mut self) {
+        self.progress.held_time = None;
+    }
+
+    /// No final row and no outer row that still waits for stream time has an earlier time than this. None without such rows.
+    #[must_use]
+    pub fn pending_from(&self) -> Option<Timestamp> {
+        if self.options.emit != Emit::Final || !self.kind.has_ends() {
+            return None;
+        }
+        let end = self.progress.next_end(i64::MAX, &self.options, &self.store)?;
+        Some(Timestamp((end - self.kind.part_length()).max(0)))
+    }
+
     /// The wall-clock time at which the last record was processed.
     #[must_use]
     pub fn last_record_at(&self) -> Option<Timestamp> {

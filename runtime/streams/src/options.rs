@@ -1,5 +1,7 @@
 //! The kinds of operators, and their settings. Not here: those of windows (`types`).
 
+use levada_model::Timestamp;
+
 use crate::types::{Emit, KeyedRecord, Role, SkipCause, WindowOptions, Windows};
 
 /// What an operator does with its records.
@@ -86,7 +88,12 @@ impl OperatorOptions {
             },
             Self::Table { .. } => false,
         };
-        let cause = self.windows().skip_cause(record).filter(|cause| *cause != SkipCause::Tombstone);
+        // The first row of a table is also that of all times before 1970.
+        let is_look_up =
+            matches!(self, Self::Join(JoinOptions { shape: JoinShape::StreamTable { .. }, .. })) && is_row_needed;
+        let time = if is_look_up { record.time.max(Timestamp(0)) } else { record.time };
+        let cause =
+            self.windows().skip_cause(&KeyedRecord { time, ..*record }).filter(|cause| *cause != SkipCause::Tombstone);
         cause.or((is_row_needed && record.value.is_none()).then_some(SkipCause::Tombstone))
     }
 
@@ -100,6 +107,17 @@ impl OperatorOptions {
         match self {
             Self::Join(join) => matches!(join.shape, JoinShape::StreamTable { .. } | JoinShape::Streams { .. }),
             _ => self.windows().windows != Windows::None,
+        }
+    }
+
+    /// The most by which the time of a final row, or of an outer row, is before the end of its part.
+    pub(crate) fn part_length(&self) -> i64 {
+        match (*self, self.windows().windows) {
+            (Self::Join(JoinOptions { shape: JoinShape::Streams { before_ms, after_ms, .. }, .. }), _) => {
+                before_ms.max(after_ms)
+            }
+            (_, Windows::Hopping { size_ms: length, .. } | Windows::Sliding { difference_ms: length }) => length,
+            (_, Windows::None | Windows::Session { .. }) => 0,
         }
     }
 

@@ -180,6 +180,15 @@ pub struct SinkRow {
     /// The formats of keys and values.
     #[serde(default, deserialize_with = "object", skip_serializing_if = "is_default")]
     pub format: RowFormat,
+    /// The column with the timestamp of the record. If it is absent, the record has the time of its input. A row whose column has no
+    /// time that the sink accepts is stored too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub timestamp: Option<String>,
+    /// The pattern of that column, if it is a string.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub timestamp_format: Option<String>,
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -1,5 +1,7 @@
 //! The built-in aggregators. The documentation of each one describes its accumulator.
 
+mod exact;
+
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,11 +9,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_model::{Number as JsonNumber, json};
 
+use self::exact::ExactSum;
 use super::{Aggregator, Group, Groups, RangeFold, merge_into_ranges};
 use crate::{CallBatch, CallRecord, JsonPointer, ModuleCallError};
 
 /// The version of their accumulators.
 const STATE_VERSION: u32 = 1;
+/// The size of a sum's accumulator, without what an exact sum adds.
+const SUM_BYTES: usize = 40;
 
 /// A built-in aggregator. Except for `Count`, they use the number at a pointer in the record's value, also one in quotes,
 /// and ignore records without one.
@@ -39,6 +44,17 @@ impl NativeAggregator {
             Self::Avg(pointer) => Arc::new(Native(Sum { pointer, worth: Worth::Mean })),
             Self::Min(pointer) => Arc::new(Native(Extreme { pointer, side: Side::Least })),
             Self::Max(pointer) => Arc::new(Native(Extreme { pointer, side: Side::Largest })),
+        }
+    }
+
+    /// The same, but a sum or a mean rounds only its result. Each addition costs more, and [`RangeFold`] needs far fewer of them.
+    /// Both forms read each other's accumulators.
+    #[must_use]
+    pub fn build_exact(self) -> Arc<dyn Aggregator> {
+        match self {
+            Self::Sum(pointer) => Arc::new(Native(ExactSum(Sum { pointer, worth: Worth::Total }))),
+            Self::Avg(pointer) => Arc::new(Native(ExactSum(Sum { pointer, worth: Worth::Mean }))),
+            other => other.build(),
         }
     }
 }
@@ -289,11 +305,12 @@ impl Fold for Sum {
         let (integers, rest) = bytes.split_first_chunk()?;
         let (integer_count, rest) = rest.split_first_chunk()?;
         let (doubles, rest) = rest.split_first_chunk()?;
+        let (double_count, _) = rest.split_first_chunk().filter(|(_, exact)| exact.len() % size_of::<f64>() == 0)?;
         Some(Sums {
             integers: i128::from_le_bytes(*integers),
             integer_count: u64::from_le_bytes(*integer_count),
             doubles: f64::from_le_bytes(*doubles),
-            double_count: u64::from_le_bytes(rest.try_into().ok()?),
+            double_count: u64::from_le_bytes(*double_count),
         })
     }
 

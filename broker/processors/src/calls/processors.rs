@@ -80,7 +80,11 @@ impl ProcessorService {
     /// # Errors
     /// The processor that is behind: after `wait`, or at once if it is paused or has failed.
     #[boxed]
-    pub async fn wait_for_writers(&self, topics: &[TopicName], wait: Duration) -> Result<(), WriterLag> {
+    pub async fn wait_for_writers(
+        &self,
+        topics: &[TopicName],
+        wait: Duration,
+    ) -> Result<crate::PendingRows, WriterLag> {
         self.processors.wait_for_writers(topics, wait).await
     }
 

@@ -106,7 +106,7 @@ impl Aggregation {
     pub(crate) fn new(document: &ProcessorSpec, user: ModuleUser) -> Result<Option<Self>, InvalidDocument> {
         let Some(spec) = &document.aggregation else { return Ok(None) };
         let OperatorPlan { options: operator, form, after, aggregate, join } = OperatorPlan::new(document, spec)?;
-        let (aggregator, after) = (AggregatorSource::new(&spec.aggregate, aggregate), Arc::new(after));
+        let (aggregator, after) = (AggregatorSource::new(spec, aggregate), Arc::new(after));
         Ok(Some(Self {
             spec: spec.clone(),
             options: window_options(spec),

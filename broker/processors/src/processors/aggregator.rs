@@ -2,9 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
+use levada_cluster::EXACT_SUM_LEVEL;
 use levada_engine::{EngineHandle, Extension, ModuleUser, RecordLocation};
 use levada_extension::{Aggregator, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator};
-use levada_metadata::AggregateSpec;
+use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, WindowShape};
 use levada_sql::{AggregatePlan, Fault, SqlAggregator};
 use levada_threads::run_blocking;
 
@@ -18,6 +19,8 @@ use super::progress::Counts;
 pub(super) struct AggregatorSource {
     /// It is called only if there is no module and no plan.
     native: Arc<dyn Aggregator>,
+    /// For final rows of sliding windows: the one that replaces it when all nodes can read its accumulators.
+    exact: Option<Arc<dyn Aggregator>>,
     module: Option<Arc<Extension<dyn Aggregator>>>,
     plan: Option<AggregatePlan>,
 }
@@ -32,7 +35,8 @@ pub(crate) struct LoadedAggregator {
 }
 
 impl AggregatorSource {
-    pub(super) fn new(spec: &AggregateSpec, plan: Option<AggregatePlan>) -> Self {
+    pub(super) fn new(aggregation: &AggregationSpec, plan: Option<AggregatePlan>) -> Self {
+        let spec = &aggregation.aggregate;
         // The scan of the steps finds the number, and a built-in aggregator gets only that.
         let number = "".parse().expect("the empty pointer is valid");
         let native = match spec {
@@ -43,7 +47,9 @@ impl AggregatorSource {
             _ => NativeAggregator::Count,
         };
         let module = spec.module().map(|(module, config)| Arc::new(Extension::new(module.clone(), config)));
-        Self { native: native.build(), module, plan }
+        let is_sliding = aggregation.window.is_some_and(|window| matches!(window.shape, WindowShape::Sliding { .. }));
+        let exact = (is_sliding && aggregation.emit == EmitSpec::Final).then(|| native.clone().build_exact());
+        Self { native: native.build(), exact, module, plan }
     }
 
     pub(super) async fn load(
@@ -53,6 +59,9 @@ impl AggregatorSource {
         user: &ModuleUser,
     ) -> Result<LoadedAggregator, String> {
         let mut loaded = LoadedAggregator { source: self.clone(), version: None, sql: Arc::default() };
+        if let Some(exact) = self.exact.as_ref().filter(|_| engine.image().nodes.feature_level() >= EXACT_SUM_LEVEL) {
+            loaded.source.native = exact.clone();
+        }
         if let Some(mut module) = self.module.as_ref().map(|extension| extension.module().clone()) {
             let number = digest.and_then(|digest| engine.image().modules.get(&module.name)?.number_of(digest));
             module.version = number.or(module.version);

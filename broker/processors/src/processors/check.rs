@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use levada_cluster::{PAYLOAD_LEVEL, SQL_LEVEL, STREAM_TIME_LEVEL};
+use levada_api::SinkRow;
+use levada_cluster::{PAYLOAD_LEVEL, SINK_TIME_LEVEL, SQL_LEVEL, STREAM_TIME_LEVEL};
 use levada_engine::{EngineHandle, Extension, FromModule, ModuleError};
 use levada_extension::{
     Aggregator, JsonPointer, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleWork, Transform,
@@ -21,6 +22,7 @@ use levada_threads::run_blocking;
 
 use super::permissions::is_between_stages;
 use super::pipeline::Pipeline;
+use crate::document::from_text;
 use crate::error::ProcessorError;
 
 const INTERNAL: &str = "it is the broker's own topic";
@@ -51,7 +53,8 @@ pub(crate) async fn check(
         wrong.extend(run_blocking(move || Pipeline::check(&spec)).await.err());
     }
     let level = engine.image().nodes.feature_level();
-    let unknown = spec.sql_field().filter(|_| level < SQL_LEVEL);
+    let sink_time = (level < SINK_TIME_LEVEL && has_sink_time(spec)).then(|| "/sink/row/timestamp".to_owned());
+    let unknown = spec.sql_field().filter(|_| level < SQL_LEVEL).or(sink_time);
     if let Some(field) = unknown.or_else(|| spec.newer_field().filter(|_| level < STREAM_TIME_LEVEL)) {
         wrong.push((field, OLDER_NODE.to_owned()));
     }
@@ -61,6 +64,11 @@ pub(crate) async fn check(
     check_topics(engine, who, spec, new_topic, &mut wrong);
     let checked = check_modules(engine, spec, &mut wrong).await?;
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
+}
+
+/// Whether a column of its rows gives the timestamps of the sink's records.
+pub(super) fn has_sink_time(spec: &ProcessorSpec) -> bool {
+    spec.sql.sink_row.as_deref().and_then(from_text::<SinkRow>).is_some_and(|row| row.timestamp.is_some())
 }
 
 fn names_unknown_topic(engine: &EngineHandle, spec: &ProcessorSpec) -> bool {

@@ -1,23 +1,33 @@
 //! The task of a processor without an aggregate: it writes the outputs of the steps for one partition to the sink.
 
 use std::ops::ControlFlow::{Break, Continue};
+use std::ops::RangeInclusive;
 
 use levada_engine::ProduceRecord;
-use levada_metadata::Then;
-use levada_model::PartitionIndex;
+use levada_metadata::{ProcessorSpec, Then};
+use levada_model::{PartitionIndex, Timestamp, TimestampType};
 
 use super::Processors;
+use super::check::has_sink_time;
 use super::definition::TaskId;
 use super::halt::Halt;
 use super::outcome::{Output, Rejection};
 use super::positions::Position;
 use super::session::{CommitSession, Stored, portion_len};
 use super::source::Batch;
-use super::task::{Task, Turn, Work};
+use super::task::{Plan, Task, Turn, Work};
 use super::turn::FailedPart;
+use super::window_output::latest_time;
 
 /// The work of a task without state.
 pub(super) struct ForwardTask;
+
+/// Decides the timestamps of the sink's records.
+struct SinkTimes<'a> {
+    spec: &'a ProcessorSpec,
+    /// What the sink accepts; none if it sets the timestamps itself.
+    accepted: Option<RangeInclusive<Timestamp>>,
+}
 
 impl Work for ForwardTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
@@ -59,6 +69,26 @@ impl Work for ForwardTask {
     }
 }
 
+impl<'a> SinkTimes<'a> {
+    fn new(plan: &'a Plan, now: Timestamp) -> Self {
+        let sink = plan.sink.state();
+        let is_checked = sink.config.timestamp_type == TimestampType::CreateTime;
+        Self { spec: &plan.spec, accepted: is_checked.then(|| Timestamp(0)..=latest_time(&sink, now)) }
+    }
+
+    /// A row that has its time in a column does not need it as its timestamp.
+    fn of(&self, output: &Output) -> Timestamp {
+        let is_refused = self.accepted.as_ref().is_some_and(|accepted| !accepted.contains(&output.timestamp));
+        if is_refused && has_sink_time(self.spec) { output.stored_at } else { output.timestamp }
+    }
+
+    /// The time -1 must not pass for a missing timestamp, for which a record gets the time of the clock.
+    fn is_too_early(&self, output: &Output) -> bool {
+        let time = self.of(output);
+        self.accepted.is_some() && time.0 < 0 && time != output.stored_at
+    }
+}
+
 /// Moves the position to a portion of outputs, and stores it. Records that the sink refuses are treated like records that a module
 /// rejects. Returns the records on which the sink's validator fails.
 async fn store(
@@ -68,6 +98,10 @@ async fn store(
     mut portion: Vec<&Output>,
 ) -> Result<Option<FailedPart>, Halt> {
     let plan = task.plan.clone();
+    let times = SinkTimes::new(&plan, processors.engine.now());
+    for output in portion.iter().filter(|output| times.is_too_early(output)) {
+        batch.judged.rejected.entry(output.offset).or_insert_with(|| too_early(&plan.spec, output.timestamp));
+    }
     loop {
         let rejected = &batch.judged.rejected;
         let stops_at = rejected.keys().next().filter(|_| plan.spec.on_error.then == Then::Pause);
@@ -82,7 +116,7 @@ async fn store(
             .map(|output| ProduceRecord {
                 record: output.record.clone(),
                 // A record of a Kafka producer can have no timestamp, which is -1.
-                timestamp: Some(output.timestamp).filter(|time| time.0 != -1),
+                timestamp: Some(times.of(output)).filter(|time| time.0 != -1),
                 partition: kept.filter(|_| output.record.key.is_none()),
             })
             .collect();
@@ -104,4 +138,9 @@ async fn store(
             }
         }
     }
+}
+
+fn too_early(spec: &ProcessorSpec, time: Timestamp) -> Rejection {
+    let remedy = if spec.sql.query.is_some() { ": set TIMESTAMP on the result" } else { "" };
+    Rejection::new(format!("its time, {} ms, is before 1970{remedy}", time.0))
 }

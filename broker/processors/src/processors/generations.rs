@@ -20,6 +20,7 @@ use super::positions::Position;
 use super::progress::Report;
 use super::status::describe_task;
 use super::types::{ProcessorReset, ProcessorState, ResetOutcome};
+use super::writers::has_mixed_source;
 use crate::document::from_text;
 use crate::error::ProcessorError;
 
@@ -206,7 +207,9 @@ fn new_layout(engine: &EngineHandle, spec: &ProcessorSpec, starts: &[Start]) -> 
     };
     // With several tasks, the tombstone for an old foreign key could overtake the row for the new one.
     let task_count = if join_of(spec).is_some_and(|join| join.is_foreign_key()) { 1 } else { largest };
-    let is_direct = spec.sources.len() == 1 && starts.len() == task_count as usize && reads_directly(spec, task_count);
+    let fits = spec.sources.len() == 1 && starts.len() == task_count as usize;
+    // Only a regroup task can hold stream time back.
+    let is_direct = fits && reads_directly(spec, task_count) && !has_mixed_source(&engine.image(), spec);
     Ok(StateLayout {
         task_count,
         change_log: TopicId(random_id()),
@@ -231,13 +234,13 @@ fn reads_directly(spec: &ProcessorSpec, task_count: u32) -> bool {
     }
 }
 
-fn join_of(spec: &ProcessorSpec) -> Option<ProcessorJoin> {
+pub(super) fn join_of(spec: &ProcessorSpec) -> Option<ProcessorJoin> {
     let AggregateSpec::Join { text, .. } = &spec.aggregation.as_ref()?.aggregate else { return None };
     from_text(text)
 }
 
 /// Whether a processor with state reads a source as a table.
-fn is_table(spec: &ProcessorSpec, topic: &TopicName) -> bool {
+pub(super) fn is_table(spec: &ProcessorSpec, topic: &TopicName) -> bool {
     let Some(join) = join_of(spec) else {
         let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
         return spec.has_state() && row.is_some_and(|row| row.kind == RowKindWord::Table);

@@ -29,10 +29,11 @@ use super::aggregator::LoadedAggregator;
 use super::outcome::{BatchOutcome, Output, RowRole};
 use super::pipeline::Pipeline;
 use super::wording::in_sql_words;
+use super::writers::{PendingRows, has_mixed_source};
 use crate::error::ProcessorError;
 pub use slices::Slices;
 pub(super) use slices::{BATCH_TIME, SliceSize};
-use state::State;
+use state::{Mixed, State};
 pub(crate) use steps::Steps;
 pub(crate) use stored::read_stored;
 pub use stored::{ReadSize, StoredRecords};
@@ -170,7 +171,8 @@ impl MemoryRun {
             let after = Steps::new(engine, user, aggregation.after.clone(), is_dry_run).await?;
             let aggregator = load_aggregator(engine, &aggregation, None, is_dry_run).await?;
             let merges = aggregator.run(ModuleWork::Read, |it| supports_merge(it, DRY_RUN_MOMENT) == Ok(true)).await;
-            let state = State::new(aggregation, aggregator.clone(), merges.map_err(ProcessorError::busy)?, mode);
+            let mut state = State::new(aggregation, aggregator.clone(), merges.map_err(ProcessorError::busy)?, mode);
+            state.mixed = has_mixed_source(&engine.image(), spec).then(Mixed::default);
             let state = Arc::new(Mutex::new(state));
             operator = Some(OperatorPart { aggregator, state, after, results: VecDeque::new(), causes: Vec::new() });
         }
@@ -326,6 +328,31 @@ impl MemoryRun {
             RunMode::Bounded { now, .. } => Moment { time: now, seed: 0 },
             RunMode::Push => self.engine.moment(None),
             RunMode::DryRun { .. } => DRY_RUN_MOMENT,
+        }
+    }
+}
+
+/// Stream time over a *mixed* source, whose writers have put sorted records out of order. Without these calls, a round is taken to
+/// have all their rows.
+impl MemoryRun {
+    /// Notes that it reads the results of an earlier stage: before its first round, and when that stage has ended a round.
+    pub fn follow_stage(&self, earlier: &Self) {
+        if let Some((operator, earlier)) = self.operator.as_ref().zip(earlier.operator.as_ref()) {
+            operator.state.lock().follow_stage(&earlier.state.lock());
+        }
+    }
+
+    /// Whether the next round could advance stream time, and must wait for the writers of the sources first.
+    #[must_use]
+    pub fn needs_writers(&self) -> bool {
+        self.operator.as_ref().is_some_and(|operator| operator.state.lock().needs_writers())
+    }
+
+    /// Notes how the wait for the writers before this round has ended; none if there was none, or a writer is behind. Stream time
+    /// is held only while the state has fewer than `state_bytes_max` bytes.
+    pub fn note_writers(&self, waited: Option<(Instant, PendingRows)>, state_bytes_max: usize) {
+        if let Some(operator) = &self.operator {
+            operator.state.lock().note_writers(waited, state_bytes_max);
         }
     }
 }

@@ -7,7 +7,8 @@ use std::fmt::Write;
 
 use bytes::Bytes;
 use levada_extension::{CallBatch, JsonPointerError, JsonPointers, MalformedRecord};
-use levada_model::{Offset, Record};
+use levada_metadata::{AggregateSpec, AggregationSpec};
+use levada_model::{Offset, Record, Timestamp};
 use levada_streams::{TIME_MS_MAX, group_key};
 
 use super::outcome::{BatchOutcome, Flaw, FlawKind, InputRecord, Output, RowRole};
@@ -23,13 +24,25 @@ const BINARY_KEY: &str = "\u{FFFF}x";
 #[derive(Clone, Copy)]
 pub(super) enum Keying {
     /// For an aggregate: the key of the steps is the group.
-    Group,
+    Group(TimeUse),
     /// The group is the record's key.
     Table,
     /// The group is the join key.
-    Side { is_right: bool },
+    Side { is_right: bool, time: TimeUse },
     /// The left table of a join on a foreign key: the group is the record's key, and the key is the join key.
     Referrer,
+}
+
+/// What an operator does with the time of a row, and so with a row before 1970.
+#[derive(Clone, Copy, Default)]
+pub(super) enum TimeUse {
+    /// It finds windows or partners by it. The row is skipped.
+    #[default]
+    Windows,
+    /// It looks up the table's row of that time, which is the first row. The result keeps the time.
+    LookUp,
+    /// It needs none. The row gets the time 0, because a record cannot have an earlier one.
+    None,
 }
 
 /// The first step of an aggregate that subtracts. A change becomes its old row, then its new one, each with its group.
@@ -42,13 +55,17 @@ pub(super) struct Changes {
 impl Keying {
     /// Completes an output for which the steps have found this key. Returns false if the record is skipped.
     pub(super) fn apply(self, output: &mut Output, join_key: Option<Bytes>, judged: &mut BatchOutcome) -> bool {
-        if !(0..=TIME_MS_MAX).contains(&output.timestamp.0) {
+        let time = match self {
+            Self::Group(time) | Self::Side { time, .. } => time,
+            Self::Table | Self::Referrer => TimeUse::None,
+        };
+        if !time.accept(&mut output.timestamp) {
             let cause = "skipped, because the time is before 1970 or too late";
             let detail = output.timestamp.0;
             judged.skip(FlawKind::TimeRange, output.offset, || Flaw::new(cause.to_owned(), format!("it is {detail}")));
             return false;
         }
-        if let Self::Group = self {
+        if let Self::Group(_) = self {
             let Some(group) = join_key else {
                 skip_null_group(output.offset, judged);
                 return false;
@@ -60,16 +77,16 @@ impl Keying {
         let (key, join_key) = (output.record.key.take(), join_key.map(group_of));
         let has_join_key = join_key.is_some();
         let (role, group) = match self {
-            Self::Group | Self::Table => (RowRole::Row, key.map(group_of)),
+            Self::Group(_) | Self::Table => (RowRole::Row, key.map(group_of)),
             Self::Referrer if has_join_key && output.record.value.is_some() => {
                 output.record.key = join_key;
                 (RowRole::Referrer, key.map(group_of))
             }
             Self::Referrer => (RowRole::LeftWithoutKey, key.map(group_of)),
-            Self::Side { is_right: false } if has_join_key => (RowRole::Left, join_key),
-            Self::Side { is_right: true } if has_join_key => (RowRole::Right, join_key),
-            Self::Side { is_right: false } => (RowRole::LeftWithoutKey, Some(NO_KEY.into())),
-            Self::Side { is_right: true } => (RowRole::RightWithoutKey, Some(NO_KEY.into())),
+            Self::Side { is_right: false, .. } if has_join_key => (RowRole::Left, join_key),
+            Self::Side { is_right: true, .. } if has_join_key => (RowRole::Right, join_key),
+            Self::Side { is_right: false, .. } => (RowRole::LeftWithoutKey, Some(NO_KEY.into())),
+            Self::Side { is_right: true, .. } => (RowRole::RightWithoutKey, Some(NO_KEY.into())),
         };
         let Some(group) = group else {
             let cause = "skipped, because a row of a table needs a key";
@@ -78,6 +95,26 @@ impl Keying {
         };
         (output.role, output.group) = (role, group);
         true
+    }
+}
+
+impl TimeUse {
+    /// That of an aggregate. A built-in one or a module always needs the time.
+    pub(super) fn of_aggregate(spec: &AggregationSpec) -> Self {
+        let is_sql = matches!(spec.aggregate, AggregateSpec::Sql { .. });
+        if is_sql && spec.window.is_none() { Self::None } else { Self::Windows }
+    }
+
+    /// Makes the time of a row fit the operator. Returns false if the row is skipped.
+    pub(super) fn accept(self, time: &mut Timestamp) -> bool {
+        match self {
+            Self::Windows => (0..=TIME_MS_MAX).contains(&time.0),
+            Self::LookUp => time.0 <= TIME_MS_MAX,
+            Self::None => {
+                time.0 = time.0.clamp(0, TIME_MS_MAX);
+                true
+            }
+        }
     }
 }
 

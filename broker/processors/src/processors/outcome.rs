@@ -31,8 +31,17 @@ pub(crate) struct BatchOutcome {
     pub(super) passed: Vec<Vec<Offset>>,
     /// If the batch ends with a time record of the regroup task: when that task had read everything.
     pub(super) quiet_at: Option<Timestamp>,
-    /// The release records of the regroup task, each with the limit to which it releases stream time.
-    pub(super) releases: Vec<(Offset, Timestamp)>,
+    /// The release records of the regroup task.
+    pub(super) releases: Vec<(Offset, ReleasedTime)>,
+}
+
+/// What a release record says.
+#[derive(Clone, Copy)]
+pub(super) struct ReleasedTime {
+    /// The held records before it advance stream time up to this time.
+    pub(super) limit: Timestamp,
+    /// Whether no later release applies to these records.
+    pub(super) is_last: bool,
 }
 
 /// What a built-in step cannot use. Each kind has one text for a document.

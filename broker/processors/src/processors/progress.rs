@@ -27,6 +27,9 @@ pub(super) struct Report {
     /// Whether processed records have rows that are not written yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) owes_rows: bool,
+    /// The earliest time that a row can have which waits for stream time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) pending_from: Option<Timestamp>,
     /// How far the partition is behind the others, if it holds stream time back by much.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) behind_ms: Option<i64>,

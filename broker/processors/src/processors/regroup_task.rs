@@ -34,7 +34,8 @@ use super::rounds::{DELAY_STEP, Rounds};
 use super::session::CommitSession;
 use super::source::{Batch, Source};
 use super::task::{Task, Turn, Work};
-use super::time_hold::{self, Release, TimeHold, Unread};
+use super::time_hold::{self, Release, TimeHold, Unread, WriterHold};
+use super::writers::has_mixed_source;
 
 /// The time between two time records.
 const TIME_RECORD_INTERVAL: Duration = Duration::from_secs(1);
@@ -62,6 +63,8 @@ pub(super) struct RegroupTask {
     named: Vec<Vec<StepVersion>>,
     /// None without stream time, and while a node does not know release records.
     hold: Option<TimeHold>,
+    /// From when a source is mixed. It stays, because the records of a deleted writer stay too.
+    writer_hold: Option<WriterHold>,
     /// Only for joins and SQL windows.
     rounds: Option<Rounds>,
 }
@@ -102,6 +105,7 @@ impl RegroupTask {
             time_records_at: Instant::now(),
             named: Vec::new(),
             hold: None,
+            writer_hold: None,
             rounds: None,
         }
     }
@@ -124,28 +128,51 @@ impl RegroupTask {
         Ok(())
     }
 
+    /// Finds out whether a source is mixed.
+    fn begin_writer_hold(&mut self, task: &Task, processors: &Processors) {
+        if let (Some(hold), None) = (&mut self.hold, &self.writer_hold)
+            && has_mixed_source(&processors.engine.image(), &task.plan.spec)
+        {
+            hold.end_history();
+            self.writer_hold = Some(WriterHold::new(self.source_count));
+        }
+    }
+
+    /// Checks how far the writers of mixed sources are. Returns whether that was the work of a turn.
+    async fn follow_writers(&mut self, task: &Task, processors: &Processors) -> Result<bool, Halt> {
+        match (&mut self.writer_hold, &self.hold) {
+            (Some(writer_hold), Some(hold)) => writer_hold.follow(task, processors, hold).await,
+            _ => Ok(false),
+        }
+    }
+
     /// Releases the stream time that no source holds back any more. The task has just read the ends of the sources.
     async fn release_time(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         let sources = self.sources(task);
         let Some(hold) = &mut self.hold else { return Ok(()) };
         hold.note_ends();
         let unread = sources.iter().enumerate().map(|(index, source)| unread(source, self.batches.get(&index)));
-        let Some(Release { limit, tasks, behind }) = hold.next_release(unread) else { return Ok(()) };
+        let of_writers = self.writer_hold.as_mut().map(|it| it.limits(sources));
+        let Some(Release { time, tasks, behind }) = hold.next_release(unread, of_writers) else { return Ok(()) };
         for (index, source) in task.sources.iter().enumerate() {
             source.progress.lock().behind_ms = behind.filter(|(source, _)| *source == index).map(|(_, ms)| ms);
         }
         let now = processors.engine.now();
-        let records = tasks.into_iter().map(|index| (index, vec![(now, release_record(limit))])).collect();
+        let records = tasks.into_iter().map(|index| (index, vec![(now, release_record(time))])).collect();
         append(&self.groups, task, processors, records).await?;
-        hold.note_release(limit);
+        hold.note_release(time);
         Ok(())
     }
 
     /// A turn without new records.
     async fn take_quiet_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
         if self.hold.as_ref().is_some_and(TimeHold::holds_any) {
+            self.follow_writers(task, processors).await?;
             task.refresh_sources().await?;
             self.release_time(task, processors).await?;
+            if let Some(lag) = self.writer_hold.as_ref().and_then(WriterHold::stopped_writer) {
+                return Err(Halt::Backoff(format!("{lag}, so the windows of this processor stay open")));
+            }
         }
         let next_step = self.hold.as_ref().is_some_and(TimeHold::holds_any).then_some(time_hold::STEP);
         let next_time_records = self.write_time_records(task, processors).await?;
@@ -287,7 +314,7 @@ impl RegroupTask {
 
 impl Work for RegroupTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
-        (self.batches, self.hold, self.copy_ends) = (BTreeMap::new(), None, None);
+        (self.batches, self.hold, self.writer_hold, self.copy_ends) = (BTreeMap::new(), None, None, None);
         self.rounds = self.aggregation.round_delay().map(|delay| {
             // A topic that has both sides has one position.
             let has_stream = self.copied.len() < self.source_count;
@@ -326,6 +353,7 @@ impl Work for RegroupTask {
         if self.hold.is_none() {
             self.begin_hold(task, processors).await?;
         }
+        self.begin_writer_hold(task, processors);
         if let Some(hold) = self.hold.as_mut().filter(|hold| hold.is_starting()) {
             task.refresh_sources().await?;
             hold.note_ends();
@@ -342,6 +370,9 @@ impl Work for RegroupTask {
             && let Some(turn) = rounds.prepare(task, processors).await?
         {
             return Ok(turn);
+        }
+        if self.follow_writers(task, processors).await? {
+            return Ok(Turn::Done);
         }
         let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
         if self.copy_ends.is_some() {

@@ -6,7 +6,7 @@ use levada_extension::{CallRecord, partition_of_key};
 use levada_model::{Header, ModuleDigest, ModuleName, Offset, PartitionIndex, Record, Timestamp, TopicName};
 use levada_streams::RecordPlace;
 
-use super::outcome::{Output, RowRole};
+use super::outcome::{Output, ReleasedTime, RowRole};
 
 /// The name of the last header.
 const ORIGIN: &str = "origin";
@@ -128,13 +128,18 @@ pub(super) fn wrap(
 }
 
 /// The record that lets the held records before it advance stream time, up to a limit.
-pub(super) fn release_record(limit: Timestamp) -> Record {
-    Record { value: Some(Bytes::copy_from_slice(&limit.0.to_be_bytes())), ..Record::default() }
+pub(super) fn release_record(ReleasedTime { limit, is_last }: ReleasedTime) -> Record {
+    let mut value = limit.0.to_be_bytes().to_vec();
+    if is_last {
+        value.push(1);
+    }
+    Record { value: Some(value.into()), ..Record::default() }
 }
 
-/// The limit of a record without a key; none if it is a time record.
-pub(super) fn released_time(record: &CallRecord<'_>) -> Option<Timestamp> {
-    Some(Timestamp(i64::from_be_bytes(record.value?.try_into().ok()?)))
+/// What a record without a key releases; none if it is a time record.
+pub(super) fn released_time(record: &CallRecord<'_>) -> Option<ReleasedTime> {
+    let (limit, rest) = record.value?.split_first_chunk()?;
+    Some(ReleasedTime { limit: Timestamp(i64::from_be_bytes(*limit)), is_last: !rest.is_empty() })
 }
 
 /// Makes a regrouped record what it was after the steps. Returns its group key; none if it is malformed.

@@ -1,5 +1,6 @@
 //! Stores the results of SQL: those of a join, a table or an SQL aggregate, after the steps that follow it.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use levada_engine::{ProduceRecord, RecordLocation};
@@ -9,6 +10,7 @@ use levada_model::{Offset, PartitionIndex, Timestamp};
 use levada_streams::Outcome;
 
 use super::Processors;
+use super::check::has_sink_time;
 use super::findings::excerpt;
 use super::halt::Halt;
 use super::outcome::{BatchOutcome, Output, Rejection};
@@ -95,6 +97,9 @@ async fn produce_rows(
         let key = group.or(row.record.key.as_deref());
         key.map_or(PartitionIndex(change_log.partition.0 % count), |key| partition_of(key, count))
     }));
+    // A row that has its time in a column does not need it as its timestamp.
+    let keeps_early = rows.iter().any(|row| row.timestamp.0 < 0) && has_sink_time(&task.plan.spec);
+    let times = Timestamp(if keeps_early { 0 } else { i64::MIN })..=latest;
     task.add_sink_partitions(processors, change_log, &partitions, &[]).await?;
     let stored = store_all(
         task,
@@ -102,11 +107,12 @@ async fn produce_rows(
         &sink,
         rows,
         |row| row.record.size_bytes(),
-        |part| part.iter().map(|index| placed(&rows[*index], partitions[*index], latest)).collect(),
+        |part| part.iter().map(|index| placed(&rows[*index], partitions[*index], &times)).collect(),
     );
     stored.await
 }
 
-fn placed(row: &Output, partition: PartitionIndex, latest: Timestamp) -> ProduceRecord {
-    ProduceRecord { record: row.record.clone(), timestamp: Some(row.timestamp.min(latest)), partition: Some(partition) }
+fn placed(row: &Output, partition: PartitionIndex, times: &RangeInclusive<Timestamp>) -> ProduceRecord {
+    let timestamp = row.timestamp.min(*times.end()).max(*times.start());
+    ProduceRecord { record: row.record.clone(), timestamp: Some(timestamp), partition: Some(partition) }
 }

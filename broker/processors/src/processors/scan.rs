@@ -12,8 +12,9 @@ use levada_extension::{
 };
 use levada_metadata::{AggregationSpec, KeyPointers, ProcessorSpec, ProcessorStep};
 use levada_model::{JsonTest, TimeUnit, Timestamp, json, limits};
-use levada_streams::{TIME_MS_MAX, group_key};
+use levada_streams::group_key;
 
+use super::keys::TimeUse;
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
 use super::regrouped;
 pub(super) use flaws::describe_field;
@@ -31,6 +32,8 @@ pub(super) struct Scan {
     /// With their indexes in the document.
     steps: Vec<(usize, Step)>,
     end: End,
+    /// Of the aggregate at its end.
+    time_use: TimeUse,
     number: Option<usize>,
 }
 
@@ -104,6 +107,7 @@ impl Scan {
         is_regrouped: bool,
     ) -> Result<Self, JsonPointerError> {
         self.number = spec.aggregate.pointer().map(|pointer| self.add(pointer)).transpose()?;
+        self.time_use = TimeUse::of_aggregate(spec);
         self.end = match is_regrouped {
             true => End::Regrouped,
             false => End::Group(spec.group_by.as_ref().map(|key| self.add_key(key)).transpose()?),
@@ -132,7 +136,7 @@ impl Scan {
                 judged.quiet_at = None;
                 if record.key.is_none() {
                     match regrouped::released_time(&record) {
-                        Some(limit) => judged.releases.push((record.offset, limit)),
+                        Some(released) => judged.releases.push((record.offset, released)),
                         None => judged.quiet_at = Some(record.timestamp),
                     }
                     continue;
@@ -226,8 +230,10 @@ impl Scan {
             }
             End::Regrouped => regrouped::unwrap(&mut output),
         };
+        // The regroup task has checked the time.
+        let has_valid_time = matches!(self.end, End::Regrouped) || self.time_use.accept(&mut output.timestamp);
         match group.filter(|group| str::from_utf8(group).is_ok()) {
-            Some(group) if (0..=TIME_MS_MAX).contains(&output.timestamp.0) => return Some(Output { group, ..output }),
+            Some(group) if has_valid_time => return Some(Output { group, ..output }),
             Some(_) => flaws::skip_range(record, output.timestamp, judged),
             None => flaws::skip_group(record, output.record.key.is_some(), judged),
         }

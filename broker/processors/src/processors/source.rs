@@ -12,7 +12,7 @@ use super::bisection::Bisection;
 use super::findings::WarningRule;
 use super::halt::Halt;
 use super::input::Input;
-use super::outcome::{BatchOutcome, Output};
+use super::outcome::{BatchOutcome, Output, ReleasedTime};
 use super::pipeline::{Pipeline, Versions};
 use super::positions::{Position, commits_counts};
 use super::progress::{Counts, Progress, Report, within};
@@ -214,11 +214,13 @@ impl Batch {
         inputs.filter_map(|input| input.time.filter(|time| time.0 <= input.stored_at.0.saturating_add(ahead_ms))).max()
     }
 
-    /// For the next outputs of a window task: the limit of the release records before them, and the offset of the release
+    /// For the next outputs of a window task: the release records before them as one, and the offset of the release
     /// record that ends them.
-    pub(super) fn releases_around(&self, position: Offset) -> (Option<Timestamp>, Option<Offset>) {
+    pub(super) fn releases_around(&self, position: Offset) -> (Option<ReleasedTime>, Option<Offset>) {
         let (releases, first) = (&self.judged.releases, self.offset_of(self.index_of(position)));
-        let before = within(releases, &(position..first), |(offset, _)| *offset).iter().map(|(_, limit)| *limit).max();
+        let before = within(releases, &(position..first), |(offset, _)| *offset).iter().map(|(_, released)| *released);
+        let before =
+            before.reduce(|a, b| ReleasedTime { limit: a.limit.max(b.limit), is_last: a.is_last || b.is_last });
         (before, releases.iter().map(|(offset, _)| *offset).find(|offset| *offset > first))
     }
 }

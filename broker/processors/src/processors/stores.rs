@@ -201,6 +201,7 @@ impl Store {
         report.position = Some(state.position());
         report.has_backlog = state.operator.has_backlog() || state.operator.holds_time();
         report.owes_rows = state.operator.has_backlog() || (state.waits_for_time && report.has_backlog);
+        report.pending_from = state.operator.pending_from();
         report.state_entries = state.operator.part_count() as u64;
         self.report_size(state, report);
     }

@@ -4,11 +4,14 @@
 //! at once, the others would be late. So new records are *held*: they count in their windows, but advance stream time only with
 //! a later *release*. A time is released when
 //!
-//! - its record was read at least [`HOLD`] ago, so that earlier records of other partitions have had the time to appear, and
-//! - no partition is behind it that has unread records, or that got one within [`HOLD`].
+//! - its record was read at least [`HOLD`] ago, so that earlier records of other partitions have had the time to appear,
+//! - no partition is behind it that has unread records, or that got one within [`HOLD`], and
+//! - no earlier record can still come from the processors that write a source (`mixed`).
 //!
 //! The records that exist when the task starts are *history*. The task waits for [`HOLD`] once, and then merges them without a
-//! hold, so that the same history always gives the same rows.
+//! hold, so that the same history always gives the same rows. A mixed source has no history: all its records are held.
+
+mod mixed;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,6 +19,9 @@ use std::time::Duration;
 use levada_model::{Offset, PartitionIndex, Timestamp};
 use levada_streams::TIME_MS_MAX;
 use tokio::time::Instant;
+
+use super::outcome::ReleasedTime;
+pub(super) use mixed::WriterHold;
 
 /// How long a silent partition holds stream time back after another one got a record.
 pub(super) const HOLD: Duration = Duration::from_secs(1);
@@ -61,9 +67,18 @@ pub(super) enum Unread {
     Unknown,
 }
 
+/// How far the writers of mixed sources let stream time advance.
+#[derive(Clone, Copy)]
+pub(super) struct WriterLimits {
+    /// No unread record, and no result of their stored input, is earlier.
+    complete: Timestamp,
+    /// No row is earlier that they give only after further input.
+    pending: Timestamp,
+}
+
 /// A release that the task must write.
 pub(super) struct Release {
-    pub(super) limit: Timestamp,
+    pub(super) time: ReleasedTime,
     /// The window tasks for which it changes anything.
     pub(super) tasks: Vec<PartitionIndex>,
     /// The source that sets the limit and by how much it is behind, if that is much.
@@ -111,7 +126,13 @@ impl TimeHold {
         self.held[task.0 as usize].is_some()
     }
 
-    /// Ends the history, because a source has records that cannot be merged yet.
+    /// The latest held time that has waited long enough.
+    fn ripe_time(&self) -> Timestamp {
+        let held = self.held.iter().flatten().copied().max();
+        if self.waiting.is_empty() { held.unwrap_or(self.releasable) } else { self.releasable }
+    }
+
+    /// Ends the history, because a source is mixed, or has records that cannot be merged yet.
     pub(super) fn end_history(&mut self) {
         self.is_live = true;
     }
@@ -144,7 +165,11 @@ impl TimeHold {
     }
 
     /// The release that is due, if any. `unread` has one item for each source.
-    pub(super) fn next_release(&self, unread: impl Iterator<Item = Unread>) -> Option<Release> {
+    pub(super) fn next_release(
+        &self,
+        unread: impl Iterator<Item = Unread>,
+        of_writers: Option<WriterLimits>,
+    ) -> Option<Release> {
         if self.age < self.released.0 + STEP || !self.holds_any() {
             return None;
         }
@@ -162,18 +187,24 @@ impl TimeHold {
             None => self.releasable,
             Some((lowest, _)) => self.releasable.min(lowest),
         };
+        let complete = of_writers.map_or(limit, |it| limit.min(it.complete));
+        let limit = of_writers.map_or(limit, |it| complete.min(it.pending));
+        // Pending rows may never come, and the window tasks must not wait for ever.
+        let is_last = limit < complete && self.held.iter().all(|held| *held <= Some(complete));
         let tasks = (0..).map(PartitionIndex).zip(&self.held);
-        let tasks = tasks.filter(|(_, held)| held.is_some_and(|held| held <= limit || limit > self.released.1));
+        let tasks =
+            tasks.filter(|(_, held)| held.is_some_and(|held| held <= limit || limit > self.released.1 || is_last));
         let is_any_left = self.held.iter().any(|held| *held > Some(limit));
         let behind = lowest.filter(|(_, source)| is_any_left && self.sources[*source].latest.is_some());
         let behind = behind.map(|(lowest, source)| (source, self.releasable.0.saturating_sub(lowest.0)));
-        let behind = behind.filter(|(_, ms)| *ms > BEHIND_MS_MIN);
-        Some(Release { limit, tasks: tasks.map(|(task, _)| task).collect(), behind })
+        // In a mixed source, the writers cause such a distance.
+        let behind = behind.filter(|(_, ms)| *ms > BEHIND_MS_MIN && of_writers.is_none());
+        Some(Release { time: ReleasedTime { limit, is_last }, tasks: tasks.map(|(task, _)| task).collect(), behind })
     }
 
     /// Notes that a release is written.
-    pub(super) fn note_release(&mut self, limit: Timestamp) {
+    pub(super) fn note_release(&mut self, ReleasedTime { limit, is_last }: ReleasedTime) {
         self.released = (self.age, limit.min(self.releasable));
-        self.held.iter_mut().for_each(|held| *held = held.filter(|held| *held > limit));
+        self.held.iter_mut().for_each(|held| *held = held.filter(|held| *held > limit && !is_last));
     }
 }

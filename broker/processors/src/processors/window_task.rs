@@ -33,6 +33,7 @@ use super::task::{Task, Turn, Work};
 use super::turn::FailedPart;
 use super::types::ProcessorWaiting;
 use super::window_output::{FailedWindows, WindowOutput, describe_window, source_location};
+use super::writers::has_mixed_source;
 
 /// The longest time until an idle task notices that its scratch file has failed in a query.
 const SCRATCH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -271,8 +272,12 @@ impl WindowTask {
             Break(turn) => return Ok(turn),
         };
         let (released, next_release) = batch.releases_around(task.sources[0].position.next);
-        if let Some(limit) = released {
-            self.state().await.operator.release_time(limit);
+        if let Some(released) = released {
+            let mut state = self.state().await;
+            state.operator.release_time(released.limit);
+            if released.is_last {
+                state.operator.forget_held_time();
+            }
         }
         let end = next_release.unwrap_or(batch.input.next);
         let (first, mut last) = (batch.index_of(task.sources[0].position.next), batch.index_of(end));
@@ -304,7 +309,10 @@ impl WindowTask {
         let Continue(batch) = &next else { return Ok(next) };
         let layout = &self.store.shared.layout;
         let mut owners = batch.outputs.iter().map(|output| partition_of(&output.group, layout.task_count));
-        if layout.groups.is_none() && owners.any(|owner| owner != self.store.index) {
+        if layout.groups.is_none()
+            && (owners.any(|owner| owner != self.store.index)
+                || has_mixed_source(&processors.engine.image(), &task.plan.spec))
+        {
             return Err(Halt::Regroup);
         }
         if !batch.input.batch.sections.is_empty() {

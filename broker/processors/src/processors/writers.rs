@@ -2,25 +2,33 @@
 //! that was stored before it began, however many processors are in between.
 //!
 //! A writer's tasks can be on any node, and they move. So the wait asks for their committed positions again and again.
+//!
+//! Also which topics their writers *mix*, so that records are out of order although the writers' input is sorted by time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use levada_api::{JoinKindWord, RowKindWord};
 use levada_engine::{PartitionHandle, refresh_marks};
-use levada_metadata::Image;
-use levada_model::{Backoff, Offset, ProcessorName, TopicName};
+use levada_metadata::{Image, ProcessorSpec, StateLayout};
+use levada_model::{Backoff, Offset, ProcessorName, Timestamp, TopicName};
 use levada_partition::PartitionKey;
+use levada_sql::plan::Declaration;
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Processors;
 use super::definition::Definition;
+use super::generations::{is_table, join_of};
 use super::status::{ClusterReport, Reported};
 use super::types::ProcessorState;
+use crate::document::from_text;
 use crate::error::ProcessorError;
 
 /// The waits between two checks.
 pub(super) const CHECK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(25));
+/// A task whose stream time is further behind counts as silent. Its pending rows must not keep all later windows open.
+const SILENT_MS_MIN: i64 = 60 * 60 * 1_000;
 
 /// A processor whose results are missing in its sink.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -34,6 +42,14 @@ pub struct WriterLag {
     pub is_stopped: bool,
 }
 
+/// The rows that writers give only when their stream time advances: final rows of windows, and outer rows of joins. They are older
+/// than the rows before them.
+#[derive(Clone, Debug, Default)]
+pub struct PendingRows {
+    /// For each task that has some: its stream time, and the earliest time that they can have.
+    pub(super) tasks: Vec<(Timestamp, Timestamp)>,
+}
+
 /// A wait in progress.
 pub(super) struct WriterWait {
     /// The writers that are not done, the next one last. Each comes after its own writers.
@@ -41,6 +57,8 @@ pub(super) struct WriterWait {
     phase: Phase,
     /// The ends of the partitions that the next writer must reach, from the moment at which their phase began.
     ends: BTreeMap<PartitionKey, Offset>,
+    /// Of the writers that are done.
+    pub(super) pending: PendingRows,
 }
 
 /// What the wait for one writer checks, in this order.
@@ -54,9 +72,13 @@ enum Phase {
 
 impl Processors {
     /// Waits for the writers of topics, but not for one that is stopped.
-    pub(crate) async fn wait_for_writers(&self, topics: &[TopicName], wait_max: Duration) -> Result<(), WriterLag> {
+    pub(crate) async fn wait_for_writers(
+        &self,
+        topics: &[TopicName],
+        wait_max: Duration,
+    ) -> Result<PendingRows, WriterLag> {
         let (mut wait, mut backoff) = (WriterWait::new(&self.engine.image(), topics.iter()), CHECK_BACKOFF);
-        let Some(first) = wait.writers.last() else { return Ok(()) };
+        let Some(first) = wait.writers.last() else { return Ok(wait.pending) };
         let mut lag = WriterLag::behind(first);
         let waited = timeout(wait_max, async {
             while let Some(now) = wait.check(self).await {
@@ -68,7 +90,15 @@ impl Processors {
             }
             true
         });
-        if waited.await == Ok(true) { Ok(()) } else { Err(lag) }
+        if waited.await == Ok(true) { Ok(wait.pending) } else { Err(lag) }
+    }
+}
+
+impl PendingRows {
+    /// How far a reader that has seen a time may advance its stream time.
+    pub(super) fn limit(&self, time: Timestamp) -> Timestamp {
+        let active = self.tasks.iter().filter(|(stream_time, _)| stream_time.0 + SILENT_MS_MIN >= time.0);
+        active.map(|(_, earliest)| *earliest).fold(time, Timestamp::min)
     }
 }
 
@@ -76,18 +106,18 @@ impl WriterWait {
     pub(super) fn new<'a>(image: &Image, topics: impl Iterator<Item = &'a TopicName>) -> Self {
         let (mut writers, mut seen) = (Vec::new(), BTreeSet::new());
         // With `true`, the writers of its sources are in the list.
-        let mut open: Vec<_> = topics.flat_map(|topic| writers_of(image, topic)).map(|name| (name, false)).collect();
+        let mut open: Vec<_> = topics.flat_map(|topic| image.writers_of(topic)).map(|name| (name, false)).collect();
         while let Some((name, is_ready)) = open.pop() {
             if is_ready {
                 writers.push(name.clone());
             } else if seen.insert(name) {
                 open.push((name, true));
                 let sources = image.processors[name].spec.sources.iter();
-                open.extend(sources.flat_map(|source| writers_of(image, &source.topic)).map(|name| (name, false)));
+                open.extend(sources.flat_map(|source| image.writers_of(&source.topic)).map(|name| (name, false)));
             }
         }
         writers.reverse();
-        Self { writers, phase: Phase::Sources, ends: BTreeMap::new() }
+        Self { writers, phase: Phase::Sources, ends: BTreeMap::new(), pending: PendingRows::default() }
     }
 
     /// Continues as far as it can without a wait. Returns the writer that is not done, if there is one.
@@ -96,6 +126,8 @@ impl WriterWait {
             // A writer that was deleted is done.
             if let Ok(writer) = processors.definition(&name) {
                 let ClusterReport { state, reports, .. } = processors.gather(&writer).await;
+                let pending = reports.values().filter_map(|it| it.position?.stream_time.zip(it.pending_from));
+                let pending: Vec<_> = pending.collect();
                 let is_done = match processors.committed_reports(&writer, reports).await {
                     Ok(reports) if self.has_read(&writer, &reports) => self.is_readable(processors, &writer).await,
                     reports => reports.map(|_| false),
@@ -103,6 +135,7 @@ impl WriterWait {
                 if !matches!(is_done, Ok(true)) {
                     return Some(WriterLag::new(name, &state, is_done.err()));
                 }
+                self.pending.tasks.extend(pending);
             }
             self.writers.pop();
             (self.phase, self.ends) = (Phase::Sources, BTreeMap::new());
@@ -166,8 +199,59 @@ impl WriterLag {
     }
 }
 
-fn writers_of<'a>(image: &'a Image, topic: &TopicName) -> impl Iterator<Item = &'a ProcessorName> {
-    image.processors.iter().filter(move |(_, processor)| processor.spec.sink == *topic).map(|(name, _)| name)
+/// Whether a document has stream time, and reads a stream that is mixed.
+pub(super) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
+    let has_windows = spec.aggregation.as_ref().is_some_and(|aggregation| aggregation.window.is_some());
+    if !has_windows && !spec.waits_for_writers() {
+        return false;
+    }
+    let (mut readers, mut seen) = (vec![spec], BTreeSet::new());
+    while let Some(reader) = readers.pop() {
+        for topic in reader.sources.iter().map(|source| &source.topic) {
+            if had_query(image, topic) && !is_table(reader, topic) {
+                return true;
+            }
+            let mut writers = image.writers_of(topic);
+            let Some(writer) = writers.next().filter(|_| !is_table(reader, topic)) else { continue };
+            if writers.next().is_some() || !keeps_order(image, writer) {
+                return true;
+            }
+            if seen.insert(writer) {
+                readers.push(&image.processors[writer].spec);
+            }
+        }
+    }
+    false
+}
+
+/// Whether a query wrote a stream on this topic, and was terminated. Only its name is left, which is that of the stream.
+fn had_query(image: &Image, topic: &TopicName) -> bool {
+    // The first test saves reading the declaration.
+    let declared = image.declarations.values().filter(|text| text.contains(topic.as_str()));
+    let mut streams =
+        declared.filter_map(|text| from_text::<Declaration>(text)).filter(|it| it.topic == topic.as_str());
+    streams.any(|stream| {
+        let deleted = image.resets.keys().filter(|name| !image.processors.contains_key(name));
+        let mut suffixes = deleted.filter_map(|name| name.as_str().strip_prefix(&stream.name));
+        suffixes.any(|suffix| suffix.is_empty() || suffix.starts_with(".insert-"))
+    })
+}
+
+/// Whether each partition of a processor's sink has the rows of one task, in the order of their times if the sources are sorted.
+fn keeps_order(image: &Image, name: &ProcessorName) -> bool {
+    let spec = &image.processors[name].spec;
+    // `INSERT INTO` adds its rows to other records.
+    if spec.sql.query.as_ref().is_some_and(|query| query.name() == name && query.writes.as_str() != name.as_str()) {
+        return false;
+    }
+    let Some(state) = image.states.get(name) else {
+        let topics = spec.sources.iter().filter_map(|source| image.topics.get(&source.topic));
+        return topics.map(|topic| topic.partitions.len()).sum::<usize>() <= 1;
+    };
+    // A window gives its final row when it closes, and so does a record of an outer join of streams.
+    let is_prompt =
+        join_of(spec).is_some_and(|it| it.kind == JoinKindWord::Inner || it.right.row.kind == RowKindWord::Table);
+    is_prompt && (state.layout.task_count == 1 || StateLayout::is_rows(&spec.sink))
 }
 
 fn key_of(partition: &PartitionHandle) -> PartitionKey {

@@ -6,36 +6,31 @@ use levada_model::{Principal, TopicName};
 use levada_sql::Type;
 use levada_sql::plan::QueryPlan;
 
-use crate::sample::{Sample, sample};
+use crate::sample::check_source;
 use crate::service::QueryService;
 
-/// The columns, and a warning for each field of the query that the last records do not have.
+/// The columns, and the warnings about what the query expects and the last records do not have.
 pub(super) async fn describe(
     service: &QueryService,
     who: &Principal,
     plan: &QueryPlan,
 ) -> Result<(Vec<SqlColumn>, Vec<String>), FetchError> {
-    let mut samples = Vec::new();
+    let (mut fields, mut warnings) = (vec![Vec::new(); plan.sources.len()], Vec::new());
     for (index, source) in plan.sources.iter().enumerate() {
-        let is_needed = !source.fields.is_empty() || plan.open_fields.iter().any(|open| open.source == Some(index));
-        samples.push(match TopicName::new(&source.topic).ok().filter(|_| is_needed) {
-            Some(topic) => sample(&service.processors, &service.engine.readable_topic(who, &topic).await?).await?,
-            None => Sample::default(),
-        });
+        let Ok(topic) = TopicName::new(&source.topic) else { continue };
+        let topic = service.engine.readable_topic(who, &topic).await?;
+        let needs_names = plan.open_fields.iter().any(|open| open.source == Some(index));
+        let (names, found) = check_source(&service.processors, &topic, source, needs_names).await?;
+        fields[index] = names;
+        warnings.extend(found);
     }
     let mut columns: Vec<_> = plan.columns.iter().map(|it| column(it.name.clone(), &it.sql_type, it.is_key)).collect();
     for open in plan.open_fields.iter().rev() {
-        let names =
-            open.source.iter().flat_map(|source| &samples[*source].names).map(|name| format!("{}{name}", open.prefix));
+        let names = open.source.iter().flat_map(|source| &fields[*source]).map(|name| format!("{}{name}", open.prefix));
         let new = names.filter(|name| plan.columns.iter().all(|named| named.name != *name));
         columns.splice(open.at..open.at, new.map(|name| column(name, &Type::Json, false)));
     }
-    let warnings = plan
-        .sources
-        .iter()
-        .zip(&samples)
-        .flat_map(|(source, sample)| sample.unknown_fields(&source.name, &source.fields, true));
-    Ok((columns, warnings.collect()))
+    Ok((columns, warnings))
 }
 
 fn column(name: String, sql_type: &Type, key: bool) -> SqlColumn {

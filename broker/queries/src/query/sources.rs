@@ -6,7 +6,7 @@ use std::time::Duration;
 use levada_engine::{FetchError, Isolation, PartitionHandle, StartPosition, Topic, refresh_marks};
 use levada_extension::CallBatch;
 use levada_model::{Offset, Operation, Resource, Timestamp};
-use levada_processors::{InputRole, ReadSize, WriterLag};
+use levada_processors::{InputRole, PendingRows, ReadSize, WriterLag};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -34,6 +34,8 @@ pub(super) struct Sources {
     /// Offsets that were damaged, or removed before they were read.
     lost: u64,
     writer_lag: Option<WriterLag>,
+    /// When the last wait of this round for the writers began, if they were done in time.
+    pub(super) waited: Option<(Instant, PendingRows)>,
 }
 
 /// What is the same for all sources of a query.
@@ -99,6 +101,7 @@ impl Sources {
             keyless: 0,
             lost: 0,
             writer_lag: None,
+            waited: None,
         }
     }
 
@@ -118,12 +121,13 @@ impl Sources {
     }
 
     /// Notes how far the next round reads. After an error it may be called again.
-    pub(super) async fn begin_round(&mut self) -> Result<(), QueryCause> {
+    pub(super) async fn begin_round(&mut self, needs_writers: bool) -> Result<(), QueryCause> {
         if self.service.engine.is_closing() {
             return Err(FetchError::Closing.into());
         }
         let deadline = Instant::now() + self.options.wait;
-        if self.is_first_round {
+        self.waited = None;
+        if self.is_first_round || needs_writers {
             self.wait_for_writers(deadline).await;
         }
         for source in 0..self.sources.len() {
@@ -173,9 +177,12 @@ impl Sources {
     }
 
     async fn wait_for_writers(&mut self, deadline: Instant) {
+        let began = Instant::now();
+        self.waited = Some((began, PendingRows::default()));
         if !self.options.wait.is_zero() {
-            let wait = deadline.saturating_duration_since(Instant::now());
+            let wait = deadline.saturating_duration_since(began);
             let waited = self.service.processors.wait_for_writers(&self.permissions.topics, wait).await;
+            self.waited = waited.clone().ok().map(|pending| (began, pending));
             self.writer_lag = self.writer_lag.take().or(waited.err());
         }
     }

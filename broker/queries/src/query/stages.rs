@@ -23,6 +23,8 @@ use crate::service::QueryService;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// The records that are read and not merged yet take at most about this part (1/N) of a query's memory.
 const READ_PART: usize = 8;
+/// The same for the state of a stage that holds stream time back during its history.
+const HELD_PART: usize = 3;
 /// About the memory of such a record without its key and its value.
 const RECORD_BYTES: usize = 256;
 
@@ -38,6 +40,7 @@ pub(super) struct Stages {
     connected: usize,
     is_push: bool,
     read_bytes: usize,
+    held_bytes: usize,
 }
 
 struct Stage {
@@ -89,6 +92,7 @@ impl Stages {
             for source in &spec.sources {
                 if let Some(earlier) = stages.iter().position(|earlier| earlier.sink == source.topic) {
                     run.add_input(&source.topic, InputRole::All, i64::MAX);
+                    run.follow_stage(&stages[earlier].run);
                     origins.push(Origin::Stage(earlier));
                     continue;
                 }
@@ -118,12 +122,14 @@ impl Stages {
             connected: 0,
             is_push: plan.is_push,
             read_bytes: memory_bytes / READ_PART,
+            held_bytes: memory_bytes / HELD_PART,
         })
     }
 
     pub(super) async fn begin_round(&mut self) -> Result<(), QueryCause> {
         let mut retry = Retry::new(self.is_push);
-        while let Err(error) = self.sources.begin_round().await {
+        let needs_writers = self.stages.iter().any(|stage| stage.run.needs_writers());
+        while let Err(error) = self.sources.begin_round(needs_writers).await {
             retry.wait_after(error).await?;
         }
         // After the ends are noted, so that the answer covers all that the round reads.
@@ -135,6 +141,7 @@ impl Stages {
         }
         self.connected = self.sources.feeds.len();
         for Stage { run, origins, .. } in &mut self.stages {
+            run.note_writers(self.sources.waited.clone(), self.held_bytes);
             run.begin_round(&|input| match origins[input] {
                 Origin::Stage(_) => true,
                 Origin::Feed(feed) => self.sources.feeds[feed].has_more(),
@@ -171,6 +178,7 @@ impl Stages {
             }
         };
         let Some((later, input)) = waiting else { return Ok(records) };
+        self.stages[later].run.follow_stage(&self.stages[stage].run);
         let batch = records.map(|records| self.batch_of(&self.stages[stage].sink, &records));
         self.stages[later].run.push(input, batch);
         Ok(Some(Vec::new()))

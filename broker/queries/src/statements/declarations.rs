@@ -1,5 +1,5 @@
-//! `CREATE` and `DROP` of streams and tables. The name N needs the permission for the topic N, so that it cannot hide the topic of
-//! another principal.
+//! `CREATE` and `DROP` of streams and tables. The name N needs the permission for the topic N, and for each topic that differs from
+//! N only by case, so that it cannot hide the topic of another principal.
 
 use levada_api::SqlDone;
 use levada_engine::{CreateTopic, TopicError};
@@ -32,6 +32,10 @@ impl Attempt<'_> {
             self.check_replacement(&name, [old, &declaration], query.is_some(), span)?;
         } else {
             self.check_case(&name, span)?;
+            let topics = self.image.topics.keys().filter(|other| **other != name && **other != topic);
+            for hidden in topics.filter(|other| differs_only_by_case(other.as_str(), name.as_str())) {
+                self.authorize(Operation::Create, Resource::Topic(hidden))?;
+            }
         }
         let all = (self.image.declarations.values(), "streams and tables");
         let stored = Some(self.to_stored(serde_json::to_string(&declaration), all, old.is_some(), span)?);

@@ -1,15 +1,13 @@
 //! What is probably a mistake in a valid statement. No warning stops it, or tells what the principal may not read.
 
-use levada_api::ValueFormatWord;
 use levada_model::TopicName;
-use levada_sql::limits::SQL_SAMPLE_RECORDS;
-use levada_sql::plan::{CreatePlan, Declaration, IfExists, PersistentQuery, Plan};
-use levada_sql::syntax::{ColumnRole, closest, parse_columns};
+use levada_sql::plan::{CreatePlan, Declaration, IfExists, PersistentQuery, Plan, Sample};
+use levada_sql::syntax::{closest, differs_only_by_case};
 use levada_threads::boxed;
 
 use super::Attempt;
 use crate::catalog::stored_declaration;
-use crate::sample::{Sample, sample_if_readable};
+use crate::sample::{check_source, readable_topic, sample_if_readable};
 
 impl Attempt<'_> {
     /// The warnings that are true if the plan is carried out.
@@ -23,13 +21,16 @@ impl Attempt<'_> {
             }
             Plan::Create(plan) => match (&plan.query, self.unexpected_topic(plan)) {
                 (Some(query), _) => {
-                    let used = self.used_sink(&plan.declaration).await;
-                    used.into_iter().chain(self.unknown_fields(query).await).collect()
+                    let about_sink = [self.hidden_topic(&plan.declaration), self.used_sink(&plan.declaration).await];
+                    about_sink.into_iter().flatten().chain(self.check_sources(query).await).collect()
                 }
                 (None, Some(warning)) => vec![warning],
-                (None, None) => self.unknown_columns(&plan.declaration).await,
+                (None, None) => {
+                    let hidden = self.hidden_topic(&plan.declaration);
+                    hidden.into_iter().chain(self.check_declaration(&plan.declaration).await).collect()
+                }
             },
-            Plan::InsertQuery { query, .. } => self.unknown_fields(query).await,
+            Plan::InsertQuery { query, .. } => self.check_sources(query).await,
             Plan::Write { name, .. } => self.overwritten(name).into_iter().collect(),
             _ => Vec::new(),
         }
@@ -57,30 +58,29 @@ impl Attempt<'_> {
         })
     }
 
-    async fn unknown_fields(&self, query: &PersistentQuery) -> Vec<String> {
+    async fn check_sources(&self, query: &PersistentQuery) -> Vec<String> {
         let mut warnings = Vec::new();
-        for source in query.sources.iter().filter(|source| !source.fields.is_empty()) {
-            let sample = self.sample(&source.topic).await.unwrap_or_default();
-            warnings.extend(sample.unknown_fields(&source.name, &source.fields, true));
+        for source in &query.sources {
+            let Some(topic) = readable_topic(self.service, self.who, &source.topic).await else { continue };
+            warnings.extend(check_source(&self.service.processors, &topic, source, false).await.unwrap_or_default().1);
         }
         warnings
     }
 
-    async fn unknown_columns(&self, Declaration { topic, row, .. }: &Declaration) -> Vec<String> {
-        let columns = parse_columns(row.columns.as_deref().unwrap_or_default()).unwrap_or_default();
-        let sample = self.sample(topic).await.unwrap_or_default();
-        let has_fields = row.format.value == ValueFormatWord::Json && !row.format.unwrapped;
-        let fields = columns.iter().filter(|column| has_fields && column.role == ColumnRole::Value);
-        let mut warnings =
-            sample.unknown_fields(topic, &fields.map(|column| column.name.clone()).collect::<Vec<_>>(), false);
-        if let Some(key) = columns.iter().find(|column| column.role.is_key()).filter(|_| sample.lacks_keys()) {
-            warnings.push(format!(
-                "the last {SQL_SAMPLE_RECORDS} records of {topic} have no key for {}: a field of the value needs a stream's \
-                 column without KEY",
-                key.name
-            ));
-        }
-        warnings
+    async fn check_declaration(&self, declaration: &Declaration) -> Vec<String> {
+        let (sample, declaration) = (self.sample(&declaration.topic).await.unwrap_or_default(), declaration.clone());
+        self.service.processors.slices().run(move || sample.check_declaration(&declaration)).await
+    }
+
+    /// A name without quotes means a declaration in any case, and no longer the topic of that name.
+    fn hidden_topic(&self, Declaration { name, topic, .. }: &Declaration) -> Option<String> {
+        let catalog = self.catalog();
+        let mut others = catalog.topics().map(TopicName::as_str).filter(|other| other != topic && other != name);
+        let hidden = others.find(|other| differs_only_by_case(other, name) && self.declared(other).is_none())?;
+        Some(format!(
+            "{name} has the topic {topic}, and hides the topic {hidden}: write \"{hidden}\" in quotes for that one, or set \
+             KAFKA_TOPIC='{hidden}'"
+        ))
     }
 
     /// A query computes a table's rows from its sources, and never reads what others write there.

@@ -4,9 +4,11 @@ mod aggregates;
 mod bad_data;
 mod examples;
 mod joins;
+mod mixed;
 mod modules;
 mod omissions;
 mod random_joins;
+mod times;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -3,6 +3,7 @@
 mod declarations;
 mod permissions;
 pub(crate) mod persistent;
+mod samples;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

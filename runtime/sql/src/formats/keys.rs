@@ -20,7 +20,7 @@ pub(crate) struct KeyLayout {
     delimiter: u8,
     /// Without declared ones, it is `ROWKEY`: the whole key as text.
     pub(crate) columns: Vec<(String, Type)>,
-    is_declared: bool,
+    pub(crate) is_declared: bool,
     pub(crate) is_windowed: bool,
 }
 
@@ -54,8 +54,37 @@ impl KeyLayout {
         values.clear();
         self.read_values(key, values).map_err(|cause| {
             let names = self.columns.iter().map(|column| &*column.0).collect::<Vec<_>>().join(", ");
-            format!("the key {:?} does not fit {}: {cause}", excerpt(&String::from_utf8_lossy(key)), excerpt(&names))
+            let remedy = match self.likely_format(key) {
+                Some(KeyFormatWord::Kafka) => "; for Java's serializers, set KEY_FORMAT='KAFKA'".to_owned(),
+                Some(format) => format!("; set KEY_FORMAT='{}'", format_name(format)),
+                None => String::new(),
+            };
+            let key = excerpt(&String::from_utf8_lossy(key));
+            format!("the key {key:?} does not fit {}: {cause}{remedy}", excerpt(&names))
         })
+    }
+
+    /// The other format that a key plainly has, if this one cannot read it, or reads it as a value that nobody means.
+    pub(crate) fn likely_format(&self, key: &[u8]) -> Option<KeyFormatWord> {
+        use KeyFormatWord::{Delimited, Json, Kafka, Text};
+        let own = if self.is_declared { self.format } else { Text };
+        let is_text = matches!((own, &self.columns[..]), (Text | Kafka, [(_, Type::String)]));
+        let json = json::check(key).ok().filter(|json| json.starts_with(['{', '"']));
+        let (likely, is_misread) = if let Some(json) = json {
+            (Json, is_text || (own == Text && json.starts_with('"')))
+        } else if key.iter().any(u8::is_ascii_control) || str::from_utf8(key).is_err() {
+            (Kafka, is_text && matches!(key.len(), 4 | 8))
+        } else {
+            let fitting =
+                [Text, Delimited].into_iter().find(|format| Self { format: *format, ..self.clone() }.fits(key));
+            (fitting?, own == Kafka && !is_text && key.iter().all(u8::is_ascii_digit))
+        };
+        (likely != own && !self.is_windowed && (is_misread || !self.fits(key))).then_some(likely)
+    }
+
+    /// The same as [`write`](Self::write) for a row of a stream, which has no key if all its key columns are NULL.
+    pub(crate) fn write_unless_null(&self, values: &[Value<'_>], out: &mut Vec<u8>) -> bool {
+        !values.iter().all(Value::is_null) && self.write(values, out)
     }
 
     /// Writes the key with these values. Returns false if there is none.
@@ -80,6 +109,10 @@ impl KeyLayout {
         true
     }
 
+    fn fits(&self, key: &[u8]) -> bool {
+        self.read_values(key, &mut Vec::new()).is_ok()
+    }
+
     fn read_values<'a>(&self, key: &'a [u8], values: &mut Vec<Value<'a>>) -> Result<(), String> {
         let types = &mut self.columns.iter().map(|column| &column.1);
         match self.format {
@@ -102,10 +135,7 @@ impl KeyLayout {
             }
             _ => {
                 let text = str::from_utf8(key).map_err(|_| expected(&Type::String));
-                text.and_then(|text| read_text_key(text, types, values)).map_err(|failure| {
-                    let is_binary = key.iter().any(u8::is_ascii_control) || text.is_err();
-                    describe(failure) + if is_binary { "; for Java's serializers, set KEY_FORMAT='KAFKA'" } else { "" }
-                })?;
+                text.and_then(|text| read_text_key(text, types, values)).map_err(describe)?;
             }
         }
         Ok(())
@@ -143,6 +173,11 @@ impl KeyLayout {
         }
         Ok(())
     }
+}
+
+/// The word after `KEY_FORMAT`.
+pub(crate) fn format_name(format: KeyFormatWord) -> String {
+    format!("{format:?}").to_uppercase()
 }
 
 /// Adds the values of a key in the format `TEXT`.

@@ -7,7 +7,7 @@ use crate::error::{Span, SqlError};
 use crate::syntax::{ColumnDefinition, ColumnRole, List, Name, parse_columns};
 use crate::types::Type;
 
-/// What exists. Each name is exact: the planner matches case and makes suggestions, from the two lists.
+/// What exists. Each name is exact: the planner matches case and makes suggestions, from the lists.
 pub trait Catalog {
     /// The stream or table.
     fn declaration(&self, name: &str) -> Option<Declaration>;
@@ -15,12 +15,16 @@ pub trait Catalog {
     fn topic(&self, name: &str) -> Option<TopicFacts>;
     /// The streams, tables and topics that the user may know of.
     fn source_names(&self) -> Vec<String>;
+    /// The streams and tables among them.
+    fn declared_names(&self) -> Vec<String>;
     /// The function that a module computes.
     fn function(&self, name: &str) -> Option<FunctionDeclaration>;
     /// The declared functions that the user may know of.
     fn function_names(&self) -> Vec<String>;
     /// Whether a processor has this name.
     fn has_processor(&self, name: &str) -> bool;
+    /// Whether all nodes know the `timestamp` of a sink's row.
+    fn knows_sink_time(&self) -> bool;
 }
 
 /// What the planner needs to know of a topic.
@@ -139,12 +143,13 @@ pub(super) fn source(name: &Name, catalog: &dyn Catalog) -> Result<(Declaration,
         .ok_or_else(|| name.unknown("stream, table or topic", source_names(catalog).iter().map(String::as_str)))
 }
 
+/// A declaration wins over a topic, also if only the topic has the case of the name.
 pub(super) fn find_source(name: &Name, catalog: &dyn Catalog) -> Result<Option<(Declaration, bool)>, SqlError> {
-    if let Some(found) = exact_source(&name.text, catalog) {
-        return Ok(Some(found));
+    if let Some(declared) = find_named(name, &|| catalog.declared_names(), &|name| catalog.declaration(name))? {
+        return Ok(Some((declared, true)));
     }
-    let names = source_names(catalog);
-    Ok(name.find(names.iter().map(String::as_str))?.and_then(|index| exact_source(&names[index], catalog)))
+    let topic = find_named(name, &|| source_names(catalog), &|name| undeclared(name, catalog))?;
+    Ok(topic.map(|topic| (topic, false)))
 }
 
 /// The stream or table that a statement writes.
@@ -160,18 +165,26 @@ pub(super) fn target(name: &Name, catalog: &dyn Catalog) -> Result<Declaration, 
 }
 
 pub(super) fn find_function(name: &Name, catalog: &dyn Catalog) -> Result<Option<FunctionDeclaration>, SqlError> {
-    if let Some(found) = catalog.function(&name.text) {
-        return Ok(Some(found));
-    }
-    let names = catalog.function_names();
-    Ok(name.find(names.iter().map(String::as_str))?.and_then(|index| catalog.function(&names[index])))
+    find_named(name, &|| catalog.function_names(), &|name| catalog.function(name))
 }
 
-fn exact_source(name: &str, catalog: &dyn Catalog) -> Option<(Declaration, bool)> {
-    catalog.declaration(name).map(|declared| (declared, true)).or_else(|| {
-        let row = ProcessorRow { kind: row_kind(catalog.topic(name)?.is_compacted), ..ProcessorRow::default() };
-        Some((Declaration { name: name.to_owned(), topic: name.to_owned(), row, is_read_only: false }, false))
-    })
+/// What has exactly this name, or else the name of the list that it matches.
+fn find_named<T>(
+    name: &Name,
+    list: &dyn Fn() -> Vec<String>,
+    get: &dyn Fn(&str) -> Option<T>,
+) -> Result<Option<T>, SqlError> {
+    if let Some(found) = get(&name.text) {
+        return Ok(Some(found));
+    }
+    let names = list();
+    Ok(name.find(names.iter().map(String::as_str))?.and_then(|index| get(&names[index])))
+}
+
+/// How queries read a topic without a declaration.
+fn undeclared(topic: &str, catalog: &dyn Catalog) -> Option<Declaration> {
+    let row = ProcessorRow { kind: row_kind(catalog.topic(topic)?.is_compacted), ..ProcessorRow::default() };
+    Some(Declaration { name: topic.to_owned(), topic: topic.to_owned(), row, is_read_only: false })
 }
 
 /// A stream often has the name of its topic.

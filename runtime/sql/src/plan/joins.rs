@@ -34,6 +34,8 @@ pub(super) struct KeyPart {
 /// The checked joins of a query.
 pub(super) struct Joins {
     links: Vec<Link>,
+    /// All that follow `ON`, resolved.
+    pub(super) conditions: Vec<Expr>,
     /// Of the rows after the last one.
     pub(super) shape: Shape,
 }
@@ -99,12 +101,13 @@ impl Joins {
             let remedy = "join before the query that has the windows";
             return Err(SqlError::unsupported(windowed.span, "joins of windowed tables are", remedy));
         }
-        let mut joins = Self { links: Vec::new(), shape: Shape::of_source(0, names)? };
+        let mut joins = Self { links: Vec::new(), conditions: Vec::new(), shape: Shape::of_source(0, names)? };
         for (clause, next) in clauses.iter().zip(1..) {
             names.visible = next + 1;
             let sides = [joins.shape, Shape::of_source(next, names)?].map(|shape| Side { shape, on: None });
             let mut link = Link { clause: clause.clone(), sides, is_swapped: false, conditions: Vec::new() };
             let pairs = link.read_condition(next, names)?;
+            joins.conditions.extend(pairs.iter().map(|pair| &pair.condition).chain(&link.conditions).cloned());
             joins.shape = link.choose_key(pairs, names)?;
             link.check_clauses(is_bounded)?;
             joins.links.push(link);

@@ -1,6 +1,6 @@
 //! The kinds of query: where they begin, where they write, and what `WITH` adds to their stages.
 
-use levada_api::{KeyFormatWord, LateRecords, ProcessorDocument, RowFormat, RowKindWord, SinkRow, ValueFormatWord};
+use levada_api::{KeyFormatWord, LateRecords, ProcessorDocument, ProcessorRow, RowKindWord, SinkRow, ValueFormatWord};
 use levada_model::ProcessorName;
 
 use super::catalog::{self, Catalog, Declaration};
@@ -70,7 +70,8 @@ pub(super) fn insert(
         }
         key.clone_from(&compiled.key);
     }
-    let row = Some(SinkRow { key, format: target.row.format }).filter(|row| *row != SinkRow::default());
+    let row = SinkRow { key, format: target.row.format, ..timed_row(&target.row, catalog) };
+    let row = Some(row).filter(|row| *row != SinkRow::default());
     let query = persistent(compiled, &target, row, properties, settings, query.span)?;
     Ok(Plan::InsertQuery { name: target.name, topic: target.topic, query })
 }
@@ -80,14 +81,31 @@ pub(super) fn start<'a>(properties: Properties<'a>, settings: &'a Settings<'_>) 
     properties.get("START").map(|start| &start.value).or(settings.start.as_ref()).map_or("earliest", String::as_str)
 }
 
-/// How a query writes the result that it declares. None if its rows and keys are in that form already.
-pub(super) fn sink_row(compiled: &Compiled, query: &Query, format: RowFormat) -> Option<SinkRow> {
+/// How a query writes the result that it declares. None if its records are in that form already.
+pub(super) fn sink_row(
+    compiled: &Compiled,
+    query: &Query,
+    declared: &ProcessorRow,
+    catalog: &dyn Catalog,
+) -> Option<SinkRow> {
+    let (format, timed) = (declared.format, timed_row(declared, catalog));
     let has_new_key = !compiled.shape.is_table && (!query.joins.is_empty() || !query.partition_by.is_empty());
     let is_plain =
         format.value == ValueFormatWord::Json && !format.unwrapped && format.key == compiled.shape.key_format;
-    let row = SinkRow { key: compiled.key.clone(), format };
-    let keeps_key = !has_new_key || row.key.is_empty();
-    (!(is_plain && keeps_key) || format.key == KeyFormatWord::None).then_some(row)
+    let keeps_key = !has_new_key || compiled.key.is_empty();
+    if is_plain && keeps_key && format.key != KeyFormatWord::None {
+        return timed.timestamp.is_some().then_some(timed);
+    }
+    Some(SinkRow { key: compiled.key.clone(), format, ..timed })
+}
+
+/// A sink's row that only gives each record the time of a declaration's `TIMESTAMP`.
+fn timed_row(declared: &ProcessorRow, catalog: &dyn Catalog) -> SinkRow {
+    if !catalog.knows_sink_time() {
+        return SinkRow::default();
+    }
+    let (timestamp, timestamp_format) = (declared.timestamp.clone(), declared.timestamp_format.clone());
+    SinkRow { timestamp, timestamp_format, ..SinkRow::default() }
 }
 
 /// Lets the last stage write the target.

@@ -9,7 +9,7 @@ use super::names::Names;
 use super::outputs::Outputs;
 use super::stages::{Stages, stage_row};
 use super::types::{OpenFields, QuerySource, Settings, SortKey, Stage};
-use super::{bounds, ratios, trees};
+use super::{bounds, expectations, ratios, trees};
 use crate::error::{Span, SqlError};
 use crate::syntax::{Expr, ExprKind, Name, Query};
 use crate::types::Type;
@@ -309,7 +309,10 @@ impl<'a> Select<'a> {
                 bounds::time_from(&self.conditions, &self.names.relations[0]).filter(|_| self.mode == Mode::Bounded);
             keys = bounds::looked_up_keys(&self.conditions, &self.joins.shape, &self.names.relations[0]);
         }
-        let sources = self.names.relations.iter().map(|relation| QuerySource {
+        let conditions: Vec<_> = self.conditions.iter().chain(&self.joins.conditions).collect();
+        let mut values = [self.outputs.values(), conditions.clone()].concat();
+        values.extend(self.having.iter().chain(self.shape.key.iter().flat_map(|part| &part.values)));
+        let sources = self.names.relations.iter().enumerate().map(|(index, relation)| QuerySource {
             name: relation.declaration.name.clone(),
             topic: relation.declaration.topic.clone(),
             span: relation.span,
@@ -318,6 +321,11 @@ impl<'a> Select<'a> {
             time_from,
             keys: keys.take(),
             fields: relation.fields.clone(),
+            paths: expectations::paths(&values, index, &self.names),
+            compared_key: conditions
+                .iter()
+                .any(|condition| expectations::compares_key(condition, index, &self.names))
+                .then(|| relation.declaration.row.clone()),
         });
         sources.collect()
     }

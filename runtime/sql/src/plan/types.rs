@@ -1,9 +1,10 @@
 //! What the planner gets, and what it returns.
 
-use levada_api::ProcessorDocument;
+use levada_api::{ProcessorDocument, ProcessorRow};
 use serde_json::value::RawValue;
 
 use super::catalog::{Column, Declaration, FunctionDeclaration};
+use super::expectations::FieldPath;
 use crate::error::Span;
 use crate::syntax::{ControlAction, IfExists, Name, ObjectKind, ShowKind};
 use crate::types::Type;
@@ -225,4 +226,8 @@ pub struct QuerySource {
     pub keys: Option<Vec<Vec<u8>>>,
     /// The undeclared fields that the query names.
     pub fields: Vec<Name>,
+    /// The same for nested fields.
+    pub paths: Vec<FieldPath>,
+    /// Its columns and formats, if a condition compares its key.
+    pub compared_key: Option<ProcessorRow>,
 }

@@ -135,11 +135,9 @@ impl RowChain {
             Some(_) => chain.reader.value_columns = Some(values.start),
             None => chain.open(),
         }
-        chain.reader.time = match (&row.timestamp, &row.timestamp_format) {
-            (Some(name), pattern) => Some(chain.time_column(name, pattern.as_deref())?),
-            (None, Some(_)) => return Err(invalid("TIMESTAMP_FORMAT needs a column: set TIMESTAMP")),
-            (None, None) => None,
-        };
+        if let Some((column, pattern)) = chain.find_time(row.timestamp.as_deref(), row.timestamp_format.as_deref())? {
+            chain.reader.time = Some((chain.load_time(&column, pattern.is_some()), pattern));
+        }
         Ok(chain)
     }
 
@@ -259,8 +257,15 @@ impl RowChain {
         Load { place, ty: ty.clone(), label: excerpt(&Name::exact(name)) }
     }
 
-    /// The time is read apart from its column: a record without one is skipped, and not also counted as failed.
-    fn time_column(&mut self, name: &str, pattern: Option<&str>) -> Result<(Load, Option<TimePattern>), SqlError> {
+    /// The column of `TIMESTAMP`, with the pattern of `TIMESTAMP_FORMAT`.
+    pub(super) fn find_time(
+        &mut self,
+        name: Option<&str>,
+        pattern: Option<&str>,
+    ) -> Result<Option<(Column, Option<TimePattern>)>, SqlError> {
+        let Some(name) = name else {
+            return pattern.map_or(Ok(None), |_| Err(invalid("TIMESTAMP_FORMAT needs a column: set TIMESTAMP")));
+        };
         let column = self.column(&Name { is_quoted: false, ..Name::exact(name) })?;
         match (&column.ty, pattern) {
             (Type::String | Type::Json, _) | (Type::BigInt | Type::Timestamp | Type::Date, None) => (),
@@ -271,11 +276,15 @@ impl RowChain {
             }
             (ty, Some(_)) => return Err(invalid(format!("{name} is {ty}, but TIMESTAMP_FORMAT is for a STRING"))),
         }
+        Ok(Some((column, pattern.map(TimePattern::new).transpose().map_err(invalid)?)))
+    }
+
+    /// The time is read apart from its column: a record without one is skipped, and not also counted as failed.
+    fn load_time(&mut self, column: &Column, is_text: bool) -> Load {
         let unread = self.slots[column.slot].take().expect("no step has used the column");
         let load = self.load(&unread);
         self.slots[column.slot] = Some(unread);
-        let load = if pattern.is_some() { Load { ty: Type::String, ..load } } else { load };
-        Ok((load, pattern.map(TimePattern::new).transpose().map_err(invalid)?))
+        if is_text { Load { ty: Type::String, ..load } } else { load }
     }
 
     /// A column of the row hides a pseudo column, and that hides a field.

@@ -34,15 +34,19 @@ impl RowChain {
     /// If the columns do not fit the formats.
     pub fn into_sink(mut self, sink: &SinkRow) -> Result<RowProgram, SqlError> {
         let key = self.sink_key(sink)?;
+        let time = self.find_time(sink.timestamp.as_deref(), sink.timestamp_format.as_deref())?;
+        let time = time.map(|(column, pattern)| (column.slot, pattern));
+        time.iter().for_each(|(slot, _)| self.need(*slot));
         let columns: Vec<Column> = self.named().filter(|column| !sink.key.contains(&column.name)).cloned().collect();
         let types: Vec<_> = columns.iter().map(|column| (column.name.clone(), column.ty.clone())).collect();
-        match ValueLayout::new(sink.format, (!self.columns().is_open).then_some(&types))? {
-            ValueLayout::Object => Ok(self.into_objects(key, GroupEnd::None)),
+        let program = match ValueLayout::new(sink.format, (!self.columns().is_open).then_some(&types))? {
+            ValueLayout::Object => self.into_objects(key, GroupEnd::None),
             layout => {
                 columns.iter().for_each(|column| self.need(column.slot));
-                Ok(self.into_program(key, ValueEnd::Columns(layout, columns), GroupEnd::None))
+                self.into_program(key, ValueEnd::Columns(layout, columns), GroupEnd::None)
             }
-        }
+        };
+        Ok(RowProgram { time, ..program })
     }
 
     pub(super) fn into_objects(mut self, key: KeyEnd, group: GroupEnd) -> RowProgram {
@@ -71,7 +75,7 @@ impl RowChain {
 
     pub(super) fn into_program(self, key: KeyEnd, value: ValueEnd, group: GroupEnd) -> RowProgram {
         let Self { reader, operations, steps, slots, .. } = self;
-        RowProgram { reader, slots: slots.len(), operations, steps, key, value, group }
+        RowProgram { reader, slots: slots.len(), operations, steps, key, value, group, time: None }
     }
 
     fn sink_key(&mut self, sink: &SinkRow) -> Result<KeyEnd, SqlError> {

@@ -22,6 +22,8 @@ pub struct RowProgram {
     pub(super) key: KeyEnd,
     pub(super) value: ValueEnd,
     pub(super) group: GroupEnd,
+    /// The slot with the timestamp for the sink, and its pattern.
+    pub(super) time: Option<(usize, Option<TimePattern>)>,
 }
 
 /// How records are read.

@@ -19,6 +19,7 @@ use crate::formats::delimited::{self, Cell};
 use crate::formats::{ValueLayout, kafka, read_window, write_text_key};
 use crate::json::{self, Choice};
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
+use crate::time_pattern::TimePattern;
 use crate::time_units::{as_written, check_units, has_unit, is_usual, warn_of_unit};
 use crate::types::Type;
 use crate::value::{Failure, Value};
@@ -71,8 +72,8 @@ impl RowProgram {
     /// Whether its outputs are its inputs, so that it need not run.
     #[must_use]
     pub fn is_identity(&self) -> bool {
-        let ends = (&self.key, &self.value, &self.group);
-        self.steps.is_empty() && matches!(ends, (KeyEnd::Unchanged, ValueEnd::Unchanged, GroupEnd::None))
+        let ends = (&self.key, &self.value, &self.group, &self.time);
+        self.steps.is_empty() && matches!(ends, (KeyEnd::Unchanged, ValueEnd::Unchanged, GroupEnd::None, None))
     }
 }
 
@@ -157,10 +158,7 @@ impl<'a> Run<'a> {
         let Some((load, pattern)) = reader.time.as_ref().filter(|_| self.input.value.is_some()) else {
             return Ok(true);
         };
-        let time = self.load(load).and_then(|value| match (value, pattern) {
-            (Value::String(text), Some(pattern)) => pattern.parse(&text, &TimeZone::UTC).map(Value::Timestamp),
-            (value, _) => value.cast(&Type::Timestamp),
-        });
+        let time = self.load(load).and_then(|value| to_time(value, pattern.as_ref()));
         match time {
             Ok(Value::Timestamp(ms)) if pattern.is_some() || Timestamp(ms).is_usual() => {
                 self.input.timestamp = Timestamp(ms)
@@ -358,7 +356,7 @@ impl<'a> Run<'a> {
         let key = match &program.key {
             KeyEnd::Unchanged => self.outputs.copy(self.input.key),
             KeyEnd::Columns(layout, range) if is_row => {
-                self.outputs.part(|out| layout.write(&slots[range.clone()], out))
+                self.outputs.part(|out| layout.write_unless_null(&slots[range.clone()], out))
             }
             KeyEnd::Converted(layout) => self.outputs.part(|out| layout.write(&self.key_values, out)),
             KeyEnd::Dropped | KeyEnd::Columns(..) => None,
@@ -382,8 +380,18 @@ impl<'a> Run<'a> {
                 true
             })
         });
-        let (Input { offset, timestamp, .. }, headers) = (self.input, self.outputs.copy_headers(&self.headers));
-        self.outputs.list.push(Draft { offset, timestamp, key, value, group, headers });
+        let timestamp = if is_row { self.sink_time() } else { self.input.timestamp };
+        let headers = self.outputs.copy_headers(&self.headers);
+        self.outputs.list.push(Draft { offset: self.input.offset, timestamp, key, value, group, headers });
+    }
+
+    /// A record cannot have a time before 1970. Its readers in SQL use the column, and report a row that has no time there.
+    fn sink_time(&self) -> Timestamp {
+        let Some((slot, pattern)) = &self.program.time else { return self.input.timestamp };
+        match to_time(self.slots[*slot].borrowed(), pattern.as_ref()) {
+            Ok(Value::Timestamp(ms)) if ms >= 0 => Timestamp(ms),
+            _ => self.input.timestamp,
+        }
     }
 
     fn convert_key(&mut self, types: &[Option<Type>]) {
@@ -395,6 +403,15 @@ impl<'a> Run<'a> {
                 Err(failure) => self.faults.fail("the key of the join", failure, &old),
             }
         }
+    }
+}
+
+/// The value of a `TIMESTAMP` column as a time, or NULL.
+fn to_time<'a>(value: Value<'a>, pattern: Option<&TimePattern>) -> Result<Value<'a>, Failure> {
+    let Some(pattern) = pattern else { return value.cast(&Type::Timestamp) };
+    match value.cast(&Type::String)? {
+        Value::String(text) => pattern.parse(&text, &TimeZone::UTC).map(Value::Timestamp),
+        null => Ok(null),
     }
 }
 

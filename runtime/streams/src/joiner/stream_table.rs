@@ -13,14 +13,15 @@ use crate::store::{Bounds, Part};
 impl Joiner<'_> {
     /// Joins a record of the stream. If the row of its time is gone, it gets the current row.
     pub(super) fn look_up(&mut self, key: &str, probe: Probe<'_>) -> Result<(), ScratchError> {
+        let time = probe.time.max(0);
         let version = self.find("", key)?.and_then(|slot| {
             let parts = &self.store.group(slot).parts;
             let current = parts.last().filter(|part| part.bounds.is_endless());
-            if current.is_some_and(|current| current.bounds.start <= probe.time) {
+            if current.is_some_and(|current| current.bounds.start <= time) {
                 return current;
             }
-            let mut replaced = self.store.group(slot).ending_in(self.progress.open_from.max(probe.time + 1)..i64::MAX);
-            replaced.next().filter(|part| part.bounds.start <= probe.time).or(current)
+            let mut replaced = self.store.group(slot).ending_in(self.progress.open_from.max(time + 1)..i64::MAX);
+            replaced.next().filter(|part| part.bounds.start <= time).or(current)
         });
         let pair = Pair { time: Timestamp(probe.time), ..probe.pair(key, Side::Left, version) };
         if pair.right.is_some() || Side::Left.is_outer(self.kind) {

@@ -25,8 +25,8 @@ struct Counting {
 }
 
 impl Counting {
-    fn new(aggregator: NativeAggregator, folds_ranges: bool) -> Self {
-        Self { inner: aggregator.build(), folds_ranges, work: AtomicUsize::new(0) }
+    fn new(inner: Arc<dyn Aggregator>, folds_ranges: bool) -> Self {
+        Self { inner, folds_ranges, work: AtomicUsize::new(0) }
     }
 
     fn count(&self, groups: &Groups) -> &dyn Aggregator {
@@ -83,13 +83,26 @@ fn the_work_for_many_records_in_one_sliding_window_is_linear() {
     const RECORDS: usize = 11_000;
     let times = (3_600_000..).take(RECORDS).chain([9_000_000]);
     let events: Vec<Event> = times.map(|time| ("a".to_owned(), time, Some("1".to_owned()))).collect();
-    let count = Counting::new(NativeAggregator::Count, true);
+    let count = Counting::new(NativeAggregator::Count.build(), true);
     let mut task = Task::new(Windows::Sliding { difference_ms: 3_600_000 }, Emit::Final);
     let rows = task.process(&count, &keyed(&events)).rows;
     let counts = (1..=RECORDS).chain((1..RECORDS).rev()).map(|count| Some(Bytes::from(count.to_string())));
     assert!(rows.into_iter().map(|row| row.value).eq(counts));
     let work = count.work.into_inner();
     assert!(work < 10 * RECORDS, "{work}");
+}
+
+/// A rounded addition for each record would give other digits: ten times 0.1 is then 0.9999999999999999.
+#[test]
+fn an_exact_sum_of_fractions_rounds_once() {
+    const RECORDS: u32 = 1_000;
+    let times = (3_600_000..).take(RECORDS as usize).chain([9_000_000]);
+    let events: Vec<Event> = times.map(|time| ("a".to_owned(), time, Some("0.1".to_owned()))).collect();
+    let sum = NativeAggregator::Sum("".parse().expect("a pointer")).build_exact();
+    let mut task = Task::new(Windows::Sliding { difference_ms: 3_600_000 }, Emit::Final);
+    let rows = task.process(&*sum, &keyed(&events)).rows;
+    let sums = (1..=RECORDS).chain((1..RECORDS).rev()).map(|count| format!("{:?}", f64::from(count) * 0.1));
+    assert!(rows.into_iter().map(|row| row.value).eq(sums.map(|sum| Some(Bytes::from(sum)))));
 }
 
 #[test]
@@ -109,13 +122,14 @@ proptest! {
     /// Equal numbers with different digits show the order of records, and doubles show the order of additions.
     #[test]
     fn ranges_give_the_rows_and_the_change_log_of_single_folds(
-        aggregator in aggregators(),
+        (aggregator, is_exact) in (aggregators(), any::<bool>()),
         (difference_ms, grace_ms) in (1..25_i64, select(&[0, 3, 12, 200][..])),
         (events, batch_size, plan_rows) in (events(), 1..70_usize, select(&[1, 10, 100_000][..])),
     ) {
         let options = WindowOptions { windows: Windows::Sliding { difference_ms }, grace_ms, emit: Emit::Final, offset_ms: 0 };
         let [single, ranges] = [false, true].map(|folds_ranges| {
-            let (aggregator, mut task) = (Counting::new(aggregator.clone(), folds_ranges), Task::with(options, true));
+            let inner = if is_exact { aggregator.clone().build_exact() } else { aggregator.clone().build() };
+            let (aggregator, mut task) = (Counting::new(inner, folds_ranges), Task::with(options, true));
             task.operator.set_plan_rows_max(plan_rows);
             let mut rows = Vec::new();
             for batch in keyed(&events).chunks(batch_size) {
@@ -135,7 +149,7 @@ fn aggregators() -> impl Strategy<Value = NativeAggregator> {
 }
 
 fn events() -> impl Strategy<Value = Vec<Event>> {
-    let values = select(&["1", "-7", "1", "1.0", "1e0", "0.1", "0.7", "1e16", "null"][..]);
+    let values = select(&["1", "-7", "1", "1.0", "1e0", "0.1", "0.7", "1e16", "-1e16", "3e-9", "null"][..]);
     let steps = select(&[0, 1, 1, 2, 3, 30][..]);
     (vec((select(&["a", "a", "b"][..]), steps, -30..20_i64, values), 0..70), any::<bool>()).prop_map(
         |(events, has_doubles)| {

@@ -22,6 +22,7 @@ use crate::processors::outcome::{BatchOutcome, Output, Rejection};
 use crate::processors::regrouped::partition_of;
 use crate::processors::time_hold::{HOLD, STEP};
 use crate::processors::window_output::describe_window;
+use crate::processors::writers::PendingRows;
 
 /// The key of the one group of an aggregate without `GROUP BY`.
 const ONE_GROUP: &str = "[]";
@@ -42,6 +43,18 @@ pub(super) struct State {
     merged: Merged,
     size: SliceSize,
     rounds: Rounds,
+    /// Only if it has a mixed source.
+    pub(super) mixed: Option<Mixed>,
+}
+
+/// What limits stream time over a mixed source. Its history is held too, until the first round ends.
+pub(super) struct Mixed {
+    /// When the wait for the writers began, if it was successful. The round has their results of all that was stored before.
+    waited: Option<Instant>,
+    /// Of these writers, and of the stage before it.
+    pending: [PendingRows; 2],
+    /// With a larger state, the history advances stream time at once. Late records are better than no result.
+    state_bytes_max: usize,
 }
 
 /// The outputs in the order in which the operator gets them.
@@ -90,6 +103,7 @@ impl State {
             merged: Merged::default(),
             size: SliceSize::FIRST,
             rounds: Rounds { began: Instant::now(), is_over: false, has_history: false, held: VecDeque::new() },
+            mixed: None,
         }
     }
 
@@ -100,6 +114,25 @@ impl State {
 
     pub(super) fn begin_round(&mut self) {
         (self.rounds.began, self.rounds.is_over) = (Instant::now(), false);
+    }
+
+    pub(super) fn follow_stage(&mut self, earlier: &Self) {
+        if self.aggregation.has_stream_time() && (earlier.mixed.is_some() || earlier.aggregation.waits_for_time()) {
+            let tasks = earlier.operators.values().filter_map(|it| it.stream_time().zip(it.pending_from()));
+            self.mixed.get_or_insert_default().pending[1] = PendingRows { tasks: tasks.collect() };
+        }
+    }
+
+    pub(super) fn needs_writers(&self) -> bool {
+        self.mixed.is_some() && self.rounds.held.front().is_some_and(|(due_at, _)| *due_at <= Instant::now())
+    }
+
+    pub(super) fn note_writers(&mut self, waited: Option<(Instant, PendingRows)>, state_bytes_max: usize) {
+        if let Some(mixed) = &mut self.mixed {
+            let (began, pending) = waited.unzip();
+            (mixed.waited, mixed.pending[0], mixed.state_bytes_max) =
+                (began, pending.unwrap_or_default(), state_bytes_max);
+        }
     }
 
     pub(super) fn is_empty(&self, input: usize) -> bool {
@@ -139,7 +172,8 @@ impl State {
     /// When stream time advances without a record.
     pub(super) fn due_at(&self, now: Timestamp) -> Option<Instant> {
         if let Some((due_at, _)) = self.rounds.held.front() {
-            return Some(*due_at);
+            // A writer that is behind must not be asked without a pause.
+            return Some(if self.mixed.is_some() { (self.rounds.began + STEP).max(*due_at) } else { *due_at });
         }
         let operator = self.operators.values().next().filter(|operator| operator.next_idle_close().is_some())?;
         Some(Instant::now() + idle_wait(operator, self.aggregation.idle_at(operator)?, now))
@@ -156,13 +190,18 @@ impl State {
 
     fn end_round(&mut self, now: Timestamp) {
         let finishes = self.is_bounded();
-        self.rounds.has_history = true;
+        let is_history = !std::mem::replace(&mut self.rounds.has_history, true);
+        let complete_at = self.mixed.as_ref().map_or(Some(self.rounds.began), |mixed| mixed.waited);
+        while let Some((_, time)) =
+            self.rounds.held.pop_front_if(|(due_at, _)| complete_at.is_some_and(|at| is_history || *due_at <= at))
+        {
+            let pending = self.mixed.iter().flat_map(|mixed| &mixed.pending);
+            let limit = pending.map(|rows| rows.limit(time)).fold(time, Timestamp::min);
+            self.operators.values_mut().for_each(|operator| operator.release_time(limit));
+        }
         let Some(operator) = self.operators.values_mut().next() else { return };
         if finishes {
             return operator.finish();
-        }
-        while let Some((_, time)) = self.rounds.held.pop_front_if(|(due_at, _)| *due_at <= self.rounds.began) {
-            operator.release_time(time);
         }
         let is_idle = self.aggregation.idle_at(operator).is_some_and(|idle_at| idle_at <= now);
         if self.mode == RunMode::Push && self.rounds.held.is_empty() && is_idle {
@@ -258,7 +297,9 @@ impl State {
         let with_backlog = self.task_with_backlog();
         let count = if with_backlog.is_some() { 0 } else { count.min(merged.outputs.len() - merged.used) };
         let outputs = &merged.outputs[merged.used..][..count];
-        let is_held = self.rounds.has_history && self.aggregation.has_stream_time();
+        let holds_history =
+            !is_bounded && self.mixed.as_ref().is_some_and(|it| self.state_bytes() < it.state_bytes_max);
+        let is_held = (self.rounds.has_history || holds_history) && self.aggregation.has_stream_time();
         let mut records = self.aggregation.keyed(outputs, i64::MAX);
         for (record, (place, advances_to)) in records.iter_mut().zip(&merged.origins[merged.used..]) {
             (record.advances_to, record.is_held) = (*advances_to, is_held);
@@ -382,6 +423,12 @@ impl State {
             )?;
         }
         Ok(())
+    }
+}
+
+impl Default for Mixed {
+    fn default() -> Self {
+        Self { waited: Some(Instant::now()), pending: Default::default(), state_bytes_max: usize::MAX }
     }
 }
 

@@ -16,7 +16,7 @@ use thiserror::Error;
 use super::{Branch, ModuleStep, Pipeline, Stage};
 use crate::document::from_text;
 use crate::error::ProcessorError;
-use crate::processors::keys::{Changes, Keying};
+use crate::processors::keys::{Changes, Keying, TimeUse};
 use crate::processors::scan::Scan;
 
 /// Why a document cannot run.
@@ -195,7 +195,8 @@ impl Builder {
                     .take_chain()
                     .into_groups(&columns)
                     .map_err(|error| InvalidDocument::from(error).at("/group_by"))?;
-                self.stages.push(Stage::Keyed(Box::new(program), Keying::Group));
+                let time = TimeUse::of_aggregate(aggregation);
+                self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(time)));
             }
             None => self.scan = mem::take(self.scan()).end_with_group(aggregation, false)?,
         }
@@ -272,7 +273,12 @@ fn side_branch(join: &ProcessorJoin, is_right: bool, steps: &[ProcessorStep]) ->
     let side = if is_right { &join.right } else { &join.left };
     let mut builder = Builder::of_row(Scan::first(), &side.row)?.add_steps(steps)?;
     let program = RowJoin::new(join)?.end_side(is_right, builder.take_chain())?;
-    let keying = if join.is_foreign_key() && !is_right { Keying::Referrer } else { Keying::Side { is_right } };
+    let time = match (side.row.kind, join.right.row.kind) {
+        (RowKindWord::Table, _) => TimeUse::None,
+        (RowKindWord::Stream, RowKindWord::Table) => TimeUse::LookUp,
+        (RowKindWord::Stream, RowKindWord::Stream) => TimeUse::Windows,
+    };
+    let keying = if join.is_foreign_key() && !is_right { Keying::Referrer } else { Keying::Side { is_right, time } };
     builder.stages.push(Stage::Keyed(Box::new(program), keying));
     Ok(builder.end())
 }

@@ -231,3 +231,21 @@ fn nothing_of_sql_is_stored_while_a_node_is_older() {
         assert_eq!(column(&cluster.node(1), "SHOW STREAMS", "name").await, ["orders"]);
     });
 }
+
+#[test]
+fn a_declaration_in_any_case_wins_over_a_topic() {
+    simulate(1, async {
+        let (_cluster, node) = start(1).await;
+        node.create_stream("users", 1).await;
+        node.write("users", &[("a", r#"{"city":"Porto"}"#, 1), ("a", r#"{"city":"Faro"}"#, 2)]).await;
+        let done = node.sql("CREATE TABLE USERS (id STRING PRIMARY KEY, city STRING) WITH (KAFKA_TOPIC='users')").await;
+        assert_eq!(done.len(), 1, "{done:?}");
+        node.sql("INSERT INTO users VALUES ('b', 'Braga')").await;
+        assert_eq!(column(&node, "SELECT COUNT(*) AS n FROM users", "n").await, [2]);
+        assert_eq!(column(&node, r#"SELECT COUNT(*) AS n FROM "users""#, "n").await, [3]);
+        assert_eq!(column(&node, "DESCRIBE users", "name").await, ["id", "city"]);
+
+        let lines = node.sql("DROP TABLE users; CREATE STREAM Users (city STRING)").await;
+        assert!(crate::support::warnings_of(&lines)[0].contains("hides the topic users"), "{lines:?}");
+    });
+}

@@ -148,3 +148,14 @@ fn lists_suggestions_and_conflicts_name_only_what_the_principal_may_describe() {
         }
     });
 }
+
+#[test]
+fn a_name_cannot_hide_the_topic_of_another_principal_in_another_case() {
+    simulate(1, async {
+        let (_cluster, node) = start(1).await;
+        node.create_stream("pay", 1).await;
+        let who = principal(&node, "eve", &["create topic PAY"]).await;
+        let error = node.try_sql(&who, sql_request("CREATE STREAM PAY (n INT)")).await.expect_err("it is denied");
+        assert!(error.to_string().contains("topic pay"), "{error}");
+    });
+}

@@ -1,0 +1,119 @@
+//! The times and the keys of the records that a query writes, and rows before 1970.
+
+use levada_cluster::{FEATURE_LEVEL, SINK_TIME_LEVEL};
+use levada_processors::{ProcessorError, to_spec};
+use serde_json::json;
+
+use super::{column, current, processor_name, results, stored, total};
+use crate::cluster::{Cluster, simulate};
+use crate::support::{Node, me, on_one_node, rows_of, warnings_of};
+
+async fn times(node: &Node, topic: &str) -> Vec<i64> {
+    results(node, topic).await.iter().map(|record| record.time).collect()
+}
+
+#[test]
+fn a_row_before_1970_is_a_dead_letter_and_makes_no_other_row_late() {
+    on_one_node(async |node| {
+        node.sql(
+            "CREATE STREAM f (at BIGINT, k STRING) WITH (TIMESTAMP='at'); CREATE STREAM f2 AS SELECT k FROM f;
+             CREATE TABLE out AS SELECT COUNT(*) AS n FROM f2 WINDOW TUMBLING (SIZE 1 MINUTE)",
+        )
+        .await;
+        let values = [1_000, -1, 2_000, -2, 3_000].map(|at| json!({"at": at, "k": "a"}).to_string());
+        node.write("f", &values.each_ref().map(|value| ("", &**value, 5_000))).await;
+        assert_eq!(column(&results(&node, "out").await, "n"), json!([1, 2, 3]));
+        assert_eq!(column(&stored(&node, "f.dead-letter").await, "at"), json!([-1, -2]));
+        assert_eq!(total(&node, "f2", |task| task.errors).await, 2);
+    });
+}
+
+#[test]
+fn rows_before_1970_count_wherever_no_window_needs_their_time() {
+    on_one_node(async |node| {
+        node.sql(
+            "CREATE STREAM people (id STRING KEY, born TIMESTAMP) WITH (TIMESTAMP='born', PARTITIONS=2);
+             CREATE TABLE latest (id STRING PRIMARY KEY, born TIMESTAMP) WITH (KAFKA_TOPIC='people', TIMESTAMP='born');
+             CREATE TABLE towns (id STRING PRIMARY KEY, town STRING); INSERT INTO towns VALUES ('a', 'Faro'), ('b', 'Faro')",
+        )
+        .await;
+        node.write("people", &[("a", r#"{"born":"1965-03-01"}"#, 7), ("b", r#"{"born":"1985-03-01"}"#, 8)]).await;
+        let sources =
+            ["people p", "latest p", "people p JOIN towns t ON p.id = t.id", "latest p JOIN towns t ON p.id = t.id"];
+        for (source, name) in sources.into_iter().zip(["a", "b", "c", "d"]) {
+            let query = format!("SELECT COUNT(*) AS n, MIN(p.ROWTIME) AS first FROM {source}");
+            let (lines, wanted) = (node.sql(&query).await, json!({"n": 2, "first": -152_668_800_000_i64}));
+            assert_eq!((rows_of(&lines), warnings_of(&lines)), (vec![wanted.clone()], vec![]), "{query}");
+            node.sql(&format!("CREATE TABLE {name} AS {query}")).await;
+            assert_eq!(current(&results(&node, name).await)["[]"], wanted, "{query}");
+        }
+        node.sql("CREATE TABLE rows AS SELECT * FROM latest; CREATE STREAM copy WITH (TIMESTAMP='born') AS SELECT * FROM people").await;
+        assert_eq!((results(&node, "rows").await.len(), results(&node, "copy").await.len()), (2, 2));
+        let join = "SELECT born, town FROM people p JOIN towns t ON p.id = t.id";
+        node.sql(&format!("CREATE STREAM joined WITH (TIMESTAMP='born') AS {join}")).await;
+        assert_eq!(results(&node, "joined").await.len(), 2);
+        let lines = node.sql("SELECT COUNT(*) AS n FROM copy WINDOW TUMBLING (SIZE 1 DAY)").await;
+        assert!(rows_of(&lines) == [json!({"n": 1})] && warnings_of(&lines)[0].contains("before 1970"), "{lines:?}");
+    });
+}
+
+#[test]
+fn the_timestamp_of_a_result_reaches_its_records_if_the_sink_accepts_it() {
+    on_one_node(async |node| {
+        node.create_stream("ev", 1).await;
+        let values =
+            [r#"{"at":86400000,"day":"2.1.1970"}"#, r#"{"at":-5}"#, r#"{"at":"soon"}"#, r#"{"at":99000000000000}"#];
+        node.write("ev", &values.map(|value| ("k", value, 9))).await;
+        for (name, statement) in [
+            ("a", "CREATE STREAM a WITH (TIMESTAMP='at') AS SELECT CAST(at AS BIGINT) AS at FROM ev"),
+            ("b", "CREATE STREAM b WITH (TIMESTAMP='at') AS SELECT * FROM ev"),
+            ("c", "CREATE STREAM c WITH (TIMESTAMP='day', TIMESTAMP_FORMAT='d.M.yyyy') AS SELECT day FROM ev"),
+            (
+                "d",
+                "CREATE STREAM d (at BIGINT, n INT) WITH (TIMESTAMP='at', VALUE_FORMAT='DELIMITED'); INSERT INTO d SELECT at FROM ev",
+            ),
+        ] {
+            node.sql(statement).await;
+            assert_eq!(times(&node, name).await, [86_400_000, 9, 9, 9], "{statement}");
+            assert_eq!(stored(&node, name).await[0].key_text(), "k", "{statement}");
+        }
+        node.sql("CREATE TABLE t WITH (TIMESTAMP='at') AS SELECT 1000 * COUNT(*) AS at FROM ev").await;
+        assert_eq!(times(&node, "t").await, [1_000, 2_000, 3_000, 4_000]);
+    });
+}
+
+#[test]
+fn while_a_node_is_older_no_document_has_the_timestamp_of_a_sink() {
+    simulate(1, async {
+        let cluster = Cluster::start_with(3, |node, options| {
+            options.cluster.feature_level = if node == 1 { SINK_TIME_LEVEL - 1 } else { FEATURE_LEVEL };
+        });
+        let cluster = cluster.await;
+        let node = cluster.node(2);
+        node.sql("CREATE STREAM s (at BIGINT); CREATE STREAM out WITH (TIMESTAMP='at') AS SELECT at FROM s").await;
+        node.write("s", &[("", r#"{"at":5}"#, 9)]).await;
+        assert_eq!(times(&node, "out").await, [9]);
+        let document = json!({"sources": [{"topic": "s"}], "sink": {"topic": "out", "row": {"timestamp": "at"}}});
+        let spec = to_spec(&serde_json::from_value(document.clone()).expect("a document"), document.to_string());
+        let put = node.processors.put_processor(&me(), &processor_name("p"), spec.expect("it is valid")).await;
+        assert!(matches!(&put, Err(ProcessorError::Document(wrong)) if wrong[0].0 == "/sink/row/timestamp"), "{put:?}");
+    });
+}
+
+#[test]
+fn a_row_of_a_stream_whose_key_columns_are_all_null_has_no_key() {
+    on_one_node(async |node| {
+        node.sql(
+            "CREATE STREAM k (a STRING KEY, b STRING KEY, v INT); INSERT INTO k (v) VALUES (1); INSERT INTO k (a, v) VALUES ('x', 2);
+             CREATE STREAM json WITH (KEY_FORMAT='JSON') AS SELECT * FROM k;
+             CREATE STREAM csv WITH (KEY_FORMAT='DELIMITED') AS SELECT * FROM k; CREATE STREAM swapped AS SELECT * FROM k PARTITION BY b, a",
+        )
+        .await;
+        for (topic, key) in
+            [("k", r#"["x",null]"#), ("json", r#"{"a":"x","b":null}"#), ("csv", "x,"), ("swapped", r#"[null,"x"]"#)]
+        {
+            let keys: Vec<_> = results(&node, topic).await.into_iter().map(|record| record.key).collect();
+            assert_eq!(keys, [None, Some(key.into())], "{topic}");
+        }
+    });
+}
