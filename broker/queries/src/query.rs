@@ -61,7 +61,7 @@ pub(crate) async fn start(
     permissions.check().map_err(|denied| service.engine.reject(denied))?;
     tokio::select! {
         biased;
-        lines = start_task(service, script, (plan, specs), permissions.clone()) => lines,
+        lines = start_task(service, script, (plan, specs), slips, permissions.clone()) => lines,
         denied = permissions.until_denied() => Err(permissions.error(denied).cause),
     }
 }
@@ -71,6 +71,7 @@ async fn start_task(
     service: &Arc<QueryService>,
     script: &mut Script,
     (plan, specs): (QueryPlan, Vec<ProcessorSpec>),
+    slips: Vec<String>,
     permissions: Arc<Permissions>,
 ) -> Result<SqlLines, QueryCause> {
     let place = service.places.try_take(&script.who);
