@@ -24,6 +24,7 @@ mod log;
 mod messages;
 mod module_proofs;
 mod modules;
+mod one_meaning;
 mod produce;
 mod program;
 mod security;

@@ -1,0 +1,224 @@
+//! One table of inputs goes through every door that reads values: produce, processors, SQL and Iceberg tables. Each door gives the
+//! same value, or the same message. A new door needs a row in [`DOORS`].
+
+use std::path::Path;
+
+use levada_client::NewRecord;
+use levada_input::{Door, Format, Options, Reader};
+use serde_json::{Value, json};
+
+use self::Kind::{Number, Time};
+use self::Meaning::{Invalid, Is, Null, OtherUnit};
+use crate::program::{Server, wait_for};
+
+/// 2026-01-01T00:00:05Z
+const TIME: f64 = 1_767_225_605_000.0;
+
+/// The JSON of each value, and what it means.
+const INPUTS: &[(Kind, &str, Meaning)] = &[
+    (Time, "1767225605000", Is(TIME)),
+    (Time, r#"" 1767225605000""#, Is(TIME)),
+    (Time, "1.767225605e12", Is(TIME)),
+    (Time, r#""2026-01-01T01:00:05+01:00""#, Is(TIME)),
+    (Time, r#""2025-12-31 19:00:05 -0500""#, Is(TIME)),
+    (Time, r#""2026-01-01T00:00:05.0009""#, Is(TIME)),
+    (Time, r#""12\/31\/2025 11:59 PM""#, Is(TIME - 65_000.0)),
+    (Time, r#""0001-01-01T00:00:00Z""#, Is(-62_135_596_800_000.0)),
+    (Time, r#""1969-12-31T23:59:58.9995Z""#, Is(-1_001.0)),
+    (Time, r#""9999-12-31""#, Is(253_402_214_400_000.0)),
+    (Time, r#""9999-12-31T23:59:59.9999999Z""#, Is(253_402_300_799_999.0)),
+    (Time, "1767225605", OtherUnit("seconds")),
+    (Time, r#""1767225605.0""#, OtherUnit("seconds")),
+    (Time, "1767225605000000", OtherUnit("microseconds")),
+    (Time, "1767225605000000000", OtherUnit("nanoseconds")),
+    (Time, r#""01/02/2026""#, Invalid("the order of day and month is not known")),
+    (Time, r#""2026-01-01 00:00 CST""#, Invalid("the time zone is not known")),
+    (Time, r#""9999-12-31T23:00:00-05:00""#, Invalid("9999")),
+    (Number, "19.50", Is(19.5)),
+    (Number, r#""19.5""#, Is(19.5)),
+    (Number, r#""\t+007 ""#, Is(7.0)),
+    (Number, r#"".5""#, Is(0.5)),
+    (Number, r#""1E3""#, Is(1_000.0)),
+    (Number, "null", Null),
+    (Number, r#""1,5""#, Invalid("number")),
+    (Number, r#""NaN""#, Invalid("number")),
+    (Number, "true", Invalid("number")),
+];
+
+/// Each reads the only record of a topic, which has the input as `v` and as `nested.v`. None if the door has no values of its kind.
+const DOORS: &[(&str, ReadInput)] = &[
+    ("a pointer of produce", produce),
+    ("a processor", processor),
+    ("a declared column", |input| Some(sql(input, "SELECT v FROM declared_{topic}"))),
+    ("a declared nested field", |input| Some(sql(input, "SELECT nested->v AS v FROM declared_{topic}"))),
+    ("a cast", |input| Some(sql(input, "SELECT CAST(nested->v AS {type}) AS v FROM {topic}"))),
+    ("an Iceberg table", table),
+];
+
+type ReadInput = fn(&Input<'_>) -> Option<Reading>;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kind {
+    Time,
+    Number,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Meaning {
+    /// This number, or so many milliseconds since 1970, without a message.
+    Is(f64),
+    /// No value, without a message.
+    Null,
+    /// [`TIME`] in this unit. A door reads it so, or says that it looks so.
+    OtherUnit(&'static str),
+    /// No value, and a message with these words.
+    Invalid(&'static str),
+}
+
+struct Input<'a> {
+    server: &'a Server,
+    topic: String,
+    kind: Kind,
+    record: String,
+}
+
+/// What a door has made of an input.
+#[derive(Debug)]
+struct Reading {
+    value: Option<f64>,
+    message: String,
+}
+
+#[test]
+fn each_door_gives_the_same_value_or_the_same_message() {
+    let server = Server::new(&[]);
+    let inputs: Vec<_> = INPUTS
+        .iter()
+        .enumerate()
+        .map(|(index, (kind, json, _))| {
+            // With a byte order mark, as a file from Windows has it.
+            let record = format!("\u{feff}{{\"v\":{json},\"nested\":{{\"v\":{json}}}}}");
+            Input { server: &server, topic: format!("t{index}"), kind: *kind, record }
+        })
+        .collect();
+    inputs.iter().for_each(store);
+    let mut wrong = Vec::new();
+    for (input, (_, json, meaning)) in inputs.iter().zip(INPUTS) {
+        for (door, read) in DOORS {
+            let Some(Reading { value, message }) = read(input) else { continue };
+            let is_right = match *meaning {
+                Is(number) => value == Some(number) && message.is_empty(),
+                Null => value.is_none() && message.is_empty(),
+                OtherUnit(unit) => value == Some(TIME) || message.contains(&format!("but looks like {unit}")),
+                Invalid(words) => value.is_none() && message.contains(words),
+            };
+            if !is_right {
+                wrong.push(format!("{json} at {door}: expected {meaning:?}, got {value:?} and {message:?}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn a_row_of_csv_is_the_same_in_a_file_and_in_a_record() {
+    let server = Server::new(&[]);
+    for (index, (row, expected)) in [
+        ("NULL,\\N", Ok(json!({ "text": null, "n": null }))),
+        (r#""NULL","#, Ok(json!({ "text": "NULL", "n": null }))),
+        (r#""a, ""b""" ,"19.5""#, Ok(json!({ "text": "a, \"b\"", "n": 19.5 }))),
+        (r#"5" disk,-0.5"#, Ok(json!({ "text": "5\" disk", "n": -0.5 }))),
+        (r#""Big" pipe,1"#, Err("field 1 has text after its closing quote")),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let file = server.pipe(&["produce", &format!("file{index}"), "--format", "csv"], format!("text,n\n{row}\n"));
+        server.pipe(&["produce", &format!("rows{index}"), "--format", "text"], row).ok();
+        let query = format!(
+            "CREATE STREAM rows{index} (text STRING, n DOUBLE) WITH (VALUE_FORMAT='DELIMITED');
+             CREATE STREAM copy{index} WITH (ON_ERROR='skip') AS SELECT * FROM rows{index}"
+        );
+        server.levada(&["sql", &query]).ok();
+        for source in [format!("file{index}"), format!("rows{index}"), format!("copy{index}")] {
+            let query = format!("SELECT text, n FROM {source}");
+            let read = server.levada(&["sql", &query, "--output=ndjson", "--wait-ms=60000"]);
+            match &expected {
+                Ok(values) => assert_eq!(&read.json(), values, "{row} in {source}"),
+                Err(words) if source.starts_with("rows") => assert!(read.err.contains(words), "{read:?}"),
+                Err(words) => assert!(file.err.contains(words) && read.out.is_empty(), "{file:?} {read:?}"),
+            }
+        }
+    }
+}
+
+/// Creates the topic with its record, its declaration and its table.
+fn store(input: &Input<'_>) {
+    let column = match input.kind {
+        Time => json!({ "type": "string", "format": "date-time" }),
+        Number => json!({ "type": "number" }),
+    };
+    let schema = format!("--config=iceberg.schema={}", json!({ "properties": { "v": column } }));
+    let table = ["--config=iceberg.enable=true", "--config=iceberg.commit.ms=1000", &schema];
+    input.server.levada(&[&["topic", "create", &input.topic][..], &table].concat()).ok();
+    let record = NewRecord::text(input.record.clone()).with_key("k");
+    input.server.store(&input.topic, &[record]);
+    let declaration = "CREATE STREAM declared_{topic} (v {type}, nested STRUCT<v {type}>) WITH (KAFKA_TOPIC='{topic}')";
+    input.server.levada(&["sql", &fill(declaration, input)]).ok();
+}
+
+/// Puts the input's topic and type into a statement.
+fn fill(statement: &str, input: &Input<'_>) -> String {
+    let ty = if input.kind == Time { "TIMESTAMP" } else { "DOUBLE" };
+    statement.replace("{topic}", &input.topic).replace("{type}", ty)
+}
+
+/// `levada produce` and `/values` both use this reader. It is called directly, because no record has a timestamp before 1970.
+fn produce(input: &Input<'_>) -> Option<Reading> {
+    if input.kind != Time {
+        return None;
+    }
+    let options = Options { format: Format::Json, time_pointer: "/nested/v".parse().ok(), ..Options::default() };
+    let entry = Reader::new(input.record.as_bytes(), options).expect("it is JSON").next().expect("a value");
+    Some(match entry {
+        Ok(entry) => Reading { value: entry.timestamp.map(|time| time.0 as f64), message: String::new() },
+        Err(error) => Reading { value: None, message: error.message(Door::Flags) },
+    })
+}
+
+fn processor(input: &Input<'_>) -> Option<Reading> {
+    let mut document = match input.kind {
+        Time => json!({ "timestamp": { "json": "/nested/v" } }),
+        Number => json!({ "group_by": "key", "aggregate": { "avg": { "json": "/nested/v" } } }),
+    };
+    document["sources"] = json!([{ "topic": input.topic }]);
+    document["sink"] = json!({ "topic": "out" });
+    let run = input.server.pipe(&["processor", "dry-run", "-", "--output=json"], document.to_string()).json();
+    let row = &run["rows"][0];
+    let value = if input.kind == Time { &row["timestamp"] } else { &row["value"]["value"] };
+    Some(Reading { value: value.as_f64(), message: run["warning"].as_str().unwrap_or_default().to_owned() })
+}
+
+fn sql(input: &Input<'_>, query: &str) -> Reading {
+    let printed = input.server.levada(&["sql", &fill(query, input), "--output=ndjson"]);
+    let message = printed.err.clone();
+    Reading { value: printed.json()["v"].as_f64(), message }
+}
+
+/// Reads the table's only file, in the default store.
+fn table(input: &Input<'_>) -> Option<Reading> {
+    let mut status = Value::Null;
+    wait_for(|| {
+        status = input.server.levada(&["table", "describe", &input.topic, "--output=json"]).json();
+        status["rows"] == 1
+    });
+    let metadata = Path::new(status["metadata_location"].as_str().expect("a URL").trim_start_matches("file://"));
+    let files = std::fs::read_dir(metadata.ancestors().nth(2).expect("the table's folder").join("data"));
+    let path = files.expect("it has data").next().expect("a file").expect("an entry").path();
+    let rows = levada_table::read_rows("", std::fs::read(path).expect("it is there").into()).expect("it is whole");
+    let value = match input.kind {
+        Time => rows[0]["v"].as_i64().map(|us| us.div_euclid(1_000) as f64),
+        Number => rows[0]["v"].as_f64(),
+    };
+    Some(Reading { value, message: rows[0]["record_error"].as_str().unwrap_or_default().to_owned() })
+}
