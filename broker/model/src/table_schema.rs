@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     fn the_forms_of_generators_give_the_types_of_their_values() {
-        let (state, null) = (json!({"$ref": "#/$defs/State"}), json!({"type": "null"}));
+        let (state, only_null) = (json!({"$ref": "#/$defs/State"}), json!({"type": "null"}));
         let definitions = json!({
             "State": {"type": "string", "enum": ["open", "paid"], "$anchor": "state"},
             "Id<é/x>": {"type": "integer", "$id": "urn:id"},
@@ -289,8 +289,8 @@ mod tests {
             (json!({"$ref": "urn:id"}), ColumnType::Integer),
             (json!({"allOf": [{"description": "when"}, {"$ref": "#/$defs/Time"}]}), ColumnType::DateTime),
             (json!({"allOf": [state], "format": "date-time"}), ColumnType::DateTime),
-            (json!({"anyOf": [state, null]}), ColumnType::String),
-            (json!({"anyOf": [{"not": {}}, {"type": "integer"}, {"type": "number"}, null]}), ColumnType::Number),
+            (json!({"anyOf": [state, only_null]}), ColumnType::String),
+            (json!({"anyOf": [{"not": {}}, {"type": "integer"}, {"type": "number"}, only_null]}), ColumnType::Number),
             (json!({"oneOf": [{"const": "S"}, {"const": "M"}]}), ColumnType::String),
             (json!({"enum": ["S", "M", null]}), ColumnType::String),
             (json!({"enum": [1, 2.5]}), ColumnType::Number),
