@@ -38,7 +38,9 @@ impl Operand {
     /// Converts it as `CAST` does.
     pub(crate) fn cast(&mut self, to: &Type) -> Result<(), SqlError> {
         if !self.ty().casts_to(to) {
-            return Err(self.error(&format!("it has no CAST to {to}")));
+            let is_ms = *self.ty() == Type::BigInt && to.is_time();
+            let remedy = if is_ms { ": for milliseconds, write FROM_UNIXTIME around it" } else { "" };
+            return Err(self.error(&format!("it has no CAST to {to}{remedy}")));
         }
         if to.is_time() && *self.ty() == Type::String {
             return self.convert_checked(Conversion::Cast(to.clone()), to);

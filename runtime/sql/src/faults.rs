@@ -49,7 +49,7 @@ pub enum FaultKind {
     /// It gives no row.
     Skipped,
     /// Its value is used, but is probably not what was meant, such as a time in another unit than milliseconds.
-    OtherUnit,
+    Doubtful,
 }
 
 #[derive(Debug)]
@@ -130,7 +130,7 @@ impl Faults {
 
     /// Counts a record whose value is used, but is probably not what was meant. The cause is "with `subject` `reason`".
     pub(crate) fn doubt(&mut self, subject: &str, reason: &str, value: &Value<'_>) {
-        self.count(FaultKind::OtherUnit, subject, reason, value);
+        self.count(FaultKind::Doubtful, subject, reason, value);
     }
 
     /// Adds to the work for the record. All work that the size of the record does not bound must pass here.
@@ -161,13 +161,13 @@ impl Faults {
             None if self.entries.len() >= CAUSES_MAX && kind == FaultKind::Failed && !subject.is_empty() => {
                 return self.count(kind, "", "they have more causes than these", value);
             }
-            None if self.entries.len() >= CAUSES_MAX && kind == FaultKind::OtherUnit => return,
+            None if self.entries.len() >= CAUSES_MAX && kind == FaultKind::Doubtful => return,
             None => {
                 let cause = match kind {
                     FaultKind::Failed if subject.is_empty() => "gave NULL for further expressions".to_owned(),
                     FaultKind::Failed => format!("gave NULL for {subject}: {reason}"),
                     FaultKind::Skipped => format!("skipped, because {subject} {reason}"),
-                    FaultKind::OtherUnit => format!("with {subject} {reason}"),
+                    FaultKind::Doubtful => format!("with {subject} {reason}"),
                 };
                 let detail = match value {
                     Value::Null => "the first one".to_owned(),

@@ -175,7 +175,7 @@ impl BatchOutcome {
             match kind {
                 FaultKind::Failed => self.failed_expressions.extend(&offsets),
                 FaultKind::Skipped => self.skipped.extend(&offsets),
-                FaultKind::OtherUnit => (),
+                FaultKind::Doubtful => (),
             }
             self.faults.push(Flaw { offsets, ..Flaw::new(cause, detail) });
         }
