@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Quota, Subject};
 use levada_doubles::module;
-use levada_model::{ModuleName, Operation, Principal, ResourceKind};
+use levada_metadata::Command;
+use levada_model::{ModuleName, Operation, Principal, ResourceKind, TopicName};
 use levada_queries::SqlLines;
 use serde_json::json;
 use tokio::time::timeout;
@@ -43,20 +44,41 @@ async fn take_one(node: &Node, who: &Principal, sql: &str, name: &str) -> Result
     node.queries.run(who, sql_request(&sql.replace('$', name))).await.map(Some).map_err(|error| error.to_string())
 }
 
+/// Stores copies of a declaration, a function and a module for the operator, so that only 8 of each are left. One command for all is
+/// much faster than their statements.
+async fn fill_limits(node: &Node) {
+    let (engine, operator) = (node.processors.engine(), Principal::operator());
+    node.try_sql(&operator, sql_request("CREATE FUNCTION f(INT) RETURNS INT AS MODULE 'm'")).await.unwrap();
+    let (image, mut commands) = (engine.image(), Vec::new());
+    for copy in (0..991).map(|number| format!("copy_{number}")) {
+        let (name, version) = (ModuleName::new(&copy).unwrap(), &image.modules.values().next().unwrap().versions[0]);
+        commands.extend([
+            Command::Declare {
+                name: TopicName::new(&copy).unwrap(),
+                declaration: image.declarations.values().next().cloned(),
+            },
+            Command::DeclareFunction { name: name.clone(), declaration: image.functions.values().next().cloned() },
+            Command::PutModule { name, owner: operator.clone(), version: (**version).clone(), activate: true },
+        ]);
+    }
+    assert!(engine.propose_if(&Principal::broker(), Command::All(commands), &|_| true).await.is_ok());
+}
+
 #[test]
 fn one_principal_leaves_a_quarter_of_each_counted_limit_to_the_others() {
+    let persistent = "CREATE STREAM $ WITH (KAFKA_TOPIC='out', START='latest') AS SELECT n FROM s";
     for (sql, share) in [
         ("SELECT n FROM s EMIT CHANGES", "a has 750 of the 1000 queries of this node"),
-        ("CREATE STREAM $ (n INT) WITH (KAFKA_TOPIC='s')", "a has 749 of the 1000 streams and tables"),
-        ("CREATE FUNCTION $(INT) RETURNS INT AS MODULE 'm'", "a has 750 of the 1000 functions"),
-        (
-            "CREATE STREAM $ WITH (KAFKA_TOPIC='out', START='latest') AS SELECT n FROM s",
-            "a has 150 of the 200 processors",
-        ),
-        ("", "a has 749 of the 1000 modules"),
+        (persistent, "a has 150 of the 200 processors"),
+        ("CREATE STREAM $ (n INT) WITH (KAFKA_TOPIC='s')", "a has 6 of the 1000 streams and tables"),
+        ("CREATE FUNCTION $(INT) RETURNS INT AS MODULE 'm'", "a has 6 of the 1000 functions"),
+        ("", "a has 6 of the 1000 modules"),
     ] {
         on_one_node(async |node| {
             let ([a, b], mut taken) = (prepare(&node).await, Vec::new());
+            if share.starts_with("a has 6 ") {
+                fill_limits(&node).await;
+            }
             let error = loop {
                 match take_one(&node, &a, sql, &format!("a_{}", taken.len())).await {
                     Ok(kept) => taken.push(kept),
@@ -80,7 +102,7 @@ async fn start_large(node: &Node, who: &Principal) -> Option<Subscription> {
 #[test]
 fn the_queries_of_one_principal_leave_memory_for_those_of_another() {
     on_one_node(async |node| {
-        let node = node.with_sql_memory(4 << 20);
+        let node = node.with_sql_memory(2 << 20);
         let records = (0..750).map(|n| record_at("k", &json!({ "n": n }).to_string(), 1));
         node.create_stream("s", 1).await;
         produce(&node, "s", records.collect()).await;

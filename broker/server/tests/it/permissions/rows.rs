@@ -26,7 +26,7 @@ const MEMBER: &[&str] = &["read group g", "read topic in"];
 pub(super) const STREAMS: &[(&str, &[&str])] = &[
     ("GET /v1/samples", SEES_CLUSTER),
     ("GET /v1/topics/t/records?filter=module:m", &["read topic t", "read module m"]),
-    ("GET /v1/topics/t/partitions/0/records?offset=0&filter=module:m", &["read topic t", "read module m"]),
+    ("GET /v1/topics/t/partitions/0/records?offset=0&wait_ms=60000", &["read topic t"]),
     ("GET /v1/modules/m/logs", &["read module m"]),
     ("GET /v1/processors/p/logs", &["read processor p"]),
     ("GET /v1/sql?sql=SELECT+n+FROM+t+EMIT+CHANGES", &["read topic t"]),

@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use levada_access::Grant;
 use serde_json::{Value, json};
 
 use super::rows::STREAMS;
 use super::{Permission, set_grants, split};
 use crate::contract::Contract;
+use crate::log::Log;
 use crate::raw::Raw;
-use crate::read::users::{Lines, Loss, User, new_token};
+use crate::read::users::{Loss, User, new_token};
 use crate::secured::Secured;
 use crate::{modules, processors};
 
@@ -37,21 +39,27 @@ async fn log_in(broker: &Secured, grants: Vec<Grant>) -> User {
     user
 }
 
-async fn open(broker: &Secured, user: &User, request: &str) -> Lines {
+/// Sends a request, and waits until it runs. Returns the wait for the problem with which it ends.
+async fn open(broker: &Secured, user: &User, request: &str) -> LocalBoxFuture<'static, Value> {
     let (method, path, body) = split(request);
-    let request = broker.request_as(&user.token, method, path).header("content-type", "application/json");
-    broker.events(request.body(body.unwrap_or_default().to_owned())).await
-}
-
-/// The problem with which an event stream ends.
-async fn last_problem(events: &mut Lines) -> Value {
-    loop {
-        let (name, data, _) = events.event().await.expect("a problem before the end");
-        if name == "problem" {
-            assert_eq!(events.event().await, None);
-            return data;
-        }
+    if path.contains("wait_ms") {
+        let (mut log, mut poll) = (Log::record(), Raw::connect(broker.node.address()).await);
+        poll.send(format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {}\r\n\r\n", user.token))
+            .await;
+        log.wait_for(&["request received"]).await;
+        return Box::pin(async move { poll.answer().await.expect("a response").json() });
     }
+    let request = broker.request_as(&user.token, method, path).header("content-type", "application/json");
+    let mut events = broker.events(request.body(body.unwrap_or_default().to_owned())).await;
+    Box::pin(async move {
+        loop {
+            let (name, data, _) = events.event().await.expect("a problem before the end");
+            if name == "problem" {
+                assert_eq!(events.event().await, None);
+                return data;
+            }
+        }
+    })
 }
 
 #[test]
@@ -86,18 +94,18 @@ async fn each_stream_ends_with_a_problem_when_its_login_or_a_permission_of_its_r
             continue;
         }
         let user = log_in(&broker, grants.clone()).await;
-        let mut events = open(&broker, &user, request).await;
+        let problem = open(&broker, &user, request).await;
         broker.lose(&user, Loss::Revocation).await;
-        Loss::Revocation.assert_in(&last_problem(&mut events).await);
+        Loss::Revocation.assert_in(&problem.await);
 
-        let mut events = open(&broker, &log_in(&broker, grants.clone()).await, request).await;
+        let problem = open(&broker, &log_in(&broker, grants.clone()).await, request).await;
         broker.pass_time_of_day(LIFETIME_MS.cast_signed()).await;
-        Loss::Expiry.assert_in(&last_problem(&mut events).await);
+        Loss::Expiry.assert_in(&problem.await);
 
         for lost in &grants {
-            let mut events = open(&broker, &log_in(&broker, grants.clone()).await, request).await;
+            let problem = open(&broker, &log_in(&broker, grants.clone()).await, request).await;
             set_grants(&broker, grants.iter().filter(|grant| *grant != lost).cloned().collect()).await;
-            assert_eq!(last_problem(&mut events).await["code"], "denied", "{request} without {lost:?}");
+            assert_eq!(problem.await["code"], "denied", "{request} without {lost:?}");
         }
     }
 }
