@@ -70,19 +70,24 @@ impl ByteBudget {
     /// of the limit: half of what is left there. So large requests leave memory for small ones.
     #[must_use]
     pub fn share(&self, wanted: usize, usual: usize) -> HeldBytes {
-        let large = (self.total.bytes_max / 2).saturating_sub(self.used_bytes()) / 2;
-        let (used, allowed) = self.used_and_allowed();
-        let usual = usual.min(allowed.saturating_sub(used));
-        let bytes = wanted.min(large.max(usual).max(self.total.free_bytes));
-        self.count(0, bytes);
+        let Total { used, bytes_max, free_bytes, .. } = &*self.total;
+        let mut bytes = 0;
+        used.update(Ordering::Relaxed, Ordering::Relaxed, |used| {
+            let large = (bytes_max / 2).saturating_sub(used) / 2;
+            let (own, allowed) = self.own_and_allowed(used);
+            bytes = wanted.min(large.max(usual.min(allowed.saturating_sub(own))).max(*free_bytes));
+            used + bytes
+        });
+        self.count_for_principal(bytes);
         HeldBytes { budget: self.clone(), bytes }
     }
 
-    /// Whether all users together exceed the limit, or those of the principal its share. Caches that free their own oldest entries use this after they have grown.
+    /// Whether all users together exceed the limit, or those of the principal its share. Caches that free their own oldest
+    /// entries use this after they have grown.
     #[must_use]
     pub fn is_exceeded(&self) -> bool {
-        let (used, allowed) = self.used_and_allowed();
-        used > allowed
+        let (own, allowed) = self.own_and_allowed(self.used_bytes());
+        own > allowed
     }
 
     /// The limit.
@@ -97,10 +102,10 @@ impl ByteBudget {
         self.total.used.load(Ordering::Relaxed)
     }
 
-    /// What the users of the principal have, and what they may have. Without a principal, the same for all users.
-    fn used_and_allowed(&self) -> (usize, usize) {
+    /// What the users of the principal have and may have, while all users have `used`. Without a principal, the same for all users.
+    fn own_and_allowed(&self, used: usize) -> (usize, usize) {
         let Total { beyond_shares, bytes_max, .. } = &*self.total;
-        let counted = self.used_bytes().saturating_sub(beyond_shares.load(Ordering::Relaxed));
+        let counted = used.saturating_sub(beyond_shares.load(Ordering::Relaxed));
         let Some(own) = &self.of_principal else { return (counted, *bytes_max) };
         let own = own.load(Ordering::Relaxed);
         let others = counted.saturating_sub(own.min(share_of(*bytes_max)));
@@ -111,6 +116,11 @@ impl ByteBudget {
     fn count(&self, old: usize, new: usize) {
         let change = new.wrapping_sub(old);
         self.total.used.fetch_add(change, Ordering::Relaxed);
+        self.count_for_principal(change);
+    }
+
+    /// `change` wraps around if it is negative.
+    fn count_for_principal(&self, change: usize) {
         if let Some(own) = &self.of_principal {
             let before = own.fetch_add(change, Ordering::Relaxed);
             let [before, after] =

@@ -15,6 +15,7 @@ mod pipeline;
 mod regrouped;
 mod results;
 mod scan;
+mod slices;
 
 // What all tasks share.
 mod bisection;
@@ -89,7 +90,7 @@ pub(crate) use aggregation::Aggregation;
 pub(crate) use aggregator::LoadedAggregator;
 pub(crate) use findings::join_warnings;
 pub(crate) use in_memory::{Cause, DRY_RUN_MOMENT, Steps, Tally, load_aggregator, read_stored};
-pub use in_memory::{InputRole, MemoryRun, ReadSize, RunError, RunMode, RunStep, SinkRecord, Slices, StoredRecords};
+pub use in_memory::{InputRole, MemoryRun, ReadSize, RunError, RunMode, RunStep, SinkRecord, StoredRecords};
 pub(crate) use input::Input;
 pub(crate) use log::{LineLog, TracedLine, TracedPage};
 pub(crate) use memory::return_free_memory;
@@ -101,6 +102,7 @@ pub(crate) use permissions::{authorize_put, check_inputs, check_sources, why_den
 pub(crate) use pipeline::Pipeline;
 pub(crate) use queries::ReadWindows;
 pub(crate) use repeats::updates_warning;
+pub use slices::Slices;
 pub use statements::StatementChange;
 pub(crate) use status::ReadTasks;
 pub use types::{

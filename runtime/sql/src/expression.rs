@@ -13,7 +13,7 @@ use crate::comparison::{Side, compare};
 use crate::conversion::Conversion;
 use crate::embedded::open_string;
 use crate::error::Span;
-use crate::faults::Faults;
+use crate::faults::{Faults, READ_BYTES_PER_BYTE};
 use crate::json::{self, Choice};
 use crate::like::LikePattern;
 use crate::limits::SQL_VALUE_BYTES_MAX;
@@ -165,7 +165,6 @@ impl<'a> Context<'a, '_> {
                 }
                 value => self.faults.spend_reading(value).map(|()| value.clone()),
             },
-            Node::Constant(value) if self.variables.is_empty() && bound.ty.is_nested() => return value.borrowed(),
             _ if self.variables.is_empty() => {
                 self.operate(bound).and_then(|value| self.faults.spend_reading(&value).map(|()| value))
             }
@@ -254,8 +253,8 @@ impl<'a> Context<'a, '_> {
     }
 
     fn test(&mut self, subject: &Bound, value: &Value<'a>, test: &'a Test) -> Option<bool> {
-        // The expression around the test reports the failure.
-        self.faults.spend_reading(value).ok()?;
+        // Each test may read all of the value. The expression around the test reports a failure.
+        self.faults.spend(value.size_bytes() / READ_BYTES_PER_BYTE).ok()?;
         let converted = test.conversion.as_ref().map(|conversion| conversion.run(&subject.label, value, self.faults));
         let other = self.value(&test.other);
         let left = Side { value: converted.as_ref().unwrap_or(value), label: &subject.label };

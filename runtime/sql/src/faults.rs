@@ -15,7 +15,7 @@ const CAUSES_MAX: usize = 64;
 /// After so much work for one record, other queries may run, and this one may be interrupted.
 const WORK_STEP_BYTES: usize = 64 << 10;
 /// So many bytes that are only read count as one byte of work.
-const READ_BYTES_PER_BYTE: usize = 8;
+pub(crate) const READ_BYTES_PER_BYTE: usize = 8;
 
 /// What goes wrong in one batch. It also has the time of the batch, and limits the work for each record.
 #[derive(Debug)]
@@ -147,10 +147,15 @@ impl Faults {
         Ok(())
     }
 
-    /// Adds an operation that may read all of a value.
+    /// Adds an operation that may read all of a text, or visit each part of a nested value.
     #[inline]
     pub(crate) fn spend_reading(&mut self, value: &Value<'_>) -> Result<(), Failure> {
-        self.spend(1 + value.size_bytes() / READ_BYTES_PER_BYTE)
+        let bytes = match value {
+            Value::Array(values) => values.len(),
+            Value::Map(members) | Value::Struct(members) => members.len(),
+            _ => value.size_bytes() / READ_BYTES_PER_BYTE,
+        };
+        self.spend(1 + bytes)
     }
 
     #[cold]

@@ -40,8 +40,7 @@ impl LikePattern {
     }
 
     pub(crate) fn matches(&self, text: &str, faults: &mut Faults) -> Result<bool, Failure> {
-        // A pattern that is no constant was parsed for this record.
-        faults.spend(self.0.iter().map(|part| size_of::<Part>() + part.text.len()).sum())?;
+        faults.spend(self.0.len())?;
         let [first, middle @ .., last] = &self.0[..] else { return Ok(self.0[0].strip(text) == Some("")) };
         let Some(mut rest) = first.strip(text) else { return Ok(false) };
         // The earliest place of each part leaves the most text for the later ones.

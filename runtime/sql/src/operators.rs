@@ -119,7 +119,9 @@ fn like(mut operands: Operands, escape: Option<char>) -> Result<Node, SqlError> 
         return Ok(Node::Like(value.bound.into(), compiled));
     }
     let function = Function::new(Type::Boolean, move |arguments| {
-        let (pattern, text) = (LikePattern::new(&arguments.text(1)?, escape)?, arguments.text(0)?);
+        let pattern = arguments.text(1)?;
+        arguments.spend(pattern.len())?;
+        let (pattern, text) = (LikePattern::new(&pattern, escape)?, arguments.text(0)?);
         pattern.matches(&text, arguments.faults()).map(Value::Boolean)
     });
     Ok(function.with_arguments(vec![value, pattern]).1)

@@ -10,9 +10,9 @@ use levada_sql::{AggregatePlan, Fault, SqlAggregator};
 use levada_threads::run_blocking;
 
 use super::findings::WarningRule;
-use super::in_memory::Slices;
 use super::outcome::{Locate, Output};
 use super::progress::Counts;
+use super::slices::Slices;
 
 /// What an aggregator is made of.
 #[derive(Clone)]

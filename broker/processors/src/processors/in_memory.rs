@@ -5,7 +5,6 @@
 //! records of an input. Not here: which records these are (`levada_queries`, `dry_runs`).
 
 mod groups;
-mod slices;
 mod state;
 mod steps;
 mod stored;
@@ -28,11 +27,10 @@ use super::aggregation::Aggregation;
 use super::aggregator::LoadedAggregator;
 use super::outcome::{BatchOutcome, Output, RowRole};
 use super::pipeline::Pipeline;
+use super::slices::Slices;
 use super::wording::in_sql_words;
 use super::writers::{PendingRows, has_mixed_source};
 use crate::error::ProcessorError;
-pub use slices::Slices;
-pub(super) use slices::{BATCH_TIME, SliceSize};
 use state::{Mixed, State};
 pub(crate) use steps::Steps;
 pub(crate) use stored::read_stored;

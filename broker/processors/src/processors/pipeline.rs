@@ -19,13 +19,12 @@ use levada_model::{ModuleRef, Offset, run_while};
 use levada_sql::{RowCall, RowOutcome, RowOutput, RowProgram};
 use levada_threads::{CpuWork, run_cpu_work};
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
-use super::in_memory::{BATCH_TIME, SliceSize, Slices};
 use super::input::Input;
 use super::keys::{Changes, Keying};
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
 use super::scan::Scan;
+use super::slices::{BATCH_TIME, SliceSize, Slices, work_clock};
 pub(crate) use build::InvalidDocument;
 pub(super) use build::{read_part, steps_at};
 
@@ -214,9 +213,9 @@ impl Pipeline {
         {
             batch = front;
         }
-        let (records, began) = (batch.record_count(), Instant::now());
+        let (records, began) = (batch.record_count(), work_clock());
         let judged = self.judge(versions, batch);
-        self.sql_size.lock().aim_at(BATCH_TIME, records, began.elapsed());
+        self.sql_size.lock().aim_at(BATCH_TIME, records, work_clock() - began);
         StepResult { records, judged }
     }
 
@@ -247,8 +246,8 @@ impl Pipeline {
         if batch.record_count() <= 1 || !self.has_sql() {
             return self.judge_branches(versions, batch);
         }
-        let deadline = Instant::now() + SQL_BATCH_TIME_MAX;
-        let judged = run_while(move || Instant::now() < deadline, || self.judge_branches(versions, batch));
+        let deadline = work_clock() + SQL_BATCH_TIME_MAX;
+        let judged = run_while(move || work_clock() < deadline, || self.judge_branches(versions, batch));
         judged.unwrap_or_else(|| Err(StepError::Failed(Rejection::new("the records take too long together"))))
     }
 

@@ -12,20 +12,20 @@ use levada_model::{Offset, Timestamp, limits};
 use levada_streams::{Calls, ProcessError};
 use levada_threads::run_blocking;
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::Processors;
 use super::aggregation::{Aggregation, idle_wait};
 use super::aggregator::LoadedAggregator;
 use super::definition::TaskId;
 use super::halt::Halt;
-use super::in_memory::{BATCH_TIME, SliceSize, Slices};
 use super::note::UsedModule;
 use super::notices::{Notice, NotifyRunner};
 use super::outcome::{BatchOutcome, Output, Rejection};
 use super::regrouped::partition_of;
 use super::result_output::ResultOutput;
 use super::session::CommitSession;
+use super::slices::{BATCH_TIME, SliceSize, Slices, work_clock};
 use super::source::{Batch, Source};
 use super::state_log::delete_before;
 use super::stores::{StateGuard, Store, WindowState};
@@ -344,14 +344,14 @@ impl WindowTask {
         let (counted, position) = (aggregator.clone(), task.sources[0].position.next);
         let rows_max = self.rows_max.min(processors.memory.turn_windows_max());
         let output = self.store.run(self.state().await, &aggregator, moment, move |state, calls| {
-            let (outputs, began) = (&outputs[range], Instant::now());
+            let (outputs, began) = (&outputs[range], work_clock());
             state.operator.set_plan_rows_max(rows_max);
             let outcome = state.operator.process(calls, &aggregation.keyed(outputs, ahead_ms))?;
             let results = aggregation.is_sql().then(|| aggregation.results(&outcome, calls));
             let mut output = WindowOutput::new(&plan, &aggregation, calls, outputs, outcome);
             let (used, last) = (&outputs[..output.outcome.used], (calls.topic.clone(), calls.partition, position));
             counted.count_faults(used, &last, &|output| source_location(output, calls), &mut output.unused);
-            Ok((output, results, began.elapsed()))
+            Ok((output, results, work_clock() - began))
         });
         let module = self.aggregation.module().cloned();
         let output = Slices::on_behalf_of(task.plan.user.who(), output);

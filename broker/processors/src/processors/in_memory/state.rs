@@ -11,7 +11,6 @@ use levada_streams::{Calls, JoinOptions, JoinShape, Operator, OperatorOptions, O
 use tokio::time::Instant;
 
 use super::groups::Groups;
-use super::slices::{SLICE, SliceSize};
 use super::tally::{Cause, Place, Tally};
 use super::{RunError, RunMode};
 use crate::error::ProcessorError;
@@ -20,6 +19,7 @@ use crate::processors::aggregator::LoadedAggregator;
 use crate::processors::merge::{Queue, merge_by_time};
 use crate::processors::outcome::{BatchOutcome, Output, Rejection};
 use crate::processors::regrouped::partition_of;
+use crate::processors::slices::{SLICE, SliceSize};
 use crate::processors::time_hold::{HOLD, STEP};
 use crate::processors::window_output::describe_window;
 use crate::processors::writers::PendingRows;

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use levada_engine::{EngineHandle, ModuleUser};
 use levada_extension::CallBatch;
 use levada_threads::run_blocking;
-use tokio::time::Instant;
 
-use super::slices::{SliceSize, Slices};
 use crate::error::ProcessorError;
 use crate::processors::outcome::BatchOutcome;
 use crate::processors::pipeline::{Pipeline, Versions};
+use crate::processors::slices::{SliceSize, Slices, work_clock};
 
 /// A pipeline that can run.
 pub(crate) struct Steps {
@@ -56,7 +55,7 @@ impl Steps {
             && let Ok((front, back)) = first.split_at(self.size.0)
         {
             let (pipeline, versions, records) = (self.pipeline.clone(), self.versions.clone(), front.record_count());
-            let slice = slices.run(move || (Instant::now(), pipeline.judge(&versions, front), Instant::now()));
+            let slice = slices.run(move || (work_clock(), pipeline.judge(&versions, front), work_clock()));
             let (began, judged, ended) = slice.await;
             self.size.note(records, ended - began);
             match judged {

@@ -8,8 +8,8 @@ use levada_extension::CallBatch;
 use levada_model::Offset;
 use levada_model::limits::READ_BYTES_FREE;
 
-use super::slices::Slices;
 use crate::processors::input::Input;
+use crate::processors::slices::Slices;
 
 /// The limits of one read. The first batch is read whatever its size.
 #[derive(Clone, Copy, Debug)]

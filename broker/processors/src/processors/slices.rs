@@ -4,6 +4,7 @@
 //! Callers choose so few records that a slice is short. One that is not gives up its turn between two steps, and continues after the
 //! others. A slice ends there if its caller is gone.
 
+use std::cell::Cell;
 use std::sync::{Arc, LazyLock};
 use std::thread::available_parallelism;
 use std::time::Duration;
@@ -19,9 +20,14 @@ use tokio::time::Instant;
 /// About how long a turn takes.
 pub(super) const SLICE: Duration = Duration::from_millis(10);
 /// About how long a processor's task works on one batch. It has more to do for each batch than a query has.
-pub(crate) const BATCH_TIME: Duration = Duration::from_millis(250);
+pub(super) const BATCH_TIME: Duration = Duration::from_millis(250);
 /// The records of a first slice, whose cost is not known.
 const FIRST_RECORDS: usize = 16;
+
+thread_local! {
+    /// How long the slices on this thread have waited for further turns.
+    static WAITED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
 
 tokio::task_local! {
     static PRINCIPAL: Principal;
@@ -39,7 +45,7 @@ pub struct Slices {
 
 /// How many records fit a time, as the last ones have shown.
 #[derive(Clone, Copy)]
-pub(crate) struct SliceSize(pub(crate) usize);
+pub(super) struct SliceSize(pub(super) usize);
 
 impl Slices {
     /// For queries and dry runs: half of the cores.
@@ -48,7 +54,7 @@ impl Slices {
     }
 
     /// For the tasks of processors: all cores of the process.
-    pub(crate) fn of_tasks() -> Self {
+    pub(super) fn of_tasks() -> Self {
         static OF_PROCESS: LazyLock<Slices> = LazyLock::new(|| Slices::with_threads(cores(), false));
         if is_simulated() { Self::with_threads(cores(), false) } else { OF_PROCESS.clone() }
     }
@@ -88,9 +94,11 @@ impl Slices {
         let (mut turn, mut began) = (Some(first), Instant::now());
         move || {
             if began.elapsed() >= SLICE && !is_simulated() {
+                let paused = Instant::now();
                 drop(turn.take());
                 turn = runtime.block_on(turns.clone().acquire_owned()).ok();
                 began = Instant::now();
+                WAITED.set(WAITED.get() + (began - paused));
             }
             caller.strong_count() > 0
         }
@@ -98,8 +106,8 @@ impl Slices {
 }
 
 impl SliceSize {
-    pub(crate) const FIRST: Self = Self(FIRST_RECORDS);
-    pub(crate) const MAX: Self = Self(MODULE_CALL_RECORDS_MAX);
+    pub(super) const FIRST: Self = Self(FIRST_RECORDS);
+    pub(super) const MAX: Self = Self(MODULE_CALL_RECORDS_MAX);
 
     /// Notes the time that so many records have taken in a slice.
     pub(super) fn note(&mut self, records: usize, time: Duration) {
@@ -107,12 +115,17 @@ impl SliceSize {
     }
 
     /// The same for work that should take `target`. The size grows in steps, because the next records may cost more.
-    pub(crate) fn aim_at(&mut self, target: Duration, records: usize, time: Duration) {
+    pub(super) fn aim_at(&mut self, target: Duration, records: usize, time: Duration) {
         let fitting = target.as_nanos() * records as u128 / time.as_nanos().max(1);
         if records >= self.0 / 2 || time > target {
             self.0 = fitting.clamp(1, (self.0 * 4).min(Self::MAX.0) as u128) as usize;
         }
     }
+}
+
+/// The time of this thread, which stands still while its slice waits for a turn. So the work of others makes no slice look slow.
+pub(super) fn work_clock() -> Instant {
+    Instant::now() - WAITED.get()
 }
 
 fn cores() -> usize {
