@@ -7,8 +7,8 @@
 mod declarations;
 mod functions;
 mod lists;
+mod omissions;
 mod persistent;
-mod results;
 mod warnings;
 mod writes;
 

@@ -190,6 +190,10 @@ impl Fate {
     }
 
     fn of(cause: &str) -> Option<Self> {
+        // A tombstone has no row that a stream or an aggregate could lack, and Debezium writes one after each delete.
+        if cause.ends_with(" tombstones") {
+            return None;
+        }
         [Self::Late, Self::Skipped, Self::Failed, Self::Lost].into_iter().find(|fate| cause.starts_with(fate.word()))
     }
 }

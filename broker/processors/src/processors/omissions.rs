@@ -20,6 +20,7 @@ use super::findings::{Fate, Findings, Omitted};
 use super::permissions::check_sources;
 use super::positions::committed_counts;
 use super::wording::in_words_of;
+use super::writers::with_earlier;
 
 /// How long a reader waits for the coordinator of a processor's group.
 const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -92,7 +93,8 @@ impl Processors {
         writers: Vec<&ProcessorName>,
         freshness: Freshness,
     ) -> Vec<Omission> {
-        let all: Vec<_> = with_earlier(image, writers).iter().filter_map(|it| Definition::find(image, it)).collect();
+        let all: Vec<_> =
+            with_earlier(image, writers.into_iter()).iter().filter_map(|it| Definition::find(image, it)).collect();
         let Some(result) = all.first().map(|first| WrittenResult::of(image, &first.image.spec)) else {
             return Vec::new();
         };
@@ -181,7 +183,8 @@ impl<'a> WrittenResult<'a> {
 
     fn without_details(self, fate: Fate, count: u64) -> Omission {
         let (name, fate) = (self.name, fate.word());
-        let text = format!("{name} lacks records: {count} {fate}; the details need the permission to read its sources");
+        let text =
+            format!("{name} lacks records: {count} {fate}; the details need the permission to read their source");
         Omission { text, key: format!("{name} {fate}"), is_known: true, own_cause: None }
     }
 
@@ -189,19 +192,4 @@ impl<'a> WrittenResult<'a> {
         let text = format!("{} may lack records: the node that has its counts does not answer; try again", self.name);
         Omission { key: text.clone(), text, is_known: false, own_cause: None }
     }
-}
-
-/// These processors, and then all whose results reach them, each once.
-fn with_earlier<'a>(image: &'a Image, mut names: Vec<&'a ProcessorName>) -> Vec<&'a ProcessorName> {
-    let mut next = 0;
-    while let Some(&name) = names.get(next) {
-        next += 1;
-        let sources = image.processors.get(name).into_iter().flat_map(|processor| &processor.spec.sources);
-        for writer in sources.flat_map(|source| image.writers_of(&source.topic)) {
-            if !names.contains(&writer) {
-                names.push(writer);
-            }
-        }
-    }
-    names
 }

@@ -11,7 +11,7 @@ use super::definition::Definition;
 use crate::document::from_text;
 
 /// How the calls of SQL begin whose value changes if a row comes twice.
-const ADDING_CALLS: [&str; 3] = ["SUM(", "AVG(", "COUNT(*)"];
+const ADDING_CALLS: [&str; 5] = ["SUM(", "AVG(", "COUNT(", "STDDEV_SAMP(", "HISTOGRAM("];
 
 /// The warning for an aggregate that takes each update of an earlier aggregate for a new record.
 pub(crate) fn updates_warning(image: &Image, spec: &ProcessorSpec) -> Option<String> {

@@ -85,7 +85,7 @@ impl Work for WindowTask {
         state.operator.reconfigure(self.aggregation.operator);
         state.waits_for_time = self.aggregation.waits_for_time();
         state.note.set_position(task.sources[0].position);
-        // An earlier version of the broker has stored them only in the change log, and a new input has a new position.
+        // Below feature level 9 they are only in the change log, and a new input has a new position.
         task.sources[0].owes_findings = !state.note.counts.findings.is_empty();
         self.modules.clone_from(&state.note.modules);
         drop(state);

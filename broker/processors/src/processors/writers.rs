@@ -104,19 +104,7 @@ impl PendingRows {
 
 impl WriterWait {
     pub(super) fn new<'a>(image: &Image, topics: impl Iterator<Item = &'a TopicName>) -> Self {
-        let (mut writers, mut seen) = (Vec::new(), BTreeSet::new());
-        // With `true`, the writers of its sources are in the list.
-        let mut open: Vec<_> = topics.flat_map(|topic| image.writers_of(topic)).map(|name| (name, false)).collect();
-        while let Some((name, is_ready)) = open.pop() {
-            if is_ready {
-                writers.push(name.clone());
-            } else if seen.insert(name) {
-                open.push((name, true));
-                let sources = image.processors[name].spec.sources.iter();
-                open.extend(sources.flat_map(|source| image.writers_of(&source.topic)).map(|name| (name, false)));
-            }
-        }
-        writers.reverse();
+        let writers = with_earlier(image, topics.flat_map(|topic| image.writers_of(topic)));
         Self { writers, phase: Phase::Sources, ends: BTreeMap::new(), pending: PendingRows::default() }
     }
 
@@ -252,6 +240,24 @@ fn keeps_order(image: &Image, name: &ProcessorName) -> bool {
     let is_prompt =
         join_of(spec).is_some_and(|it| it.kind == JoinKindWord::Inner || it.right.row.kind == RowKindWord::Table);
     is_prompt && (state.layout.task_count == 1 || StateLayout::is_rows(&spec.sink))
+}
+
+/// These processors and all whose results reach them. Each comes before its own writers, so the first one is of `names`.
+pub(super) fn with_earlier<'a>(image: &'a Image, names: impl Iterator<Item = &'a ProcessorName>) -> Vec<ProcessorName> {
+    let (mut writers, mut seen) = (Vec::new(), BTreeSet::new());
+    // With `true`, the writers of its sources are in the list.
+    let mut open: Vec<_> = names.map(|name| (name, false)).collect();
+    while let Some((name, is_ready)) = open.pop() {
+        if is_ready {
+            writers.push(name.clone());
+        } else if seen.insert(name) {
+            open.push((name, true));
+            let sources = image.processors.get(name).into_iter().flat_map(|processor| &processor.spec.sources);
+            open.extend(sources.flat_map(|source| image.writers_of(&source.topic)).map(|name| (name, false)));
+        }
+    }
+    writers.reverse();
+    writers
 }
 
 fn key_of(partition: &PartitionHandle) -> PartitionKey {

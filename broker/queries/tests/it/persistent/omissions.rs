@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_cluster::COMMITTED_COUNTS_LEVEL;
 use levada_engine::StartPosition;
-use levada_model::GroupName;
+use levada_model::{GroupName, Offset};
 use levada_processors::ProcessorReset;
 
 use super::{at_rest, info, processor_name, results, total};
 use crate::cluster::{Cluster, eventually, simulate};
-use crate::support::{Node, me, on_one_node, sql_request, warnings_of};
+use crate::support::{Node, me, name, on_one_node, p, sql_request, warnings_of};
 
 const STREAM: &str = "CREATE STREAM s (g STRING, n INT) WITH (PARTITIONS=3)";
 const GOOD: &str = r#"{"g":"a","n":1}"#;
@@ -177,6 +177,23 @@ fn a_query_names_the_records_of_all_its_stages_and_all_queries_that_insert() {
 }
 
 #[test]
+fn skipped_and_lost_records_have_the_words_of_sql_and_a_tombstone_is_no_omission() {
+    on_one_node(async |node| {
+        node.sql("CREATE STREAM s (n INT); CREATE STREAM copy WITH (ON_ERROR='skip') AS SELECT n FROM s").await;
+        node.write("s", &[("k", GOOD, 1), ("k", "", 1)]).await;
+        assert_eq!(warnings(&node, "SELECT * FROM copy").await, "");
+        node.sql("PAUSE copy").await;
+        node.write("s", &[("k", GOOD, 1), ("k", "{", 1)]).await;
+        node.truncate_topic(&me(), &name("s"), vec![(p(0), Offset(3))]).await.expect("it is truncated");
+        node.sql("RESUME copy").await;
+        let text = warnings(&node, "SELECT * FROM copy").await;
+        for cause in ["1 record failed, and skipped by ON_ERROR", "1 record lost before the query could read them"] {
+            assert!(text.contains(cause), "{cause}: {text}");
+        }
+    });
+}
+
+#[test]
 fn a_sum_over_the_updates_of_an_aggregate_warns_unless_it_reads_a_table() {
     on_one_node(async |node| {
         node.sql(&format!("{STREAM}; CREATE TABLE w {WINDOWS}; CREATE TABLE f {WINDOWS} EMIT FINAL")).await;
@@ -184,7 +201,7 @@ fn a_sum_over_the_updates_of_an_aggregate_warns_unless_it_reads_a_table() {
             "CREATE STREAM updates (n INT) WITH (KAFKA_TOPIC='w'); CREATE STREAM finals (n INT) WITH (KAFKA_TOPIC='f')",
         )
         .await;
-        for sql in ["SELECT SUM(n) FROM updates", "CREATE TABLE total AS SELECT COUNT(*) AS n FROM updates"] {
+        for sql in ["SELECT SUM(n) FROM updates", "CREATE TABLE total AS SELECT COUNT(n) AS n FROM updates"] {
             assert!(warnings(&node, sql).await.contains("use EMIT FINAL"), "{sql}");
         }
         for sql in ["SELECT SUM(n) FROM w", "SELECT SUM(n) FROM finals", "SELECT LATEST_BY_OFFSET(n) FROM updates"] {
