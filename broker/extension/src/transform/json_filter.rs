@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use levada_model::{JsonTest, Number};
+use levada_model::{JsonTest, Number, json};
 use serde_json::Value;
 
 use super::{Transform, Verdicts};
@@ -128,19 +128,16 @@ fn same(a: &Value, b: &Value) -> bool {
 fn order(found: &str, operand: &Value) -> Option<Ordering> {
     match operand {
         Value::Number(operand) => Some(Number::from_json(found)?.compare(Number::from(operand))),
-        Value::String(operand) => Some(text(found)?.as_str().cmp(operand)),
+        Value::String(operand) => Some(json::string(found)?.as_ref().cmp(operand.as_str())),
         _ => None,
     }
 }
 
 fn contains(found: &str, operand: &Value) -> bool {
     match operand {
-        Value::String(operand) if found.starts_with('"') => text(found).is_some_and(|found| found.contains(operand)),
+        Value::String(operand) if found.starts_with('"') => {
+            json::string(found).is_some_and(|found| found.contains(operand))
+        }
         _ => serde_json::from_str(found).is_ok_and(|elements: Vec<Value>| elements.iter().any(|e| same(e, operand))),
     }
-}
-
-/// Reads a text from JSON; none if it is something else.
-fn text(found: &str) -> Option<String> {
-    found.starts_with('"').then(|| serde_json::from_str(found).ok()).flatten()
 }

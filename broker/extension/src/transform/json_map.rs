@@ -1,12 +1,7 @@
 //! The built-in step that picks and sets fields of JSON values. It parses only the objects that it changes, so all other
 //! values keep their text.
 
-use std::fmt;
-
-use levada_model::Unmarked as _;
-use serde::de::{MapAccess, Visitor};
-use serde::{Deserialize, Deserializer};
-use serde_json::value::RawValue;
+use levada_model::json;
 use thiserror::Error;
 
 use crate::JsonPointer;
@@ -44,11 +39,8 @@ pub enum JsonMapError {
 
 enum Node<'a> {
     Text(&'a str),
-    Object(Members<'a>),
+    Object(Vec<(String, Node<'a>)>),
 }
-
-#[derive(Default)]
-struct Members<'a>(Vec<(String, Node<'a>)>);
 
 impl JsonMap {
     /// A map that keeps the fields of `pick` (none: all fields), and then sets those of `set` in order. Missing objects on
@@ -73,9 +65,8 @@ impl JsonMap {
     /// # Errors
     /// See [`JsonMapError`]. It stops as soon as the new value exceeds `bytes_max`.
     pub fn apply(&self, value: &[u8], bytes_max: usize, missing: &mut Vec<usize>) -> Result<Vec<u8>, JsonMapError> {
-        let value = value.unmarked();
-        let input = serde_json::from_slice::<&RawValue>(value).map_err(|_| JsonMapError::NotJson)?;
-        let mut root = Node::Text(if self.keeps_all { input.get() } else { "{}" });
+        let input = json::check(value).map_err(|_| JsonMapError::NotJson)?;
+        let mut root = Node::Text(if self.keeps_all { input } else { "{}" });
         for (index, (target, source)) in self.fields.iter().enumerate() {
             let text = match source {
                 MappedValue::Constant(text) => Some(text.as_str()),
@@ -98,9 +89,13 @@ impl Node<'_> {
     /// The member with this name, which is added if it is missing. None if this is neither an object nor null.
     fn member(&mut self, name: &str) -> Option<&mut Self> {
         if let Self::Text(text) = *self {
-            *self = Self::Object(serde_json::from_str::<Option<Members<'_>>>(text).ok()?.unwrap_or_default());
+            if text != "null" && !text.starts_with('{') {
+                return None;
+            }
+            *self =
+                Self::Object(json::members(text).map(|(name, json)| (name.into_owned(), Self::Text(json))).collect());
         }
-        let Self::Object(Members(members)) = self else { return None };
+        let Self::Object(members) = self else { return None };
         let index = members.iter().rposition(|(other, _)| other == name).unwrap_or_else(|| {
             members.push((name.to_owned(), Self::Text("null")));
             members.len() - 1
@@ -111,11 +106,11 @@ impl Node<'_> {
     fn write(&self, out: &mut Vec<u8>, bytes_max: usize) -> Result<(), JsonMapError> {
         match self {
             Self::Text(text) => out.extend_from_slice(text.as_bytes()),
-            Self::Object(Members(members)) => {
+            Self::Object(members) => {
                 out.push(b'{');
                 for (index, (name, member)) in members.iter().enumerate() {
                     out.extend((index > 0).then_some(b','));
-                    serde_json::to_writer(&mut *out, name).expect("writing to memory never fails");
+                    json::write_string(name, out);
                     out.push(b':');
                     member.write(out, bytes_max)?;
                 }
@@ -123,27 +118,6 @@ impl Node<'_> {
             }
         }
         if out.len() > bytes_max { Err(JsonMapError::TooLarge(bytes_max)) } else { Ok(()) }
-    }
-}
-
-impl<'de> Deserialize<'de> for Members<'de> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Self::default())
-    }
-}
-
-impl<'de> Visitor<'de> for Members<'de> {
-    type Value = Self;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        while let Some((name, value)) = map.next_entry::<String, &RawValue>()? {
-            self.0.push((name, Node::Text(value.get())));
-        }
-        Ok(self)
     }
 }
 
