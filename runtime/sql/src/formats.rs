@@ -107,7 +107,9 @@ impl ValueLayout {
                 }
                 out.push(b'}');
             }
-            Self::Delimited(delimiter) => delimited::write(&mut columns.map(|column| column.2), delimiter, out),
+            Self::Delimited(delimiter) => {
+                delimited::write(&mut columns.map(|column| column.2), delimited::Part::Value, delimiter, out)
+            }
             Self::Unwrapped | Self::Kafka => match columns.next().filter(|column| !column.2.is_null()) {
                 None => return false,
                 Some((_, ty, value)) if self == Self::Kafka => kafka::write(value, ty, out),

@@ -102,6 +102,7 @@ fn each_door_gives_the_same_value_or_the_same_message() {
         })
         .collect();
     inputs.iter().for_each(store);
+    server.levada(&["topic", "create", "out"]).ok();
     let mut wrong = Vec::new();
     for (input, (_, json, meaning)) in inputs.iter().zip(INPUTS) {
         for (door, read) in DOORS {

@@ -1,4 +1,4 @@
-//! The format `DELIMITED`: one line of CSV (RFC 4180). An empty field is NULL, as are `NULL` and `\N`; `""` is an empty text.
+//! The format `DELIMITED`: one line of CSV (RFC 4180). An empty field is NULL, and `""` is an empty text.
 
 use std::borrow::Cow;
 
@@ -11,15 +11,37 @@ use crate::value::{Failure, Value};
 /// A field without its quotes; none if it is null.
 pub(crate) type Cell<'a> = Option<Cow<'a, str>>;
 
+/// What a line is of its record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Part {
+    /// Its bytes identify a row, so the text `NULL` stays as producers write it.
+    Key,
+    /// `NULL` and `\N` are null, as in the exports of databases.
+    Value,
+}
+
+impl Part {
+    /// Whether a field without quotes is null.
+    fn is_null(self, text: &str) -> bool {
+        text.is_empty() || self == Self::Value && csv::is_null_word(text)
+    }
+}
+
 /// Replaces `cells` by the fields of a line, which must have so many.
-pub(crate) fn split<'a>(line: &'a [u8], delimiter: u8, count: usize, cells: &mut Vec<Cell<'a>>) -> Result<(), String> {
+pub(crate) fn split<'a>(
+    line: &'a [u8],
+    part: Part,
+    delimiter: u8,
+    count: usize,
+    cells: &mut Vec<Cell<'a>>,
+) -> Result<(), String> {
     let line = str::from_utf8(line).map_err(|error| format!("expected UTF-8 at byte {}", error.valid_up_to() + 1))?;
     let mut found = 0;
     cells.clear();
     let split = csv::split(line.unmarked().trim_end_matches(['\r', '\n']), delimiter, |cell| {
         found += 1;
         if found <= count {
-            cells.push((cell.is_quoted || !is_null(&cell.text)).then_some(cell.text));
+            cells.push((cell.is_quoted || !part.is_null(&cell.text)).then_some(cell.text));
         }
     });
     split.map_err(|error| error.to_string())?;
@@ -38,7 +60,7 @@ pub(crate) fn read<'a>(cell: &Cell<'a>, ty: &Type) -> Result<Value<'a>, Failure>
     }
 }
 
-pub(super) fn write(values: &mut dyn Iterator<Item = &Value<'_>>, delimiter: u8, out: &mut Vec<u8>) {
+pub(super) fn write(values: &mut dyn Iterator<Item = &Value<'_>>, part: Part, delimiter: u8, out: &mut Vec<u8>) {
     for (index, value) in values.enumerate() {
         out.extend((index > 0).then_some(delimiter));
         if value.is_null() {
@@ -48,7 +70,10 @@ pub(super) fn write(values: &mut dyn Iterator<Item = &Value<'_>>, delimiter: u8,
         write_text(value, Value::write_json, out);
         let cell = &out[start..];
         let has_special_byte = cell.iter().any(|byte| *byte == delimiter || matches!(byte, b'"' | b'\r' | b'\n'));
-        if has_special_byte || str::from_utf8(cell).is_ok_and(is_null) || cell.starts_with(BYTE_ORDER_MARK.as_bytes()) {
+        if has_special_byte
+            || str::from_utf8(cell).is_ok_and(|text| part.is_null(text))
+            || cell.starts_with(BYTE_ORDER_MARK.as_bytes())
+        {
             let cell = out.split_off(start);
             out.push(b'"');
             for byte in cell {
@@ -70,9 +95,4 @@ pub(super) fn write_text<'a>(value: &Value<'a>, write_json: fn(&Value<'a>, &mut 
         Value::Bytes(_) => out.extend_from_slice(value.to_json().trim_matches('"').as_bytes()),
         _ => write_json(value, out),
     }
-}
-
-/// Whether a field without quotes is null.
-fn is_null(text: &str) -> bool {
-    text.is_empty() || csv::is_null_word(text)
 }

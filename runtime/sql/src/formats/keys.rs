@@ -94,7 +94,9 @@ impl KeyLayout {
             (KeyFormatWord::Text, _) => write_text_key(values, out),
             _ if !self.is_declared => write_text_key(values, out),
             (KeyFormatWord::Kafka, _) => kafka::write(&values[0], &self.columns[0].1, out),
-            (KeyFormatWord::Delimited, _) => delimited::write(&mut values.iter(), self.delimiter, out),
+            (KeyFormatWord::Delimited, _) => {
+                delimited::write(&mut values.iter(), delimited::Part::Key, self.delimiter, out)
+            }
             (KeyFormatWord::Json, [value]) => write_key_json(value, out),
             (KeyFormatWord::Json, _) => {
                 for (index, (column, value)) in self.columns.iter().zip(values).enumerate() {
@@ -128,7 +130,7 @@ impl KeyLayout {
             KeyFormatWord::Json if self.is_declared => self.read_json(key, values)?,
             KeyFormatWord::Delimited if self.is_declared => {
                 let mut cells = Vec::new();
-                delimited::split(key, self.delimiter, self.columns.len(), &mut cells)?;
+                delimited::split(key, delimited::Part::Key, self.delimiter, self.columns.len(), &mut cells)?;
                 for (cell, ty) in cells.iter().zip(types) {
                     values.push(delimited::read(cell, ty).map_err(describe)?);
                 }

@@ -15,7 +15,7 @@ use crate::cast::expected;
 use crate::connect::{PAYLOAD, Payloads};
 use crate::expression::Bound;
 use crate::faults::{Faults, excerpt};
-use crate::formats::delimited::{self, Cell};
+use crate::formats::delimited::{self, Cell, Part};
 use crate::formats::{ValueLayout, kafka, read_window, write_text_key};
 use crate::json::{self, Choice};
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
@@ -186,7 +186,8 @@ impl<'a> Run<'a> {
         match layout {
             ValueLayout::Kafka => return Ok(()),
             ValueLayout::Delimited(delimiter) => {
-                let split = delimited::split(value, delimiter, reader.value_columns.unwrap_or(0), &mut self.cells);
+                let split =
+                    delimited::split(value, Part::Value, delimiter, reader.value_columns.unwrap_or(0), &mut self.cells);
                 return split.map_err(|cause| format!("the value does not fit the format DELIMITED: {cause}"));
             }
             ValueLayout::Object | ValueLayout::Unwrapped => (),
