@@ -1,5 +1,5 @@
-//! What the last records of a topic say about a statement: fields that they lack, and keys that are not as declared. It serves only
-//! for descriptions and warnings: no type and no result depends on it. Not here: how the records are read (`levada_queries`).
+//! What the last records of a topic say about a statement: fields that they lack, and keys that are not as declared. No type and
+//! no result depends on it, except for the two names of `clock`. Not here: how the records are read (`levada_queries`).
 
 use levada_api::{ProcessorRow, ValueFormatWord};
 
