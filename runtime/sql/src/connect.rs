@@ -60,6 +60,8 @@ impl<'a> Payloads<'a> {
         ty: &Type,
         times: &mut StatedTimes,
     ) -> Option<String> {
+        // Many other messages have a payload too, and this search is much faster than a scan.
+        memchr::memmem::find(message.as_bytes(), br#""schema""#)?;
         let (_, schema) = json::members(message).find(|(name, _)| name == "schema")?;
         if schema != self.schema {
             *self = Self { schema, encoding: Encoding::of(schema) };

@@ -36,7 +36,7 @@ impl<'a> Value<'a> {
     #[must_use]
     pub fn is_misordered_as_text(&self, other: &Value<'_>) -> bool {
         let (Some(a), Some(b)) = (self.text(), other.text()) else { return false };
-        if have_one_form(&a, &b) {
+        if have_right_order(&a, &b) {
             return false;
         }
         let Some(a_ns) = nanoseconds(&a) else { return false };
@@ -87,8 +87,20 @@ fn may_be_time(text: &str) -> bool {
         && Number::parse(text.trim()).is_none()
 }
 
-/// Whether both are ISO 8601 in UTC with the same digits, as most times are. Their texts then have the right order.
-fn have_one_form(a: &str, b: &str) -> bool {
-    let is_utc = a.ends_with('Z') && b.ends_with('Z');
-    is_utc && a.len() == b.len() && has_iso_day(a) && has_iso_day(b) && a.as_bytes()[10] == b.as_bytes()[10]
+/// A quick test that most pairs of ISO 8601 pass: they differ only in digits and have no offsets, or their days are too far apart
+/// for an offset to matter.
+fn have_right_order(a: &str, b: &str) -> bool {
+    if !has_iso_day(a) || !has_iso_day(b) {
+        return false;
+    }
+    let mut times = a.bytes().zip(b.bytes()).skip("2026-01-31".len());
+    let has_one_form = a.len() == b.len()
+        && times.all(|(a, b)| (a.is_ascii_digit() && b.is_ascii_digit()) || (a == b && b"T :.Z".contains(&a)));
+    has_one_form || rough_day(a).abs_diff(rough_day(b)) > 7
+}
+
+/// The number of an ISO day, as if each month had 31 days.
+fn rough_day(iso: &str) -> u32 {
+    let [year, month, day] = [0..4, 5..7, 8..10].map(|digits| iso[digits].parse::<u32>().unwrap_or_default());
+    (year * 12 + month) * 31 + day
 }

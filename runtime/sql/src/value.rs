@@ -315,14 +315,16 @@ impl<'a> Value<'a> {
 
 /// The narrowest number for a decimal text, such as `-7`, `+007`, `.5` or `1e3`. One beyond all doubles is the largest of them.
 pub(crate) fn parse_number(text: &str) -> Option<Value<'static>> {
-    let number = Number::parse(text)?;
-    if let Number::Integer(integer) = number
-        && let Ok(integer) = integer.try_into()
-    {
-        return Some(Value::Int(integer));
+    if let Ok(number) = text.parse() {
+        return Some(Value::Int(number));
     }
-    let double = Value::Double(number.to_double().clamp(f64::MIN, f64::MAX));
-    Some(Decimal::from_str_exact(text).map_or(double, Value::Decimal))
+    // The library of decimals also reads `1_000`.
+    if !text.contains('_')
+        && let Ok(number) = Decimal::from_str_exact(text)
+    {
+        return Some(Value::Decimal(number));
+    }
+    Number::parse(text).map(|number| Value::Double(number.to_double().clamp(f64::MIN, f64::MAX)))
 }
 
 /// The nearest double. The library's own conversion can miss it.

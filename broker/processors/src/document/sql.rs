@@ -1,6 +1,6 @@
 //! Converts the fields of a document that have SQL, and decides on which of them a state depends.
 
-use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, ProcessorTime, SqlAggregate};
+use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorStep, ProcessorTime, SqlAggregate};
 use levada_metadata::{AggregateSpec, SqlSpec};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -73,8 +73,8 @@ fn fixed_parts(document: &ProcessorDocument) -> Vec<(String, String)> {
             ("/join/left/topic", join.left.topic.clone()),
             ("/join/left/on", to_text(&join.left.on)),
             ("/join/right/on", to_text(&join.right.on)),
-            ("/join/left/row", fixed_row(&join.left.row)),
-            ("/join/right/row", fixed_row(&join.right.row)),
+            ("/join/left/row", to_text(&join.left.row)),
+            ("/join/right/row", to_text(&join.right.row)),
             ("/join/left/steps", to_text(&join.left.steps)),
             ("/join/right/steps", to_text(&join.right.steps)),
         ]);
@@ -92,11 +92,6 @@ fn fixed_parts(document: &ProcessorDocument) -> Vec<(String, String)> {
         parts.push(("/row/timestamp", to_text(&[&row.timestamp, &row.timestamp_format])));
     }
     parts.into_iter().map(|(pointer, text)| (pointer.to_owned(), text)).collect()
-}
-
-/// A replaced query may begin to decode payloads. Otherwise no join with a column of that name could keep its state.
-fn fixed_row(row: &ProcessorRow) -> String {
-    to_text(&ProcessorRow { decodes_payload: false, ..row.clone() })
 }
 
 fn selected_columns(step: &ProcessorStep) -> Option<&str> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use levada_api::{OnError, SqlDone, ThenWord};
+use levada_api::{OnError, ProcessorJoin, ProcessorRow, SqlDone, ThenWord};
 use levada_metadata::{AggregateSpec, ProcessorSpec, QuerySpec};
 use levada_model::{Operation, ProcessorName, Resource, TopicName, dead_letter};
 use levada_processors::{ProcessorError, StatementChange, to_spec};
@@ -88,6 +88,12 @@ impl Attempt<'_> {
         }
         self.check_stage_names(&query, span)?;
         name_dead_letter_topics(&mut stages);
+        for (stage, name) in stages.iter_mut().zip(&query.stages) {
+            let running = self.image.processors.get(name).map(|processor| &processor.spec);
+            if let Some(old) = running.or_else(|| self.image.states.get(name).map(|state| &state.spec)) {
+                keep_form_of_payload(stage, old);
+            }
+        }
         let specs = stage_specs(&stages, &query).map_err(|error| in_clauses(error, query.name(), self.span))?;
         let old = self.image.query_of(query.name()).map(|_| self.image.stages(query.name())).unwrap_or_default();
         let deleted = old.into_iter().filter(|stage| !query.stages.contains(stage)).collect();
@@ -234,4 +240,25 @@ fn add_once(names: &mut Vec<TopicName>, name: TopicName) {
     if !names.contains(&name) {
         names.push(name);
     }
+}
+
+/// A state that was built without `decodes_payload` can have keys in base64. With numbers, the new records would miss them.
+fn keep_form_of_payload(Stage { document, .. }: &mut Stage, old: &ProcessorSpec) {
+    match (old.aggregation.as_ref().map(|it| &it.aggregate), &mut document.join, &mut document.row) {
+        (Some(AggregateSpec::Join { text, .. }), Some(join), _) => {
+            if let Ok(old) = serde_json::from_str::<ProcessorJoin>(text) {
+                join.left.row.decodes_payload &= old.left.row.decodes_payload;
+                join.right.row.decodes_payload &= old.right.row.decodes_payload;
+            }
+        }
+        (Some(_), _, Some(row)) if old.sql.query.as_ref().is_some_and(|it| names_payload(&it.statement)) => {
+            let old = old.sql.row.as_deref().and_then(|text| serde_json::from_str::<ProcessorRow>(text).ok());
+            row.decodes_payload &= old.is_some_and(|old| old.decodes_payload);
+        }
+        _ => (),
+    }
+}
+
+fn names_payload(statement: &str) -> bool {
+    statement.to_ascii_lowercase().contains("payload")
 }

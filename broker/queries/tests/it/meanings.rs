@@ -242,6 +242,8 @@ fn a_persistent_query_that_an_older_node_must_run_keeps_the_stored_payload() {
             CREATE STREAM old AS SELECT payload->after->price AS v FROM x; SELECT v FROM old ⇒ ["B88="]"#,
         )
         .await;
+        let count = "CREATE OR REPLACE TABLE n AS SELECT payload->after->price AS v, COUNT(*) AS n FROM x GROUP BY v";
+        node.sql(count).await;
         let document = json!({"sources": [{"topic": "x"}], "row": {"decodes_payload": true}, "sink": {"topic": "old"}});
         let errors = wrong_fields(&node, &document).await;
         assert!(matches!(&errors[..], [(at, _)] if at == "/row/decodes_payload"), "{errors:?}");
@@ -250,11 +252,14 @@ fn a_persistent_query_that_an_older_node_must_run_keeps_the_stored_payload() {
         cluster.stop(1).await;
         cluster.restart(1).await;
         cluster.node(1).sql("CREATE STREAM new AS SELECT payload->after->price AS v FROM x").await;
+        cluster.node(1).sql(count).await;
         node.write("x", &[("", &message.to_string(), 2_000)]).await;
         for (stream, price) in [("old", json!("B88=")), ("new", json!(19.99))] {
             let sql = format!("SELECT v FROM {stream}");
             eventually("it has both rows", async || node.rows(&sql).await.len() == 2).await;
             assert_eq!(node.rows(&sql).await, [json!({"v": price}), json!({"v": price})]);
         }
+        let counted = [json!({"v": "B88=", "n": 2})];
+        eventually("the replaced query has one group", async || node.rows("SELECT v, n FROM n").await == counted).await;
     });
 }

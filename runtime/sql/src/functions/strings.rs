@@ -229,8 +229,8 @@ fn trim(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::String)?;
     Ok(Function::new(Type::String, |args| {
         Ok(Value::String(match args.text(0)? {
-            Cow::Borrowed(text) => text.trim_matches(levada_model::is_blank).into(),
-            Cow::Owned(text) => text.trim_matches(levada_model::is_blank).to_owned().into(),
+            Cow::Borrowed(text) => text.trim_matches(is_trimmed).into(),
+            Cow::Owned(text) => text.trim_matches(is_trimmed).to_owned().into(),
         }))
     }))
 }
@@ -357,4 +357,9 @@ fn pad(call: &mut Call<'_>, is_at_start: bool) -> Result<Function, SqlError> {
 
 fn at_least_zero(number: i64) -> usize {
     usize::try_from(number.max(0)).unwrap_or(usize::MAX)
+}
+
+/// The keys in stored states depend on this set, so it must not grow.
+fn is_trimmed(char: char) -> bool {
+    char.is_whitespace() || levada_model::BYTE_ORDER_MARK.starts_with(char)
 }

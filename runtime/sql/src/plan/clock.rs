@@ -39,7 +39,8 @@ pub(super) fn after_fields(mut fields: Vec<Expr>, clock: Expr, name: &Name) -> E
 /// The clock in a result of [`after_fields`], for a group, which has no fields. Only there a call has the place of its arguments.
 pub(super) fn without_fields(expr: &Expr) -> Option<Expr> {
     let ExprKind::Call { name, arguments } = &expr.kind else { return None };
-    arguments.last().filter(|clock| name.is("COALESCE") && clock.span == name.span).cloned()
+    let clock = arguments.last().filter(|last| name.is("COALESCE") && last.span == name.span)?;
+    trees::find_call(clock, &|name| name.is("NOW")).map(|_| clock.clone())
 }
 
 fn call(function: &str, arguments: Vec<Expr>, written: &Name) -> Expr {
