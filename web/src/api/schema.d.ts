@@ -1081,8 +1081,8 @@ export interface paths {
         };
         /**
          * List the readers of topics
-         * @description Readers are consumer groups, processors, and the open WebSocket subscriptions and event streams of all nodes. A client that reads
-         *     with single requests and has no group is not listed, because the broker keeps nothing of it.
+         * @description Readers are consumer groups, processors, and the open WebSocket subscriptions, event streams and queries of all nodes. A client
+         *     that reads with single requests and has no group is not listed, because the broker keeps nothing of it.
          */
         get: operations["list_readers"];
         put?: never;
@@ -1104,8 +1104,9 @@ export interface paths {
          * Read the metric samples of the last 15 minutes
          * @description The broker takes one sample per second and keeps them in memory, so a restart removes them.
          *
-         *     With `Accept: text/event-stream` the response does not end: it has these samples, and then each new one. They are events without
-         *     a name (`data`: the sample, `id`: its time). `Last-Event-ID` wins over `after`.
+         *     With `Accept: text/event-stream` the response continues: it has these samples, and then each new one. They are events without
+         *     a name (`data`: the sample, `id`: its time). `Last-Event-ID` wins over `after`. If the login or the permission ends, the last
+         *     event is a `problem`.
          */
         get: operations["read_samples"];
         put?: never;
@@ -1306,6 +1307,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/store/verify": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Check that the store is whole, and repair it
+         * @description It compares the store with the manifests of the cluster and of its newest backup. A bad object is no error of this request:
+         *     `bad_objects` lists it. With `read`, the response comes when the node has downloaded the whole store.
+         */
+        post: operations["check_store"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/tickets": {
         parameters: {
             query?: never;
@@ -1482,7 +1504,8 @@ export interface paths {
          * Look up a key
          * @description Returns the last committed record with this key, in any partition, as a read of one record does. So a compacted topic is a
          *     key-value store. The first look-up at a node reads the whole topic to build an index of its keys. If that takes more than 20
-         *     seconds, the response is 503, and the node continues.
+         *     seconds, the response is 503, and the node continues. If processors or queries write the topic and it lacks records, the header
+         *     `Levada-Omissions` says so, also for a key without a record.
          */
         get: operations["find_record"];
         put?: never;
@@ -1608,7 +1631,8 @@ export interface paths {
          *     response has the totals. Read the response while you send, or reduce it with `results`: the broker stops reading if the
          *     client does not read. If a body with a Content-Length has fewer than 10,000 lines and none is stored, the response
          *     is a problem. `application/jsonl` and `application/ndjson` are the same.
-         *     `application/vnd.levada.record-batch`: Kafka v2 batches, stored as they are.
+         *     `application/vnd.levada.record-batch`: Kafka v2 batches, stored as they are. A web page may send its JSON as
+         *     `text/plain`, as `navigator.sendBeacon` does.
          *
          *     Records as a read returns them are accepted too; their topic, partition and offset are ignored. For plain values, see
          *     `/v1/topics/{topic}/values`.
@@ -1633,6 +1657,9 @@ export interface paths {
          * Send dead letters back
          * @description Each dead letter of this topic becomes a new record of its original topic, with the original key, value, headers and timestamp.
          *     Its header `redrive_count` counts how often it was sent back. Dead letters that arrive during a run wait for the next run.
+         *
+         *     Every writer of the topic can write the header `original_topic`. So without `to`, a dead letter in `T.dead-letter` goes only to T.
+         *     One in a topic that a processor names goes only to the sources of that processor. Others are skipped.
          *
          *     A request handles at most 1,000 dead letters, for about `wait_ms`. While `remaining` of the response is not empty, send it with
          *     the next request. A request is safe to repeat: within a day, no dead letter is stored twice.
@@ -2013,6 +2040,8 @@ export interface components {
         AssignorWord: string;
         /** @description A backup. */
         Backup: {
+            /** @description Missing or damaged objects that it needs. With one of these, it can be restored only in part. */
+            bad_objects: components["schemas"]["BadObject"][];
             /** @description The exceptions: partitions whose upload did not finish in time. */
             behind: components["schemas"]["BehindPartition"][];
             /** @description Its id, for `levada store restore --backup`. */
@@ -2027,6 +2056,34 @@ export interface components {
         BackupList: {
             /** @description The backups, the newest first. */
             backups: components["schemas"]["StoredBackup"][];
+        };
+        /** @description An object of the store that is missing or damaged. */
+        BadObject: {
+            /** @description What is wrong with it. */
+            cause: string;
+            /**
+             * Format: int64
+             * @description The offset after the last of these.
+             */
+            end_offset?: number;
+            /** @description What it has. */
+            kind: components["schemas"]["ObjectKind"];
+            /**
+             * Format: int32
+             * @description The partition of records or a manifest.
+             */
+            partition?: number;
+            /** @description Its name after the URL of the store. */
+            path: string;
+            /** @description Why this request could not repair it. */
+            repair_error?: string;
+            /**
+             * Format: int64
+             * @description The first offset that cannot be read from the store without it.
+             */
+            start_offset?: number;
+            /** @description The topic of records, a manifest or a table. */
+            topic?: string;
         };
         /**
          * @description The request to begin a rebalance.
@@ -2729,7 +2786,7 @@ export interface components {
         };
         /** @description A record to store, with its topic: one of value, value_text and value_base64, and at most one of key and key_base64. A null in addition to another form counts as absent. If value and value_text are the same JSON, value_text is stored */
         ExecuteRecord: {
-            /** @description Each [name, text or null or {"base64":…}]; order and repetitions are kept */
+            /** @description Each [name, text or null or {"base64":…}]; order and repetitions are kept. The broker also accepts an object, such as {"trace":"a1"} */
             headers?: components["schemas"]["RecordHeader"][];
             /** @description Stored as UTF-8; null or absent is the null key. An integer is stored as its digits */
             key?: string | null;
@@ -2804,6 +2861,23 @@ export interface components {
              */
             time: number;
             /** @description Its topic. */
+            topic: string;
+        };
+        /** @description A partition whose leader cannot upload. Its disk grows meanwhile. */
+        FailedUpload: {
+            /** @description Why the last upload failed. */
+            error: string;
+            /**
+             * Format: int32
+             * @description Its leader.
+             */
+            node: number;
+            /**
+             * Format: int32
+             * @description The partition.
+             */
+            partition: number;
+            /** @description The topic. */
             topic: string;
         };
         /** @description An error in the request's body. */
@@ -3318,7 +3392,7 @@ export interface components {
             rows: number;
             /**
              * Format: int64
-             * @description Offsets that were truncated before the table had them.
+             * @description Offsets that the table lacks: they were removed or damaged before it had them, or a restore gave up their file.
              */
             skipped: number;
         };
@@ -3996,6 +4070,11 @@ export interface components {
              */
             node: number;
         };
+        /**
+         * @description What an object of the store has.
+         * @enum {string}
+         */
+        ObjectKind: "records" | "manifest" | "table" | "module" | "backup";
         /** @description A partition in which a member could not continue at its position. */
         OffsetReset: {
             /** @description The reason. */
@@ -4354,6 +4433,8 @@ export interface components {
             groups: string[];
             /** @description Its name. */
             name: string;
+            /** @description The mechanisms for which Kafka's tools have given it a password, such as `SCRAM-SHA-512`; absent if there is none. */
+            passwords?: string[];
         };
         /** @description A page of principals, by name. */
         PrincipalList: {
@@ -4404,6 +4485,11 @@ export interface components {
             loss_in_ms: number | null;
             /** @description Its name. */
             name: string;
+            /**
+             * @description Sentences about late, skipped, failed and lost records that its result lacks, and that `warning` does not name: few or old ones,
+             *     and those of earlier processors. Absent if there are none.
+             */
+            omissions?: string[];
             /** @description The principal with whose permissions it runs: at first the one who created it. */
             owner: string;
             /** @description The persistent query of which it is a stage; absent if a user has stored the document. */
@@ -4683,6 +4769,11 @@ export interface components {
              *     `JSON`. A table without key columns has the key `ROWKEY`.
              */
             columns?: string;
+            /**
+             * @description Whether the column `payload` is read with the `schema` beside it, as Kafka Connect and Debezium write their messages. Its
+             *     decimals are then numbers, and its times have their units. A statement of SQL sets it if its source has that column.
+             */
+            decodes_payload?: boolean;
             /** @description The formats of keys and values. */
             format?: components["schemas"]["RowFormat"];
             /** @description What the records are; `stream` if it is absent. */
@@ -4865,6 +4956,8 @@ export interface components {
         ProduceAnswer: {
             /** @description True if the producer's sequence shows that all records were stored before. */
             duplicate?: boolean;
+            /** @description CSV only: what the broker has decided while it read the table, such as that it skips a title, or that `$5` stays text. */
+            notes?: string[];
             /** @description The results, in the order of the records. */
             records: components["schemas"]["Placement"][];
         };
@@ -4886,7 +4979,7 @@ export interface components {
         };
         /** @description A record to store: one of value, value_text and value_base64, and at most one of key and key_base64. A null in addition to another form counts as absent. If value and value_text are the same JSON, value_text is stored. A record as a read returns it is accepted too: its topic, partition and offset are ignored */
         ProduceRecord: {
-            /** @description Each [name, text or null or {"base64":…}]; order and repetitions are kept */
+            /** @description Each [name, text or null or {"base64":…}]; order and repetitions are kept. The broker also accepts an object, such as {"trace":"a1"} */
             headers?: components["schemas"]["RecordHeader"][];
             /** @description Stored as UTF-8; null or absent is the null key. An integer is stored as its digits */
             key?: string | null;
@@ -5096,6 +5189,10 @@ export interface components {
              * @description WebSockets and event streams: the node to which the client is connected.
              */
             node: number | null;
+            /** @description WebSockets and event streams: the principal of the client. */
+            principal?: string | null;
+            /** @description Whether it is a bounded or a push query of SQL. */
+            query?: boolean;
             /**
              * Format: int64
              * @description WebSockets and event streams: when it began, in milliseconds since 1970.
@@ -5535,6 +5632,13 @@ export interface components {
              *     the rows have. If there are none, the key does not change.
              */
             key?: string[];
+            /**
+             * @description The column with the timestamp of the record. If it is absent, the record has the time of its input. A row whose column has no
+             *     time that the sink accepts is stored too.
+             */
+            timestamp?: string;
+            /** @description The pattern of that column, if it is a string. */
+            timestamp_format?: string;
         };
         /** @description Windows whose bounds follow the records. A window contains its end. */
         SlidingWindow: {
@@ -5712,6 +5816,8 @@ export interface components {
             entries: components["schemas"]["StateEntry"][];
             /** @description The `cursor` of the next page; null on the last page. */
             next_cursor: string | null;
+            /** @description Sentences about late, skipped, failed and lost records that the state lacks; absent if there are none. */
+            omissions?: string[];
         };
         /** @description The most bytes of all topics together whose names begin with a prefix. */
         StorageQuota: {
@@ -5740,14 +5846,30 @@ export interface components {
         };
         /** @description The bucket or directory with tiers, backups and tables. */
         Store: {
+            /** @description Missing or damaged objects that the cluster or its newest backup needs; at most 200. `POST /v1/store/verify` lists all. */
+            bad_objects: components["schemas"]["BadObject"][];
+            /**
+             * Format: int64
+             * @description When the whole store was last compared with the manifests, in milliseconds since 1970; absent if it was not.
+             */
+            checked_at?: number;
             /** @description Why it does not work, and what to do; absent if it works. */
             error?: string;
+            /** @description Partitions whose last upload has failed. */
+            failed_uploads: components["schemas"]["FailedUpload"][];
             /** @description The folder of this cluster below the URL; null while the store is unused. */
             id: string | null;
             /** @description The newest backup; absent if there is none. */
             last_backup?: components["schemas"]["StoredBackup"];
             /** @description Whether it works. */
             state: components["schemas"]["StoreState"];
+            /** @description Why the last sweep failed; absent if it did not. */
+            sweep_error?: string;
+            /**
+             * Format: int64
+             * @description When a sweep last succeeded, in milliseconds since 1970; absent if none has. A sweep deletes what no backup needs.
+             */
+            swept_at?: number;
             /** @description Topics without `remote.storage.enable`. A backup has their settings, but none of their records. */
             topics_without_tier: string[];
             /** @description Sums for the cluster. */
@@ -5755,11 +5877,28 @@ export interface components {
             /** @description Its URL at the responding node. */
             url: string;
         };
+        /** @description The result of a check of the store. */
+        StoreCheck: {
+            /** @description The objects that are missing or damaged. The store is whole if there is none. */
+            bad_objects: components["schemas"]["BadObject"][];
+            /**
+             * Format: int64
+             * @description Their bytes.
+             */
+            bytes: number;
+            /**
+             * Format: int64
+             * @description Number of checked objects.
+             */
+            objects: number;
+            /** @description The objects that were bad, and that this request has written again or replaced. */
+            repaired: components["schemas"]["BadObject"][];
+        };
         /**
          * @description Whether the store works.
          * @enum {string}
          */
-        StoreState: "unused" | "ok" | "unavailable" | "taken-over";
+        StoreState: "unused" | "ok" | "failing" | "damaged" | "unavailable" | "taken-over";
         /** @description What is on the disks and what is in the store. Each partition counts once, as its leader has it. */
         StoreTotals: {
             /**
@@ -6002,7 +6141,7 @@ export interface components {
                 "segment.bytes": number;
                 /**
                  * Format: int64
-                 * @description a new segment starts when the first append of the active one is older than this; allowed: an integer from 1 to 2^53 - 1; default: 604800000
+                 * @description a new segment starts when the first append of the active one is older than this, or than retention.ms; allowed: an integer from 1 to 2^53 - 1; default: 604800000
                  */
                 "segment.ms": number;
                 /** @description the module (a transform) that checks each record before it is stored; allowed: "none", "module:NAME" or "module:NAME@VERSION"; default: "none" */
@@ -6021,6 +6160,11 @@ export interface components {
             internal: boolean;
             /** @description Its name. */
             name: string;
+            /**
+             * @description If processors or queries write it: sentences about late, skipped, failed and lost records that it lacks. Absent if there are
+             *     none, and in a list.
+             */
+            omissions?: string[];
             /**
              * Format: int32
              * @description Number of active partitions.
@@ -6243,7 +6387,7 @@ export interface components {
             "segment.jitter.ms"?: string;
             /**
              * Format: int64
-             * @description a new segment starts when the first append of the active one is older than this; allowed: an integer from 1 to 2^53 - 1; default: 604800000
+             * @description a new segment starts when the first append of the active one is older than this, or than retention.ms; allowed: an integer from 1 to 2^53 - 1; default: 604800000
              */
             "segment.ms"?: number;
             /** @description only stored for Kafka's tools; it has no effect */
@@ -6439,6 +6583,8 @@ export interface components {
             modules: components["schemas"]["ExplainedModule"][];
             /** @description The records of the window in their sources, in the order in which they were processed; at most 1000. */
             offsets: components["schemas"]["ExplainedRecord"][];
+            /** @description Sentences about records that the state lacks, in any window; absent if there are none. */
+            omissions?: string[];
             /** @description Whether records can still change it. */
             open: boolean;
             /** @description The value that the records give when they are processed again now; null if they give none. */
@@ -15676,6 +15822,114 @@ export interface operations {
             };
         };
     };
+    check_store: {
+        parameters: {
+            query?: {
+                /** @description Check all bytes, and not only names and sizes */
+                read?: boolean;
+                /** @description Upload bad objects again from the disks of any node, and then make a backup */
+                repair?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description What the check has found */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoreCheck"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `store-unused`, `store-taken-over`, `store-conflict` */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `store-unavailable`, `store-change-failed`, `no-quorum` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     create_ticket: {
         parameters: {
             query?: never;
@@ -17174,6 +17428,8 @@ export interface operations {
             /** @description The record, or with `raw` its value */
             200: {
                 headers: {
+                    /** @description The late, skipped, failed and lost records that the topic lacks, if any */
+                    "levada-omissions"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -18361,7 +18617,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `invalid-field`, also if `from` is required and absent */
+            /** @description `invalid-field`, also if `from` or `to` is required and absent */
             422: {
                 headers: {
                     [name: string]: unknown;
@@ -18573,6 +18829,8 @@ export interface operations {
                 delimiter?: string;
                 /** @description CSV: the decimal mark of numbers, `point` or `comma` */
                 decimal?: string;
+                /** @description CSV: `double` (the default), or `none` if double quotes are text, as in many files with tabs */
+                quoting?: string;
                 /** @description CSV: the line with the names of the columns, from 1; by default it is detected */
                 header_line?: number;
                 /** @description CSV without a header: the names of the columns, separated by commas */
