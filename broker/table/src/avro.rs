@@ -20,10 +20,10 @@ const BLOCK_BYTES_MAX: u64 = 256 << 20;
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum Layout {
     /// All releases read it.
-    First,
+    WithoutColumnSizes,
     /// A manifest also has `column_sizes`, which the specification makes optional and pyiceberg's `inspect.entries()` needs.
     #[default]
-    ColumnSizes,
+    WithColumnSizes,
 }
 
 /// Writes values. An int is written as a long, and a string as bytes.
@@ -122,7 +122,9 @@ impl<'a> Decoder<'a> {
         let mut layout = None;
         for _ in 0..self.count()? {
             if let (LAYOUT, number) = (self.text()?, self.text()?) {
-                layout = [Layout::First, Layout::ColumnSizes].into_iter().find(|known| known.number() == number);
+                layout = [Layout::WithoutColumnSizes, Layout::WithColumnSizes]
+                    .into_iter()
+                    .find(|known| known.number() == number);
             }
         }
         self.0 = self.skip(1)?.0.strip_prefix(SYNC_MARKER)?;

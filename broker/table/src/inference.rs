@@ -11,6 +11,11 @@ use crate::conversion::{double, scan_object, time};
 /// At least the bytes that a property has in a schema beside its name, and those of a schema without properties.
 const PROPERTY_BYTES: usize = 42;
 const LEFT_OUT_MAX: usize = 20;
+/// Usual words in the names of amounts.
+const NO_IDS: [&str; 14] = [
+    "acid", "aid", "bid", "fluid", "grid", "humid", "hybrid", "invalid", "lipid", "liquid", "mid", "solid", "valid",
+    "void",
+];
 
 /// Collects the members of values.
 #[derive(Default)]
@@ -129,14 +134,18 @@ fn type_of(member: &str) -> Option<ColumnType> {
     })
 }
 
-/// Whether "id" is a word of the name, as in `ID`, `order_id`, `id_order`, `orderId` and `OrderID`, and not in `paid`.
+/// Whether a word of the name is "id" or ends with it, as in `ID`, `order_id`, `idOrder` and `userid`, and not in `amountPaid`.
 fn is_id(name: &str) -> bool {
-    let mut words = name.split(|char: char| !char.is_alphabetic());
-    words.any(|word| {
-        let before = word.strip_suffix("ID").filter(|before| before.ends_with(char::is_lowercase));
-        let after = word.strip_prefix("id").filter(|after| after.starts_with(char::is_uppercase));
-        word.eq_ignore_ascii_case("id") || word.ends_with("Id") || before.or(after).is_some()
-    })
+    let (mut words, mut before) = (String::new(), ' ');
+    for char in name.chars() {
+        if before.is_lowercase() && char.is_uppercase() {
+            words.push(' ');
+        }
+        words.extend(char.to_lowercase());
+        before = char;
+    }
+    let mut words = words.split(|char: char| !char.is_alphabetic());
+    words.any(|word| word.ends_with("id") && !word.ends_with("paid") && !NO_IDS.contains(&word))
 }
 
 #[cfg(test)]
@@ -172,8 +181,11 @@ mod tests {
 
     #[test]
     fn only_ids_are_integers() {
-        let ids = ["id", "ID", "_id", "order_id", "ORDER-ID", "id_order", "orderId", "OrderID", "idOrder", "id2"];
-        let others = ["paid", "PAID", "bid", "idle", "width", "price"];
+        let ids = [
+            "id", "ID", "_id", "order_id", "ORDER-ID", "id_order", "orderId", "OrderID", "idOrder", "id2", "USERID",
+            "uid",
+        ];
+        let others = ["paid", "AMOUNTPAID", "maxBid", "grid_power", "idle", "width", "price"];
         for (names, kind) in [(&ids[..], ColumnType::Integer), (&others, ColumnType::Number)] {
             for name in names {
                 assert_eq!(infer(&[&json!({ *name: 20 }).to_string()]).schema.columns()[0].kind, kind, "{name}");

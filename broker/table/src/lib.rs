@@ -21,6 +21,7 @@ pub use avro::Layout;
 pub use data_file::read_rows;
 pub use error::TableError;
 pub use inference::{Inference, Inferred};
+pub use metadata::SNAPSHOTS_MAX;
 pub use paths::{Files, VERSION_HINT, has_references, version_hint};
 pub use table::{Change, Commit, Table, references};
 pub use writer::{DataWriter, RecordPlace};

@@ -92,7 +92,7 @@ impl Entry {
             .count(rows)
             .count(self.bytes);
         // A map is its length, its keys and values, and a zero.
-        if layout == Layout::ColumnSizes {
+        if layout == Layout::WithColumnSizes {
             out.some().long(0);
         }
         for count in [rows, rows - bad_rows] {
@@ -113,7 +113,7 @@ impl Entry {
         let path = path_of(input.skip(3)?.text()?);
         input.text()?;
         let (rows, bytes) = (input.count()?, input.count()?);
-        if layout == Layout::ColumnSizes {
+        if layout == Layout::WithColumnSizes {
             input.skip(2)?;
         }
         let bad_rows = read_count(input)?.checked_sub(read_count(input)?)?;
@@ -190,7 +190,7 @@ pub(crate) fn write_list(location: &str, snapshot: SnapshotRef, manifests: &[Arc
         ("sequence-number", &snapshot.sequence.to_string()),
         ("format-version", "2"),
     ];
-    out.into_file(manifests.len(), Layout::First, include_str!("manifest/list.avsc"), &header)
+    out.into_file(manifests.len(), Layout::WithoutColumnSizes, include_str!("manifest/list.avsc"), &header)
 }
 
 /// The manifests, without their entries.
@@ -201,7 +201,7 @@ pub(crate) fn read_list(path: &str, content: &[u8]) -> Result<Vec<Manifest>, Tab
 
 fn entry_schema(layout: Layout) -> String {
     let mut schema = include_str!("manifest/entry.avsc").to_owned();
-    if layout == Layout::First {
+    if layout == Layout::WithoutColumnSizes {
         let [start, end] = [r#"{"name": "column_sizes""#, r#"{"name": "value_counts""#]
             .map(|field| schema.find(field).expect("the schema has this field"));
         schema.replace_range(start..end, "");

@@ -10,7 +10,8 @@ use crate::TableError;
 use crate::paths::FileKind;
 use crate::schema::{RECORD_COLUMNS, Schema};
 
-const SNAPSHOTS_MAX: usize = 100;
+/// Most snapshots that a table keeps.
+pub const SNAPSHOTS_MAX: usize = 100;
 
 /// The members that are not constant, and do not follow from others.
 #[derive(Clone, Serialize, Deserialize)]

@@ -90,7 +90,24 @@ impl Table {
     /// # Errors
     /// [`TableError::Missing`] names the files that it needs next: the metadata, the manifest list, and then the manifests.
     pub fn open(location: &str, metadata_path: &str, files: &Files) -> Result<Self, TableError> {
+        Self::open_earlier(location, metadata_path, files, 0)
+    }
+
+    /// The same without so many of its newest snapshots.
+    ///
+    /// # Errors
+    /// Also if no snapshot would be left.
+    pub fn open_earlier(
+        location: &str,
+        metadata_path: &str,
+        files: &Files,
+        dropped: usize,
+    ) -> Result<Self, TableError> {
         let mut metadata = Metadata::read(metadata_path, get(files, metadata_path)?)?;
+        metadata.snapshots.truncate(metadata.snapshots.len().saturating_sub(dropped));
+        if dropped > 0 && metadata.snapshots.is_empty() {
+            return Err(TableError::damaged(metadata_path, "it has no earlier snapshot"));
+        }
         let has_moved = std::mem::replace(&mut metadata.location, location.to_owned()) != location;
         let listed = match metadata.snapshots.last().map(|current| path_of(&current.manifest_list)) {
             Some(path) => manifest::read_list(&path, get(files, &path)?)?,

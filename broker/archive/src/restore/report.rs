@@ -125,7 +125,8 @@ impl RestoreReport {
                 "A partition without its manifest has no cold reads and no uploads. Run `levada store verify --repair` in the new cluster."
             }
             ObjectKind::Table => {
-                "A table lacks the rows of its bad files. `levada topic describe` counts them as skipped."
+                "A table lacks the rows of its bad files. Without its metadata file, it has only the records that its topic has. \
+                 `levada topic describe` counts the others as skipped."
             }
             ObjectKind::Module | ObjectKind::Backup => {
                 "Upload a bad module again, or delete it: backups fail until then."

@@ -9,7 +9,7 @@ use levada_engine::EngineHandle;
 use levada_metadata::{Image, TableCommit, TableRow};
 use levada_model::{Offset, Timestamp, TopicId, in_background};
 use levada_store::{STORE_BACKOFF, Store, StoreError, names};
-use levada_table::{Change, Files, Table, TableError, has_references, references};
+use levada_table::{Change, Files, SNAPSHOTS_MAX, Table, TableError, has_references, references};
 use levada_threads::{CpuWork, boxed, random_id, run_cpu_work};
 use tokio::time::{Instant, sleep_until};
 
@@ -87,7 +87,7 @@ pub(crate) async fn check_file(store: &Store, key: &str) -> Result<Vec<(String, 
 }
 
 /// The row of a table without the objects that a restore has given up. It PUTs new metadata. The rows that the table loses count as
-/// `skipped`. Without its metadata, the table begins again with the records that the topic has.
+/// `skipped`. If no snapshot can be read, the table begins again with the records that the topic has.
 ///
 /// # Errors
 /// If the store fails.
@@ -101,22 +101,18 @@ pub(crate) async fn without_objects(
 ) -> Result<TableRow, StoreError> {
     let Some(mut last) = row.commit.clone() else { return Ok(row.clone()) };
     let folder = Folder::new(store.clone(), topic);
-    let table = match folder.open(&last).await {
-        Ok(table) => table,
-        Err(TaskError::Store(error)) if !error.is_damage() => return Err(error),
+    let table = folder.open_newest_whole(&last).await?.unwrap_or_else(|| {
         // The task will count the offsets before the log starts.
-        Err(_) => {
-            last.positions.iter_mut().for_each(|position| position.next = Offset(0));
-            last.skipped = 0;
-            Table::new(&folder.location(), random_id())
-        }
-    };
+        last.positions.iter_mut().for_each(|position| position.next = Offset(0));
+        (last.rows, last.skipped) = (0, 0);
+        Table::new(&folder.location(), random_id())
+    });
     let lost_files = table.data_files().into_iter().filter(|path| bad.contains(&folder.key(path))).collect();
     let change = Change { now, lost_files: Some(lost_files), ..Change::default() };
     let commit = table.commit(change, &mut || names::stem(row.version)).expect("it writes no data file");
     folder.put_all(&commit.files).await?;
     let (rows, bad_rows) = (commit.table.rows(), commit.table.bad_rows());
-    let skipped = last.skipped + table.rows() - rows;
+    let skipped = last.skipped + last.rows.saturating_sub(rows);
     let metadata = metadata_name(&commit.metadata_path).to_owned();
     Ok(TableRow { version: row.version + 1, commit: Some(TableCommit { metadata, rows, bad_rows, skipped, ..last }) })
 }
@@ -142,10 +138,26 @@ impl Folder {
 
     /// Reads the state of the table after a commit.
     pub(super) async fn open(&self, commit: &TableCommit) -> Result<Table, TaskError> {
+        self.open_earlier(commit, 0).await
+    }
+
+    /// The table at the newest snapshot whose manifests can be read.
+    async fn open_newest_whole(&self, commit: &TableCommit) -> Result<Option<Table>, StoreError> {
+        for dropped in 0..SNAPSHOTS_MAX {
+            match self.open_earlier(commit, dropped).await {
+                Ok(table) => return Ok(Some(table)),
+                Err(TaskError::Store(error)) if !error.is_damage() => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(None)
+    }
+
+    async fn open_earlier(&self, commit: &TableCommit, dropped: usize) -> Result<Table, TaskError> {
         let mut files = Files::new();
         loop {
             let (location, path, known) = (self.location(), metadata_path(commit), files.clone());
-            match compute(move || Table::open(&location, &path, &known)).await {
+            match compute(move || Table::open_earlier(&location, &path, &known, dropped)).await {
                 Err(TableError::Missing(paths)) => files.append(&mut self.get_all(&paths).await?),
                 opened => return Ok(opened?),
             }

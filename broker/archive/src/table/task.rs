@@ -165,7 +165,7 @@ impl Task {
             let table = config.table.map(|table| if is_upgraded { table } else { table.plain(&image.config) });
             self.config = table.map(|table| ((image.version, is_upgraded), Arc::new(table)));
         }
-        let layout = if is_upgraded { Layout::ColumnSizes } else { Layout::First };
+        let layout = if is_upgraded { Layout::WithColumnSizes } else { Layout::WithoutColumnSizes };
         let (Some((_, config)), Some(folder)) = (self.config.clone(), Folder::find(&self.engine, &all, self.id)) else {
             return Ok(None);
         };

@@ -247,6 +247,27 @@ fn a_table_says_that_it_lacks_the_rows_of_a_lost_file_and_continues_without_it_a
 }
 
 #[test]
+fn a_restore_gives_a_table_without_its_last_manifest_the_snapshot_before_and_builds_one_without_metadata_again() {
+    for (ending, rows, skipped) in [(".list.avro", 3, 5), (".metadata.json", 6, 2)] {
+        on_site(1, async |site| {
+            let node = site.node(1);
+            create(&node, "rows", 1, &[("iceberg.enable", json!(true)), ("iceberg.commit.ms", json!(1_000))]).await;
+            for numbers in [0..3, 3..8] {
+                write(&node, "rows", numbers).await;
+                pass(3 * SECOND).await;
+            }
+            node.truncate_topic(&me(), &name("rows"), vec![(p(0), Offset(2))]).await.expect("it exists");
+            site.back_up().await;
+            site.bucket.remove(paths(&site, ending).last().expect("the table has commits"));
+            let (new, _) = restore_rest(&site).await;
+            pass(5 * SECOND).await;
+            let status = new.node(1).archive.table_status(&name("rows")).await.expect("a table");
+            assert_eq!((status.rows, status.skipped, status.error), (rows, skipped, None), "{ending}");
+        });
+    }
+}
+
+#[test]
 fn a_transaction_whose_marker_is_in_a_skipped_object_keeps_its_outcome() {
     on_site(1, async |site| {
         let node = site.node(1);
