@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use levada_metadata::{Image, ObjectKind, TableRow, TierRow};
 use levada_model::{ModuleDigest, Offset, PartitionIndex, Timestamp, TopicId};
-use levada_store::{Entry, Listed, Listing, Store, StoreError, names};
+use levada_store::{Entry, Listed, ManifestFacts, Store, StoreError, names};
 
 use crate::table;
 
@@ -94,9 +94,9 @@ impl<'a> Row<'a> {
 }
 
 /// What a row knows of its manifest, if it has one. It has no times of appends, so these are `now`.
-pub(crate) fn listing_of(row: &TierRow, now: Timestamp) -> Option<Listing> {
+pub(crate) fn manifest_facts(row: &TierRow, now: Timestamp) -> Option<ManifestFacts> {
     let name = row.manifest.as_ref()?.to_string();
-    Some(Listing { name, end: row.end, bytes: row.bytes, last_epoch: row.last_epoch, appends: [now; 2] })
+    Some(ManifestFacts { name, end: row.end, bytes: row.bytes, last_epoch: row.last_epoch, appends: [now; 2] })
 }
 
 /// The objects of a topic's table and tier, sorted by name.
@@ -115,7 +115,7 @@ async fn reach_tier(
     let (tier, mut reached) = (store.tier(topic, partition), Reached::new());
     let Some(manifest) = &row.manifest else { return Ok(reached) };
     let content = Content::Manifest(topic, partition, row.start.unwrap_or_default()..row.end);
-    let (key, contents) = (tier.key_of(manifest), tier.contents(manifest).await);
+    let (key, contents) = (tier.key_of(manifest), tier.contents(manifest, Offset(0)).await);
     let contents = match contents {
         Err(error) if error.is_damage() => {
             return Ok([(key, Needed { content, bytes: None, error: Some(error) })].into());

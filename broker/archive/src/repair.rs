@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use levada_engine::{Repair, RepairError};
 use levada_metadata::BadObject;
 use levada_model::{PartitionIndex, Principal, TopicId};
-use levada_store::{Listing, Store};
+use levada_store::{ManifestFacts, Store};
 use levada_threads::boxed;
 
 use crate::backup::{BACKUP_WAIT_DEFAULT, back_up};
@@ -16,7 +16,7 @@ use crate::check::{Depth, Findings};
 use crate::error::ArchiveError;
 use crate::health::Health;
 use crate::owner::check_owner;
-use crate::reach::{Content, listing_of};
+use crate::reach::{Content, manifest_facts};
 
 /// What a check on request does.
 #[derive(Clone, Copy, Debug, Default)]
@@ -111,11 +111,11 @@ impl Repairs<'_> {
             }
             Content::Page(topic, partition, page) => self.list_again(*topic, *partition, &page.into()).await,
             Content::Manifest(topic, partition, _) => {
-                let listing =
-                    engine.image().tier(*topic, *partition).and_then(|row| listing_of(row, engine.latest_time()));
+                let facts =
+                    engine.image().tier(*topic, *partition).and_then(|row| manifest_facts(row, engine.latest_time()));
                 // Otherwise only the newest backup needs it, and the next one does not.
-                match listing.filter(|listing| bad.path.ends_with(&listing.name)) {
-                    Some(listing) => self.list_again(*topic, *partition, &listing).await,
+                match facts.filter(|facts| bad.path.ends_with(&facts.name)) {
+                    Some(facts) => self.list_again(*topic, *partition, &facts).await,
                     None => Ok(Ok(())),
                 }
             }
@@ -129,9 +129,9 @@ impl Repairs<'_> {
         &self,
         topic: TopicId,
         partition: PartitionIndex,
-        listing: &Listing,
+        facts: &ManifestFacts,
     ) -> Result<Result<(), RepairError>, ArchiveError> {
-        let is_written = self.store.tier(topic, partition).put_listing_again(listing).await?;
+        let is_written = self.store.tier(topic, partition).put_manifest_again(facts).await?;
         Ok(if is_written { Ok(()) } else { Err(RepairError::NotOnDisk) })
     }
 }

@@ -27,7 +27,7 @@ use crate::check::{Check, Depth, get_module};
 use crate::error::RestoreError;
 use crate::format::{self, BackupObject};
 use crate::owner::{check_floors, claim, withdraw};
-use crate::reach::listing_of;
+use crate::reach::manifest_facts;
 use crate::table::without_objects;
 
 /// What an empty data directory may have: its lock, the folder of a file system's root, the default store, and the metadata
@@ -233,10 +233,10 @@ impl Writer<'_> {
 
     /// None are left if a bad manifest is skipped, and their footers do not show which they are.
     async fn list_objects(&self, tier: &Tier, download: &Download) -> Result<Vec<Entry>, StoreError> {
-        let Some(listing) = listing_of(&download.row, self.now) else { return Ok(Vec::new()) };
-        match self.unless_skipped(tier.objects(&listing.name).await)? {
+        let Some(facts) = manifest_facts(&download.row, self.now) else { return Ok(Vec::new()) };
+        match self.unless_skipped(tier.objects(&facts.name).await)? {
             Some(objects) => Ok(objects),
-            None => Ok(tier.find_listed(&listing).await?.unwrap_or_default()),
+            None => Ok(tier.find_listed(&facts).await?.unwrap_or_default()),
         }
     }
 

@@ -98,19 +98,18 @@ pub(crate) async fn back_up_regularly(health: Arc<Health>, options: ArchiveOptio
 
 /// Runs until the metadata close. The first sweep comes early, for a node that restarts more often than it would sweep.
 pub(crate) async fn sweep_regularly(health: Arc<Health>, options: ArchiveOptions) {
-    let (engine, mut check_at) = (health.engine.clone(), Instant::now());
+    let engine = health.engine.clone();
     let (period, mut backoff) = (options.backup_keep / SWEEPS_PER_KEEP, STORE_BACKOFF);
     sleep_until(Instant::now() + period.min(options.backup_interval)).await;
     while wait_for_duty(&engine).await {
         let (begun, store) = (Instant::now(), store_of(&engine, &engine.image()));
         if let Some(store) = store {
             let mut result = sweep(&engine, &store, options.backup_keep).await;
-            // Also if nothing can be deleted, but not with each retry.
-            if begun >= check_at && !matches!(result, Err(ArchiveError::TakenOver)) {
-                match health.check_all(&store, Depth::Sizes).await {
-                    Ok(_) => check_at = begun + period / 2,
-                    Err(error) => result = result.and(Err(error)),
-                }
+            // Also if nothing can be deleted, but not with each retry, and not just after a backup has checked.
+            let age_ms = health.known().last_check.map(|check| engine.now().0.abs_diff(check.time.0));
+            let is_check_due = age_ms.is_none_or(|ms| Duration::from_millis(ms) >= period / 2);
+            if is_check_due && !matches!(result, Err(ArchiveError::TakenOver)) {
+                result = result.and(health.check_all(&store, Depth::Sizes).await.map(drop));
             }
             note_sweep(&health, &store, &result).await;
             if result.is_err() {

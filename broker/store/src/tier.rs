@@ -24,7 +24,7 @@ use crate::object::Footer;
 use crate::store::Store;
 
 pub use reading::ColdBatches;
-pub use repairing::Listing;
+pub use repairing::ManifestFacts;
 pub use writing::Published;
 
 /// About the size of a manifest, before it is loaded.
@@ -85,9 +85,11 @@ impl Tier {
     }
 
     /// The names and sizes of all files that a manifest reaches: itself, its pages and its objects. It does not use the cache.
+    /// Only for tests.
+    #[cfg(feature = "sim")]
     #[boxed]
     pub async fn reach(&self, manifest: &str) -> Result<Vec<(String, u64)>, StoreError> {
-        let all = self.contents(manifest).await?.whole()?;
+        let all = self.contents(manifest, Offset(0)).await?.whole()?;
         let mut files = vec![(self.key_of(manifest), all.bytes)];
         files.extend(all.pages.iter().map(|(page, _)| (self.key_of(&page.name), page.footer_bytes)));
         files.extend(all.objects.iter().map(|object| (self.key_of(&object.name), object.file_bytes())));
@@ -97,16 +99,16 @@ impl Tier {
     /// All objects of a manifest, oldest first. It does not use the cache.
     #[boxed]
     pub async fn objects(&self, manifest: &str) -> Result<Vec<Entry>, StoreError> {
-        Ok(self.contents(manifest).await?.whole()?.objects)
+        Ok(self.contents(manifest, Offset(0)).await?.whole()?.objects)
     }
 
-    /// Reads a manifest and its pages, and continues after a bad page. It does not use the cache.
+    /// Reads a manifest and its pages that end above `from`, and continues after a bad page. It does not use the cache.
     #[boxed]
-    pub async fn contents(&self, name: &str) -> Result<Contents, StoreError> {
+    pub async fn contents(&self, name: &str, from: Offset) -> Result<Contents, StoreError> {
         self.manifest_key(name)?;
         let (manifest, bytes) = self.get_manifest(name).await?;
         let mut all = Contents { bytes, pages: Vec::new(), objects: Vec::new() };
-        for entry in manifest.pages {
+        for entry in manifest.pages.into_iter().filter(|page| page.end > from) {
             match self.get_page(&entry).await {
                 Ok(page) => {
                     all.objects.extend(page.objects);

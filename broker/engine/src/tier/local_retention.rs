@@ -85,7 +85,7 @@ impl LocalRetention {
         let manifest = image.tier(key.0, key.1).and_then(|row| row.manifest.as_ref());
         let (Some(root), Some(own), Some(manifest)) = (root, &image.store, manifest) else { return Ok(found_end) };
         let tier = root.store(own.id).tier(key.0, key.1);
-        for object in tier.contents(manifest).await?.objects {
+        for object in tier.contents(manifest, found_end).await?.objects {
             if object.end <= found_end {
                 continue;
             }

@@ -32,6 +32,8 @@ pub(super) struct Source {
     pub(super) start: Offset,
     /// The objects that stay or are replaced have the records before this.
     pub(super) stored_end: Offset,
+    /// Damage in the log before this fails the upload, because the store may have the only copy of those records.
+    pub(super) intact_end: Offset,
     /// The local start when the upload began, and the first offset of its batch.
     pub(super) local_start: Offset,
     pub(super) first_stored: Offset,
@@ -58,6 +60,7 @@ impl Source {
             replica,
             start,
             stored_end: end,
+            intact_end: end,
             local_start,
             first_stored: start,
             end,
@@ -111,7 +114,7 @@ impl Source {
             }
             gap = first_gap.ok_or(SourceError::Changed(from))?;
         }
-        if from < self.stored_end || self.replica.must_resign() {
+        if from < self.intact_end || self.replica.must_resign() {
             return Err(SourceError::Damaged(from));
         }
         tracing::warn!(path = %self.replica.path().display(), %from, to = %gap.to, "lost offsets are uploaded as a gap");

@@ -182,7 +182,9 @@ impl Upload {
         let end = if self.copies() { to } else { stored_end };
         let (replica, object_bytes_max) = (self.replica.clone(), self.object_bytes_max());
         let first_stored = replica.reader().first_stored()?.min(local_start);
-        let source = Source { replica, start, stored_end, local_start, first_stored, end, object_bytes_max };
+        let intact_end = if self.replaces_all { self.row.end } else { stored_end };
+        let source =
+            Source { replica, start, stored_end, intact_end, local_start, first_stored, end, object_bytes_max };
         let from = match last.filter(|_| keeps_objects && stored_end < end) {
             Some(last) if self.may_replace(&last, &source)? => last.base,
             _ if keeps_objects => stored_end,

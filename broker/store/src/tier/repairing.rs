@@ -22,7 +22,7 @@ const GETS_MAX: usize = 16;
 
 /// What a row knows of its manifest, or a manifest of its page.
 #[derive(Clone, Debug)]
-pub struct Listing {
+pub struct ManifestFacts {
     /// The name of the file.
     pub name: String,
     /// The offset after its last object.
@@ -35,7 +35,7 @@ pub struct Listing {
     pub appends: [Timestamp; 2],
 }
 
-impl From<&Entry> for Listing {
+impl From<&Entry> for ManifestFacts {
     fn from(page: &Entry) -> Self {
         Self {
             name: page.name.clone(),
@@ -69,12 +69,12 @@ impl Tier {
 
     /// Writes a manifest or page again. Returns false, and writes nothing, if its objects are not [found](Self::find_listed).
     #[boxed]
-    pub async fn put_listing_again(&self, listing: &Listing) -> Result<bool, StoreError> {
-        let Some(objects) = self.find_listed(listing).await? else { return Ok(false) };
+    pub async fn put_manifest_again(&self, facts: &ManifestFacts) -> Result<bool, StoreError> {
+        let Some(objects) = self.find_listed(facts).await? else { return Ok(false) };
         let bytes = Manifest::new(self.owner, objects).encode();
-        self.store.put_again(&self.key_of(&listing.name), vec![bytes]).await?;
+        self.store.put_again(&self.key_of(&facts.name), vec![bytes]).await?;
         // The cache keeps a failure for a moment.
-        self.store.cache().forget(self.manifest_key(&listing.name)?);
+        self.store.cache().forget(self.manifest_key(&facts.name)?);
         Ok(true)
     }
 
@@ -83,10 +83,10 @@ impl Tier {
     /// The directory also has objects that were replaced or never published. So it follows the offsets back from the end until it
     /// has exactly the known bytes. It returns none if an object is absent, or if it cannot decide between two.
     #[boxed]
-    pub async fn find_listed(&self, listing: &Listing) -> Result<Option<Vec<Entry>>, StoreError> {
-        let mut by_end = self.read_footers(listing).await?;
-        let (mut objects, mut end, mut bytes) = (Vec::new(), listing.end, 0);
-        while bytes < listing.bytes {
+    pub async fn find_listed(&self, facts: &ManifestFacts) -> Result<Option<Vec<Entry>>, StoreError> {
+        let mut by_end = self.read_footers(facts).await?;
+        let (mut objects, mut end, mut bytes) = (Vec::new(), facts.end, 0);
+        while bytes < facts.bytes {
             let Some(mut found) = by_end.remove(&end) else { return Ok(None) };
             // An upload that was not published is repeated with a later version. Of two copies with one version, either may be swept.
             let (object, footer) = found.pop().expect("an end has an object");
@@ -99,20 +99,20 @@ impl Tier {
             (end, bytes) = (object.base, bytes + object.bytes);
             objects.push(object);
         }
-        let fits = bytes == listing.bytes
-            && objects.first().is_some_and(|last| listing.last_epoch.is_none_or(|epoch| epoch == last.last_epoch));
+        let fits = bytes == facts.bytes
+            && objects.first().is_some_and(|last| facts.last_epoch.is_none_or(|epoch| epoch == last.last_epoch));
         objects.reverse();
         Ok(fits.then_some(objects))
     }
 
-    /// The readable objects that are not newer than the listing, with their footers, by their ends.
-    async fn read_footers(&self, listing: &Listing) -> Result<BTreeMap<Offset, Vec<(Entry, Bytes)>>, StoreError> {
+    /// The readable objects that are not newer than the manifest, with their footers, by their ends.
+    async fn read_footers(&self, facts: &ManifestFacts) -> Result<BTreeMap<Offset, Vec<(Entry, Bytes)>>, StoreError> {
         let mut files = self.store.list(&names::tier_directory(self.owner.0, self.owner.1)).await?;
         files.retain(|file| FileName::parse(name_of(file)).is_some_and(|name| name.extension == BATCHES));
-        files.retain(|file| version(name_of(file)) <= version(&listing.name));
+        files.retain(|file| version(name_of(file)) <= version(&facts.name));
         let mut by_end = BTreeMap::<_, Vec<_>>::new();
         for files in files.chunks(GETS_MAX) {
-            for read in join_all(files.iter().map(|file| self.read_footer(file, listing.appends))).await {
+            for read in join_all(files.iter().map(|file| self.read_footer(file, facts.appends))).await {
                 match read {
                     Ok(Some((object, footer))) => by_end.entry(object.end).or_default().push((object, footer)),
                     Err(error) if !error.is_damage() => return Err(error),

@@ -337,6 +337,26 @@ fn a_repair_takes_the_disk_of_another_node_also_if_the_whole_directory_is_lost()
 }
 
 #[test]
+fn a_repair_does_not_replace_good_objects_of_a_compacted_topic_with_a_damaged_log() {
+    on_site(1, async |site| {
+        let node = site.node(1);
+        create(&node, "c", 1, &[("segment.bytes", json!(1_024)), ("cleanup.policy", json!("compact"))]).await;
+        for first in [0, 3, 6] {
+            write_large(&node, "c", first..first + 3).await;
+            site.back_up().await;
+        }
+        let (disk, id) = (site.disk(1), node.topic_id("c").to_string());
+        for segment in disk.paths().into_iter().filter(|path| path.contains(&id) && path.ends_with(".log")).take(2) {
+            disk.corrupt(segment, 512, 1);
+        }
+        let missing = objects_of(&site, "c", ".batches").remove(1);
+        site.bucket.remove(&missing);
+        assert_eq!(still_bad(verify(&node, false, true).await), [missing]);
+        assert_eq!(all(&restore_rest(&site).await.0.node(1), "c", 0, 0).await[..3], numbered(0..3));
+    });
+}
+
+#[test]
 fn beside_older_nodes_a_node_keeps_its_findings_to_itself_and_repairs_from_its_own_disk() {
     simulate(1, async {
         let site = Site::start_with(3, |node, options| {
