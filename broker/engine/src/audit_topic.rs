@@ -135,6 +135,7 @@ impl AuditTopic {
         if end > partition.log_start() {
             let reader = PartitionReader {
                 context,
+                memory: context.directory.reads(),
                 topic: &topic,
                 partition: &partition,
                 isolation: Isolation::ReadUncommitted,

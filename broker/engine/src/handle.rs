@@ -369,11 +369,17 @@ impl EngineHandle {
         partition: PartitionIndex,
         request: FetchRequest,
     ) -> Result<Fetched, FetchError> {
-        fetch((&self.context, self.context.directory.reads()), topic, partition, request).await
+        fetch(&self.context, self.context.directory.reads(), topic, partition, request).await
     }
 
     fn reader<'a>(&'a self, topic: &'a Topic, partition: &'a Arc<PartitionHandle>) -> PartitionReader<'a> {
-        PartitionReader { context: &self.context, topic, partition, isolation: Isolation::ReadCommitted }
+        PartitionReader {
+            context: &self.context,
+            memory: self.context.directory.reads(),
+            topic,
+            partition,
+            isolation: Isolation::ReadCommitted,
+        }
     }
 }
 

@@ -55,7 +55,7 @@ struct Shared {
 struct State {
     taken: usize,
     taken_by: HashMap<Principal, usize>,
-    /// The principal whose turn is next comes first. None of them may have a free place.
+    /// The principal whose turn is next comes first. Each waits because no place is free, or because it has its whole share.
     waiting: VecDeque<(Principal, VecDeque<oneshot::Sender<Place>>)>,
 }
 

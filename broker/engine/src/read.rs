@@ -93,7 +93,8 @@ pub struct TimeOffset {
 /// # Errors
 /// See [`FetchError`].
 pub(crate) async fn fetch(
-    (context, memory): (&Context, &ByteBudget),
+    context: &Context,
+    memory: &ByteBudget,
     topic: &Topic,
     partition: PartitionIndex,
     request: FetchRequest,
@@ -102,7 +103,7 @@ pub(crate) async fn fetch(
     let Some(partition) = topic.state().partition(partition).cloned() else {
         return Err(FetchError::NoPartition { topic: topic.name().clone(), partition });
     };
-    let reader = PartitionReader { context, topic, partition: &partition, isolation: request.isolation };
+    let reader = PartitionReader { context, memory, topic, partition: &partition, isolation: request.isolation };
     let mut from = reader.resolve(request.from).await?;
     // A requested offset must exist; a position that the broker found moves with the log start.
     let mut is_exact = matches!(request.from, StartPosition::Offset(_));
@@ -118,7 +119,7 @@ pub(crate) async fn fetch(
         let was_fresh = partition.is_fresh();
         let read = match filter {
             Some(filter) => reader.read_filtered(filter, from, wanted, room).await,
-            None => reader.read_in(memory, from, wanted.records, wanted.bytes).await,
+            None => reader.read(from, wanted.records, wanted.bytes).await,
         };
         match read {
             Err(error) if error.is_busy() && deadline.wait_for_room(&mut backoff).await => {}

@@ -268,10 +268,10 @@ impl Connection<'_> {
         if !api::is_open(start.api) && login.is_missing(engine) {
             return Err(login.missing_for(start.api.name));
         }
-        // The connection that has made a debt waits for it, also with a small request.
+        // After a large request, the next one of this connection counts as large too. So the reserve is for the other connections.
         let (who, bytes) = (login.who(), start.length.max(sizes.last_produce));
-        let throttle = Throttle::pass(engine, who, (start.api, bytes), IDLE_MAX).await?;
-        Ok((read_frame(shared, input, start, (who, sizes.largest)).await?, throttle))
+        let throttle = Throttle::pass(engine, who, start.api, bytes, IDLE_MAX).await?;
+        Ok((read_frame(shared, input, start, who, sizes.largest).await?, throttle))
     }
 
     /// Returns none if the request was cancelled; then the connection ends.

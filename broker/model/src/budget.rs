@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use crate::{Principal, leaves_reserve, share_of};
 
@@ -27,7 +27,7 @@ struct Total {
     beyond_shares: AtomicUsize,
     bytes_max: usize,
     free_bytes: usize,
-    principals: Mutex<HashMap<Box<str>, Arc<AtomicUsize>>>,
+    principals: RwLock<HashMap<Box<str>, Arc<AtomicUsize>>>,
 }
 
 impl Default for ByteBudget {
@@ -48,10 +48,11 @@ impl ByteBudget {
     #[must_use]
     pub fn of(&self, who: &Principal) -> Self {
         let of_principal = leaves_reserve(who).then(|| {
-            let mut principals = self.total.principals.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Some(known) = principals.get(who.as_str()) {
+            if let Some(known) = self.total.principals.read().unwrap_or_else(PoisonError::into_inner).get(who.as_str())
+            {
                 return known.clone();
             }
+            let mut principals = self.total.principals.write().unwrap_or_else(PoisonError::into_inner);
             if principals.len() == principals.capacity() {
                 principals.retain(|_, used| Arc::strong_count(used) > 1);
             }

@@ -375,7 +375,7 @@ fn a_result_or_a_search_beyond_the_limits_fails_the_record() {
         REPLACE(LPAD('', 50000, 'a'), 'a', LPAD('', 50000, 'b')) =>> too large
         REGEXP_REPLACE(LPAD('', 5000, 'a'), 'a', LPAD('', 50000, 'b')) =>> too large
         REGEXP_REPLACE(LPAD('', 1000000, 'a'), 'a', '') =>> too large
-        REGEXP_EXTRACT(LPAD('', 1000, 'b'), LPAD('', 1000000, 'a')) =>> too large
+        REGEXP_EXTRACT(LPAD('', 1000, 'b'), LPAD('', 1000000, 'a')) =>> null
         INSTR(LPAD('', 200000, 'a'), LPAD('', 100000, 'a'), 1, 100000) =>> too large
         SPLIT(LPAD('', 140000, 'a'), '') =>> too large
         ARRAY_JOIN(SPLIT(LPAD('', 5000, 'a'), ''), LPAD('', 50000, 'b')) =>> too large

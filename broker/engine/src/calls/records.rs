@@ -151,11 +151,11 @@ impl Engine {
     ) -> Result<Fetched, FetchError> {
         let context = &self.parts.context;
         let request = &FetchRequest { max_bytes: context.access.meter(who).limit_read(request.max_bytes), ..request };
-        let reading = (&**context, &context.directory.reads().of(who));
+        let memory = &context.directory.reads().of(who);
         let check = &|| self.authorize_fetch(who, topic, request);
         check()?;
-        let read =
-            context.read_topic(topic, |topic| async move { fetch(reading, &topic, partition, request.clone()).await });
+        let read = context
+            .read_topic(topic, |topic| async move { fetch(context, memory, &topic, partition, request.clone()).await });
         context.access.while_allowed(who, check, pin!(read)).await?
     }
 

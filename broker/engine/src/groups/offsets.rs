@@ -179,7 +179,13 @@ impl Groups {
         let partition = topic.state().partition(index).cloned();
         let Some(partition) = partition else { return Ok(Err(format!("topic {name} has no partition {index}"))) };
         let isolation = Isolation::ReadCommitted;
-        let reader = PartitionReader { context: &self.context, topic: &topic, partition: &partition, isolation };
+        let reader = PartitionReader {
+            context: &self.context,
+            memory: self.context.directory.reads(),
+            topic: &topic,
+            partition: &partition,
+            isolation,
+        };
         Ok(match (reader.resolve_refreshed(offset).await, partition.high_watermark()) {
             (Err(FetchError::Cluster(error)), _) => return Err(error.into()),
             (Err(FetchError::Store(error)), _) => return Err(error.into()),
@@ -222,7 +228,13 @@ async fn lag_ms(
     next: Offset,
     cold_deadline: Instant,
 ) -> Option<u64> {
-    let reader = PartitionReader { context, topic, partition, isolation: Isolation::ReadCommitted };
+    let reader = PartitionReader {
+        context,
+        memory: context.directory.reads(),
+        topic,
+        partition,
+        isolation: Isolation::ReadCommitted,
+    };
     let mut from = next;
     loop {
         let read = reader.peek(from, 1, 1);

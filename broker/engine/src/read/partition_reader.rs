@@ -23,6 +23,8 @@ const OFFSETS_FACTOR: u64 = 8;
 /// Reads one partition.
 pub(crate) struct PartitionReader<'a> {
     pub(crate) context: &'a Context,
+    /// The memory for reads: that of the client's principal, or all of it for the broker's own reads.
+    pub(crate) memory: &'a ByteBudget,
     pub(crate) topic: &'a Topic,
     pub(crate) partition: &'a Arc<PartitionHandle>,
     pub(crate) isolation: Isolation,
@@ -68,18 +70,7 @@ impl PartitionReader<'_> {
 
     /// The records from an offset on, without waiting.
     pub(crate) async fn read(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<Fetched, FetchError> {
-        self.read_in(self.context.directory.reads(), from, max_records, max_bytes).await
-    }
-
-    /// The same with the memory of one principal.
-    pub(crate) async fn read_in(
-        &self,
-        memory: &ByteBudget,
-        from: Offset,
-        max_records: usize,
-        max_bytes: usize,
-    ) -> Result<Fetched, FetchError> {
-        let fetched = self.peek_in(memory, from, max_records, max_bytes).await?;
+        let fetched = self.peek(from, max_records, max_bytes).await?;
         // The first and the last batch may have records outside of the read.
         let offsets = fetched.next_offset.0.saturating_sub(from.0);
         let (records, bytes) = fetched.size();
@@ -91,16 +82,6 @@ impl PartitionReader<'_> {
 
     /// As [`read`](Self::read), but the metrics do not count the records.
     pub(crate) async fn peek(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<Fetched, FetchError> {
-        self.peek_in(self.context.directory.reads(), from, max_records, max_bytes).await
-    }
-
-    async fn peek_in(
-        &self,
-        memory: &ByteBudget,
-        from: Offset,
-        max_records: usize,
-        max_bytes: usize,
-    ) -> Result<Fetched, FetchError> {
         // The offset may come from a node that is further ahead.
         self.context.learn_offset(self.partition, from).await.map_err(|error| self.error(error.into()))?;
         if let Some(gone) = self.gone() {
@@ -112,7 +93,7 @@ impl PartitionReader<'_> {
         if from > high_watermark {
             return Err(FetchError::BeyondEnd { partition: partition.index(), requested: from, high_watermark });
         }
-        let mut held = memory.share(max_bytes, limits::READ_BYTES_DEFAULT);
+        let mut held = self.memory.share(max_bytes, limits::READ_BYTES_DEFAULT);
         let chunk = if from < bound {
             let max_bytes = held.bytes();
             // Reads that wait for a slow store must not fill the memory for reads.

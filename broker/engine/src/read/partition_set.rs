@@ -59,7 +59,7 @@ struct SeenTopic {
 }
 
 impl Round {
-    /// Whether it has read nothing, not even records that do not count.
+    /// Whether no position moves. A round whose records the filter has dropped is not empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.reads.is_empty()
     }
@@ -130,7 +130,13 @@ impl PartitionSet {
         partition: &Arc<PartitionHandle>,
         from: StartPosition,
     ) -> Result<(PartitionIndex, Offset), FetchError> {
-        let reader = PartitionReader { context: &self.context, topic, partition, isolation: self.isolation };
+        let reader = PartitionReader {
+            context: &self.context,
+            memory: &self.memory,
+            topic,
+            partition,
+            isolation: self.isolation,
+        };
         Ok((partition.index(), reader.resolve_refreshed(from).await?))
     }
 
@@ -420,7 +426,13 @@ impl PartitionSet {
             return Ok(None);
         };
         let topic = &self.topics[&key.0].topic;
-        let reader = PartitionReader { context: &self.context, topic, partition, isolation: self.isolation };
+        let reader = PartitionReader {
+            context: &self.context,
+            memory: &self.memory,
+            topic,
+            partition,
+            isolation: self.isolation,
+        };
         let position = self.positions[&key];
         let mut from = position;
         loop {
@@ -429,11 +441,7 @@ impl PartitionSet {
             if is_at_end || !partition.try_load(from)? {
                 return reader.gone().map_or(Ok(None), Err);
             }
-            let read = partition.unless_stalled(
-                from,
-                self.isolation,
-                reader.read_in(&self.memory, from, room.records, room.bytes),
-            );
+            let read = partition.unless_stalled(from, self.isolation, reader.read(from, room.records, room.bytes));
             let Some(read) = read.await else { return Ok(None) };
             match read {
                 Err(FetchError::BelowStart { log_start_offset, .. }) => from = log_start_offset,

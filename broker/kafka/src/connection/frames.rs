@@ -68,7 +68,8 @@ pub(super) async fn read_frame(
     shared: &Shared,
     input: &mut (impl AsyncRead + Unpin),
     FrameStart { api, length, head }: FrameStart,
-    (who, largest_bytes): (&Principal, usize),
+    who: &Principal,
+    largest_bytes: usize,
 ) -> Result<Frame, ConnectionError> {
     let transfer = Transfer::of_request(shared);
     let budget = if api.key == produce::Request::API.key { &shared.produces } else { &shared.other_requests };

@@ -53,6 +53,7 @@ impl<'a> Input<'a> {
                 Err(_) => break,
             }
         }
+        held.give_back(held.bytes() - ahead.len());
         self.ahead = (!ahead.is_empty()).then_some((ahead, held));
         false
     }
@@ -60,10 +61,11 @@ impl<'a> Input<'a> {
 
 impl AsyncRead for Input<'_> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Some((ahead, _)) = &mut self.ahead else { return Pin::new(&mut self.socket).poll_read(cx, buffer) };
+        let Some((ahead, held)) = &mut self.ahead else { return Pin::new(&mut self.socket).poll_read(cx, buffer) };
         let count = ahead.len().min(buffer.remaining());
         buffer.put_slice(&ahead[..count]);
         ahead.advance(count);
+        held.give_back(count);
         self.ahead.take_if(|(ahead, _)| ahead.is_empty());
         Poll::Ready(Ok(()))
     }

@@ -29,7 +29,8 @@ impl Throttle {
     pub(super) async fn pass(
         engine: &Engine,
         who: &Principal,
-        (api, bytes): (&Api, usize),
+        api: &Api,
+        bytes: usize,
         wait_max: Duration,
     ) -> Result<Self, QuotaExceeded> {
         let quotas: &[_] = if api.key == produce::Request::API.key {

@@ -237,11 +237,11 @@ async fn case_24_a_large_frame_before_the_login_is_rejected_by_its_first_bytes()
 
 #[tokio::test]
 async fn a_client_that_does_not_log_in_loses_its_connection_to_the_time_limit_or_to_a_new_client() {
-    let broker = start(&["a"]).await.with_options(|options| options.max_connections = 2);
+    let broker = start(&["a", "b"]).await.with_options(|options| options.max_connections = 2);
     let (_, token) = broker.token("a", None).await;
     let (mut working, mut stranger) = (broker.client_with(&token).await, broker.client().await);
     stranger.call(&api_versions::Request::default()).await;
-    let mut new = broker.client_with(&token).await;
+    let mut new = broker.client_with(&broker.token("b", None).await.1).await;
     assert_eq!(stranger.receive_frame().await, None);
     assert!(sees_topic(&mut working).await && sees_topic(&mut new).await);
 

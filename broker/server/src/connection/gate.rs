@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use http::request::Parts;
 use http::{HeaderValue, Method, header};
-use levada_access::{ExternalIdentity, LoginError, Quota, QuotaExceeded};
+use levada_access::{ExternalIdentity, LoginError};
 use levada_api::{ErrorCode, Problem};
-use levada_engine::{CountedConnection, Engine, Meter, NoPlace, Place, Places, Presented, RecentLogin};
+use levada_engine::{CountedConnection, Engine, Meter, Place, Places, Presented, RecentLogin};
 use levada_model::{Login, Principal, RequestSource, leaves_reserve};
 use parking_lot::Mutex;
 
@@ -18,7 +18,7 @@ use super::head_rules::{Exemptions, HeadRules};
 use crate::login::{Cookie, Sent, Site, Visitor};
 use crate::openapi::is_open_operation;
 use crate::options::{OptionError, ServerOptions};
-use crate::problems::access::{login_failed, quota_exceeded};
+use crate::problems::access::{login_failed, no_connection, quota_exceeded};
 use crate::state::{AppState, HasQuota};
 
 /// The paths whose handlers need a [`Visitor`] begin like this.
@@ -48,10 +48,8 @@ pub(crate) struct Client {
     /// The identity in its certificate, if it has sent one.
     certificate: Option<Result<ExternalIdentity, LoginError>>,
     login: Mutex<RecentLogin>,
-    /// The principal of its last request. Through a proxy, several principals can use one connection.
-    counted: Mutex<Option<(Principal, CountedConnection)>>,
-    /// The place of that principal, if it has to leave the reserve to others.
-    place: Mutex<Option<Place>>,
+    /// It counts for the principal of its last request. Through a proxy, several principals can use one connection.
+    counted: Mutex<Option<(Place, Option<CountedConnection>)>>,
 }
 
 impl Client {
@@ -68,7 +66,6 @@ impl Client {
             certificate,
             login: Mutex::default(),
             counted: Mutex::default(),
-            place: Mutex::default(),
         }
     }
 
@@ -84,27 +81,23 @@ impl Client {
         RequestSource { address: Some(self.address), request_id: request_id.to_str().ok().map(Box::from) }
     }
 
-    /// Counts the connection once, and each request.
-    fn count(&self, who: &Principal, meter: &Meter) -> Result<(), QuotaExceeded> {
+    /// Counts the connection once, for the principal's quota and among the `places` of the node, and each request.
+    fn count(&self, who: &Principal, meter: &Meter, places: &Places) -> Result<(), Problem> {
         let mut counted = self.counted.lock();
-        if !meter.is_counting() {
-            *counted = None;
+        counted.take_if(|(place, _)| place.who() != who);
+        if !leaves_reserve(who) && !meter.is_counting() {
             return Ok(());
         }
-        if counted.as_ref().is_none_or(|(last, _)| last != who) {
-            *counted = Some((who.clone(), meter.connect()?));
+        let (_, for_quota) = match &mut *counted {
+            Some(counted) => counted,
+            None => counted.insert((places.try_take(who).map_err(|error| no_connection(&error))?, None)),
+        };
+        if !meter.is_counting() {
+            *for_quota = None;
+        } else if for_quota.is_none() {
+            *for_quota = Some(meter.connect().map_err(|error| quota_exceeded(&error))?);
         }
-        meter.admit_request()
-    }
-
-    /// Keeps a place among the connections of the node for the principal of a request.
-    fn take_place(&self, who: &Principal, places: &Places) -> Result<(), NoPlace> {
-        let mut place = self.place.lock();
-        place.take_if(|place| place.who() != who);
-        if place.is_none() && leaves_reserve(who) {
-            *place = Some(places.try_take(who)?);
-        }
-        Ok(())
+        meter.admit_request().map_err(|error| quota_exceeded(&error))
     }
 }
 
@@ -171,11 +164,7 @@ impl Gate {
                     "a ticket only reads its own topics, with GET; use a token",
                 ));
             }
-            client.take_place(&who, &self.connections).map_err(|error| {
-                let problem = Problem::new(ErrorCode::QuotaExceeded, format!("{error}; close a connection"));
-                problem.with(|m| m.limit = Some(Quota::Connections.as_str().to_owned()))
-            })?;
-            client.count(&who, &meter).map_err(|error| quota_exceeded(&error))?;
+            client.count(&who, &meter, &self.connections)?;
             if meter.is_counting() {
                 parts.extensions.insert(HasQuota);
             }

@@ -158,7 +158,7 @@ impl GatedRouter {
                 ProblemResponse(Problem::new(ErrorCode::Internal, detail)).into_response()
             }
         };
-        count_memory(as_problem(response, &method, &uri), (self.state.unread_responses(), who.as_ref()), &method, &uri)
+        count_memory(as_problem(response, &method, &uri), self.state.unread_responses(), who.as_ref(), &method, &uri)
     }
 
     /// Returns a while after the login of a request has ended; at once and with none, if it has no login.

@@ -1,8 +1,8 @@
 //! Errors of logins and quotas, which any request can have, and errors of the changes of principals.
 
-use levada_access::{AccessRefusal, LoginError, QuotaExceeded};
+use levada_access::{AccessRefusal, LoginError, Quota, QuotaExceeded};
 use levada_api::{ErrorCode, Problem};
-use levada_engine::AccessError;
+use levada_engine::{AccessError, NoPlace};
 use levada_model::Denied;
 
 use super::{cluster, denied, effect};
@@ -18,6 +18,12 @@ pub(crate) fn quota_exceeded(error: &QuotaExceeded) -> Problem {
     let problem =
         Problem::new(ErrorCode::QuotaExceeded, error.to_string()).limited(error.quota.as_str(), error.limit.get());
     problem.with(|m| m.retry_after_ms = Some(u32::try_from(error.wait.as_millis()).unwrap_or(u32::MAX).into()))
+}
+
+/// A principal that has its share of the connections: 429, as at its quota of connections.
+pub(crate) fn no_connection(error: &NoPlace) -> Problem {
+    let problem = Problem::new(ErrorCode::QuotaExceeded, format!("{error}; close a connection"));
+    problem.with(|m| m.limit = Some(Quota::Connections.as_str().to_owned()))
 }
 
 impl From<Denied> for ProblemResponse {

@@ -72,7 +72,8 @@ impl ResponseMemory {
 /// a request has changed.
 pub(crate) fn count_memory(
     response: Response,
-    (all, who): (&ByteBudget, Option<&Principal>),
+    all: &ByteBudget,
+    who: Option<&Principal>,
     method: &Method,
     uri: &Uri,
 ) -> Response {
@@ -102,7 +103,7 @@ mod tests {
     use super::*;
 
     fn respond(all: &ByteBudget, method: Method, path: &'static str, size: usize) -> Response {
-        count_memory(vec![b'x'; size].into_response(), (all, None), &method, &Uri::from_static(path))
+        count_memory(vec![b'x'; size].into_response(), all, None, &method, &Uri::from_static(path))
     }
 
     #[test]

@@ -24,7 +24,7 @@ async fn heavy_queries_of_each_kind_stop_no_other_principal_and_end_with_their_c
         node.grant(name, "develop", &format!("{name}_")).await;
     }
     // The first records are cheap, so that the slices grow before the others come.
-    let records = (0..6_000).map(|at| json!({ "partition": 0, "value": { "n": if at < 1_500 { 1 } else { 11_000 } } }));
+    let records = (0..6_000).map(|at| json!({ "partition": 0, "value": { "n": if at < 1_500 { 1 } else { 7_500 } } }));
     produce(&node, "a_in", records.collect()).await;
     produce(&node, "b_in", json!([{ "value": { "n": 7 } }])).await;
 

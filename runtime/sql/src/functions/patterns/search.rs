@@ -21,10 +21,12 @@ use crate::faults::Faults;
 use crate::limits::{SQL_REGEX_BYTES_MAX, SQL_VALUE_BYTES_MAX};
 use crate::value::Failure;
 
-/// The work for the start of a search. Each byte that a DFA reads is one more.
-const SEARCH_WORK_BYTES: usize = 64;
+/// The work for the start of a search, and for the last chunk of each DFA.
+const SEARCH_WORK_BYTES: usize = 128;
+/// The work for each other byte that a DFA reads.
+const READ_WORK_BYTES: usize = 2;
 /// The work for each byte of memory of the states that are built.
-const STATE_WORK_BYTES: usize = 2;
+const STATE_WORK_BYTES: usize = 3;
 /// The work for a visit of one state of the NFA.
 const VISIT_WORK_BYTES: usize = 2;
 /// A DFA reports its work after so many bytes. Each of them may build a large state.
@@ -278,7 +280,7 @@ fn scan(
 /// Counts bytes that were read, and the states that were built since `counted`.
 fn count_work(read_bytes: usize, cache: &Cache, counted: &mut usize, faults: &mut Faults) -> Result<(), Stop> {
     let before = mem::replace(counted, built_bytes(cache));
-    faults.spend(read_bytes + STATE_WORK_BYTES * counted.saturating_sub(before)).map_err(Stop::Failed)
+    faults.spend(READ_WORK_BYTES * read_bytes + STATE_WORK_BYTES * counted.saturating_sub(before)).map_err(Stop::Failed)
 }
 
 /// The memory of all states that were ever built. A cache is cleared when it is full.
