@@ -8,6 +8,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use levada_model::{Principal, ShareUse, ShareUsed, check_share};
+use levada_threads::boxed;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::oneshot;
@@ -81,6 +82,7 @@ impl Places {
     }
 
     /// Waits for a place. The calls of one principal get theirs in order.
+    #[boxed]
     pub async fn take(&self, who: &Principal) -> Place {
         match self.take_or_queue(who) {
             Ok(place) => place,

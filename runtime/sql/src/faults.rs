@@ -93,9 +93,8 @@ impl Faults {
             Failure::TooLarge if self.too_large.is_some() => (),
             Failure::TooLarge if self.work_bytes > SQL_RECORD_WORK_BYTES_MAX => {
                 self.too_large = Some(format!(
-                    "{subject} is too large: the work for one record is limited to {} MiB; use shorter values, simpler \
-                     patterns or fewer lambdas",
-                    SQL_RECORD_WORK_BYTES_MAX >> 20
+                    "{subject} is too large: it needs too much work for one record; use shorter values, simpler \
+                     patterns or fewer lambdas"
                 ));
             }
             Failure::TooLarge => {

@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 use levada_access::{Quota, QuotaExceeded};
 use levada_extension::{ModuleBusy, ModuleVersion, ModuleWork};
 use levada_model::{Principal, TopicName, leaves_reserve, limits};
+use levada_threads::boxed;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
@@ -84,6 +85,7 @@ impl ModuleUser {
     }
 
     /// Returns when the principal has module time left.
+    #[boxed]
     pub async fn wait_for_quota(&self) {
         while let Err(exceeded) = self.check_quota() {
             sleep_until(Instant::now() + exceeded.pause()).await;

@@ -34,7 +34,7 @@ fn each_kind_of_heavy_work_is_refused_and_can_be_interrupted() {
         let (program, case) = (program(&heavy), &heavy[first.len()..][..20]);
         let outcome = program.run(&records).expect("a valid batch");
         assert!(outcome.outputs.is_empty(), "{case}");
-        assert!(problems(&outcome)[0].contains("the work for one record is limited to 64 MiB"), "{case}");
+        assert!(problems(&outcome)[0].contains("it needs too much work for one record"), "{case}");
         assert!(run_while(|| false, || program.run(&records)).is_none(), "{case}");
     }
     assert!(program(&first).run(&batch(&[&record])).expect("a valid batch").rejected.is_empty());

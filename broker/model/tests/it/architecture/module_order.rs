@@ -26,6 +26,7 @@ const ORDERS: &[Order] = &[
             "counters",
             "error",
             "access",
+            "places",
             "modules",
             "catalog",
             "pattern",
