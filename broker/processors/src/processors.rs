@@ -37,6 +37,7 @@ mod wording;
 // The three kinds of tasks, and the state of windows.
 mod forward_task;
 mod memory;
+mod mixing;
 mod note;
 mod regroup_task;
 mod result_output;

@@ -6,7 +6,6 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use levada_cluster::SINK_TIME_LEVEL;
 use levada_engine::EngineHandle;
 use levada_metadata::Image;
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, ProcessorName, Resource, TopicConfig, TopicName};
@@ -118,15 +117,17 @@ impl plan::Catalog for Catalog<'_> {
     }
 
     fn source_names(&self) -> Vec<String> {
+        // The first test saves reading the declaration.
+        let declared = self.image.declarations.keys();
+        let declared =
+            declared.filter(|name| self.sees(Resource::Topic(name)) || self.visible_declaration(name).is_some());
         let undeclared = self.topics().filter(|name| !self.image.declarations.contains_key(name));
-        self.declared_names().into_iter().chain(undeclared.map(ToString::to_string)).collect()
+        declared.chain(undeclared).map(ToString::to_string).collect()
     }
 
-    fn declared_names(&self) -> Vec<String> {
-        // The first test saves reading the declaration.
-        let names = self.image.declarations.keys();
-        let visible = names.filter(|name| self.sees(Resource::Topic(name)) || self.visible_declaration(name).is_some());
-        visible.map(ToString::to_string).collect()
+    fn declared_like(&self, name: &str) -> Vec<String> {
+        let similar = self.image.declarations.keys().filter(|other| differs_only_by_case(other.as_str(), name));
+        similar.filter(|other| self.visible_declaration(other).is_some()).map(ToString::to_string).collect()
     }
 
     fn function(&self, name: &str) -> Option<FunctionDeclaration> {
@@ -140,9 +141,5 @@ impl plan::Catalog for Catalog<'_> {
     fn has_processor(&self, name: &str) -> bool {
         let Image { processors, states, .. } = self.image;
         ProcessorName::new(name).is_ok_and(|name| processors.contains_key(&name) || states.contains_key(&name))
-    }
-
-    fn knows_sink_time(&self) -> bool {
-        self.image.nodes.feature_level() >= SINK_TIME_LEVEL
     }
 }

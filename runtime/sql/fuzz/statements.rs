@@ -92,11 +92,11 @@ impl Catalog for Examples {
     }
 
     fn source_names(&self) -> Vec<String> {
-        self.declared_names().into_iter().chain(TOPICS.map(|topic| topic.0.to_owned())).collect()
+        self.sources.iter().map(|source| source.name.clone()).chain(TOPICS.map(|topic| topic.0.to_owned())).collect()
     }
 
-    fn declared_names(&self) -> Vec<String> {
-        self.sources.iter().map(|source| source.name.clone()).collect()
+    fn declared_like(&self, name: &str) -> Vec<String> {
+        self.sources.iter().map(|source| source.name.clone()).filter(|it| it.eq_ignore_ascii_case(name)).collect()
     }
 
     fn function(&self, name: &str) -> Option<FunctionDeclaration> {
@@ -109,9 +109,5 @@ impl Catalog for Examples {
 
     fn has_processor(&self, name: &str) -> bool {
         name == "orders.insert-1"
-    }
-
-    fn knows_sink_time(&self) -> bool {
-        true
     }
 }

@@ -23,8 +23,9 @@ use super::window_output::latest_time;
 pub(super) struct ForwardTask;
 
 /// Decides the timestamps of the sink's records.
-struct SinkTimes<'a> {
-    spec: &'a ProcessorSpec,
+struct SinkTimes {
+    /// Whether the rows have their time in a column, so that their records need not have it.
+    has_column: bool,
     /// What the sink accepts; none if it sets the timestamps itself.
     accepted: Option<RangeInclusive<Timestamp>>,
 }
@@ -69,17 +70,19 @@ impl Work for ForwardTask {
     }
 }
 
-impl<'a> SinkTimes<'a> {
-    fn new(plan: &'a Plan, now: Timestamp) -> Self {
+impl SinkTimes {
+    fn new(plan: &Plan, now: Timestamp) -> Self {
         let sink = plan.sink.state();
         let is_checked = sink.config.timestamp_type == TimestampType::CreateTime;
-        Self { spec: &plan.spec, accepted: is_checked.then(|| Timestamp(0)..=latest_time(&sink, now)) }
+        Self {
+            has_column: has_sink_time(&plan.spec),
+            accepted: is_checked.then(|| Timestamp(0)..=latest_time(&sink, now)),
+        }
     }
 
-    /// A row that has its time in a column does not need it as its timestamp.
     fn of(&self, output: &Output) -> Timestamp {
         let is_refused = self.accepted.as_ref().is_some_and(|accepted| !accepted.contains(&output.timestamp));
-        if is_refused && has_sink_time(self.spec) { output.stored_at } else { output.timestamp }
+        if is_refused && self.has_column { output.stored_at } else { output.timestamp }
     }
 
     /// The time -1 must not pass for a missing timestamp, for which a record gets the time of the clock.

@@ -14,13 +14,13 @@ use levada_threads::random_id;
 use super::Processors;
 use super::definition::Definition;
 use super::halt::Failure;
+use super::mixing::has_mixed_source;
 use super::notices::{Notice, NotifyRunner, followed};
 use super::permissions::source_topics;
 use super::positions::Position;
 use super::progress::Report;
 use super::status::describe_task;
 use super::types::{ProcessorReset, ProcessorState, ResetOutcome};
-use super::writers::has_mixed_source;
 use crate::document::from_text;
 use crate::error::ProcessorError;
 

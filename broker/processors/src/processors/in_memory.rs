@@ -25,11 +25,12 @@ use tokio::time::Instant;
 
 use super::aggregation::Aggregation;
 use super::aggregator::LoadedAggregator;
+use super::mixing::has_mixed_source;
 use super::outcome::{BatchOutcome, Output, RowRole};
 use super::pipeline::Pipeline;
 use super::slices::Slices;
 use super::wording::in_sql_words;
-use super::writers::{PendingRows, has_mixed_source};
+use super::writers::PendingRows;
 use crate::error::ProcessorError;
 use state::{Mixed, State};
 pub(crate) use steps::Steps;

@@ -27,6 +27,7 @@ use super::aggregation::Aggregation;
 use super::definition::TaskId;
 use super::halt::Halt;
 use super::merge::{Queue, RoundBounds, merge_by_time};
+use super::mixing::MixingWatch;
 use super::outcome::{Output, RowRole};
 use super::positions::Position;
 use super::regrouped::{StepVersion, partition_of, release_record, wrap};
@@ -35,7 +36,6 @@ use super::session::CommitSession;
 use super::source::{Batch, Source};
 use super::task::{Task, Turn, Work};
 use super::time_hold::{self, Release, TimeHold, Unread, WriterHold};
-use super::writers::has_mixed_source;
 
 /// The time between two time records.
 const TIME_RECORD_INTERVAL: Duration = Duration::from_secs(1);
@@ -63,6 +63,7 @@ pub(super) struct RegroupTask {
     named: Vec<Vec<StepVersion>>,
     /// None without stream time, and while a node does not know release records.
     hold: Option<TimeHold>,
+    mixing: MixingWatch,
     /// From when a source is mixed. It stays, because the records of a deleted writer stay too.
     writer_hold: Option<WriterHold>,
     /// Only for joins and SQL windows.
@@ -105,6 +106,7 @@ impl RegroupTask {
             time_records_at: Instant::now(),
             named: Vec::new(),
             hold: None,
+            mixing: MixingWatch::default(),
             writer_hold: None,
             rounds: None,
         }
@@ -131,7 +133,7 @@ impl RegroupTask {
     /// Finds out whether a source is mixed.
     fn begin_writer_hold(&mut self, task: &Task, processors: &Processors) {
         if let (Some(hold), None) = (&mut self.hold, &self.writer_hold)
-            && has_mixed_source(&processors.engine.image(), &task.plan.spec)
+            && self.mixing.is_mixed(&processors.engine.image(), &task.plan.spec)
         {
             hold.end_history();
             self.writer_hold = Some(WriterHold::new(self.source_count));

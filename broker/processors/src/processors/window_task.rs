@@ -19,6 +19,7 @@ use super::aggregation::{Aggregation, idle_wait};
 use super::aggregator::LoadedAggregator;
 use super::definition::TaskId;
 use super::halt::Halt;
+use super::mixing::MixingWatch;
 use super::note::UsedModule;
 use super::notices::{Notice, NotifyRunner};
 use super::outcome::{BatchOutcome, Output, Rejection};
@@ -33,7 +34,6 @@ use super::task::{Task, Turn, Work};
 use super::turn::FailedPart;
 use super::types::ProcessorWaiting;
 use super::window_output::{FailedWindows, WindowOutput, describe_window, source_location};
-use super::writers::has_mixed_source;
 
 /// The longest time until an idle task notices that its scratch file has failed in a query.
 const SCRATCH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,6 +61,8 @@ pub(super) struct WindowTask {
     attempts: u32,
     /// Most rows of the next call of the operator. It halves when the steps after it make too much of them.
     rows_max: usize,
+    /// Only a regroup task can hold stream time for a mixed source.
+    mixing: MixingWatch,
     /// Most records of the next call, if the aggregates are SQL. Their work does not follow from their size.
     sql_size: SliceSize,
 }
@@ -173,6 +175,7 @@ impl WindowTask {
             quiet_at: None,
             failed_windows,
             attempts: 0,
+            mixing: MixingWatch::default(),
             rows_max: usize::MAX,
             sql_size: SliceSize::FIRST,
         }
@@ -311,7 +314,7 @@ impl WindowTask {
         let mut owners = batch.outputs.iter().map(|output| partition_of(&output.group, layout.task_count));
         if layout.groups.is_none()
             && (owners.any(|owner| owner != self.store.index)
-                || has_mixed_source(&processors.engine.image(), &task.plan.spec))
+                || self.mixing.is_mixed(&processors.engine.image(), &task.plan.spec))
         {
             return Err(Halt::Regroup);
         }

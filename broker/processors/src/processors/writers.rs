@@ -2,27 +2,21 @@
 //! that was stored before it began, however many processors are in between.
 //!
 //! A writer's tasks can be on any node, and they move. So the wait asks for their committed positions again and again.
-//!
-//! Also which topics their writers *mix*, so that records are out of order although the writers' input is sorted by time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use levada_api::{JoinKindWord, RowKindWord};
 use levada_engine::{PartitionHandle, refresh_marks};
-use levada_metadata::{Image, ProcessorSpec, StateLayout};
+use levada_metadata::Image;
 use levada_model::{Backoff, Offset, ProcessorName, Timestamp, TopicName};
 use levada_partition::PartitionKey;
-use levada_sql::plan::Declaration;
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Processors;
 use super::definition::Definition;
-use super::generations::{is_table, join_of};
 use super::status::{ClusterReport, Reported};
 use super::types::ProcessorState;
-use crate::document::from_text;
 use crate::error::ProcessorError;
 
 /// The waits between two checks.
@@ -185,61 +179,6 @@ impl WriterLag {
     fn behind(processor: &ProcessorName) -> Self {
         Self { processor: processor.clone(), reason: "has not processed all records yet".to_owned(), is_stopped: false }
     }
-}
-
-/// Whether a document has stream time, and reads a stream that is mixed.
-pub(super) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
-    let has_windows = spec.aggregation.as_ref().is_some_and(|aggregation| aggregation.window.is_some());
-    if !has_windows && !spec.waits_for_writers() {
-        return false;
-    }
-    let (mut readers, mut seen) = (vec![spec], BTreeSet::new());
-    while let Some(reader) = readers.pop() {
-        for topic in reader.sources.iter().map(|source| &source.topic) {
-            if had_query(image, topic) && !is_table(reader, topic) {
-                return true;
-            }
-            let mut writers = image.writers_of(topic);
-            let Some(writer) = writers.next().filter(|_| !is_table(reader, topic)) else { continue };
-            if writers.next().is_some() || !keeps_order(image, writer) {
-                return true;
-            }
-            if seen.insert(writer) {
-                readers.push(&image.processors[writer].spec);
-            }
-        }
-    }
-    false
-}
-
-/// Whether a query wrote a stream on this topic, and was terminated. Only its name is left, which is that of the stream.
-fn had_query(image: &Image, topic: &TopicName) -> bool {
-    // The first test saves reading the declaration.
-    let declared = image.declarations.values().filter(|text| text.contains(topic.as_str()));
-    let mut streams =
-        declared.filter_map(|text| from_text::<Declaration>(text)).filter(|it| it.topic == topic.as_str());
-    streams.any(|stream| {
-        let deleted = image.resets.keys().filter(|name| !image.processors.contains_key(name));
-        let mut suffixes = deleted.filter_map(|name| name.as_str().strip_prefix(&stream.name));
-        suffixes.any(|suffix| suffix.is_empty() || suffix.starts_with(".insert-"))
-    })
-}
-
-/// Whether each partition of a processor's sink has the rows of one task, in the order of their times if the sources are sorted.
-fn keeps_order(image: &Image, name: &ProcessorName) -> bool {
-    let spec = &image.processors[name].spec;
-    // `INSERT INTO` adds its rows to other records.
-    if spec.sql.query.as_ref().is_some_and(|query| query.name() == name && query.writes.as_str() != name.as_str()) {
-        return false;
-    }
-    let Some(state) = image.states.get(name) else {
-        let topics = spec.sources.iter().filter_map(|source| image.topics.get(&source.topic));
-        return topics.map(|topic| topic.partitions.len()).sum::<usize>() <= 1;
-    };
-    // A window gives its final row when it closes, and so does a record of an outer join of streams.
-    let is_prompt =
-        join_of(spec).is_some_and(|it| it.kind == JoinKindWord::Inner || it.right.row.kind == RowKindWord::Table);
-    is_prompt && (state.layout.task_count == 1 || StateLayout::is_rows(&spec.sink))
 }
 
 /// These processors and all whose results reach them. Each comes before its own writers, so the first one is of `names`.

@@ -32,10 +32,7 @@ impl Attempt<'_> {
             self.check_replacement(&name, [old, &declaration], query.is_some(), span)?;
         } else {
             self.check_case(&name, span)?;
-            let topics = self.image.topics.keys().filter(|other| **other != name && **other != topic);
-            for hidden in topics.filter(|other| differs_only_by_case(other.as_str(), name.as_str())) {
-                self.authorize(Operation::Create, Resource::Topic(hidden))?;
-            }
+            self.check_hidden_topics(&name, &topic, span)?;
         }
         let all = (self.image.declarations.values(), "streams and tables");
         let stored = Some(self.to_stored(serde_json::to_string(&declaration), all, old.is_some(), span)?);
@@ -111,6 +108,17 @@ impl Attempt<'_> {
         let detail =
             format!("{other} exists: write its name in the same case, or write \"{name}\" in quotes for another one");
         Err(SqlError::name_conflict(span, detail))
+    }
+
+    /// A declaration wins over a topic whose name differs by case. The error does not name a topic of another principal.
+    fn check_hidden_topics(&self, name: &TopicName, own: &TopicName, span: Span) -> Result<(), SqlError> {
+        let others = self.image.topics.keys().filter(|other| *other != name && *other != own);
+        let mut hidden = others.filter(|other| differs_only_by_case(other.as_str(), name.as_str()));
+        if hidden.any(|it| self.service.engine.check_access(self.who, Operation::Create, Resource::Topic(it)).is_err())
+        {
+            return Err(SqlError::name_conflict(span, format!("{name} is taken in another case: use another name")));
+        }
+        Ok(())
     }
 
     /// Checks that a replacement leaves no query behind. Queries keep the topic and the formats with which they were created.

@@ -15,16 +15,14 @@ pub trait Catalog {
     fn topic(&self, name: &str) -> Option<TopicFacts>;
     /// The streams, tables and topics that the user may know of.
     fn source_names(&self) -> Vec<String>;
-    /// The streams and tables among them.
-    fn declared_names(&self) -> Vec<String>;
+    /// The streams and tables among them whose names differ from this one at most by case.
+    fn declared_like(&self, name: &str) -> Vec<String>;
     /// The function that a module computes.
     fn function(&self, name: &str) -> Option<FunctionDeclaration>;
     /// The declared functions that the user may know of.
     fn function_names(&self) -> Vec<String>;
     /// Whether a processor has this name.
     fn has_processor(&self, name: &str) -> bool;
-    /// Whether all nodes know the `timestamp` of a sink's row.
-    fn knows_sink_time(&self) -> bool;
 }
 
 /// What the planner needs to know of a topic.
@@ -145,7 +143,8 @@ pub(super) fn source(name: &Name, catalog: &dyn Catalog) -> Result<(Declaration,
 
 /// A declaration wins over a topic, also if only the topic has the case of the name.
 pub(super) fn find_source(name: &Name, catalog: &dyn Catalog) -> Result<Option<(Declaration, bool)>, SqlError> {
-    if let Some(declared) = find_named(name, &|| catalog.declared_names(), &|name| catalog.declaration(name))? {
+    if let Some(declared) = find_named(name, &|| catalog.declared_like(&name.text), &|name| catalog.declaration(name))?
+    {
         return Ok(Some((declared, true)));
     }
     let topic = find_named(name, &|| source_names(catalog), &|name| undeclared(name, catalog))?;

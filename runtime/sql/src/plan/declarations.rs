@@ -138,7 +138,7 @@ fn with_query(
     row.windowed = compiled.is_windowed;
     row.format = result_format(&compiled, properties)?;
     complete_row(create, properties, &columns, row)?;
-    let sink = queries::sink_row(&compiled, query, row, catalog);
+    let sink = queries::sink_row(&compiled, query, row, settings);
     queries::persistent(compiled, declaration, sink, properties, settings, query.span)
 }
 

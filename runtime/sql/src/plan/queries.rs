@@ -70,7 +70,7 @@ pub(super) fn insert(
         }
         key.clone_from(&compiled.key);
     }
-    let row = SinkRow { key, format: target.row.format, ..timed_row(&target.row, catalog) };
+    let row = SinkRow { key, format: target.row.format, ..timed_row(&target.row, settings) };
     let row = Some(row).filter(|row| *row != SinkRow::default());
     let query = persistent(compiled, &target, row, properties, settings, query.span)?;
     Ok(Plan::InsertQuery { name: target.name, topic: target.topic, query })
@@ -86,9 +86,9 @@ pub(super) fn sink_row(
     compiled: &Compiled,
     query: &Query,
     declared: &ProcessorRow,
-    catalog: &dyn Catalog,
+    settings: &Settings<'_>,
 ) -> Option<SinkRow> {
-    let (format, timed) = (declared.format, timed_row(declared, catalog));
+    let (format, timed) = (declared.format, timed_row(declared, settings));
     let has_new_key = !compiled.shape.is_table && (!query.joins.is_empty() || !query.partition_by.is_empty());
     let is_plain =
         format.value == ValueFormatWord::Json && !format.unwrapped && format.key == compiled.shape.key_format;
@@ -100,8 +100,8 @@ pub(super) fn sink_row(
 }
 
 /// A sink's row that only gives each record the time of a declaration's `TIMESTAMP`.
-fn timed_row(declared: &ProcessorRow, catalog: &dyn Catalog) -> SinkRow {
-    if !catalog.knows_sink_time() {
+fn timed_row(declared: &ProcessorRow, settings: &Settings<'_>) -> SinkRow {
+    if settings.has_older_node {
         return SinkRow::default();
     }
     let (timestamp, timestamp_format) = (declared.timestamp.clone(), declared.timestamp_format.clone());

@@ -22,7 +22,7 @@ pub struct Settings<'a> {
     pub now_ms: i64,
     /// The fields in the last records of the [`topics_to_sample`](super::topics_to_sample).
     pub sampled_fields: &'a [String],
-    /// Whether the cluster has a node that cannot run a persistent query with `decodes_payload`.
+    /// Whether the cluster has a node that cannot run a persistent query with `decodes_payload`, or with the `timestamp` of a sink.
     pub has_older_node: bool,
 }
 

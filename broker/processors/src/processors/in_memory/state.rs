@@ -51,8 +51,9 @@ pub(super) struct State {
 pub(super) struct Mixed {
     /// When the wait for the writers began, if it was successful. The round has their results of all that was stored before.
     waited: Option<Instant>,
-    /// Of these writers, and of the stage before it.
-    pending: [PendingRows; 2],
+    of_writers: PendingRows,
+    /// Of the stage before it.
+    of_stage: PendingRows,
     /// With a larger state, the history advances stream time at once. Late records are better than no result.
     state_bytes_max: usize,
 }
@@ -119,7 +120,7 @@ impl State {
     pub(super) fn follow_stage(&mut self, earlier: &Self) {
         if self.aggregation.has_stream_time() && (earlier.mixed.is_some() || earlier.aggregation.waits_for_time()) {
             let tasks = earlier.operators.values().filter_map(|it| it.stream_time().zip(it.pending_from()));
-            self.mixed.get_or_insert_default().pending[1] = PendingRows { tasks: tasks.collect() };
+            self.mixed.get_or_insert_default().of_stage = PendingRows { tasks: tasks.collect() };
         }
     }
 
@@ -130,7 +131,7 @@ impl State {
     pub(super) fn note_writers(&mut self, waited: Option<(Instant, PendingRows)>, state_bytes_max: usize) {
         if let Some(mixed) = &mut self.mixed {
             let (began, pending) = waited.unzip();
-            (mixed.waited, mixed.pending[0], mixed.state_bytes_max) =
+            (mixed.waited, mixed.of_writers, mixed.state_bytes_max) =
                 (began, pending.unwrap_or_default(), state_bytes_max);
         }
     }
@@ -195,7 +196,7 @@ impl State {
         while let Some((_, time)) =
             self.rounds.held.pop_front_if(|(due_at, _)| complete_at.is_some_and(|at| is_history || *due_at <= at))
         {
-            let pending = self.mixed.iter().flat_map(|mixed| &mixed.pending);
+            let pending = self.mixed.iter().flat_map(|mixed| [&mixed.of_writers, &mixed.of_stage]);
             let limit = pending.map(|rows| rows.limit(time)).fold(time, Timestamp::min);
             self.operators.values_mut().for_each(|operator| operator.release_time(limit));
         }
@@ -428,7 +429,12 @@ impl State {
 
 impl Default for Mixed {
     fn default() -> Self {
-        Self { waited: Some(Instant::now()), pending: Default::default(), state_bytes_max: usize::MAX }
+        Self {
+            waited: Some(Instant::now()),
+            of_writers: PendingRows::default(),
+            of_stage: PendingRows::default(),
+            state_bytes_max: usize::MAX,
+        }
     }
 }
 

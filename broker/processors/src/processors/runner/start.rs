@@ -220,7 +220,7 @@ impl Runner {
         processors.propose(command).await.map_err(|error| Halt::Restart(error.to_string()))?;
         self.log(
             LogLevel::Info,
-            "the source is mixed, or its partitions do not match the groups: records are regrouped from now on",
+            "the partitions of the source do not match the groups, or processors write them out of order: records are regrouped from now on",
         );
         Err(Halt::Regroup)
     }

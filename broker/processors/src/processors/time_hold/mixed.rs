@@ -1,5 +1,6 @@
 //! How far stream time may advance while a source is *mixed*: several tasks write it, each at its own speed. Its partitions are
-//! then not sorted by time, even if the input of these tasks is. Not here: the other limits of stream time (`time_hold`).
+//! then not sorted by time, even if the input of these tasks is. Not here: which sources are mixed (`mixing`), and
+//! the other limits of stream time (`time_hold`).
 //!
 //! A *check* begins with a time that the regroup task has read. It waits for the writers, and notes the ends of the sources. If
 //! the writers' input is sorted, all earlier records are before these ends. So stream time may advance to that time when the task

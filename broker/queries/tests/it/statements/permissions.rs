@@ -156,6 +156,6 @@ fn a_name_cannot_hide_the_topic_of_another_principal_in_another_case() {
         node.create_stream("pay", 1).await;
         let who = principal(&node, "eve", &["create topic PAY"]).await;
         let error = node.try_sql(&who, sql_request("CREATE STREAM PAY (n INT)")).await.expect_err("it is denied");
-        assert!(error.to_string().contains("topic pay"), "{error}");
+        assert!(error.to_string().contains("PAY is taken in another case"), "{error}");
     });
 }
