@@ -1,6 +1,9 @@
 //! What the last records of a topic say about a statement: fields that they lack, and keys that are not as declared. No type and
 //! no result depends on it, except for the two names of `clock`. Not here: how the records are read (`levada_queries`).
 
+use std::borrow::Cow;
+use std::cell::OnceCell;
+
 use levada_api::{ProcessorRow, ValueFormatWord};
 
 use super::catalog::Declaration;
@@ -10,6 +13,7 @@ use crate::faults::excerpt;
 use crate::formats::{KeyLayout, Layout, format_name, write_text_key};
 use crate::json::{self, Choice};
 use crate::limits::{SQL_COLUMNS_MAX, SQL_SAMPLE_RECORDS};
+use crate::rows::pseudo_column;
 use crate::syntax::{ColumnRole, Name};
 use crate::value::Value;
 
@@ -72,6 +76,10 @@ impl Sample {
                 fields.push(name);
             }
         }
+        if columns.is_empty() {
+            let time = row.timestamp.as_deref().map(|name| Name { is_quoted: false, ..Name::exact(name) });
+            fields.extend(time.filter(|name| pseudo_column(name, row.windowed).is_none()));
+        }
         let mut warnings = self.unknown_fields(topic, &fields, &paths, false);
         if columns.iter().any(|column| column.role.is_key()) {
             warnings.extend(self.wrong_keys(topic, row));
@@ -88,16 +96,19 @@ impl Sample {
     /// A warning for each field that no record has. An empty topic says nothing about its fields.
     fn unknown_fields(&self, source: &str, fields: &[Name], paths: &[FieldPath], are_operands: bool) -> Vec<String> {
         let names: Vec<_> = self.names.iter().map(String::as_str).collect();
-        let mut unknown = Vec::new();
+        let values: Vec<_> = self.records.iter().filter_map(|record| record.json.as_deref()).collect();
+        let (mut unknown, nested) = (Vec::new(), OnceCell::new());
         for field in fields.iter().filter(|field| !names.is_empty() && field.find(names.iter().copied()) == Ok(None)) {
             let error = if are_operands {
                 field.unknown_operand("field", &names)
             } else {
                 field.unknown("field", names.clone())
             };
-            unknown.push((String::new(), error.detail));
+            let nested = nested.get_or_init(|| second_level(values.first().copied().unwrap_or_default()));
+            let inside = nested.iter().find(|(_, name)| json::differs_only_by_case(name, &field.text));
+            let hint = inside.map(|(parent, name)| format!(" (there is {}->{})", excerpt(parent), Name::exact(name)));
+            unknown.push((String::new(), error.detail + &hint.unwrap_or_default()));
         }
-        let values: Vec<_> = self.records.iter().filter_map(|record| record.json.as_deref()).collect();
         let (of_value, of_fields): (Vec<_>, Vec<_>) =
             paths.iter().map(Vec::as_slice).partition(|path| path[0].is(WHOLE_VALUE));
         find_unknown(&values, &of_value, 1, &mut unknown);
@@ -158,12 +169,28 @@ impl SampleRecord {
     }
 }
 
+/// The first fields of the objects in an object, each after the name of its object.
+fn second_level(object: &str) -> Vec<(Name, String)> {
+    let parents = json::members(object).map(|(parent, value)| (Name::exact(&excerpt(&parent)), value));
+    let fields =
+        parents.flat_map(|(parent, value)| json::members(value).map(move |it| (parent.clone(), it.0.into_owned())));
+    fields.take(SQL_COLUMNS_MAX).collect()
+}
+
+/// The object or the array in a JSON string, which `->` reads too; otherwise the value itself.
+fn opened(value: &str) -> Cow<'_, str> {
+    let text = json::string(value).filter(|text| text.starts_with(['{', '[']));
+    let inner = text.and_then(|text| json::check(text.as_bytes()).ok().map(str::to_owned));
+    inner.map_or(Cow::Borrowed(value), Cow::Owned)
+}
+
 /// Adds the place and the error of each nested field that is missing. The first `depth` names of each path have led to `values`.
 fn find_unknown(values: &[&str], paths: &[&[Name]], depth: usize, unknown: &mut Vec<(String, String)>) {
     let paths: Vec<_> = paths.iter().copied().filter(|path| path.len() > depth).collect();
     if paths.is_empty() {
         return;
     }
+    let values: Vec<_> = values.iter().map(|value| opened(value)).collect();
     let mut members = Members::default();
     values.iter().for_each(|value| members.add(value));
     let names: Vec<_> = members.names.iter().map(String::as_str).collect();
@@ -191,7 +218,7 @@ struct Members<'a> {
     /// For each name.
     values: Vec<Vec<&'a str>>,
     count: usize,
-    /// Whether there can be other names: beyond a limit, or in a string that has JSON.
+    /// Whether there can be other names: beyond a limit, or in an element that is a string with JSON.
     is_incomplete: bool,
 }
 
