@@ -30,8 +30,18 @@ pub(super) struct Findings {
     earlier: BTreeMap<Fate, u64>,
 }
 
-/// What became of records that a result lacks. It is the first word of their cause, so a new cause that begins with one of these
-/// words is shown wherever the result is read.
+/// The first words of the causes that the readers of a result must know. A new cause that begins with one of them is shown wherever
+/// the result is read.
+const FATES: [(&str, Fate); 6] = [
+    ("late", Fate::Late),
+    ("skipped", Fate::Skipped),
+    ("failed", Fate::Failed),
+    ("lost", Fate::Lost),
+    ("gave NULL", Fate::Misread),
+    ("with a time", Fate::Misread),
+];
+
+/// What became of records that a result lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Fate {
@@ -39,6 +49,8 @@ pub(super) enum Fate {
     Skipped,
     Failed,
     Lost,
+    /// A value was NULL or had a doubtful time, so a condition may have dropped the record, or an aggregate may lack its value.
+    Misread,
 }
 
 /// Records with one cause that a result lacks.
@@ -186,7 +198,13 @@ impl Fate {
             Self::Skipped => "skipped",
             Self::Failed => "failed",
             Self::Lost => "lost",
+            Self::Misread => "misread",
         }
+    }
+
+    /// The words that follow the name of a result.
+    pub(super) fn effect(self) -> &'static str {
+        if self == Self::Misread { "may be wrong" } else { "lacks records" }
     }
 
     fn of(cause: &str) -> Option<Self> {
@@ -194,7 +212,7 @@ impl Fate {
         if cause.ends_with(" tombstones") {
             return None;
         }
-        [Self::Late, Self::Skipped, Self::Failed, Self::Lost].into_iter().find(|fate| cause.starts_with(fate.word()))
+        FATES.into_iter().find(|(start, _)| cause.starts_with(start)).map(|(_, fate)| fate)
     }
 }
 

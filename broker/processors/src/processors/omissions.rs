@@ -128,17 +128,18 @@ impl Processors {
         image: &Image,
         result: WrittenResult<'_>,
         definition: &Definition,
-        Omitted { cause, text, .. }: &Omitted,
+        Omitted { fate, cause, text, .. }: &Omitted,
     ) -> Omission {
         let spec = &definition.image.spec;
         let (name, written) = (result.name, WrittenResult::of(image, spec));
         let is_own = written.topic == result.topic;
+        let effect = fate.effect();
         let start = if is_own {
-            format!("{name} lacks records")
+            format!("{name} {effect}")
         } else if self.engine.check_access(who, Operation::Describe, Resource::Topic(written.topic)).is_ok() {
-            format!("{name} is made from {}, which lacks records", written.name)
+            format!("{name} is made from {}, which {effect}", written.name)
         } else {
-            format!("{name} is made from a result that lacks records")
+            format!("{name} is made from a result that {effect}")
         };
         Omission {
             text: format!("{start}: {}", in_words_of(spec, text)),
@@ -182,9 +183,8 @@ impl<'a> WrittenResult<'a> {
     }
 
     fn without_details(self, fate: Fate, count: u64) -> Omission {
-        let (name, fate) = (self.name, fate.word());
-        let text =
-            format!("{name} lacks records: {count} {fate}; the details need the permission to read their source");
+        let (name, effect, fate) = (self.name, fate.effect(), fate.word());
+        let text = format!("{name} {effect}: {count} {fate}; the details need the permission to read their source");
         Omission { text, key: format!("{name} {fate}"), is_known: true, own_cause: None }
     }
 

@@ -194,6 +194,19 @@ fn skipped_and_lost_records_have_the_words_of_sql_and_a_tombstone_is_no_omission
 }
 
 #[test]
+fn a_result_says_that_a_value_gave_null_or_a_time_has_another_unit() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        node.write("s", &[("", r#"{"n":"7,5","t":1767225630}"#, 1)]).await;
+        for (result, condition, cause) in [("a", "n > 1", "gave NULL"), ("b", "t > '2026-01-01 00:00:10'", "seconds")] {
+            node.sql(&format!("CREATE STREAM {result} AS SELECT n FROM s WHERE {condition}")).await;
+            let text = warnings(&node, &format!("SELECT * FROM {result}")).await;
+            assert!(text.starts_with(&format!("{result} may be wrong: 1 record")) && text.contains(cause), "{text}");
+        }
+    });
+}
+
+#[test]
 fn a_sum_over_the_updates_of_an_aggregate_warns_unless_it_reads_a_table() {
     on_one_node(async |node| {
         node.sql(&format!("{STREAM}; CREATE TABLE w {WINDOWS}; CREATE TABLE f {WINDOWS} EMIT FINAL")).await;
