@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::{Repair, RepairError};
-use levada_metadata::BadObject;
+use levada_metadata::{BadObject, ObjectKind};
 use levada_model::{PartitionIndex, Principal, TopicId};
-use levada_store::{ManifestFacts, Store};
+use levada_store::{ManifestFacts, Store, StoreError, names};
+use levada_table::version_hint;
 use levada_threads::boxed;
 
 use crate::backup::{BACKUP_WAIT_DEFAULT, back_up};
@@ -74,10 +75,38 @@ pub(crate) async fn verify(
         let failure = repairs.failures.remove(&object.path);
         bad.push((object, failure));
     }
-    Ok(Verified { objects: findings.objects, bytes: findings.bytes, bad, repaired: tried.into_values().collect() })
+    let mut repaired = Vec::from_iter(tried.into_values());
+    if options.repairs {
+        repaired.extend(repairs.write_missing_hints().await?);
+    }
+    Ok(Verified { objects: findings.objects, bytes: findings.bytes, bad, repaired })
 }
 
 impl Repairs<'_> {
+    /// A version hint is in no manifest, and no backup needs it. But only the next commit of its table would write it again.
+    async fn write_missing_hints(&self) -> Result<Vec<BadObject>, ArchiveError> {
+        let (image, mut written) = (self.health.engine.image(), Vec::new());
+        for (name, topic) in image.topics.iter().filter(|_| image.owns_store()) {
+            let Some(commit) = image.table(topic.id).and_then(|row| row.commit.as_ref()) else { continue };
+            let key = names::version_hint(topic.id);
+            match self.store.get(&key).await {
+                Ok(_) => continue,
+                Err(StoreError::Missing { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+            self.store.put(&key, version_hint(&commit.metadata).to_owned().into()).await?;
+            written.push(BadObject {
+                path: format!("{}/{key}", self.store.id()),
+                kind: ObjectKind::Table,
+                topic: Some(name.clone()),
+                partition: None,
+                offsets: None,
+                cause: "it is missing".to_owned(),
+            });
+        }
+        Ok(written)
+    }
+
     /// Returns whether a manifest was among the objects, so that the objects in it are not checked yet.
     async fn repair_all(&mut self, findings: &Findings) -> Result<bool, ArchiveError> {
         let mut left = BTreeMap::<_, Vec<_>>::new();

@@ -181,10 +181,7 @@ fn backup_text(Backup { id, time, behind, bad_objects }: &Backup) -> String {
 
 fn bad_text(objects: &[BadObject]) -> String {
     let listed = verify::objects_table(&objects[..objects.len().min(NAMES_MAX)]);
-    format!(
-        "{listed}{}\n`levada store verify --repair` uploads again what the disks still have",
-        more_text(objects.len())
-    )
+    format!("{listed}{}\n{}", more_text(objects.len()), verify::remedy(objects))
 }
 
 /// The line after a table that shows only the first of so many rows.

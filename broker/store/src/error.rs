@@ -15,14 +15,15 @@ pub enum StoreError {
     },
     /// The store answers, and does not have the object.
     #[error(
-        "the object {url} is missing: restore it from a copy, and check that no rule of the bucket expires objects"
+        "the object {url} is missing: run `levada store verify --repair`, or restore it from a copy, and check that no rule of \
+         the bucket expires objects"
     )]
     Missing {
         /// The object.
         url: String,
     },
     /// The object is not what was written.
-    #[error("the object {url} is damaged: {cause}; restore it from a copy")]
+    #[error("the object {url} is damaged: {cause}; run `levada store verify --repair`, or restore it from a copy")]
     Damaged {
         /// The object.
         url: String,

@@ -200,7 +200,8 @@ impl Store {
             Some(Err(_)) => format!(r#"it is damaged; replace it with {{"format":1,"id":"{}"}}"#, self.id),
             None => format!(
                 "it is missing; check that --store-url is the same on all nodes, and that a directory is mounted. If you have \
-                 changed the URL, copy the folder {} from the former store",
+                 changed the URL, copy the folder {0} from the former store. If only this file is lost, write it with \
+                 {{\"format\":1,\"id\":\"{0}\"}}",
                 self.id
             ),
         };

@@ -38,8 +38,7 @@ pub(crate) fn sealed_bytes(trailer: &[u8]) -> Option<u64> {
 }
 
 pub(crate) fn check_crc(bytes: &[u8], declared: u32) -> Result<(), String> {
-    let found = crc32c(bytes);
-    if found == declared { Ok(()) } else { Err(format!("a CRC-32C is {found:08x}, but {declared:08x} was written")) }
+    if crc32c(bytes) == declared { Ok(()) } else { Err("a checksum is wrong".to_owned()) }
 }
 
 /// Checks the fields with which footers and manifests begin. A checksum does not show that a file is in the right place.

@@ -1,5 +1,6 @@
 //! `levada store verify`, and the table of bad objects that other commands show too. Not here: the check itself (`levada_archive`).
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::Args;
@@ -49,11 +50,26 @@ pub(super) fn objects_table(objects: &[BadObject]) -> String {
     table(["KIND", "TOPIC", "PARTITION", "OFFSETS", "OBJECT", "CAUSE"], rows)
 }
 
+/// What to do next about bad objects.
+pub(super) fn remedy(objects: &[BadObject]) -> String {
+    let remedies = objects.iter().map(|object| match object.kind {
+        ObjectKind::Table => {
+            "put the files of a table back from a copy of the store, or turn iceberg.enable off and on, which keeps only what the \
+             topic still has; then make a backup"
+        }
+        _ if object.repair_error.is_some() => {
+            "put the objects back from a copy of the store, or truncate their partitions after their offsets; then repair again"
+        }
+        _ => "`levada store verify --repair` uploads again what the disks still have",
+    });
+    Vec::from_iter(BTreeSet::from_iter(remedies)).join("\n")
+}
+
 fn check_text(check: &StoreCheck, command: &VerifyCommand) -> String {
     let what = if command.read { "all bytes" } else { "the names and sizes" };
     let mut parts = vec![format!("checked {what} of {} objects ({})", check.objects, HumanBytes(check.bytes))];
     if !check.repaired.is_empty() {
-        parts.push(format!("repaired:\n{}", objects_table(&check.repaired)));
+        parts.push(format!("written again, or replaced by what the disks have:\n{}", objects_table(&check.repaired)));
     }
     if check.bad_objects.is_empty() {
         parts
@@ -61,12 +77,6 @@ fn check_text(check: &StoreCheck, command: &VerifyCommand) -> String {
         return parts.join("\n");
     }
     parts.push(format!("the store is not whole:\n{}", objects_table(&check.bad_objects)));
-    let remedy = if command.repair {
-        "put these objects back from a copy of the store. Or give them up: truncate the partition after their offsets, or turn \
-         iceberg.enable off and on for a table. Then run this command again"
-    } else {
-        "`levada store verify --repair` uploads again what the disks still have"
-    };
-    parts.push(remedy.to_owned());
+    parts.push(remedy(&check.bad_objects));
     parts.join("\n")
 }

@@ -231,6 +231,12 @@ fn a_table_says_that_it_lacks_the_rows_of_a_lost_file_and_continues_without_it_a
             write(&node, "rows", numbers).await;
             pass(3 * SECOND).await;
         }
+        let hint = objects_of(&site, "rows", "version-hint.text").remove(0);
+        let content = site.bucket.object(&hint);
+        site.bucket.remove(&hint);
+        assert_eq!(paths_of(&verify(&node, false, true).await.repaired), [hint.as_str()]);
+        assert_eq!(site.bucket.object(&hint), content);
+
         site.bucket.remove(&objects_of(&site, "rows", ".parquet")[0]);
         assert_eq!(site.back_up().await.bad.len(), 1);
         let status = node.archive.table_status(&name("rows")).await.expect("a table");
