@@ -3,8 +3,6 @@
 
 use std::env;
 
-use levada_sql::syntax::closest;
-
 use crate::failure::Usage;
 
 const PREFIX: &str = "LEVADA_";
@@ -35,17 +33,26 @@ pub(crate) fn in_plain_words(message: &str) -> String {
     TRANSLATIONS.iter().fold(message.to_owned(), |message, (theirs, ours)| message.replace(theirs, ours))
 }
 
-/// Rejects a variable whose name is nearly that of a flag of this command. Other names pass: Kubernetes sets `LEVADA_PORT` for a
-/// service of that name, and a script may have `LEVADA_DATA_DIR_2`.
+/// Rejects a variable whose name is one slip away from that of a flag of this command. Other names pass: Kubernetes sets `LEVADA_PORT`
+/// for a service of that name, and a script may have `LEVADA_DATA_DIR2`.
 pub(crate) fn check_variables(command: &clap::Command) -> Result<(), Usage> {
-    let known = command.get_arguments().filter_map(|flag| flag.get_env()?.to_str()?.strip_prefix(PREFIX));
-    let known: Vec<_> = known.collect();
-    for (variable, _) in env::vars_os() {
-        let Some(name) = variable.to_str().and_then(|name| name.strip_prefix(PREFIX)) else { continue };
-        let Some(meant) = closest(name, &known).filter(|meant| *meant != name) else { continue };
-        if !name.strip_prefix(meant).is_some_and(|rest| rest.starts_with(|c: char| c == '_' || c.is_ascii_digit())) {
-            return Err(Usage(format!("there is no variable {PREFIX}{name}: write {PREFIX}{meant}, or remove it")));
+    let known: Vec<_> = command.get_arguments().filter_map(|flag| flag.get_env()?.to_str()).collect();
+    for name in env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        if !name.starts_with(PREFIX) || name.contains(char::is_numeric) || known.contains(&name.as_str()) {
+            continue;
+        }
+        if let Some(meant) = known.iter().find(|meant| is_slip(name.as_bytes(), meant.as_bytes())) {
+            return Err(Usage(format!("there is no variable {name}: write {meant}, or remove it")));
         }
     }
     Ok(())
+}
+
+/// Whether one character is added, missing or replaced, or two neighbours are swapped.
+fn is_slip(typed: &[u8], meant: &[u8]) -> bool {
+    match (typed, meant) {
+        ([a, typed @ ..], [b, meant @ ..]) | ([typed @ .., a], [meant @ .., b]) if a == b => is_slip(typed, meant),
+        ([a, b], [c, d]) => (a, b) == (d, c),
+        _ => typed.len() <= 1 && meant.len() <= 1,
+    }
 }

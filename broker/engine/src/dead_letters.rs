@@ -33,7 +33,7 @@ use crate::topics::{CreateTopic, TopicChanges};
 use crate::transactions::Transactions;
 use source::Letter;
 
-pub(crate) use redrive::{Accepted, Origins, original_record};
+pub(crate) use redrive::{Origins, original_record};
 pub use redrive::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
 pub use source::{Origin, RecordLocation};
 

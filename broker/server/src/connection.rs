@@ -19,6 +19,8 @@ use std::io;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -73,6 +75,8 @@ pub(crate) struct Acceptor {
     permits: Arc<Permits>,
     peers: PeerEndpoint,
     tls: Option<levada_tls::Acceptor>,
+    /// The second of the last warning about a certificate, counted from 1.
+    warned_in: AtomicU64,
     node_tls: Option<Arc<NodeTls>>,
     http: http1::Builder,
     times: Times,
@@ -89,7 +93,18 @@ impl Acceptor {
     ) -> Self {
         let (http, times) = (http(options), Times::new(options));
         let (tls, node_tls) = (options.tls.clone(), options.node_tls.clone());
-        Self { service, phase, permits, peers, tls, node_tls, http, times, open: Arc::default() }
+        Self {
+            service,
+            phase,
+            permits,
+            peers,
+            tls,
+            node_tls,
+            warned_in: AtomicU64::new(0),
+            http,
+            times,
+            open: Arc::default(),
+        }
     }
 
     /// Accepts until the server drains.
@@ -213,8 +228,11 @@ impl Acceptor {
             (Protocol::Tls, Some(tls), _) => {
                 let peer = stream.peer_addr()?;
                 tls.accept(stream).await.inspect_err(|reason| {
-                    // The client learns only that it was rejected.
-                    if reason.kind() == io::ErrorKind::PermissionDenied {
+                    // The client learns only that it was rejected. One warning in a second, so that no client can flood the log.
+                    let second = now_ms() / 1000 + 1;
+                    if reason.kind() == io::ErrorKind::PermissionDenied
+                        && self.warned_in.swap(second, Relaxed) != second
+                    {
                         tracing::warn!(%peer, %reason, "rejected the certificate of a client");
                     }
                 })

@@ -7,6 +7,7 @@ use std::{fmt, process, thread};
 
 use levada_model::Vital;
 use levada_node::OptionError;
+use levada_sql::syntax::closest;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
@@ -22,26 +23,8 @@ const PANIC: &str = "levada::panic";
 
 const LEVELS: &str =
     "expected error, warn, info, debug, trace or off, or levels per module such as warn,levada_server=debug";
-/// The crates that log. A target is one of them, or a module in one.
-const CRATES: [&str; 17] = [
-    "levada",
-    "levada_archive",
-    "levada_engine",
-    "levada_host",
-    "levada_kafka",
-    "levada_log",
-    "levada_membership",
-    "levada_node",
-    "levada_partition",
-    "levada_processors",
-    "levada_queries",
-    "levada_replicas",
-    "levada_server",
-    "levada_store",
-    "h2",
-    "hyper_util",
-    "object_store",
-];
+/// It has the names of all crates of the program. A target is one of them, or a module in one.
+const LOCK_FILE: &str = include_str!("../../../../Cargo.lock");
 /// The Raft library. It logs an error for each missed heartbeat, so it is off unless the filter names it.
 const RAFT: &str = "openraft";
 /// The targets below `levada`: the log of requests, and the modules of the program.
@@ -114,10 +97,10 @@ impl io::Write for EventWriter {
     }
 }
 
-/// `LEVEL`, `TARGET=LEVEL`, or a target alone, which logs everything.
+/// `LEVEL`, `TARGET=LEVEL`, or one of the broker's own targets alone, which logs everything.
 fn check_directive(directive: &str) -> Result<(), String> {
     match directive.split_once('=') {
-        None if is_level(directive) || check_target(directive).is_ok() => Ok(()),
+        None if is_level(directive) || (directive.starts_with("levada") && check_target(directive).is_ok()) => Ok(()),
         Some((target, level)) if is_level(level) => check_target(target),
         _ => Err(LEVELS.to_owned()),
     }
@@ -128,12 +111,17 @@ fn is_level(text: &str) -> bool {
 }
 
 fn check_target(target: &str) -> Result<(), String> {
-    let known = if target.starts_with("levada::") { OWN_TARGETS.to_vec() } else { [&CRATES[..], &[RAFT]].concat() };
+    let crates = LOCK_FILE.lines().filter_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'));
+    let crates: Vec<_> =
+        crates.map(|name| if name == "levada-cli" { "levada" } else { name }.replace('-', "_")).collect();
+    let known =
+        if target.starts_with("levada::") { OWN_TARGETS.to_vec() } else { crates.iter().map(String::as_str).collect() };
     let mut rests = known.iter().filter_map(|name| target.strip_prefix(name));
     if rests.any(|rest| rest.is_empty() || rest.starts_with("::")) {
         return Ok(());
     }
-    Err(format!("no module {target} logs; expected one of {}", known.join(", ")))
+    let similar = closest(target, &known).unwrap_or("levada_server");
+    Err(format!("there is no module {target}; expected one such as {similar}"))
 }
 
 fn log_panic(panic: &PanicHookInfo<'_>) {
@@ -165,31 +153,25 @@ mod tests {
     const IS_CHILD: &str = "LEVADA_TEST_CHILD";
 
     #[test]
-    fn each_crate_of_the_broker_that_logs_is_a_target() {
-        let lock: toml::Table = toml::from_str(include_str!("../../../../Cargo.lock")).expect("TOML");
-        for package in lock["package"].as_array().expect("a list") {
-            let name = package["name"].as_str().expect("text").replace("-cli", "").replace('-', "_");
-            let needs = package.get("dependencies").and_then(toml::Value::as_array);
-            if name.starts_with("levada") && needs.is_some_and(|all| all.contains(&"tracing".into())) {
-                assert_eq!(check_target(&name), Ok(()));
-            }
-        }
-    }
-
-    #[test]
     fn a_filter_has_only_known_levels_and_targets() {
-        for text in
-            ["WARN", "off", "warn, levada_kafka::login=debug,", "levada::access=off,info", "openraft", "levada=5"]
-        {
+        for text in [
+            "WARN",
+            "off",
+            "warn, levada_kafka::login=debug,",
+            "levada::access=off,info",
+            "info,hyper=warn,openraft=info",
+            "levada_kafka",
+            "levada=5",
+        ] {
             assert!(LogFilter::new(text).is_ok(), "{text}");
         }
         for (texts, words) in [
             (
-                &["", ",", "warning", "verbose", "warn.", "warn debug", "levada=", "levada=loud"][..],
+                &["", ",", "warning", "verbose", "tracing", "warn.", "warn debug", "levada=", "levada=loud"][..],
                 "error, warn, info",
             ),
-            (&["warn,levada_sever=debug", "levada-server=info", "server=info", "=info"], "levada_server, levada_store"),
-            (&["info,levada::acess=off"], "no module levada::acess logs; expected one of levada::access"),
+            (&["warn,levada_sever=debug", "levada-server=info", "nothing_here=info", "=info"], "such as levada_server"),
+            (&["info,levada::acess=off"], "no module levada::acess; expected one such as levada::access"),
         ] {
             for text in texts {
                 let error = LogFilter::new(text).err().expect(text).0;

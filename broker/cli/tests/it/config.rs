@@ -255,7 +255,18 @@ fn a_mistyped_variable_is_rejected_and_those_of_others_are_not() {
         let error = run(serve().arg("--print-config").env(wrong, "on"), b"").failed(2);
         assert!(error.contains(wrong) && error.contains(meant), "{error}");
     }
-    let others = ["PORT", "SERVICE_HOST", "PORT_8080_TCP", "DATA_DIR_2", "TOKEN", "TOKEN_FILE", "URL", "CLIENT_KEY"];
+    let others = [
+        "PORT",
+        "SERVICE_HOST",
+        "TLS_PORT",
+        "STORE_DIR",
+        "CLUSTER_SECRET",
+        "DATA_DIR2",
+        "TOKEN",
+        "TOKEN_FILE",
+        "URL",
+        "CLIENT_KEY",
+    ];
     printed(serve().envs(others.map(|name| (format!("LEVADA_{name}"), "1"))));
 }
 

@@ -236,7 +236,7 @@ fn a_dead_letter_that_names_a_foreign_topic_is_skipped_with_the_remedy() {
     server.levada(&["topic", "create", "other"]).ok();
     server.pipe(&["produce", TOPIC, "--header", "original_topic=other"], "1\n").ok();
     let printed = server.levada(&["dlq", "redrive", TOPIC]).ok();
-    assert!(printed.starts_with("0:0 skipped: ") && printed.contains("names other as its target"), "{printed}");
+    assert!(printed.starts_with("0:0 skipped: ") && printed.contains("name other as the target"), "{printed}");
     assert_eq!(server.levada(&["consume", "other"]).ok(), "");
 }
 

@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use levada_log::RecordRef;
 use levada_metadata::StartPosition;
-use levada_model::dead_letter::{DeadLetter, redrive_group};
+use levada_model::dead_letter::redrive_group;
 use levada_model::{
-    Denied, GroupName, Offset, Operation, PartitionIndex, Principal, Record, Resource, Timestamp, TopicName, limits,
+    Denied, GroupName, Offset, Operation, PartitionIndex, Principal, Resource, Timestamp, TopicName, limits,
 };
 use levada_partition::Isolation;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use crate::access::TallyKind;
 use crate::dead_letters::{
-    Accepted, Origins, Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult, original_record,
+    Origins, Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult, original_record,
 };
 use crate::engine::Engine;
 use crate::error::{FetchError, GroupError, RedriveError, RedriveFailure};
@@ -221,7 +221,7 @@ impl<'a> Run<'a> {
         found: RecordRef,
     ) -> Result<RedriveResult, E> {
         let offset = found.offset;
-        let (letter, to) = match self.find_target(&found.record).await? {
+        let (letter, to) = match self.request.check_letter(&self.topic.name, &self.origins, &found.record) {
             Ok(checked) => checked,
             Err(reason) => {
                 return Ok(RedriveResult { partition, offset, target: None, outcome: RedriveOutcome::Skipped(reason) });
@@ -239,37 +239,6 @@ impl<'a> Run<'a> {
             }
         };
         Ok(RedriveResult { partition, offset, target: Some((to, letter.redrive_count + 1)), outcome })
-    }
-
-    /// The headers and the target of a dead letter, or why to skip it.
-    async fn find_target(&self, record: &Record) -> Result<Result<(DeadLetter, TopicName), String>, RedriveError> {
-        let (letter, to) = match self.request.check_letter(&self.topic.name, record) {
-            Ok(checked) if self.request.to.is_none() => checked,
-            decided => return Ok(decided),
-        };
-        let cause = match self.origins.accepted_by(&to) {
-            None => format!("this topic does not hold the dead letters of {to}"),
-            Some(Accepted::Copies) if !self.is_copy(record, &letter, &to).await? => {
-                format!("{to} has no such record, and the owner of the processor may not write there")
-            }
-            Some(_) => return Ok(Ok((letter, to))),
-        };
-        Ok(Err(format!("{cause}; only a redrive that names {to} as its target (to) sends it there")))
-    }
-
-    /// Whether a topic has the record of a dead letter, at the place that its headers name.
-    async fn is_copy(&self, record: &Record, letter: &DeadLetter, topic: &TopicName) -> Result<bool, RedriveError> {
-        let Some((partition, offset)) = letter.original_partition.zip(letter.original_offset) else { return Ok(false) };
-        let request = FetchRequest { max_records: 1, max_bytes: 1, ..read_from(Offset(offset)) };
-        let mut fetched = match self.engine.fetch(self.who, topic, PartitionIndex(partition), request).await {
-            Ok(fetched) => fetched,
-            Err(FetchError::Denied(_) | FetchError::NotFound(_) | FetchError::NoPartition { .. }) => return Ok(false),
-            Err(FetchError::BelowStart { .. } | FetchError::BeyondEnd { .. }) => return Ok(false),
-            Err(error) => return Err(error.into()),
-        };
-        let Some(stored) = fetched.take_records().next().transpose()? else { return Ok(false) };
-        let is_same = original_record(stored.record, letter).record == original_record(record.clone(), letter).record;
-        Ok(is_same && letter.original_timestamp == Some(stored.timestamp.0))
     }
 
     /// Stores the record of the dead letter at this offset.

@@ -4,12 +4,12 @@
 //! Each writer of a topic can write any headers, and a redrive has the permissions of its caller. So a header only selects among
 //! the [`Origins`] that the metadata give.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
 use levada_metadata::{Image, StartPosition, Then};
-use levada_model::dead_letter::{DeadLetter, SUFFIX, redriven_headers};
+use levada_model::dead_letter::{DeadLetter, SUFFIX, redrive_group, redriven_headers};
 use levada_model::{Offset, Operation, PartitionIndex, Record, Resource, Timestamp, TopicName};
 
 use crate::access::Access;
@@ -90,33 +90,23 @@ pub enum RedriveOutcome {
 pub(crate) enum Origins {
     /// The topic has no name of dead letters, and there is no login: its writers can write to all topics themselves.
     Any,
-    Only(BTreeMap<TopicName, Accepted>),
-}
-
-/// Which dead letters may go back to a topic.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Accepted {
-    /// Only copies of records that the topic has: the owner of the processor may read the topic, but not write to it.
-    Copies,
-    All,
+    Only(BTreeSet<TopicName>),
 }
 
 impl Origins {
-    /// T for `T.dead-letter`, and the sources of the processors that name `topic` for their dead letters.
+    /// T for `T.dead-letter`, and the sources of the processors that name `topic` for their dead letters. Each reader of a topic can
+    /// create such a processor, so a source counts only if the processor's owner may write to it.
     pub(crate) fn of(topic: &TopicName, image: &Image, access: &Access) -> Self {
         let named = topic.as_str().strip_suffix(SUFFIX).and_then(|name| TopicName::new(name).ok());
         if named.is_none() && !access.needs_login() {
             return Self::Any;
         }
-        let mut origins = BTreeMap::from_iter(named.map(|name| (name, Accepted::All)));
+        let mut origins = BTreeSet::from_iter(named);
         let rule = Then::DeadLetter(Some(topic.clone()));
         for processor in image.processors.values().filter(|processor| processor.spec.on_error.then == rule) {
             let owner = access.owner(&processor.owner);
-            for source in &processor.spec.sources {
-                let may_write = access.check(&owner, Operation::Write, Resource::Topic(&source.topic)).is_ok();
-                let accepted = if may_write { Accepted::All } else { Accepted::Copies };
-                origins.entry(source.topic.clone()).and_modify(|old| *old = accepted.max(*old)).or_insert(accepted);
-            }
+            let sources = processor.spec.sources.iter().map(|source| source.topic.clone());
+            origins.extend(sources.filter(|it| access.check(&owner, Operation::Write, Resource::Topic(it)).is_ok()));
         }
         Self::Only(origins)
     }
@@ -125,17 +115,22 @@ impl Origins {
         matches!(self, Self::Only(origins) if origins.is_empty())
     }
 
-    pub(crate) fn accepted_by(&self, topic: &TopicName) -> Option<Accepted> {
+    fn contains(&self, topic: &TopicName) -> bool {
         match self {
-            Self::Any => Some(Accepted::All),
-            Self::Only(origins) => origins.get(topic).copied(),
+            Self::Any => true,
+            Self::Only(origins) => origins.contains(topic),
         }
     }
 }
 
 impl Redrive {
     /// The headers and the target of a dead letter of `topic`, or why to skip it.
-    pub(crate) fn check_letter(&self, topic: &TopicName, record: &Record) -> Result<(DeadLetter, TopicName), String> {
+    pub(crate) fn check_letter(
+        &self,
+        topic: &TopicName,
+        origins: &Origins,
+        record: &Record,
+    ) -> Result<(DeadLetter, TopicName), String> {
         let letter = DeadLetter::parse(&record.headers).ok_or("it has no original_topic")?;
         if letter.redrive_count >= self.max_redrives {
             return Err(format!("it was already sent back {} times", letter.redrive_count));
@@ -146,6 +141,11 @@ impl Redrive {
             Ok(to) if to.is_internal() && self.to.is_none() => {
                 Err("it comes from the state of a processor, not from a source".to_owned())
             }
+            Ok(to) if self.to.is_none() && !origins.contains(&to) => Err(format!(
+                "only its header says that it comes from {to}; to send it there, reset the group {}, and name {to} as \
+                 the target (to)",
+                redrive_group(topic.as_str())
+            )),
             Ok(to) => Ok((letter, to)),
         }
     }

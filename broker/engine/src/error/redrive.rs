@@ -16,8 +16,8 @@ pub enum RedriveError {
     SameTopic,
     /// The request needs a target: only the headers say where the dead letters come from.
     #[error(
-        "name the topic that gets the dead letters: their topic is not named TOPIC.dead-letter, and no processor writes \
-         its dead letters there"
+        "name the topic that gets the dead letters: their topic is not named TOPIC.dead-letter, and no processor names \
+         it whose owner may write to its sources"
     )]
     UnknownOrigin,
     /// The name of the topic is too long for that of the group which keeps the progress.

@@ -24,7 +24,7 @@ pub(super) async fn describe_user_scram_credentials(call: &Call<'_>, request: de
     let image = match describe_access(call).await {
         Ok(image) => image,
         Err(Failure { code, .. }) => {
-            // As in Kafka, each requested user gets the error too, and there is no message. With one, librdkafka 2.16 crashes.
+            // As in Kafka, each requested user gets the error too, and there is no message.
             let entry = describe::ResponseEntry { error_code: code, ..Default::default() };
             let results = users.into_iter().map(|user| describe::ResponseEntry { user, ..entry.clone() }).collect();
             return describe::Response { error_code: code, results, ..Default::default() };

@@ -258,7 +258,7 @@ async fn a_denial_of_passwords_or_elections_is_at_the_top_and_in_each_entry() {
     let users = Some(vec![describe_passwords::UserName { name: "bob".into() }]);
     let described = client.call(&describe_passwords::Request { users }).await;
     assert_eq!([described.error_code, described.results[0].error_code], [denied; 2]);
-    assert_eq!(described.error_message, None, "librdkafka crashes on a message");
+    assert_eq!(described.error_message, None);
     let topic_partitions = Some(vec![elect::TopicPartitions { topic: "t".into(), partitions: vec![0] }]);
     let elected = client.call(&elect::Request { topic_partitions, ..Default::default() }).await;
     assert_eq!([elected.error_code, elected.replica_election_results[0].partition_result[0].error_code], [denied; 2]);

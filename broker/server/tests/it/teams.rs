@@ -39,7 +39,7 @@ impl Teams {
     }
 
     /// Writes a dead letter as `a`.
-    async fn forge(&self, topic: &str, origin: &str, value: &Value) {
+    async fn forge(&self, topic: &str, origin: &str) {
         let headers = [
             ["error", "x"],
             ["original_topic", origin],
@@ -47,7 +47,7 @@ impl Teams {
             ["original_offset", "0"],
             ["original_timestamp", "7"],
         ];
-        let records = json!({ "records": [{ "value": value, "headers": headers }] });
+        let records = json!({ "records": [{ "value": { "n": 1 }, "headers": headers }] });
         self.broker.json_as(&self.a, Method::POST, &format!("/v1/topics/{topic}/records"), &records).await.expect(200);
     }
 
@@ -70,7 +70,7 @@ async fn the_headers_of_a_dead_letter_never_choose_another_teams_topic() {
         broker.topic(topic).await;
     }
     produce(broker, "b_in", json!([{ "value": { "n": 1 }, "timestamp": 7 }])).await;
-    for (name, source, letters) in [("a_p", "a_in", "a_own"), ("a_q", "b_in", "a_shared")] {
+    for (name, source, letters) in [("a_p", "a_in", "a_own"), ("a_q", "b_in", "a_own"), ("a_r", "b_in", "a_shared")] {
         let mut document = document(source, "a_out", json!([]));
         document["on_error"] = json!({ "then": "dead_letter", "topic": letters });
         teams.put(&teams.a, name, &document).await.expect(201);
@@ -79,19 +79,20 @@ async fn the_headers_of_a_dead_letter_never_choose_another_teams_topic() {
         ("a_in.dead-letter", "b_out", false),
         ("a_in.dead-letter", "b_in", false),
         ("a_in.dead-letter", "a_in", true),
+        ("a_own", "b_out", false),
+        // The source of one of its processors, but `a` may only read it.
         ("a_own", "b_in", false),
         ("a_own", "a_in", true),
-        ("a_shared", "b_out", false),
-        // The source of its processor, but `a` may only read it, and it has no such record.
-        ("a_shared", "b_in", false),
     ] {
-        teams.forge(topic, origin, &json!({ "n": 2 })).await;
+        teams.forge(topic, origin).await;
         let [dry, real] = if goes_back { ["would-be-sent", "sent"] } else { ["skipped"; 2] };
         assert_eq!(teams.redrive(topic, json!({ "dry_run": true })).await, [dry], "{origin} in {topic}");
         assert_eq!(teams.redrive(topic, json!({})).await, [real], "{origin} in {topic}");
     }
-    teams.forge("a_plain", "b_out", &json!(1)).await;
-    assert_eq!(redrive(broker, "a_plain", json!({})).await.expect(422).json()["errors"][0]["pointer"], "/to");
+    for (topic, origin) in [("a_plain", "b_out"), ("a_shared", "b_in")] {
+        teams.forge(topic, origin).await;
+        assert_eq!(redrive(broker, topic, json!({})).await.expect(422).json()["errors"][0]["pointer"], "/to");
+    }
     assert_eq!((count(broker, "b_in").await, count(broker, "b_out").await), (1, 0));
 
     assert_eq!(teams.redrive("a_plain", json!({ "to": "b_out" })).await, ["sent"], "the caller chooses");
@@ -121,7 +122,7 @@ async fn a_query_over_another_teams_topic_names_its_own_topic_for_dead_letters()
         pause_between_checks().await;
     }
     teams.broker.get("/v1/topics/b_in.dead-letter").await.expect(404);
-    assert_eq!(teams.redrive("a_dead", json!({})).await, ["sent"], "it is a record of b_in");
+    assert_eq!(teams.redrive("a_dead", json!({ "to": "b_in" })).await, ["sent"]);
 }
 
 #[tokio::test]

@@ -33,8 +33,10 @@ async fn each_listener_logs_why_it_rejects_a_certificate() {
     let home = Home::new();
     let [ours, other] = ["ours", "other"].map(|name| TestAuthority::open(&home.path(name)));
     let _ = ours.issue("server.pem", &["127.0.0.1"]);
+    // After the first in a second, the lines of HTTP are no warnings.
     let broker = home.start(
-        "--tls-cert=ours/server.pem --tls-key=ours/server.pem --tls-client-ca=ours/ca.pem --kafka-listen=127.0.0.1:0",
+        "--tls-cert=ours/server.pem --tls-key=ours/server.pem --tls-client-ca=ours/ca.pem --kafka-listen=127.0.0.1:0 \
+         --log-level=info,levada_server=debug",
     );
     let last_week = Timestamp(SystemClock.now().0 - 7 * 24 * 60 * 60 * 1000);
     for (certificate, words) in [
@@ -46,8 +48,11 @@ async fn each_listener_logs_why_it_rejects_a_certificate() {
         for listener in ["url", "kafka_address"] {
             open.push(ours.connect(address(&broker, listener), Some(&certificate)).await.expect("it learns it later"));
         }
-        until(words, async || home.read("log").matches(words).count() == open.len()).await;
+        for listener in ["levada_server", "levada_kafka"] {
+            until(words, async || home.read("log").lines().any(|it| it.contains(listener) && it.contains(words))).await;
+        }
     }
+    assert!(home.read("log").lines().any(|line| line.contains("WARN") && line.contains("rejected the certificate")));
     for (certificate, words) in [("ours/v1.pem", "has version 1"), ("other/a.pem", "has rejected the certificate")] {
         let error = broker.levada(&format!("whoami --ca-file=ours/ca.pem --client-cert={certificate}")).failed(1);
         assert!(error.contains(words), "{error}");
