@@ -267,6 +267,7 @@ fn a_restore_gives_a_table_without_its_last_manifest_the_snapshot_before_and_bui
             site.bucket.remove(paths(&site, ending).last().expect("the table has commits"));
             let (new, _) = restore_rest(&site).await;
             pass(5 * SECOND).await;
+            assert_eq!(new.back_up().await.bad, [], "{ending}");
             let status = new.node(1).archive.table_status(&name("rows")).await.expect("a table");
             assert_eq!((status.rows, status.skipped, status.error), (rows, skipped, None), "{ending}");
         });
