@@ -45,18 +45,19 @@ pub(super) async fn put_queries(client: &Client) -> anyhow::Result<()> {
 #[cfg(feature = "examples")]
 pub(super) async fn put_with_modules(client: &Client) -> anyhow::Result<()> {
     const DAY_MS: u64 = 24 * HOUR_MS;
+    // The latest report of the feed comes after 160 hours, so a week of grace counts all of them.
+    let window = json!({ "tumbling": { "size_ms": DAY_MS, "grace_ms": 7 * DAY_MS } });
     let strongest = json!({
         "steps": [{ "transform": { "module": "quake-region" } }],
         "group_by": "key",
-        "window": { "tumbling": { "size_ms": DAY_MS, "grace_ms": DAY_MS } },
+        "window": window,
         "aggregate": { "module": "strongest-quake" },
     });
     put(client, "strongest-per-region", strongest).await?;
-    // The latest report of the feed comes after 160 hours, so a week of grace counts all of them.
     let energy = json!({
         "steps": [{ "filter": { "json": "/kind", "equals": "earthquake" } }],
         "group_by": { "json": "/kind" },
-        "window": { "tumbling": { "size_ms": DAY_MS, "grace_ms": 7 * DAY_MS } },
+        "window": window,
         "aggregate": { "module": "quake-energy" },
     });
     put(client, "energy-per-day", energy).await
