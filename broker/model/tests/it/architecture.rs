@@ -101,6 +101,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "levada-queries",
         &[
             "levada-api",
+            "levada-cluster",
             "levada-engine",
             "levada-extension",
             "levada-metadata",
