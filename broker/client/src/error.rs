@@ -147,7 +147,10 @@ fn describe(problem: &Problem) -> String {
     let mut text = if problem.detail.is_empty() { problem.title.to_string() } else { problem.detail.clone() };
     text.push_str(&format!(" ({})", problem.code));
     for error in problem.errors.iter().take(FIELDS_SHOWN_MAX) {
-        if problem.detail.contains(&error.pointer) && problem.detail.contains(&error.detail) {
+        // The detail names a setting, such as retention.ms, without its pointer.
+        let field = error.pointer.rsplit('/').next().unwrap_or_default();
+        let is_named = problem.detail.contains(&error.pointer) || field.contains('.') && problem.detail.contains(field);
+        if is_named && problem.detail.contains(&error.detail) {
             continue;
         }
         let pointer = if error.pointer.is_empty() { "the body" } else { &error.pointer };
