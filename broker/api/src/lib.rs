@@ -97,7 +97,7 @@ pub use store::{
     Backup, BackupList, BadObject, BehindPartition, FailedUpload, IcebergTable, ObjectKind, Store, StoreCheck,
     StoreState, StoreTotals, StoredBackup, Tier,
 };
-pub use time::read_time;
+pub use time::{read_time, timestamp_note};
 pub use topics::{
     AlterTopic, CompactedPartition, CompactedTopic, Compaction, CompactionError, CreateTopic, LostOffsets, Partition,
     PartitionState, PartitionerFallbacks, Topic, TopicList, TruncateBefore, TruncateTopic, TruncatedPartition,

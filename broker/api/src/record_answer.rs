@@ -78,7 +78,7 @@ pub struct ProduceAnswer {
     /// True if the producer's sequence shows that all records were stored before.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,
-    /// CSV only: what the broker has decided while it read the table, such as that it skips a title, or that `$5` stays text.
+    /// What was probably meant otherwise, such as a timestamp in seconds, or a cell `$5` of CSV that stays text.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }

@@ -1,7 +1,7 @@
 //! Times in requests: milliseconds since 1970, or a date. Not here: the spellings of dates (`levada_model`).
 
 use levada_model::limits::JSON_INTEGER_MAX;
-use levada_model::{TimeCause, Timestamp, parse_date};
+use levada_model::{TimeCause, TimeDoubt, Timestamp, parse_date};
 
 /// What a time can be.
 const RULE: &str = "milliseconds since 1970, below 2^53, or a date from 1970 on, like 2026-01-31T12:00:00Z";
@@ -25,6 +25,13 @@ pub fn read_time(text: &str) -> Result<Timestamp, String> {
         Ok(_) | Err(TimeCause::Spelling) => Err(RULE.to_owned()),
         Err(cause) => Err(format!("a date with one meaning: {cause}")),
     }
+}
+
+/// The note for the timestamp of a record that is probably not in milliseconds. The record is stored as it is.
+#[must_use]
+pub fn timestamp_note(time: Timestamp) -> Option<String> {
+    let doubt = TimeDoubt::of_ms(time.0)?.name();
+    Some(format!("the timestamp {time} is read as milliseconds, but looks like {doubt}: it means {}", time.to_iso()))
 }
 
 #[cfg(test)]

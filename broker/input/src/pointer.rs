@@ -26,7 +26,12 @@ pub(crate) fn time_at(pointer: &JsonPointer, value: &str, unit: Option<TimeUnit>
         }
         None => parse_date(&text),
     };
-    time.map_err(|error| InputError::value(format!("{pointer}: {error}")))
+    let time = time.map_err(|error| InputError::value(format!("{pointer}: {error}")))?;
+    if time.0 < 0 {
+        let cause = format!("{pointer} is {} but the timestamp of a record cannot be before 1970", time.to_iso());
+        return Err(InputError::value(cause).and("leave out the pointer, and the value keeps its time"));
+    }
+    Ok(time)
 }
 
 /// The error names a member that differs only in case or spaces.

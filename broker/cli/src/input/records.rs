@@ -9,15 +9,15 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use levada_api::{RecordIn, parse_record};
+use levada_api::{RecordIn, parse_record, timestamp_note};
 use levada_client::{NewRecord, NewValue, Record};
 use levada_input::{
     CsvOptions, DecimalMark, Delimiter, Door, Encoding, Entry, ErrorKind, Format, InputError, Options, Quoting, Reader,
     Value,
 };
-use levada_model::TimeUnit;
 use levada_model::json::JsonPointer;
 use levada_model::limits::MESSAGE_BYTES_CEILING;
+use levada_model::{TimeUnit, Timestamp};
 
 use super::{STDIN, cannot_read, open, separator};
 use crate::failure::Usage;
@@ -138,6 +138,7 @@ impl RecordArgs {
         }
         let mut reader = Reader::new(input, self.options()).map_err(|error| self.failure(&error))?;
         let (mut count, mut hint) = (0_u64, None);
+        let mut doubt = None;
         while let Some(entry) = reader.next() {
             let item = match entry {
                 Ok(entry) => {
@@ -150,11 +151,18 @@ impl RecordArgs {
                 }
                 Err(error) => return Err(self.failure(&error)),
             };
+            if let (None, Item::Line(line, Ok(record)), InputFormat::Records) = (&doubt, &item, self.format) {
+                let note = record.timestamp.map(Timestamp).and_then(timestamp_note);
+                doubt = note.map(|note| format!("line {line}: {note}"));
+            }
             // The notes are about values, not about records.
             let notes = reader.take_notes().into_iter().filter(|_| self.format != InputFormat::Records);
             if !notes.map(Item::Note).chain([item]).all(&mut take) {
                 return Ok(());
             }
+        }
+        if let Some(doubt) = doubt {
+            take(Item::Note(doubt));
         }
         if let Some(hint) = hint {
             take(Item::Note(format!("hint: {hint}")));

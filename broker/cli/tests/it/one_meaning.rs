@@ -5,6 +5,7 @@ use std::path::Path;
 
 use levada_client::NewRecord;
 use levada_input::{Door, Format, Options, Reader};
+use levada_model::Timestamp;
 use serde_json::{Value, json};
 
 use self::Kind::{Number, Time};
@@ -108,6 +109,8 @@ fn each_door_gives_the_same_value_or_the_same_message() {
         for (door, read) in DOORS {
             let Some(Reading { value, message }) = read(input) else { continue };
             let is_right = match *meaning {
+                // A record's timestamp cannot be before 1970. The error shows the time that was read.
+                Is(ms) if message.contains("before 1970") => message.contains(&Timestamp(ms as i64).to_iso()),
                 Is(number) => value == Some(number) && message.is_empty(),
                 Null => value.is_none() && message.is_empty(),
                 OtherUnit(unit) => value == Some(TIME) || message.contains(&format!("but looks like {unit}")),
@@ -153,6 +156,16 @@ fn a_row_of_csv_is_the_same_in_a_file_and_in_a_record() {
     }
 }
 
+#[test]
+fn a_timestamp_in_seconds_is_stored_with_a_note() {
+    let server = Server::new(&[]);
+    for (timestamp, has_note) in [(1_767_225_605_u64, true), (1_767_225_605_000, false)] {
+        let record = json!({ "value": 1, "timestamp": timestamp });
+        let stored = server.pipe(&["produce", "t", "--format", "records"], record.to_string());
+        assert_eq!((stored.code, stored.err.contains("but looks like seconds")), (Some(0), has_note), "{stored:?}");
+    }
+}
+
 /// Creates the topic with its record, its declaration and its table.
 fn store(input: &Input<'_>) {
     let column = match input.kind {
@@ -174,7 +187,7 @@ fn fill(statement: &str, input: &Input<'_>) -> String {
     statement.replace("{topic}", &input.topic).replace("{type}", ty)
 }
 
-/// `levada produce` and `/values` both use this reader. It is called directly, because no record has a timestamp before 1970.
+/// `levada produce` and `/values` both use this reader. It is called directly, because a topic limits the timestamps of its records.
 fn produce(input: &Input<'_>) -> Option<Reading> {
     if input.kind != Time {
         return None;

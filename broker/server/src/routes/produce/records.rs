@@ -8,6 +8,7 @@ use http::{HeaderName, HeaderValue};
 use levada_api::media::{JSON, NDJSON, RECORD_BATCH, TEXT};
 use levada_api::{
     AcksWord, ErrorCode, LineAnswer, Problem, ProduceAnswer, ProduceBody, ProduceRecord, ResultsWord, parse_records,
+    timestamp_note,
 };
 use levada_engine::{BatchesRequest, Idempotence, ProduceRequest};
 use sha2::{Digest, Sha256};
@@ -84,7 +85,7 @@ pub(super) async fn produce_records(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
     TopicPath(topic): TopicPath,
-    params: Params,
+    mut params: Params,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
     accepts(request.headers(), &[JSON, NDJSON])?;
@@ -96,6 +97,11 @@ pub(super) async fn produce_records(
         Some(NDJSON) => ndjson::produce(target, &state, params, request).await,
         Some(RECORD_BATCH) => produce_batches(target, &state, params, request).await,
         _ => {
+            // As at every route, an unknown parameter is reported before the body.
+            for known in ["acks", "results", "partition"] {
+                params.text(known);
+            }
+            params.finish()?;
             let problem = unsupported_media_type(request.headers(), &[JSON, NDJSON, RECORD_BATCH]);
             let problem = problem.hint(&target.values_hint());
             let mut response = ProblemResponse(problem).into_response();
@@ -126,6 +132,7 @@ async fn produce_json(
     });
     let ((parsed, once), _held) = parsed.await.map_err(|problem| with_remedy(problem, &target))?;
     let request_info = RequestInfo { acks, has_key: matches!(once, Idempotence::Key { .. }) };
+    let notes = parsed.iter().find_map(|sent| sent.timestamp.and_then(timestamp_note)).into_iter().collect();
     let records = parsed.into_iter().map(|mut sent| {
         trace.add_to(&mut sent.record);
         levada_engine::ProduceRecord { record: sent.record, timestamp: sent.timestamp, partition: sent.partition }
@@ -133,7 +140,7 @@ async fn produce_json(
     let request = ProduceRequest { records: records.collect(), acks, once, expected_offset, ..Default::default() };
     let produced = target.engine.produce(&target.who, &target.topic, request).await;
     let produced = produced.map_err(|error| produce::problem(error, produce::in_records))?;
-    Ok(response::records(&produced, request_info, Vec::new())?)
+    Ok(response::records(&produced, request_info, notes)?)
 }
 
 /// Names the other forms of a produce if the body is not a list of records at all.

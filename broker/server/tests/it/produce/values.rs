@@ -73,10 +73,12 @@ async fn the_type_or_the_format_says_what_one_value_is() {
 }
 
 #[tokio::test]
-async fn the_response_has_the_notes_on_a_table_and_none_on_good_input() {
+async fn the_response_has_notes_on_doubtful_input_and_none_on_good_input() {
     let harness = Harness::start(|_| {}).await;
     let noted = send(&harness, "t/values", "text/csv", "id,price\n1,$5\n").await.expect(200).json();
     assert_eq!(noted["notes"], json!([r#"line 2: "$5" in the column "price" is no plain number, so it stays text"#]));
+    let seconds = send(&harness, "t/records", JSON, r#"{"records":[{"value":1,"timestamp":1767225605}]}"#).await;
+    assert!(seconds.expect(200).json()["notes"][0].as_str().is_some_and(|note| note.contains("looks like seconds")));
     for (media, body) in [("text/csv", "id,price\n1,5\n"), (JSON, LINES)] {
         assert_eq!(send(&harness, "t/values", media, body).await.expect(200).json().get("notes"), None);
     }
