@@ -30,6 +30,10 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
         "only the queries call it, and their tests have its permissions",
         "engine slices read_stored wait_for_writers apply_statement",
     ),
+    (
+        "it adds to the result of a call that has checked the permission, and the tests of the program show what it hides",
+        "processor_omissions topic_omissions updates_warning",
+    ),
     ("only tests call it", "produce_unchecked local_replicas"),
     ("the transport accepts it only from nodes", "serve_peer"),
     (
