@@ -26,7 +26,14 @@ pub(crate) fn compare(
     faults: &mut Faults,
 ) -> Option<bool> {
     let order = match (left.value, right.value) {
-        (Value::Json(_), Value::Json(_)) => order_of_json(left, right, faults),
+        (Value::Json(_), Value::Json(_)) => {
+            if operator.is_order()
+                && let Some(side) = [left, right].iter().find(|side| side.value.is_ambiguous_date())
+            {
+                warn_of_text_order(side.label, side.value, faults);
+            }
+            order_of_json(left, right, faults)
+        }
         (Value::Int(_), Value::Timestamp(_)) => Some(to_time(left, Type::Timestamp, faults).compare(right.value)),
         (Value::Timestamp(_), Value::Int(_)) => Some(left.value.compare(&to_time(right, Type::Timestamp, faults))),
         (Value::String(a), Value::String(b)) => {

@@ -76,6 +76,12 @@ impl Conversion {
             return time.cast(ty);
         }
         let converted = self.apply(value.clone());
+        if let (Value::Json(text), Type::Timestamp) = (value, ty)
+            && looks_like_days(text)
+        {
+            let reason = "that is read as milliseconds, but looks like days: write CAST(… AS DATE) around it";
+            faults.doubt(&format!("a time in {subject}"), reason, value);
+        }
         let is_time = matches!(value, Value::Timestamp(_) | Value::Date(_));
         if !is_usual(converted.as_ref())
             && !is_time
@@ -93,6 +99,11 @@ pub(crate) fn type_beside_day(number: &str) -> Type {
     if parse_day_number(number.trim_matches('"')).is_some() { Type::Date } else { Type::Timestamp }
 }
 
+/// Whether JSON is a day from 2000 to 2099, as a `DATE` is written. A round number is more likely a small time that is meant.
+fn looks_like_days(json: &str) -> bool {
+    json.len() == 5 && json.parse().is_ok_and(|days: u32| (10_957..47_482).contains(&days) && !days.is_multiple_of(100))
+}
+
 /// The type of JSON that is a number, or a time that does not begin like `2026-01-31`.
 fn time_in_other_form(value: &Value<'_>) -> Option<Type> {
     let Value::Json(text) = value else { return None };
@@ -102,7 +113,7 @@ fn time_in_other_form(value: &Value<'_>) -> Option<Type> {
     if value.borrowed().number().is_ok() {
         return Some(type_beside_day(text));
     }
-    value.time_in_text().map(|_| Type::Timestamp)
+    (value.time_in_text().is_some() || value.is_ambiguous_date()).then_some(Type::Timestamp)
 }
 
 /// A time in ISO 8601. Midnight is only its day.

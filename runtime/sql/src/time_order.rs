@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use levada_model::{Number, TimeUnit, Timestamp};
+use levada_model::{Number, TimeCause, TimeUnit, Timestamp};
 
 use crate::faults::Faults;
 use crate::json;
@@ -32,20 +32,28 @@ impl<'a> Value<'a> {
         Self::Json(format!("\"{}{:06}\"", iso.trim_end_matches('Z'), ns.rem_euclid(NS_PER_MS)).into())
     }
 
-    /// Whether both are times in text, whose order is not that of their texts. Of structs, the first fields count.
+    /// Whether both are times in text, whose order is unknown or not that of their texts. Of structs, the first fields count.
     #[must_use]
     pub fn is_misordered_as_text(&self, other: &Value<'_>) -> bool {
         let (Some(a), Some(b)) = (self.text(), other.text()) else { return false };
         if have_right_order(&a, &b) {
             return false;
         }
-        let Some(a_ns) = nanoseconds(&a) else { return false };
-        nanoseconds(&b).is_some_and(|b_ns| a_ns != b_ns && a_ns.cmp(&b_ns) != a.cmp(&b))
+        match (read(&a), read(&b)) {
+            (Ok(a_ns), Ok(b_ns)) => a_ns != b_ns && a_ns.cmp(&b_ns) != a.cmp(&b),
+            (Ok(_) | Err(TimeCause::DayOrMonth), Ok(_) | Err(TimeCause::DayOrMonth)) => a != b,
+            _ => false,
+        }
+    }
+
+    /// Whether it is a text such as `2/3/2026`, which is one of two dates.
+    pub(crate) fn is_ambiguous_date(&self) -> bool {
+        self.text().is_some_and(|text| !has_iso_day(&text) && read(&text) == Err(TimeCause::DayOrMonth))
     }
 
     /// The nanoseconds since 1970, if it is a text with a date.
     pub(crate) fn time_in_text(&self) -> Option<i128> {
-        nanoseconds(&self.text()?)
+        read(&self.text()?).ok()
     }
 
     /// A quick test that is true for each time in text, and for few other values.
@@ -74,8 +82,12 @@ pub(crate) fn has_iso_day(text: &str) -> bool {
     day.iter().enumerate().all(|(at, byte)| if at == 4 || at == 7 { *byte == b'-' } else { byte.is_ascii_digit() })
 }
 
-fn nanoseconds(text: &str) -> Option<i128> {
-    if may_be_time(text) { TimeUnit::Milliseconds.parse_nanoseconds(text).ok() } else { None }
+/// The nanoseconds since 1970.
+fn read(text: &str) -> Result<i128, TimeCause> {
+    if !may_be_time(text) {
+        return Err(TimeCause::Spelling);
+    }
+    TimeUnit::Milliseconds.parse_nanoseconds(text).map_err(|error| error.cause)
 }
 
 /// The reader tries many spellings before it rejects a text, so it gets only those with a year, and no ids.

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 use levada_model::Record;
 use levada_sql::plan::{QueryPlan, SortKey};
-use levada_sql::{TEXT_ORDER, Type, Value, json_members};
+use levada_sql::{TEXT_ORDER, Value, json_members};
 
 /// Fewer rows are not worth a sort before the end.
 const ROWS_BEFORE_SORT_MIN: usize = 64;
@@ -20,7 +20,7 @@ pub(super) struct Order {
     rows: Vec<SortedRow>,
     /// Whether the first `limit` rows are sorted, so that a row that is not before their last one is not needed.
     is_cut: bool,
-    /// Whether a `STRING` has put two times into the wrong order.
+    /// Whether the order of texts has put two times into the wrong order.
     has_misordered_times: bool,
     bytes: usize,
 }
@@ -49,7 +49,7 @@ impl Order {
             let Some(row) = record.value.as_deref().and_then(|row| str::from_utf8(row).ok()) else { continue };
             let shown = self.read(row, &mut values);
             if self.is_cut && compare(&self.keys, &values, &self.rows[self.limit - 1].values).is_ge() {
-                self.has_misordered_times |= are_misordered(&self.keys, &values, &self.rows[self.limit - 1].values);
+                self.has_misordered_times |= are_misordered(&values, &self.rows[self.limit - 1].values);
                 continue;
             }
             // Copies, because a record shares its memory with all others of its batch.
@@ -78,7 +78,7 @@ impl Order {
         });
         self.has_misordered_times |= self.rows.windows(2).any(|pair| {
             levada_model::give_way();
-            are_misordered(&self.keys, &pair[0].values, &pair[1].values)
+            are_misordered(&pair[0].values, &pair[1].values)
         });
         self.rows.truncate(self.limit);
         (self.is_cut, self.bytes) = (true, self.rows.iter().map(SortedRow::memory_bytes).sum());
@@ -107,10 +107,10 @@ impl SortedRow {
     }
 }
 
-/// Whether the key that decides between two rows is a `STRING` with times, whose texts have the other order.
-fn are_misordered(keys: &[SortKey], one: &[Value<'_>], other: &[Value<'_>]) -> bool {
-    let deciding = keys.iter().zip(one.iter().zip(other)).find(|(_, (one, other))| one != other);
-    deciding.is_some_and(|(key, (one, other))| key.sql_type == Type::String && one.is_misordered_as_text(other))
+/// Whether the key that decides between two rows has times, and orders them wrongly as texts.
+fn are_misordered(one: &[Value<'_>], other: &[Value<'_>]) -> bool {
+    let deciding = one.iter().zip(other).find(|(one, other)| one != other);
+    deciding.is_some_and(|(one, other)| one.is_misordered_as_text(other))
 }
 
 /// NULL is last in both directions.

@@ -101,9 +101,14 @@ fn times_in_text_have_the_order_of_times_or_a_warning_that_names_the_cast() {
         let utc = ["2026-10-25T00:30:00Z", "2026-10-25T01:10:00Z"];
         topic(&node, "x", &[json!({"n": 1, "t": earlier, "utc": utc[0]}), json!({"n": 2, "t": later, "utc": utc[1]})])
             .await;
+        topic(&node, "us", &[json!({"n": 1, "t": "1/31/2026", "u": "2/3/2026"}), json!({"n": 2, "t": "2/3/2026"})])
+            .await;
         check(
             &node,
             "SELECT n AS v FROM x ORDER BY t DESC ⇒ [2,1]
+            SELECT n AS v FROM us WHERE t > '2026-01-01' ⇒ [1] ! the order of day and month is not known
+            SELECT n AS v FROM us WHERE t < u ⇒ [1] ! a time in u that is ordered as text
+            SELECT n AS v FROM us ORDER BY t ⇒ [2,1] ! ORDER BY has a time that is ordered as text
             SELECT MAX(t) = '2026-10-25 01:10' AS v FROM x ⇒ [false] ! a time in MAX(t) that is ordered as text
             SELECT ARRAY_LENGTH(TOPK(t, n, 1)) AS v FROM x ⇒ [1] ! CAST(… AS TIMESTAMP)
             SELECT MAX(CAST(t AS TIMESTAMP)) = '2026-10-25 01:10' AS v FROM x ⇒ [true]
@@ -206,6 +211,7 @@ fn the_default_encodings_of_debezium_have_their_values() {
             SELECT payload->after->born = TIMESTAMP '1975-01-01' AND payload->after->opens = TIME '12:30' AS v FROM x LIMIT 1 ⇒ [true]
             SELECT payload->after->zoned >= payload->after->micros AS v FROM x LIMIT 1 ⇒ [true]
             SELECT FROM_UNIXTIME(CAST(payload->after->micros AS BIGINT) / 1000) AS v FROM x LIMIT 1 ⇒ [1767225605000]
+            SELECT CAST(MAX(payload->after->born) + 18628 AS TIMESTAMP) AS v FROM x ⇒ [20454] ! looks like days
             SELECT CAST(MAX(payload->after->micros) AS TIMESTAMP) IS NULL AS v FROM x ⇒ [false] ! looks like microseconds
             CREATE STREAM d (payload STRUCT<after STRUCT<price DECIMAL(9,2), born TIMESTAMP, opens TIME, micros TIMESTAMP>>) WITH (KAFKA_TOPIC='x') ⇒ []
             SELECT payload->after AS v FROM d LIMIT 1 ⇒ [{"price":19.99,"born":157766400000,"opens":45000000,"micros":1767225605000}]
@@ -215,6 +221,9 @@ fn the_default_encodings_of_debezium_have_their_values() {
             SELECT CAST(payload->ratio AS DOUBLE) AS v FROM bare ⇒ [null] ! decimal.handling.mode"#,
         )
         .await;
+
+        let error = node.error("CREATE STREAM t WITH (KAFKA_TOPIC='x', TIMESTAMP='payload->after->micros')").await;
+        assert!(format!("{error:?}").contains("select the field as a TIMESTAMP"), "{error:?}");
 
         node.create_table("keyed", 1).await;
         let key = format!(r#"{{"schema":{},"payload":{{"id":"B88="}}}}"#, json!({"fields": [decimal_field("id")]}));

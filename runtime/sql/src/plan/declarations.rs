@@ -180,6 +180,11 @@ fn complete_row(
         return pattern
             .map_or(Ok(()), |pattern| Err(properties::invalid(pattern, "it needs TIMESTAMP, the name of a column")));
     };
+    if time.value.contains("->") && columns.iter().all(|column| column.name != time.value) {
+        let remedy = "it names a column, and no field in one; select the field as a TIMESTAMP in CREATE STREAM … AS SELECT, \
+                      and name that column there";
+        return Err(properties::invalid(time, remedy));
+    }
     let name = Name { text: time.value.clone(), is_quoted: false, span: time.span };
     row.timestamp =
         Some(if columns.is_empty() { name.text } else { columns[column_index(&name, columns)?].name.clone() });
