@@ -1,6 +1,8 @@
 //! Expressions that are valid, but almost never mean what their author wants: mostly habits from other dialects. They show in
 //! the text alone. Not here: what only the records show (`faults`).
 
+use levada_model::TimeDoubt;
+
 use crate::faults::excerpt;
 use crate::syntax::{Expr, ExprKind, Name, Operator, Statement};
 
@@ -33,6 +35,10 @@ fn slip(expr: &Expr) -> Option<&'static str> {
             }
             _ => None,
         },
+        ExprKind::Binary { operator, .. } if operator.is_order() || *operator == Operator::Equal => {
+            slip_with_unit(expr)
+        }
+        ExprKind::Between { .. } => slip_with_unit(expr),
         ExprKind::In { list, is_negated: false, .. } if list.iter().any(is_null) => {
             Some("does not find NULL, because nothing equals NULL: add OR … IS NULL")
         }
@@ -45,6 +51,22 @@ fn slip(expr: &Expr) -> Option<&'static str> {
         ExprKind::Call { name, arguments } => slip_with_pattern(name, arguments),
         _ => None,
     }
+}
+
+/// The columns of every row that are times have the type `BIGINT`, so no conversion checks a number beside them.
+fn slip_with_unit(comparison: &Expr) -> Option<&'static str> {
+    let operands = comparison.children();
+    let has_time = operands.iter().any(|operand| match &operand.kind {
+        ExprKind::Column { name, .. } => name.is("ROWTIME") || name.is("WINDOWSTART") || name.is("WINDOWEND"),
+        _ => false,
+    });
+    let has_doubt = operands.iter().any(|operand| match &operand.kind {
+        ExprKind::Number(digits) => TimeDoubt::of(digits, None).is_some(),
+        _ => false,
+    });
+    (has_time && has_doubt).then_some(
+        "has a time that is read as milliseconds, but looks like seconds or another unit: write it like '2026-01-31 12:00'",
+    )
 }
 
 fn slip_with_pattern(function: &Name, arguments: &[Expr]) -> Option<&'static str> {

@@ -72,6 +72,8 @@ fn a_number_in_another_unit_gets_a_warning_wherever_it_becomes_a_time() {
             "SELECT s > '2026-01-01 00:00' AS v FROM x ⇒ [false] ! a time in s that is read as milliseconds, but looks like seconds
             SELECT s >= '2026-01-01' AS v FROM x ⇒ [false] ! looks like seconds
             SELECT o->s < CURRENT_DATE AS v FROM x ⇒ [true] ! a time in o->s
+            SELECT ROWTIME > 1767225605 AS v FROM x ⇒ [false] ! looks like seconds
+            SELECT ROWTIME BETWEEN 0 AND 1767225605000 AS v FROM x ⇒ [true]
             SELECT CAST(s AS DATE) AS v FROM x ⇒ [20] ! looks like seconds
             SELECT FROM_UNIXTIME(s) AS v FROM x ⇒ [1767225605] ! FROM_UNIXTIME(CAST(n * 1000 AS BIGINT))
             SELECT FROM_UNIXTIME(CAST(s * 1000 AS BIGINT)) AS v FROM x ⇒ [1767225605000]
