@@ -307,6 +307,7 @@ mod tests {
         Library::open(options, &|name| Some(bundle.as_ref()?.display().to_string()).filter(|_| name == CA_BUNDLE))
     }
 
+    #[expect(clippy::disallowed_methods, reason = "not a file of the broker")]
     #[tokio::test]
     async fn a_private_authority_counts_if_the_variable_names_it_and_the_error_says_so() {
         let folder = tempfile::tempdir().expect("a directory");

@@ -161,7 +161,7 @@ impl Properties {
         }
         match errors.len() {
             0 => Ok(is_whole && has_cell),
-            ..=ERRORS_MAX => Err(errors.join("; ")),
+            1..=ERRORS_MAX => Err(errors.join("; ")),
             all => Err(format!("{}; and {} more", errors[..ERRORS_MAX].join("; "), all - ERRORS_MAX)),
         }
     }

@@ -11,6 +11,7 @@ use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::prelude::BASE64_STANDARD;
 use jiff::civil::Time;
+use levada_model::json;
 use levada_model::json::Choice;
 use levada_model::{IntegerError, Number, TimeCause, Timestamp, parse_boolean, parse_integer, parse_time};
 use rust_decimal::prelude::ToPrimitive;
@@ -18,7 +19,6 @@ use rust_decimal::{Decimal, RoundingStrategy};
 
 use crate::connect::{UNREAD_DECIMAL, looks_like_decimal};
 use crate::embedded::open_string;
-use crate::json;
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
 use crate::types::Type;
 use crate::value::{Failure, Value, decimal_to_double, double_to_decimal, parse_number};

@@ -7,10 +7,10 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use levada_model::TimeUnit;
+use levada_model::json::{self, Choice};
 
 use crate::cast::decode_base64;
 use crate::embedded::rewrite_parts;
-use crate::json::{self, Choice};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 

@@ -1,7 +1,7 @@
 //! Objects and arrays that a JSON string contains, as Debezium writes the documents of MongoDB and the JSON columns of other
 //! databases. A string is opened only where a query needs an object or an array.
 
-use crate::json;
+use levada_model::json;
 
 /// The names with which MongoDB's Extended JSON gives a type to one value, as in `{"$numberLong":"5"}`.
 const WRAPPERS: [&str; 5] = ["$numberInt", "$numberLong", "$numberDouble", "$numberDecimal", "$date"];
@@ -15,8 +15,11 @@ pub(crate) fn open_string(string: &str) -> Option<String> {
     Some(String::from_utf8(out).expect("JSON is UTF-8"))
 }
 
-/// Writes an object or an array again. `write` gets the name of each member, and writes its value.
-pub(crate) fn rewrite_parts(nested: &str, out: &mut Vec<u8>, write: &mut dyn FnMut(Option<&str>, &str, &mut Vec<u8>)) {
+/// Gets the name of a member, or none for an element, and its JSON. It writes the new value.
+type WritePart<'a> = dyn FnMut(Option<&str>, &str, &mut Vec<u8>) + 'a;
+
+/// Writes an object or an array again, with the values that `write` gives.
+pub(crate) fn rewrite_parts(nested: &str, out: &mut Vec<u8>, write: &mut WritePart<'_>) {
     let is_object = nested.starts_with('{');
     out.push(if is_object { b'{' } else { b'[' });
     let start = out.len();

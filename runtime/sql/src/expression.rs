@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use levada_model::Timestamp;
+use levada_model::json::{self, Choice};
 use rust_decimal::Decimal;
 
 use crate::cast::expected;
@@ -14,7 +15,6 @@ use crate::conversion::Conversion;
 use crate::embedded::open_string;
 use crate::error::Span;
 use crate::faults::{Faults, READ_BYTES_PER_BYTE};
-use crate::json::{self, Choice};
 use crate::like::LikePattern;
 use crate::limits::SQL_VALUE_BYTES_MAX;
 use crate::syntax::Operator;

@@ -5,9 +5,9 @@ pub(crate) mod kafka;
 mod keys;
 
 use levada_api::{KeyFormatWord, ProcessorRow, RowFormat, RowKindWord, ValueFormatWord};
+use levada_model::json;
 
 use crate::error::{Span, SqlError};
-use crate::json;
 use crate::syntax::{ColumnDefinition, ColumnRole, parse_columns};
 use crate::types::Type;
 use crate::value::Value;

@@ -33,13 +33,10 @@ mod time_units;
 mod types;
 mod value;
 
-use levada_model::json;
-
 pub use aggregates::{AggregateFaults, AggregatePlan, GroupState, SqlAggregator};
 pub use error::{Position, Span, SqlError, SqlErrorKind};
 pub use faults::{Fault, FaultKind, Faults};
 pub use functions::{FunctionInfo, FunctionKind, functions};
-pub use json::members as json_members;
 pub use rows::{Columns, RowCall, RowChain, RowJoin, RowOutcome, RowOutput, RowProgram, RowRejection};
 pub use time_order::TEXT_ORDER;
 pub use types::Type;

@@ -6,10 +6,10 @@
 
 use std::borrow::Cow;
 
+use levada_model::json;
 use levada_model::{Number, TimeCause, TimeUnit, Timestamp};
 
 use crate::faults::Faults;
-use crate::json;
 use crate::value::Value;
 
 /// Longest date without a time of day: `September 30, 2026`.

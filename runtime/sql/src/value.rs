@@ -8,9 +8,8 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use levada_model::Number;
+use levada_model::json;
 use rust_decimal::Decimal;
-
-use crate::json;
 
 /// A value. Its text borrows from the record where it can.
 #[derive(Clone, Debug, Default, PartialEq)]

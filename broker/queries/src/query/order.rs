@@ -4,8 +4,9 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use levada_model::Record;
+use levada_model::json;
 use levada_sql::plan::{QueryPlan, SortKey};
-use levada_sql::{TEXT_ORDER, Value, json_members};
+use levada_sql::{TEXT_ORDER, Value};
 
 /// Fewer rows are not worth a sort before the end.
 const ROWS_BEFORE_SORT_MIN: usize = 64;
@@ -89,7 +90,7 @@ impl Order {
         values.clear();
         values.resize(self.keys.len(), Value::Null);
         let mut shown = "{";
-        for (name, json) in json_members(row) {
+        for (name, json) in json::members(row) {
             for (key, value) in self.keys.iter().zip(&mut *values).filter(|(key, _)| key.column == name) {
                 *value = Value::from_json(json, &key.sql_type).unwrap_or_default().into_sort_key();
             }

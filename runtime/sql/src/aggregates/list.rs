@@ -5,8 +5,9 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
+use levada_model::json;
+
 use super::encoding::{Reader, StateError, put, put_bytes};
-use crate::json;
 use crate::limits::SQL_VALUE_BYTES_MAX;
 use crate::types::Type;
 use crate::value::Value;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use levada_api::SqlAggregate;
 use levada_extension::Aggregator;
+use levada_model::json;
 
 use super::aggregator::SqlAggregator;
 use super::call::{AggregateCall, CallSite, check_repeatable};
@@ -13,7 +14,6 @@ use crate::binder::{Scope, bind, bind_as};
 use crate::error::{Span, SqlError};
 use crate::expression::Bound;
 use crate::functions;
-use crate::json;
 use crate::rows::RowDecoder;
 use crate::syntax::{self, Expr, ExprKind, Name, SelectItem};
 use crate::types::Type;

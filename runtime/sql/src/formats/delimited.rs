@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
+use levada_model::json;
 use levada_model::{BYTE_ORDER_MARK, Unmarked as _, csv};
 
-use crate::json;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 

@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 
 use levada_api::{KeyFormatWord, RowFormat};
+use levada_model::json::{self, Choice};
 
 use super::{delimited, delimiter, invalid, kafka};
 use crate::cast::expected;
 use crate::connect::decimal_in_key;
 use crate::error::SqlError;
 use crate::faults::excerpt;
-use crate::json::{self, Choice};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 

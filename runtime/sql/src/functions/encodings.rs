@@ -2,12 +2,12 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use levada_model::json;
 
 use super::prepared::Prepared;
 use super::{Code, FunctionInfo, check_bytes};
 use crate::call::{Call, Function};
 use crate::error::SqlError;
-use crate::json;
 use crate::limits::SQL_DEPTH_MAX;
 use crate::types::Type;
 use crate::value::{Failure, Value};

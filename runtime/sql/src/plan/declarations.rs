@@ -1,6 +1,7 @@
 //! `CREATE` and `DROP`.
 
 use levada_api::{KeyFormatWord, ProcessorRow, RowFormat, ValueFormatWord};
+use levada_model::json;
 use levada_model::limits::PARTITIONS_MAX;
 use levada_model::{ModuleName, ModuleRef};
 
@@ -12,7 +13,6 @@ use super::types::{CreatePlan, NewTopic, PersistentQuery, Settings};
 use crate::error::SqlError;
 use crate::formats::Layout;
 use crate::functions::is_built_in;
-use crate::json;
 use crate::rows::RowChain;
 use crate::syntax::{ColumnRole, Create, CreateFunction, List, Name, ObjectKind, Query};
 

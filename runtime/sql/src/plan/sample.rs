@@ -5,13 +5,13 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 
 use levada_api::{ProcessorRow, ValueFormatWord};
+use levada_model::json::{self, Choice};
 
 use super::catalog::Declaration;
 use super::expectations::{self, FieldPath};
 use super::types::QuerySource;
 use crate::faults::excerpt;
 use crate::formats::{KeyLayout, Layout, format_name, write_text_key};
-use crate::json::{self, Choice};
 use crate::limits::{SQL_COLUMNS_MAX, SQL_SAMPLE_RECORDS};
 use crate::rows::pseudo_column;
 use crate::syntax::{ColumnRole, Name};

@@ -1,9 +1,9 @@
 //! Walks over expressions, and builds small ones.
 
+use levada_model::json;
 use serde_json::value::RawValue;
 
 use crate::error::{Span, SqlError};
-use crate::json;
 use crate::limits::SQL_PARAMETER_DEPTH_MAX;
 use crate::syntax::{Expr, ExprKind, Name};
 use crate::types::Type;

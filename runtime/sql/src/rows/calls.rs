@@ -2,6 +2,7 @@
 
 use levada_api::{CallStep, ProcessorStep};
 use levada_extension::{CallBatch, CallRecord, MalformedRecord, Part, SectionWriter, Verdict};
+use levada_model::json;
 
 use super::chain::{Columns, RowChain};
 use super::outcome::{Draft, Outputs, RowOutcome, RowRejection};
@@ -12,7 +13,6 @@ use crate::cast::expected;
 use crate::error::SqlError;
 use crate::faults::{Faults, excerpt};
 use crate::formats::invalid;
-use crate::json;
 use crate::limits::SQL_VALUE_BYTES_MAX;
 use crate::syntax::{Name, parse_expressions, parse_type};
 use crate::types::Type;

@@ -1,6 +1,7 @@
 //! The end of a chain: how its rows become records for the next step, for a group, or for the sink.
 
 use levada_api::{KeyFormatWord, RowFormat, SinkRow};
+use levada_model::json;
 
 use super::chain::{Item, RowChain};
 use super::program::{Column, GroupEnd, KeyEnd, ObjectPart, RowProgram, ValueEnd};
@@ -8,7 +9,6 @@ use crate::binder::bind;
 use crate::error::{Span, SqlError};
 use crate::expression::Bound;
 use crate::formats::{KeyLayout, ValueLayout, invalid};
-use crate::json;
 use crate::syntax::{Expr, Name};
 
 impl RowChain {

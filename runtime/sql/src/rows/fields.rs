@@ -1,10 +1,11 @@
 //! The members of a JSON object that columns name, found in the scan that also checks the text.
 
+use levada_model::json::{self, Choice, JsonError};
+
 use crate::binder::Scope;
 use crate::cast::expected;
 use crate::error::SqlError;
 use crate::faults::Faults;
-use crate::json::{self, Choice, JsonError};
 use crate::syntax::{Expr, ExprKind, differs_only_by_case};
 use crate::types::Type;
 use crate::value::Value;

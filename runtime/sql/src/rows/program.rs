@@ -4,10 +4,11 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use levada_model::json;
+
 use super::fields::Fields;
 use crate::expression::Bound;
 use crate::formats::{KeyLayout, ValueLayout};
-use crate::json;
 use crate::time_pattern::TimePattern;
 use crate::types::Type;
 use crate::value::Value;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use jiff::tz::TimeZone;
 use levada_extension::{CallBatch, CallHeader, CallRecord, MalformedRecord};
+use levada_model::json::{self, Choice};
 use levada_model::{Offset, TimeDoubt, Timestamp};
 
 use super::fields::Found;
@@ -17,7 +18,6 @@ use crate::expression::Bound;
 use crate::faults::{Faults, excerpt};
 use crate::formats::delimited::{self, Cell, Part};
 use crate::formats::{ValueLayout, kafka, read_window, write_text_key};
-use crate::json::{self, Choice};
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
 use crate::time_pattern::TimePattern;
 use crate::time_units::{as_written, check_units, has_unit, is_usual, warn_of_unit};

@@ -38,6 +38,7 @@ pub(super) struct Regex {
     forward: DFA,
     reverse: DFA,
     /// One for each thread that has searched at the same time.
+    #[expect(clippy::vec_box, reason = "each search takes one out, and the caches are large")]
     unused: Mutex<Vec<Box<Scratch>>>,
 }
 
