@@ -1659,7 +1659,7 @@ export interface paths {
          *     Its header `redrive_count` counts how often it was sent back. Dead letters that arrive during a run wait for the next run.
          *
          *     Every writer of the topic can write the header `original_topic`. So without `to`, a dead letter in `T.dead-letter` goes only to T.
-         *     One in a topic that a processor names goes only to the sources of that processor. Others are skipped.
+         *     One in a topic that a processor names goes only to a source of that processor to which its owner may write. Others are skipped.
          *
          *     A request handles at most 1,000 dead letters, for about `wait_ms`. While `remaining` of the response is not empty, send it with
          *     the next request. A request is safe to repeat: within a day, no dead letter is stored twice.
@@ -4956,7 +4956,7 @@ export interface components {
         ProduceAnswer: {
             /** @description True if the producer's sequence shows that all records were stored before. */
             duplicate?: boolean;
-            /** @description CSV only: what the broker has decided while it read the table, such as that it skips a title, or that `$5` stays text. */
+            /** @description What was probably meant otherwise, such as a timestamp in seconds, or a cell `$5` of CSV that stays text. */
             notes?: string[];
             /** @description The results, in the order of the records. */
             records: components["schemas"]["Placement"][];
