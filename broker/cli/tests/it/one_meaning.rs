@@ -223,7 +223,7 @@ fn sql(input: &Input<'_>, query: &str) -> Reading {
 fn table(input: &Input<'_>) -> Option<Reading> {
     let mut status = Value::Null;
     wait_for(|| {
-        status = input.server.levada(&["table", "describe", &input.topic, "--output=json"]).json();
+        status = input.server.levada(&["topic", "describe", &input.topic, "--output=json"]).json()["table"].take();
         status["rows"] == 1
     });
     let metadata = Path::new(status["metadata_location"].as_str().expect("a URL").trim_start_matches("file://"));

@@ -132,6 +132,7 @@ async fn grants_groups_quotas_and_owners_are_changed_and_shown() {
     broker.levada("quota set-storage full 1").ok();
     broker.levada("produce full").ok();
     assert!(broker.levada("produce full").failed(1).contains("storage quota of 1 bytes"));
+    until("the log has the request", async || home.read("log").contains("status=429")).await;
     assert_eq!(home.read("log").matches("status=429").count(), 1);
     assert!(broker.levada("processor set-owner p a").ok().starts_with("processor p has the permissions of a, and is "));
     until("the processor stops", async || broker.levada("processor describe p").ok().contains("a may not write topic"))

@@ -26,7 +26,7 @@ async fn a_late_record_is_in_the_status_the_metrics_and_the_log() {
     let metrics = http_client().get(format!("{}/metrics", broker.server.url)).send().await.expect("a response");
     assert!(metrics.text().await.expect("a body").contains("\nlevada_processor_records_late_total 1\n"));
     let log = broker.server.levada(&["processor", "logs", "p"]).ok();
-    for part in ["WARN", "offset 6", "10000", "5100 ms"] {
+    for part in ["WARN", "offset 6", "10000", "5.1 s"] {
         assert!(log.contains(part), "{part:?} is not in: {log}");
     }
 }
