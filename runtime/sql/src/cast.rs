@@ -17,7 +17,6 @@ use levada_model::{IntegerError, Number, TimeCause, Timestamp, parse_boolean, pa
 use rust_decimal::prelude::ToPrimitive;
 use rust_decimal::{Decimal, RoundingStrategy};
 
-use crate::connect::{UNREAD_DECIMAL, looks_like_decimal};
 use crate::embedded::open_string;
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
 use crate::types::Type;
@@ -33,6 +32,13 @@ const NO_NUMBER: Failure = Failure::Invalid("expected a number");
 const DAYS: RangeInclusive<i64> = -4_371_587..=2_932_896;
 /// A `DATE` reads a number as milliseconds from this size on. A smaller one can be a date such as 20260131.
 const DATE_MS_MIN: u64 = 100_000_000;
+/// The failure for a decimal that has come without its schema.
+const UNREAD_DECIMAL: Failure = Failure::Invalid(
+    "expected a number; for a decimal of Debezium, read payload from messages with their schema, or set the connector's \
+     decimal.handling.mode to string",
+);
+/// Longest base64 of a decimal with 38 digits.
+const DECIMAL_CHARS_MAX: usize = 24;
 
 impl<'a> Value<'a> {
     /// The value of valid JSON text, which has no space around it.
@@ -252,6 +258,18 @@ pub(crate) fn parse_day_number(text: &str) -> Option<i32> {
 #[cold]
 fn misfit(text: &str, ty: &Type) -> Failure {
     if ty.is_number() && looks_like_decimal(text) { UNREAD_DECIMAL } else { expected(ty) }
+}
+
+/// Whether a text or an object that is no number is probably a decimal of Kafka Connect. Words are base64 too, but their
+/// letters after the first one have one case.
+fn looks_like_decimal(text: &str) -> bool {
+    if text.starts_with(r#"{"scale":"#) {
+        return true;
+    }
+    let is_base64 = text.len() <= DECIMAL_CHARS_MAX && text.len().is_multiple_of(4) && decode_base64(text).is_some();
+    let has_both_cases = text.bytes().skip(1).any(|byte| byte.is_ascii_uppercase())
+        && text.bytes().any(|byte| byte.is_ascii_lowercase());
+    is_base64 && (text.ends_with('=') || has_both_cases)
 }
 
 fn to_struct<'a>(

@@ -12,19 +12,10 @@ use levada_model::json::{self, Choice};
 use crate::cast::decode_base64;
 use crate::embedded::rewrite_parts;
 use crate::types::Type;
-use crate::value::{Failure, Value};
+use crate::value::Value;
 
 /// The member of a message that has its data.
 pub(crate) const PAYLOAD: &str = "payload";
-
-/// The failure for a decimal that has come without its schema.
-pub(crate) const UNREAD_DECIMAL: Failure = Failure::Invalid(
-    "expected a number; for a decimal of Debezium, read payload from messages with their schema, or set the connector's \
-     decimal.handling.mode to string",
-);
-
-/// Longest base64 of a decimal with 38 digits.
-const DECIMAL_CHARS_MAX: usize = 24;
 
 /// Reads payloads. The messages of a table repeat one schema, so it keeps the last one.
 #[derive(Default)]
@@ -164,18 +155,6 @@ pub(crate) fn decimal_in_key(key: &str, column: &str, ty: &Type) -> Option<Value
     let payload = Payloads::default().decode(key, member(key, PAYLOAD)?, &Type::Json, &mut StatedTimes::default())?;
     let number = *Choice::among(json::members(&payload), column, false).get().ok()??;
     Value::from_json(number, ty).ok().map(Value::into_owned)
-}
-
-/// Whether a text or an object that is no number is probably a decimal of Kafka Connect. Words are base64 too, but their
-/// letters after the first one have one case.
-pub(crate) fn looks_like_decimal(text: &str) -> bool {
-    if text.starts_with(r#"{"scale":"#) {
-        return true;
-    }
-    let is_base64 = text.len() <= DECIMAL_CHARS_MAX && text.len().is_multiple_of(4) && decode_base64(text).is_some();
-    let has_both_cases = text.bytes().skip(1).any(|byte| byte.is_ascii_uppercase())
-        && text.bytes().any(|byte| byte.is_ascii_lowercase());
-    is_base64 && (text.ends_with('=') || has_both_cases)
 }
 
 /// The type of a member or an element; none if the query does not read it.

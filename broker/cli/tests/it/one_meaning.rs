@@ -229,7 +229,8 @@ fn table(input: &Input<'_>) -> Option<Reading> {
     let metadata = Path::new(status["metadata_location"].as_str().expect("a URL").trim_start_matches("file://"));
     let files = std::fs::read_dir(metadata.ancestors().nth(2).expect("the table's folder").join("data"));
     let path = files.expect("it has data").next().expect("a file").expect("an entry").path();
-    let rows = levada_table::read_rows("", std::fs::read(path).expect("it is there").into()).expect("it is whole");
+    let content = std::fs::read(&path).expect("it is there");
+    let rows = levada_table::read_rows(&path.to_string_lossy(), content.into()).expect("it is whole");
     let value = match input.kind {
         Time => rows[0]["v"].as_i64().map(|us| us.div_euclid(1_000) as f64),
         Number => rows[0]["v"].as_f64(),
