@@ -68,7 +68,7 @@ enum Kind {
 enum Meaning {
     /// This number, or so many milliseconds since 1970, without a message.
     Is(f64),
-    /// No value, without a message.
+    /// No value. Only an aggregate that finds no number at all has a message.
     Null,
     /// [`TIME`] in this unit. A door reads it so, or says that it looks so.
     OtherUnit(&'static str),
@@ -112,7 +112,7 @@ fn each_door_gives_the_same_value_or_the_same_message() {
                 // A record's timestamp cannot be before 1970. The error shows the time that was read.
                 Is(ms) if message.contains("before 1970") => message.contains(&Timestamp(ms as i64).to_iso()),
                 Is(number) => value == Some(number) && message.is_empty(),
-                Null => value.is_none() && message.is_empty(),
+                Null => value.is_none() && (message.is_empty() || message.contains("it has null there")),
                 OtherUnit(unit) => value == Some(TIME) || message.contains(&format!("but looks like {unit}")),
                 Invalid(words) => value.is_none() && message.contains(words),
             };
