@@ -12,7 +12,7 @@ test('the plain page shows records live, with all digits and markup as text', as
     ['/plain.css', 'plain.css'],
   ] as const) {
     await page.route(address, (route) =>
-      route.fulfill({ path: join(ROOT, 'broker/server/src/routes/pages', file) }),
+      route.fulfill({ path: join(ROOT, 'broker/protocols/http/src/routes/pages', file) }),
     );
   }
   await broker.feed('earthquakes', { count: 1 });

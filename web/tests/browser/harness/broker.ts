@@ -15,7 +15,7 @@ type Feed = keyof typeof FEED_KEYS;
 
 /** The lines of a real feed, in the order of their arrival. */
 export function readFeed(feed: Feed): string[] {
-  return readFileSync(join(ROOT, `broker/server/tests/data/${feed}.ndjson`), 'utf8')
+  return readFileSync(join(ROOT, `broker/protocols/http/tests/data/${feed}.ndjson`), 'utf8')
     .trimEnd()
     .split('\n');
 }

@@ -1,0 +1,431 @@
+//! The store against the state machine: after any commands, also over power cuts, the file has the same image. And the file of
+//! an earlier version is rewritten wherever the power fails.
+
+use std::collections::BTreeMap;
+use std::io::{IoSlice, Read};
+use std::sync::Arc;
+
+use flate2::read::GzDecoder;
+use levada_access::{AccessChange, AuditEntry, Credential, Quota, Subject, TrustChange, Verifier};
+use levada_cluster::FIRST_NODE;
+use levada_log::{CrashPlan, SimStorage, Storage};
+use levada_metadata::{Applied, Command, Image, Refusal, Stage, StoreChange, TableCommit, TierChange, TierEntry};
+use levada_model::{
+    CredentialId, LeaderEpoch, ManualClock, ModuleName, Offset, PartitionIndex, Principal, ProducerId, StoreId,
+    Timestamp, TopicId, TopicName, limits,
+};
+use levada_threads::Simulation;
+use proptest::collection::vec;
+use proptest::prelude::{Strategy, prop_oneof, proptest};
+use proptest::test_runner::Config;
+use redb::TableDefinition;
+use serde_json::json;
+use uuid::Uuid;
+
+use super::backend::FileBackend;
+use super::{Change, Metadata, MetadataError, ReplicatedMetadata};
+use crate::error::OpenError;
+use crate::options::ClusterOptions;
+
+const FILE: &str = "data/metadata.redb";
+
+fn load(disk: &SimStorage) -> Result<ReplicatedMetadata, OpenError> {
+    // A short log, so that these tests purge it.
+    let options = ClusterOptions { kept_entries: 2, ..ClusterOptions::default() };
+    ReplicatedMetadata::load(disk, "data".as_ref(), true, options, Box::new(|_| ()))
+}
+
+fn try_open(disk: &SimStorage) -> Result<ReplicatedMetadata, OpenError> {
+    let metadata = load(disk)?;
+    assert!(metadata.start_alone("data".as_ref(), true, &|_, _| None)?, "a single node needs no other");
+    Ok(metadata)
+}
+
+fn open(disk: &SimStorage) -> ReplicatedMetadata {
+    try_open(disk).expect("the metadata open")
+}
+
+/// The image that the disk has, with its log applied and without a new registration.
+fn stored(disk: &SimStorage) -> Arc<Image> {
+    let metadata = load(&disk.restart()).expect("the metadata open");
+    metadata.lead_alone(FIRST_NODE, |_| Ok(())).expect("the log can be read");
+    metadata.image()
+}
+
+/// The image after a start, without the nodes: each start registers with another id.
+fn started(disk: &SimStorage) -> Image {
+    Image { nodes: Arc::default(), ..Image::clone(&open(disk).image()) }
+}
+
+#[test]
+fn the_format_of_a_journal_outlives_writes_and_power_cuts_until_it_is_lowered() {
+    let _simulation = Simulation::begin(0);
+    let disk = disk();
+    assert!(!load(&disk).expect("new").raise_journal_format(), "no row can have the format yet");
+    let identity_format = |disk: &SimStorage| {
+        let file = disk.crash(&CrashPlan::all_lost()).open_existing(FILE.as_ref()).expect("it is there");
+        let database = redb::Builder::new().create_with_backend(FileBackend(file)).expect("it opens");
+        let read = redb::ReadableDatabase::begin_read(&database).expect("it is read");
+        let rows = super::tables::later_rows_of(&read, TableDefinition::new("node")).expect("it is read");
+        let (_, row) = rows.into_iter().find(|(key, _)| key == b"identity").expect("it is stored");
+        serde_json::from_slice::<serde_json::Value>(&row).expect("JSON")["format"].clone()
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+    let _entered = runtime.enter();
+    let metadata = open(&disk);
+    assert_eq!(identity_format(&disk), 1, "the only one that earlier versions read");
+    assert!(metadata.raise_journal_format());
+    assert_eq!(identity_format(&disk), 2);
+    let disk = disk.crash(&CrashPlan::all_lost());
+    let metadata = open(&disk);
+    assert!(metadata.has_journal_format());
+    assert_eq!(identity_format(&disk), 2, "after the write of the registration");
+    metadata.close();
+    ReplicatedMetadata::lower_journal_format(&disk, "data".as_ref()).expect("written");
+    assert_eq!(identity_format(&disk), 1);
+}
+
+fn disk() -> SimStorage {
+    let disk = SimStorage::new(Arc::new(ManualClock::at(Timestamp(0))));
+    disk.create_dir("data".as_ref()).expect("created");
+    disk.sync_dir("".as_ref()).expect("durable");
+    disk
+}
+
+/// Adds a topic with its partitions in its row.
+fn store_as_earlier_version(disk: &SimStorage, name: &str, partitions: u32) {
+    let partition = json!({ "stage": "active", "leader_epoch": 0, "start_at": 0 });
+    let partitions = vec![partition; partitions as usize];
+    let row = json!({ "id": Uuid::from_u128(1), "version": 1, "config": {}, "partitions": partitions });
+    let file = disk.open_existing(FILE.as_ref()).expect("it is there");
+    let database = redb::Builder::new().create_with_backend(FileBackend(file)).expect("it opens");
+    let write = database.begin_write().expect("it accepts writes");
+    let topics: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("topics");
+    let value = json!({ "format": 1, "row": row }).to_string();
+    write.open_table(topics).expect("a table").insert(name.as_bytes(), value.as_bytes()).expect("inserted");
+    write.commit().expect("committed");
+}
+
+async fn propose(metadata: &ReplicatedMetadata, command: &Command) -> Result<Change, MetadataError> {
+    metadata.propose(command.clone()).await
+}
+
+/// A disk with the metadata that an earlier version left, whose topics' rows have the partitions.
+fn earlier_version() -> SimStorage {
+    let archive = include_bytes!(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../engine/engine/tests/fixtures/data-directory-1.tar.gz"
+    ));
+    let mut archive = tar::Archive::new(GzDecoder::new(&archive[..]));
+    let mut entries = archive.entries().expect("an archive").map(|entry| entry.expect("an entry"));
+    let metadata = entries.find(|entry| entry.path().expect("a path").ends_with("metadata.redb"));
+    let mut bytes = Vec::new();
+    metadata.expect("the metadata").read_to_end(&mut bytes).expect("it is whole");
+    let disk = disk();
+    let file = disk.open(FILE.as_ref()).expect("created");
+    file.write_at(&[IoSlice::new(&bytes)], 0).expect("written");
+    file.sync_data().expect("synced");
+    disk.sync_dir("data".as_ref()).expect("synced");
+    disk
+}
+
+proptest! {
+    #![proptest_config(Config { cases: 64, ..Config::default() })]
+
+    #[test]
+    fn the_file_matches_the_applied_commands_also_after_power_cuts(
+        commands in vec(prop_oneof![3 => levada_metadata::arbitrary::command(), 1 => access_command(), 1 => declaration_command(), 3 => store_command(), 1 => rebalance_command()], 1..50),
+        cut in 0..40_usize,
+    ) {
+        let _simulation = Simulation::begin(0);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+        runtime.block_on(check_commands(&commands, cut));
+    }
+}
+
+/// A command about principals, keys or the audit. Names and ids are few, so that rows are added, changed and removed.
+fn access_command() -> impl Strategy<Value = Command> {
+    ("[a-d]", 0..4_u64, 0..9_u8).prop_map(|(name, number, kind)| {
+        let (subject, id, now) = (Subject::new(&name).expect("a valid name"), CredentialId(number), Timestamp(0));
+        let verifier =
+            Verifier::Token { digest: "digest".into(), scram: Vec::new(), description: String::new(), original: None };
+        let change = match kind {
+            0 | 1 => {
+                let credential = Credential { principal: name, created_at: now, expires: None, verifier };
+                AccessChange::PutCredential(id, Arc::new(credential))
+            }
+            2 => AccessChange::RevokeCredential(id),
+            3 => AccessChange::SetQuota(subject, Quota::Requests, number.try_into().ok()),
+            4 => AccessChange::DeleteSubject(subject),
+            5 => AccessChange::SetStorageQuota(name, Some(number)),
+            6 => return Command::ChangeTrust(TrustChange::RequireKeys),
+            7 => return Command::ForgetAudit { before: number },
+            _ => AccessChange::ExpireCredential(id, now),
+        };
+        let entry = AuditEntry::new(&Principal::operator(), "change", String::new(), now);
+        Command::Audited { entries: vec![Arc::new(entry)], command: Box::new(Command::ChangeAccess(vec![change])) }
+    })
+}
+
+/// Stores or removes a stream and a function of SQL.
+fn declaration_command() -> impl Strategy<Value = Command> {
+    ("[ab]", "[xy]?").prop_map(|(name, text)| {
+        let declaration = (!text.is_empty()).then(|| Arc::new(text));
+        let (stream, function) = (TopicName::new(&name).expect("a name"), ModuleName::new(&name).expect("a name"));
+        let declare = Command::Declare { name: stream, declaration: declaration.clone() };
+        Command::All(vec![declare, Command::DeclareFunction { name: function, declaration }])
+    })
+}
+
+/// A change of a rebalance that has one move.
+fn rebalance_command() -> impl Strategy<Value = Command> {
+    use levada_metadata::{Move, RebalanceChange};
+    (0..5_u8, 1..3_u64).prop_map(|(kind, number)| {
+        let (topic, nodes) = (TopicName::new("none").expect("a name"), Vec::new());
+        let planned = Move { topic, partition: PartitionIndex(0), from: Vec::new(), to: Vec::new(), bytes: number };
+        let moves = Arc::new(vec![planned]);
+        Command::Rebalance(match kind {
+            0 | 1 => RebalanceChange::Begin { number, is_automatic: false, bytes_per_second: 1, nodes, moves },
+            2 => RebalanceChange::Continue { number, until: 1 },
+            3 => RebalanceChange::End { number },
+            _ => RebalanceChange::Cancel,
+        })
+    })
+}
+
+/// A command about the object store, or about the rows of topic `s`.
+fn store_command() -> impl Strategy<Value = Command> {
+    (0..8_u8, 1..4_u32).prop_map(|(kind, number)| {
+        let (name, topic) = (TopicName::new("s").expect("a name"), TopicId(Uuid::max()));
+        let (version, assignments, store) = (u64::from(number), Vec::new(), StoreId(Uuid::from_u128(number.into())));
+        let config = ["remote.storage.enable", "iceberg.enable"].map(|it| (it.to_owned(), json!(number != 3)));
+        match kind {
+            0 | 1 => Command::CreateTopic { name, id: topic, partitions: number, config: config.into(), assignments },
+            2 => {
+                let config = config.map(|(setting, value)| (setting, Some(value))).into();
+                Command::AlterTopic { name, if_version: None, partitions: Some(number), config, assignments }
+            }
+            3 => Command::DeleteTopic { name },
+            4 => Command::ChangeStore(StoreChange::Init { id: store }),
+            5 => Command::ChangeStore(StoreChange::Forget { id: store }),
+            6 => {
+                let commit =
+                    TableCommit { metadata: "m".to_owned(), positions: Vec::new(), rows: 1, bad_rows: 0, skipped: 0 };
+                Command::CommitTable { topic, version, commit }
+            }
+            _ => {
+                let change = TierChange::RaiseStart { start: Offset(version) };
+                let (partition, leader_epoch) = (PartitionIndex(0), LeaderEpoch(0));
+                Command::ChangeTiers(vec![TierEntry { topic, partition, leader_epoch, version, change }])
+            }
+        }
+    })
+}
+
+#[test]
+fn only_a_directory_with_rows_of_a_store_has_their_format() {
+    let mut image = Image::new(levada_model::ClusterId(Uuid::max()));
+    assert!(super::rows::ClusterRow::encode(&image).starts_with(br#"{"format":2,"#));
+    image.apply(&Command::ChangeStore(StoreChange::Init { id: StoreId(Uuid::max()) })).expect("applied");
+    assert!(super::rows::ClusterRow::encode(&image).starts_with(br#"{"format":5,"#));
+    let disk = disk();
+    ReplicatedMetadata::create(&disk, "data".as_ref(), &image).expect("written");
+    assert_eq!(*load(&disk.crash(&CrashPlan::all_lost())).expect("it opens").image(), image);
+}
+
+async fn check_commands(commands: &[Command], cut: usize) {
+    let mut disk = disk();
+    let mut metadata = open(&disk);
+    let mut image = Image::clone(&metadata.image());
+    for (place, command) in commands.iter().enumerate() {
+        match (propose(&metadata, command).await, image.apply(command)) {
+            (Ok(change), Ok(applied)) => assert_eq!((change.applied, &*change.image), (applied, &image)),
+            (Err(MetadataError::Refused(refusal)), Err(expected)) => assert_eq!(refusal, expected),
+            (stored, expected) => panic!("{command:?}: {stored:?}, but {expected:?}"),
+        }
+        if place == cut {
+            disk = disk.crash(&CrashPlan::all_lost());
+            assert_eq!(*stored(&disk), image);
+            metadata = open(&disk);
+            image = Image::clone(&metadata.image());
+        }
+    }
+    drop(metadata);
+    assert_eq!(*stored(&disk), image);
+}
+
+/// Founds a cluster and takes one producer id after the other, until the disk fails. Returns how many it got.
+async fn take_ids(disk: &SimStorage, count: i64) -> i64 {
+    let Ok(metadata) = try_open(disk) else { return 0 };
+    let mut taken = 0;
+    while taken < count && metadata.propose(Command::TakeProducerIds { count: 1 }).await.is_ok() {
+        taken += 1;
+    }
+    taken
+}
+
+#[tokio::test]
+async fn a_power_cut_at_any_change_of_the_disk_loses_no_command_and_repeats_none() {
+    const COMMANDS: i64 = 6;
+    let _simulation = Simulation::begin(0);
+    for changes in 0.. {
+        let disk = disk();
+        disk.fail_after(changes);
+        let taken = take_ids(&disk, COMMANDS).await;
+        for plan in [CrashPlan::all_lost(), CrashPlan::all_kept(), CrashPlan::seeded(changes, 512)] {
+            let found = started(&disk.crash(&plan)).next_producer_id.0;
+            assert!([taken, taken + 1].contains(&found), "{found} for {taken} after {changes} changes, {plan:?}");
+        }
+        if taken == COMMANDS {
+            break;
+        }
+    }
+}
+
+#[tokio::test]
+async fn metadata_of_an_earlier_version_open_wherever_their_rewriting_is_cut_off() {
+    let _simulation = Simulation::begin(0);
+    let disk = earlier_version();
+    let expected = stored(&disk);
+    let readings = &expected.topics[&TopicName::new("readings").expect("a name")];
+    let stages: Vec<_> = readings.partitions.iter().map(|partition| partition.stage).collect();
+    assert_eq!(stages, [Stage::Active, Stage::Active, Stage::Dropped]);
+    let mut cuts = 0;
+    loop {
+        let disk = disk.restart();
+        disk.fail_after(cuts);
+        let opened = try_open(&disk);
+        for plan in [CrashPlan::all_lost(), CrashPlan::all_kept(), CrashPlan::seeded(cuts, 512)] {
+            let crashed = disk.crash(&plan);
+            assert_eq!(started(&crashed), *expected, "after {cuts} changes of the disk, {plan:?}");
+            assert_eq!(started(&crashed.restart()), *expected, "after {cuts} changes of the disk, {plan:?}, twice");
+        }
+        if opened.is_ok() {
+            break;
+        }
+        cuts += 1;
+    }
+    assert!(cuts > 5, "the rewriting changes the disk: {cuts}");
+}
+
+#[tokio::test]
+async fn metadata_of_an_earlier_version_open_on_a_full_disk_and_are_rewritten_when_there_is_space() {
+    let _simulation = Simulation::begin(0);
+    let disk = earlier_version();
+    store_as_earlier_version(&disk, "many", limits::PARTITIONS_MAX);
+    let expected = stored(&disk);
+    assert_eq!(expected.topics[&TopicName::new("many").expect("a name")].active_count(), limits::PARTITIONS_MAX);
+    disk.set_free_bytes(0);
+    let metadata = open(&disk);
+    assert_eq!(Image { nodes: Arc::default(), ..Image::clone(&metadata.image()) }, *expected);
+    let take = Command::TakeProducerIds { count: 10 };
+    let taken = propose(&metadata, &take).await;
+    assert!(matches!(taken, Err(MetadataError::Unavailable { is_full: true, .. })), "{taken:?}");
+    disk.set_free_bytes(1 << 30);
+    let change = propose(&metadata, &take).await.expect("there is space");
+    assert_eq!(change.image.topics, expected.topics);
+    drop(metadata);
+    assert_eq!(stored(&disk), change.image);
+}
+
+#[tokio::test]
+async fn a_command_whose_future_is_dropped_is_applied() {
+    let _simulation = Simulation::begin(0);
+    let disk = disk();
+    let metadata = open(&disk);
+    let mut proposal = metadata.propose(Command::TakeProducerIds { count: 10 });
+    // The first poll submits the command.
+    let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+    drop(proposal.as_mut().poll(&mut context));
+    drop(proposal);
+    let change = propose(&metadata, &Command::TakeProducerIds { count: 10 }).await.expect("the disk works");
+    assert_eq!(change.applied, Applied::ProducerIds { first: ProducerId(10) });
+}
+
+#[tokio::test]
+async fn the_first_start_draws_an_identity_that_stays() {
+    let _simulation = Simulation::begin(0);
+    let disk = disk();
+    let first = open(&disk).image().cluster_id;
+    assert_eq!(open(&disk).image().cluster_id, first);
+    assert_ne!(open(&self::disk()).image().cluster_id, first);
+}
+
+#[tokio::test]
+async fn producer_ids_continue_where_the_last_block_ended() {
+    let _simulation = Simulation::begin(0);
+    let metadata = open(&disk());
+    for first in [0, 10, 20] {
+        let change = propose(&metadata, &Command::TakeProducerIds { count: 10 }).await.expect("the disk works");
+        assert_eq!(change.applied, Applied::ProducerIds { first: ProducerId(first) });
+    }
+}
+
+#[tokio::test]
+async fn a_command_after_the_close_changes_nothing() {
+    let _simulation = Simulation::begin(0);
+    let disk = disk();
+    let metadata = open(&disk);
+    metadata.close();
+    let take = propose(&metadata, &Command::TakeProducerIds { count: 10 }).await;
+    assert!(matches!(take, Err(MetadataError::Unavailable { possible: false, .. })), "{take:?}");
+    assert_eq!(stored(&disk).next_producer_id.0, 0);
+}
+
+#[tokio::test]
+async fn after_a_failed_write_all_commands_are_rejected() {
+    let _simulation = Simulation::begin(0);
+    let disk = disk();
+    let metadata = open(&disk);
+    let create = Command::DeleteTopic { name: TopicName::new("a").expect("within the rule") };
+    assert!(matches!(propose(&metadata, &create).await, Err(MetadataError::Refused(Refusal::NotFound(_)))));
+    disk.fail_sync(true);
+    let take = Command::TakeProducerIds { count: 1 };
+    assert!(matches!(propose(&metadata, &take).await, Err(MetadataError::Unavailable { possible: true, .. })));
+    disk.fail_sync(false);
+    assert!(
+        matches!(propose(&metadata, &take).await, Err(MetadataError::Unavailable { possible: false, .. })),
+        "it is unknown what the disk holds"
+    );
+}
+
+/// Creates a topic whose rows and command are large.
+fn create(number: u32) -> Command {
+    Command::CreateTopic {
+        name: TopicName::new(&format!("topic-{number}")).expect("within the rule"),
+        id: TopicId(Uuid::from_u128(number.into())),
+        partitions: 1_000,
+        assignments: Vec::new(),
+        config: BTreeMap::from([("large".to_owned(), json!("x".repeat(30_000)))]),
+    }
+}
+
+#[tokio::test]
+async fn a_command_fails_on_a_full_disk_and_the_next_succeeds_when_there_is_space() {
+    let _simulation = Simulation::begin(0);
+    let disk = disk();
+    let metadata = open(&disk);
+    propose(&metadata, &create(0)).await.expect("there is space");
+    disk.set_free_bytes(0);
+    let mut failed = 1;
+    let error = loop {
+        match propose(&metadata, &create(failed)).await {
+            Ok(_) => failed += 1,
+            Err(error) => break error,
+        }
+        assert!(failed < 10_000, "the file is full at last");
+    };
+    assert!(matches!(error, MetadataError::Unavailable { is_full: true, .. }), "{error}");
+    let before = metadata.image();
+    let again = propose(&metadata, &create(failed)).await;
+    assert!(matches!(again, Err(MetadataError::Unavailable { is_full: true, .. })), "{again:?}");
+    let delete = Command::DeleteTopic { name: TopicName::new("topic-0").expect("within the rule") };
+    disk.set_free_bytes(1 << 20);
+    propose(&metadata, &delete).await.expect("there is space again");
+    let image = metadata.image();
+    assert_eq!(image.topics.len(), before.topics.len() - 1);
+    propose(&metadata, &create(failed)).await.expect("it has not happened");
+    let image = metadata.image();
+    drop(metadata);
+    assert_eq!(stored(&disk), image);
+}

@@ -1,0 +1,127 @@
+//! `GET /v1/wit`: the contract of modules, in the version that the broker was built with.
+
+use axum::response::{IntoResponse, Response};
+use http::{HeaderMap, header};
+use levada_api::media::{JSON, TEXT};
+use levada_api::{ErrorCode, Problem, WitFile, WitPackage, echo};
+
+use crate::openapi::{ApiRouter, operation};
+use crate::request::{FilePath, NoParams, accepts};
+use crate::response::{Json, ProblemResponse};
+use crate::state::OpenEngine;
+
+const PACKAGE: &str = "levada:plugin@0.1.0";
+const PLAIN: &str = "text/plain; charset=utf-8";
+
+macro_rules! files {
+    ($($name:literal),+ $(,)?) => {
+        [$(($name, include_str!(concat!("../../../../../../plugins/wit/0.1.0/", $name)))),+]
+    };
+}
+
+/// The files of the package. The first one declares it; the others follow it, so that all of them together are one WIT file too.
+const WIT: [(&str, &str); 7] = files![
+    "types.wit",
+    "module.wit",
+    "transform.wit",
+    "partitioner.wit",
+    "assignor.wit",
+    "aggregator.wit",
+    "worlds.wit",
+];
+
+/// What WIT cannot describe: the layout of the bytes, and examples of them.
+const LAYOUTS: [(&str, &str); 6] = files![
+    "layouts.md",
+    "vectors/answers.json",
+    "vectors/batch.json",
+    "vectors/groups.json",
+    "vectors/keys.json",
+    "vectors/verdicts.json",
+];
+
+/// The routes of this file.
+pub(super) fn routes() -> ApiRouter {
+    ApiRouter::default().route(operation!(package)).route(operation!(file))
+}
+
+/// Read the contract of modules
+///
+/// As text: the whole WIT package in one file, for `wit-bindgen` and similar tools
+/// (`curl http://127.0.0.1:8080/v1/wit > levada.wit`). As `application/json`: each file, with the layouts of the bytes and test
+/// vectors for them.
+#[utoipa::path(get, path = "/v1/wit", operation_id = "read_wit", tag = "Modules",
+    responses((status = 200, description = "The contract", content(
+        (String = "text/plain"),
+        (WitPackage = "application/json"),
+    ))))]
+async fn package(_: OpenEngine, _: NoParams, headers: HeaderMap) -> Result<Response, ProblemResponse> {
+    if accepts(&headers, &[TEXT, JSON])? == TEXT {
+        let texts: Vec<&str> = WIT.iter().map(|(_, text)| *text).collect();
+        return Ok(plain(texts.join("\n")));
+    }
+    let files = WIT.iter().chain(&LAYOUTS).map(|(name, text)| WitFile {
+        name: (*name).to_owned(),
+        path: format!("/v1/wit/{}", file_name(name)),
+        text: (*text).to_owned(),
+    });
+    Ok(Json(WitPackage { package: PACKAGE.to_owned(), files: files.collect() }).into_response())
+}
+
+/// Read one file of the contract
+#[utoipa::path(get, path = "/v1/wit/{file}", operation_id = "read_wit_file", tag = "Modules",
+    params(("file" = String, Path, description = "The name of the file, such as `types.wit` or `layouts.md`")),
+    responses(
+        (status = 200, description = "The file", body = String, content_type = "text/plain"),
+        (status = 404, description = "`not-found`: the contract has no such file"),
+    ))]
+async fn file(_: OpenEngine, FilePath(requested): FilePath, _: NoParams) -> Result<Response, ProblemResponse> {
+    let found = WIT.iter().chain(&LAYOUTS).find(|(name, _)| file_name(name) == requested);
+    let (_, text) = found.ok_or_else(|| {
+        let detail = format!("the contract has no file {:?}; GET /v1/wit lists all files", echo(&requested));
+        Problem::new(ErrorCode::NotFound, detail)
+    })?;
+    Ok(plain((*text).to_owned()))
+}
+
+/// The name of a file without its folder.
+fn file_name(name: &str) -> &str {
+    name.rsplit('/').next().unwrap_or(name)
+}
+
+fn plain(text: String) -> Response {
+    ([(header::CONTENT_TYPE, PLAIN)], text).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn all_files_of_the_contract_are_served_with_different_names() {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../plugins/wit/0.1.0");
+        let mut existing = BTreeSet::new();
+        for entry in std::fs::read_dir(&folder)
+            .expect("the folder")
+            .chain(std::fs::read_dir(folder.join("vectors")).expect("the folder"))
+        {
+            let path = entry.expect("an entry").path();
+            if path.is_file() {
+                existing.insert(path.file_name().expect("a name").to_str().expect("text").to_owned());
+            }
+        }
+        let served: Vec<_> = WIT.iter().chain(&LAYOUTS).map(|(name, _)| file_name(name).to_owned()).collect();
+        assert_eq!(served.iter().cloned().collect::<BTreeSet<_>>(), existing);
+        assert_eq!(served.len(), existing.len(), "each name is there once");
+    }
+
+    #[test]
+    fn only_the_first_file_declares_the_package() {
+        let declaration = format!("package {PACKAGE};");
+        assert_eq!(WIT.iter().filter(|(_, text)| text.contains(&declaration)).count(), 1);
+        assert!(WIT[0].1.contains(&declaration));
+    }
+}

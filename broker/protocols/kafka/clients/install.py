@@ -1,0 +1,108 @@
+"""Installs the pinned clients below `target`, and returns the commands that run them. As a script it installs all that tests need."""
+
+import os
+import shutil
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+TARGET = HERE.parents[3] / "target/kafka-clients"
+RELEASES = ["newest", "old"]
+# The bench and the migration run Kafka's broker, in the release whose protocol Levada has.
+KAFKA = {"newest": "4.4.0", "old": "3.9.1", "broker": "4.3.1"}
+KAFKAJS = {"newest": "2.2.4", "old": "1.16.0"}
+GO_MODULE = {"newest": "go.mod", "old": "old.mod"}
+# For short runs: the JVM starts with much less CPU time.
+QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+# The classes that Kafka's shell scripts start.
+TOOLS = {
+    "connect-mirror-maker": "org.apache.kafka.connect.mirror.MirrorMaker",
+    "kafka-acls": "org.apache.kafka.tools.AclCommand",
+    "kafka-configs": "org.apache.kafka.tools.ConfigCommand",
+    "kafka-console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
+    "kafka-consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
+    "kafka-consumer-perf-test": "org.apache.kafka.tools.ConsumerPerformance",
+    "kafka-delete-records": "org.apache.kafka.tools.DeleteRecordsCommand",
+    "kafka-log-dirs": "org.apache.kafka.tools.LogDirsCommand",
+    "kafka-producer-perf-test": "org.apache.kafka.tools.ProducerPerformance",
+    "kafka-reassign-partitions": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
+    "kafka-server-start": "kafka.Kafka",
+    "kafka-storage": "kafka.tools.StorageTool",
+    "kafka-topics": "org.apache.kafka.tools.TopicCommand",
+    "kafka-transactions": "org.apache.kafka.tools.TransactionsCommand",
+}
+
+
+def client_command(client, release):
+    folder = TARGET / release
+    match client:
+        case "java":
+            return java_command("Orders", release)
+        case "franz-go":
+            return [folder / "franz"]
+        case "kafkajs":
+            return ["env", f"NODE_PATH={folder}/node_modules", "node", HERE / "node/with-kafkajs.js"]
+        case _:
+            return ["env", f"PYTHONPATH={folder}/python", sys.executable, "-Xutf8", HERE / f"python/with_{client.replace('-', '_')}.py"]
+
+
+def java_command(name, release, options=QUICK_JVM):
+    """`name` is one of Kafka's tools, or one of our classes."""
+    if name == "kafka-configs" and release != "newest":
+        name = "kafka.admin.ConfigCommand"
+    properties = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dfile.encoding=UTF-8", "-Dstdout.encoding=UTF-8", "-Duser.language=en"]
+    # The JVM would print its own warnings between the results.
+    return ["java", "-Xlog:disable", *options, *properties, "-cp", f"{jars(release)}:{jars(release)}/*", TOOLS.get(name, name)]
+
+
+def jars(release):
+    return TARGET / f"kafka-{KAFKA[release]}"
+
+
+def install_jars(release):
+    goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+    other_loggers = "-DexcludeArtifactIds=log4j-slf4j-impl,slf4j-reload4j,logback-classic"
+    options = [f"-Dkafka.version={KAFKA[release]}", f"-DoutputDirectory={jars(release)}", other_loggers]
+    if release == "broker":
+        options.append("--activate-profiles=broker")
+    maven_options = " ".join([os.environ.get("MAVEN_OPTS", ""), *QUICK_JVM])
+    run_in("java", "env", f"MAVEN_OPTS={maven_options}", "mvn", "--batch-mode", "--quiet", goal, *options)
+
+
+def install_java(release):
+    install_jars(release)
+    options = [f"-J{option}" for option in QUICK_JVM]
+    run_in("java", "javac", *options, "-proc:none", "-cp", f"{jars(release)}/*", "-d", jars(release), *sorted((HERE / "java").glob("*.java")))
+
+
+def install_go(release, program="franz"):
+    options = ["-modfile", GO_MODULE[release], "-tags", release]
+    run_in("go", "go", "build", "-buildvcs=false", *options, "-o", TARGET / release / program, f"./{program}")
+
+
+def install_python(release):
+    folder = TARGET / release / "python"
+    shutil.rmtree(folder, ignore_errors=True)
+    run_in("python", sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, "--requirement", f"{release}.txt")
+
+
+def install_node(release):
+    run_in("node", "npm", "install", "--no-audit", "--no-fund", "--prefix", TARGET / release, f"kafkajs@{KAFKAJS[release]}")
+
+
+def run_in(folder, *command):
+    subprocess.run(command, cwd=HERE / folder, check=True, stdout=sys.stderr)
+
+
+def install_releases(install):
+    """One after the other, because the downloads of a package manager share a folder."""
+    for release in RELEASES:
+        install(release)
+
+
+if __name__ == "__main__":
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(install_releases, [install_java, install_go, install_python, install_node]))
+    install_go("newest", "login")
