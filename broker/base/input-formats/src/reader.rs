@@ -19,12 +19,12 @@ use crate::{ErrorKind, Format, InputError, Options, encoding, packing};
 /// rows before the pause decide.
 ///
 /// ```
-/// use levada_input::{Format, Options, Reader};
+/// use levada_input_formats::{Format, Options, Reader};
 ///
 /// let options = Options { format: Format::Csv, ..Options::default() };
 /// let entry = Reader::new("id;amount\n007;19,5\n".as_bytes(), options)?.next().expect("a row")?;
 /// assert_eq!(entry.value.into_bytes().expect("no tombstone"), br#"{"id":"007","amount":19.5}"#);
-/// # Ok::<(), levada_input::InputError>(())
+/// # Ok::<(), levada_input_formats::InputError>(())
 /// ```
 pub struct Reader<'a> {
     /// None after the end.

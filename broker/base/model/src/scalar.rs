@@ -1,5 +1,5 @@
 //! The one reader of numbers and booleans in records: in JSON, in a JSON string, in a key or in a cell of CSV. Not here: the
-//! decimal commas of spreadsheets, which `levada_input` turns into JSON first.
+//! decimal commas of spreadsheets, which `levada_input_formats` turns into JSON first.
 
 use std::cmp::Ordering;
 

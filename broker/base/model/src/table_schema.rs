@@ -1,6 +1,6 @@
 //! The columns that the setting `iceberg.schema` gives to a topic's table, and the changes that it allows.
 //!
-//! Not here: field ids, and how values become rows (`levada_table`).
+//! Not here: field ids, and how values become rows (`levada_iceberg`).
 
 mod forms;
 

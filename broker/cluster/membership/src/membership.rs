@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use levada_cluster::UPKEEP_LEVEL;
 use levada_metadata::Command;
 use levada_model::{ClusterId, NodeId};
 use levada_partition::LogDirectory;
 use levada_peers::{PeerError, PeerRejection};
+use levada_replication::UPKEEP_LEVEL;
 use levada_threads::{WatchedValue, boxed, run_blocking};
 use tokio::time::{Instant, sleep_until, timeout_at};
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::Invitation;
-use levada_cluster::{ClusterTiming, FEATURE_LEVEL, NodeDetails};
 use levada_peers::{PeerClient, PeerError, PeerFuture, PeerMessage, Peers};
-use levada_quorum::QuorumOptions;
+use levada_raft::QuorumOptions;
+use levada_replication::{ClusterTiming, FEATURE_LEVEL, NodeDetails};
 
 /// How a node takes part in a cluster. The default is a single node that cannot call others.
 #[derive(Clone)]

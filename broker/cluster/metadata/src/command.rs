@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_access::{AccessChange, AccessRefusal, AuditEntry, TrustChange};
-use levada_cluster::{IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use levada_model::{
     DirectoryId, Incarnation, LeaderEpoch, ModuleName, ModuleRef, NodeId, Offset, PartitionIndex, Principal,
     ProcessorName, ProducerId, TopicId, TopicName, limits,
 };
+use levada_replication::{IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thiserror::Error;

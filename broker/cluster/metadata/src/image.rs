@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_access::{AccessImage, AccessSettings, AuditImage, TrustImage};
-use levada_cluster::{Nodes, PartitionImage, RowView, Stage, TopicRules};
 use levada_model::{
     CleanupPolicy, ClusterId, ModuleDigest, ModuleName, ModuleWorld, Offset, PartitionIndex, Principal, ProcessorName,
     ProducerId, SharedMap, Timestamp, TopicConfig, TopicId, TopicName,
 };
+use levada_replication::{Nodes, PartitionImage, RowView, Stage, TopicRules};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -31,7 +31,7 @@ pub use aggregation::{AggregateSpec, AggregationSpec, EmitSpec, KeyPointers, Sin
 pub use command::{Applied, Command, Refusal};
 pub use cycle::{Cycle, find_cycle};
 pub use image::{Image, ModuleImage, ModuleVersionImage, ProcessorImage, TopicImage};
-pub use levada_cluster::{PartitionImage, Stage};
+pub use levada_replication::{PartitionImage, Stage};
 pub use nodes::{NodeRefusal, Registration};
 pub use processor::{FieldSource, Guarantee, OnError, ProcessorSpec, ProcessorStep, SourceSpec, StartPosition, Then};
 pub use rebalance::{Move, Rebalance, RebalanceChange, RebalanceProgress, RebalanceState};

@@ -1,10 +1,10 @@
-//! What the commands about nodes do to the image. Not here: how one row changes (`levada_cluster`).
+//! What the commands about nodes do to the image. Not here: how one row changes (`levada_replication`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_cluster::{Departure, FIRST_NODE, Membership, NodeDetails, NodeImage};
 use levada_model::{ClusterId, DirectoryId, Incarnation, NodeId, PartitionIndex, RegistrationId, TopicName, limits};
+use levada_replication::{Departure, FIRST_NODE, Membership, NodeDetails, NodeImage};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 

@@ -187,7 +187,7 @@ impl ProcessorSpec {
     }
 
     /// A JSON pointer to the first field of the document that nodes below
-    /// [`STREAM_TIME_LEVEL`](levada_cluster::STREAM_TIME_LEVEL) do not know.
+    /// [`STREAM_TIME_LEVEL`](levada_replication::STREAM_TIME_LEVEL) do not know.
     #[must_use]
     pub fn newer_field(&self) -> Option<String> {
         let rekeys = self.steps.iter().enumerate().filter_map(|(index, step)| match step {

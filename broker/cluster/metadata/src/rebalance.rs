@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use levada_cluster::{ReplicaChange, RowChange, RowView};
 use levada_model::{NodeId, PartitionIndex, TopicName, limits};
+use levada_replication::{ReplicaChange, RowChange, RowView};
 use serde::{Deserialize, Serialize};
 
 use crate::{Applied, Image, PartitionImage};

@@ -1,10 +1,10 @@
-//! The moves that balance the cluster, in the order in which they begin. Not here: which replicas are best (`levada_cluster`).
+//! The moves that balance the cluster, in the order in which they begin. Not here: which replicas are best (`levada_replication`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_cluster::{PartitionLoad, balance};
 use levada_model::{NodeId, PartitionIndex, TopicId, TopicName, limits};
+use levada_replication::{PartitionLoad, balance};
 
 use crate::{Image, Move, Stage, StateLayout, TopicImage};
 

@@ -1,11 +1,11 @@
 //! The rows of all partitions: new ones get their replicas, and commands change them. Not here: how one row changes, and
-//! which node is best (`levada_cluster`).
+//! which node is best (`levada_replication`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_cluster::{Placement, RowChange, RowView, UPKEEP_LEVEL};
 use levada_model::{LeaderEpoch, NodeId};
+use levada_replication::{Placement, RowChange, RowView, UPKEEP_LEVEL};
 
 use crate::{Applied, Command, Image, PartitionImage, Refusal, Stage, TopicImage};
 

@@ -61,7 +61,7 @@ impl QuerySpec {
 }
 
 impl ProcessorSpec {
-    /// A JSON pointer to the first field of the document that nodes below [`SQL_LEVEL`](levada_cluster::SQL_LEVEL) do not know.
+    /// A JSON pointer to the first field of the document that nodes below [`SQL_LEVEL`](levada_replication::SQL_LEVEL) do not know.
     #[must_use]
     pub fn sql_field(&self) -> Option<String> {
         let step = self.steps.iter().enumerate().find_map(|(index, step)| match step {

@@ -1,13 +1,13 @@
 //! What each topic has in the object store: a row for the tier of each partition, and one for its table. Not here: the store
-//! as a whole (`store`), and the objects (`levada_store`).
+//! as a whole (`store`), and the objects (`levada_object_store`).
 //!
 //! Objects never change, and count only from the command that makes a row reach them. A writer notes the row's version first,
 //! and its command applies only to that version. Versions never fall, so an unpublished object of a lower one is garbage.
 
 use std::sync::Arc;
 
-use levada_cluster::{StoredRange, TierMarks};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, TableConfig, TierConfig, TopicId};
+use levada_replication::{StoredRange, TierMarks};
 use serde::{Deserialize, Serialize};
 
 use crate::{Applied, Image, Stage, TopicImage};

@@ -4,8 +4,8 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use levada_cluster::Loads;
 use levada_model::{SharedEntries, SharedMap, TopicId, TopicName};
+use levada_replication::Loads;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::TopicImage;

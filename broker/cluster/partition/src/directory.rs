@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use levada_cluster::ClusterTiming;
 use levada_log::{
     CompactionOptions, Journal, LogIdentity, LogOptions, OpenError, PartitionLog, Recovery, Storage, StorageError,
 };
 use levada_model::{
     ByteBudget, Clock, Durability, PartitionIndex, Tick, TimeRange, Timestamp, TopicConfig, TopicId, limits,
 };
+use levada_replication::ClusterTiming;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 

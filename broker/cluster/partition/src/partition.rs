@@ -23,12 +23,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use levada_cluster::Stage;
 use levada_log::{
     LogIdentity, LogOptions, LogReader, LogSnapshot, OpenError, PartitionLog, ProducerState, ReadChunk, ReadError,
     StorageError,
 };
 use levada_model::{Durability, LeaderEpoch, Offset, PartitionIndex, TimestampType, TopicConfig, TopicId};
+use levada_replication::Stage;
 use levada_threads::{WatchedValue, is_simulated, run_blocking, run_to_completion};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_cluster::{EntryKind, VoterLog};
 use levada_model::NodeId;
+use levada_replication::{EntryKind, VoterLog};
 use levada_threads::run_blocking;
 use openraft::error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError};
 use openraft::network::RPCOption;

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_cluster::RowChange;
 use levada_metadata::Command;
 use levada_model::Vital;
 use levada_partition::PartitionKey;
+use levada_replication::RowChange;
 use levada_threads::run_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_cluster::FetchVerdict;
 use levada_model::{ClusterError, NodeId, limits};
 use levada_partition::{ChangedPartitions, FetchPosition, Fetcher, Partition, PartitionKey};
+use levada_replication::FetchVerdict;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 

@@ -1,6 +1,6 @@
 //! The one rule that is added to Raft's voting. Why it is safe: `broker/docs/design/metadata.md#voting`.
 //!
-//! Not here: Raft itself (`levada_quorum`).
+//! Not here: Raft itself (`levada_raft`).
 
 use crate::faults::PlantedFault;
 

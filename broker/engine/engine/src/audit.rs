@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use levada_access::{AccessChange, AccessImage, AuditEntry, Credential, TrustChange, Verifier};
-use levada_cluster::{ACCESS_LEVEL, ReplicaChange, RowChange};
 use levada_metadata::{Command, Image, RebalanceChange, StoreChange};
 use levada_model::{CredentialId, Principal};
+use levada_replication::{ACCESS_LEVEL, ReplicaChange, RowChange};
 
 use crate::context::Context;
 

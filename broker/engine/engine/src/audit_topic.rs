@@ -8,12 +8,12 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_cluster::ACCESS_LEVEL;
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_metadata::Command;
 use levada_model::limits::{AUDIT_RETENTION_MS, AUDIT_SUM_PERIOD_MS};
 use levada_model::{Offset, PartitionIndex, Principal, Record, TopicName};
 use levada_partition::{Isolation, NewAppend};
+use levada_replication::ACCESS_LEVEL;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout};
 

@@ -27,8 +27,8 @@ use levada_extension::{ModuleCallError, Murmur2, Partitioner, Transform};
 use levada_membership::Metadata;
 use levada_metadata::{PartitionImage, TopicImage};
 use levada_model::{ModuleRef, Offset, PartitionIndex, SharedMap, TopicConfig, TopicId, TopicModule, TopicName};
+use levada_object_store::StoreRoot;
 use levada_peers::PeerClient;
-use levada_store::StoreRoot;
 use tokio::sync::{Mutex, Notify};
 use uuid::Uuid;
 

@@ -1,6 +1,6 @@
 //! This node's part in the control of the cluster: heartbeats, the work of the controller, and what operators see.
 //!
-//! Not here: the rules (`levada_cluster`), and the election of the controller (`levada_quorum`).
+//! Not here: the rules (`levada_replication`), and the election of the controller (`levada_raft`).
 
 mod controller;
 mod disk_reports;

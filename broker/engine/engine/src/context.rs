@@ -13,9 +13,9 @@ use levada_model::{
     ClusterError, Denied, Incarnation, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, StoreId,
     TopicName, Vital,
 };
+use levada_object_store::StoreRoot;
 use levada_partition::LogDirectory;
 use levada_peers::PeerClient;
-use levada_store::StoreRoot;
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;

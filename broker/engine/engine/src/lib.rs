@@ -82,7 +82,6 @@ pub use groups::{
     GroupStats, GroupTopic, JoinGroup, KafkaGroupError, Lag, Loss, Membership, OffsetCommit, OffsetReset,
     RejectRecords, ResetCause, TransactionOffset, TransactionOffsets, new_member_id,
 };
-pub use levada_cluster::{ClusterTiming, UPKEEP_LEVEL};
 pub use levada_coordinator::{
     AssignmentEpoch, AssignorFallback, ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol, Committed,
     ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, GroupState, GroupSummary, KafkaCaller,
@@ -100,6 +99,7 @@ pub use levada_peers::{
     PeerCall, PeerError, PeerFuture, PeerMessage, PeerRejection, PeerTls, Peers, REDEEM_CALL, TLS_CALL_PREFIX,
 };
 pub use levada_replicas::ReplicationStats;
+pub use levada_replication::{ClusterTiming, UPKEEP_LEVEL};
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
 pub use pattern::{PatternError, select_by_pattern};
 pub use places::{NoPlace, Place, Places};

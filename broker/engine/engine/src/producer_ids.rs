@@ -9,10 +9,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use levada_cluster::FIXED_EPOCH_LEVEL;
 use levada_membership::{Metadata, MetadataError};
 use levada_metadata::{Applied, Command};
 use levada_model::{ClusterError, ProducerEpoch, ProducerId};
+use levada_replication::FIXED_EPOCH_LEVEL;
 use tokio::sync::Mutex;
 
 /// Ids taken at once: each block costs a write of the metadata, and what is left of it at a stop is never used.

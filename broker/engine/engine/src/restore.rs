@@ -1,4 +1,4 @@
-//! Writes a new data directory for a restore, without an engine. Not here: what goes into it (`levada_archive`).
+//! Writes a new data directory for a restore, without an engine. Not here: what goes into it (`levada_backup`).
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_cluster::ClusterTiming;
 use levada_coordinator::SavedGroup;
 use levada_extension::TopicPartition;
 use levada_log::{
@@ -19,6 +18,7 @@ use levada_model::{
     Clock, ConfigError, LeaderEpoch, ModuleDigest, Offset, PartitionIndex, ProducerEpoch, Timestamp, TopicConfig,
 };
 use levada_partition::{DirectoryOptions, LogDirectory};
+use levada_replication::ClusterTiming;
 use thiserror::Error;
 
 use crate::groups::GroupKind;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_cluster::{STORE_LEVEL, TABLE_FORMS_LEVEL};
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Image, Refusal, StoreChange, StoreImage};
 use levada_model::{ConfigKey, StoreId, TableConfig, TierConfig, TopicConfig, TopicName};
-use levada_store::StoreRoot;
+use levada_object_store::StoreRoot;
+use levada_replication::{STORE_LEVEL, TABLE_FORMS_LEVEL};
 use levada_threads::{boxed, random_id};
 use serde_json::Value;
 

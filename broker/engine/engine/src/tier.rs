@@ -1,6 +1,6 @@
 //! The tiers of topics: leaders copy their logs to the object store.
 //!
-//! Not here: the rows that say what the store has (`levada_metadata`), and the objects (`levada_store`).
+//! Not here: the rows that say what the store has (`levada_metadata`), and the objects (`levada_object_store`).
 
 mod local_retention;
 mod objects;

@@ -236,7 +236,7 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_LOG_FORMAT", value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     log_format: Option<LogFormat>,
-    /// What to log: a level (error, warn, info, debug, trace, off), or levels per module such as `warn,levada_server=debug`.
+    /// What to log: a level (error, warn, info, debug, trace, off), or levels per module such as `warn,levada_http=debug`.
     /// [default: info]
     #[arg(long, env = "LEVADA_LOG_LEVEL", value_name = "FILTER")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -573,7 +573,7 @@ fn ms(duration: Duration) -> u64 {
 /// Reads the settings of a file. They are checked before they are combined with the flags, so that an error has the line.
 fn read(path: &Path) -> anyhow::Result<Table> {
     let file = File::open(path).context("cannot read the configuration")?;
-    let text = levada_input::read_document(file).context("cannot read the configuration")?;
+    let text = levada_input_formats::read_document(file).context("cannot read the configuration")?;
     if let Err(mut error) = toml::from_str::<ServeConfig>(&text) {
         // The error would quote the line, which can have a key of S3.
         error.set_input(None);

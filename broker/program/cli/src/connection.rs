@@ -141,14 +141,14 @@ fn accepts(listener: SocketAddr, target: SocketAddr) -> bool {
 /// The text of a file with certificates or a key. Bytes that are no text stay, for the error of their parser.
 fn read_pem(path: &Path) -> anyhow::Result<Vec<u8>> {
     let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let text = levada_input::decode_document(&bytes).map(|text| text.as_bytes().to_vec());
+    let text = levada_input_formats::decode_document(&bytes).map(|text| text.as_bytes().to_vec());
     Ok(text.unwrap_or(bytes))
 }
 
 /// Reads a file with one secret, as editors and shells save it. No error repeats its content.
 pub(crate) fn read_secret(flag: &str, path: &Path) -> Result<String, Usage> {
     let text = File::open(path).map_err(|error| error.to_string());
-    let text = text.and_then(|file| levada_input::read_document(file).map_err(|error| error.to_string()));
+    let text = text.and_then(|file| levada_input_formats::read_document(file).map_err(|error| error.to_string()));
     let secret = text.and_then(|text| token::only_word(&text).map(str::to_owned));
     secret.map_err(|cause| Usage(format!("cannot use {} for {flag}: {cause}", path.display())))
 }

@@ -1,5 +1,5 @@
 //! Reads what a user gives to a command: documents, JSON arguments and times. Not here: files of records (`records.rs`), and the
-//! rules for encodings and formats (`levada_input`).
+//! rules for encodings and formats (`levada_input_formats`).
 
 mod records;
 
@@ -11,7 +11,7 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow};
 use bytes::Bytes;
 use jiff::{Span, SpanRelativeTo};
-use levada_input::{explain_json, read_document};
+use levada_input_formats::{explain_json, read_document};
 use levada_model::{Clock as _, SystemClock, TimeCause, Unmarked as _, parse_date, parse_time};
 use serde::de::DeserializeOwned;
 

@@ -14,13 +14,13 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 use levada_access::Invitation;
-use levada_archive::ArchiveOptions;
+use levada_backup::ArchiveOptions;
 use levada_client::{Client, ClientOptions};
 use levada_node::{
     ClusterSecret, ClusterSettings, EngineSettings, KafkaSettings, Node, NodeOptions, OptionError, ServerOptions,
     ServerStartError, StartError, StoreSettings, TlsSettings, Watermarks,
 };
-use levada_store::OptionsError;
+use levada_object_store::OptionsError;
 use tracing::info;
 
 use self::log::{Log, LogFilter};
@@ -137,7 +137,7 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
 /// The file has an invitation, or a shared secret of any bytes.
 fn read_cluster_secret(path: &Path, options: &mut NodeOptions) -> Result<(), Usage> {
     let read = std::fs::read(path).map_err(|error| error.to_string()).and_then(|bytes| {
-        match Invitation::parse(&levada_input::decode_document(&bytes).unwrap_or_default())? {
+        match Invitation::parse(&levada_input_formats::decode_document(&bytes).unwrap_or_default())? {
             Some(invitation) => options.cluster.invitation = Some(invitation),
             None => options.server.cluster_secret = Some(ClusterSecret::new(&bytes)?),
         }

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use levada_api::{Backup, BadObject, Store, StoreState, StoreTotals, StoredBackup};
 use levada_model::StoreId;
-use levada_store::{StoreOptions, StoreRoot};
+use levada_object_store::{StoreOptions, StoreRoot};
 
 use crate::Connection;
 use crate::failure::Usage;
@@ -109,7 +109,7 @@ pub(crate) async fn run(
 async fn list_backups(store: &StoreArgs, connection: &Connection, mut printer: Printer) -> anyhow::Result<ExitCode> {
     let backups = match store.open()? {
         Some(root) => {
-            let (_, backups) = levada_archive::list_backups(&root, store.store_id).await?;
+            let (_, backups) = levada_backup::list_backups(&root, store.store_id).await?;
             let backups = backups.iter();
             backups.map(|it| StoredBackup { id: it.id.to_string(), time: it.time.0, bytes: it.size_bytes }).collect()
         }

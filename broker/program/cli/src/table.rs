@@ -12,8 +12,8 @@ use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use levada_api::{AlterTopic, Topic};
 use levada_client::Client;
+use levada_iceberg::Inference;
 use levada_model::TableSchema;
-use levada_table::Inference;
 use serde_json::Value;
 
 use crate::input::{parse_json, read_text};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use levada_access::Invitation;
 use levada_engine::{ClusterOptions, ClusterTiming};
+use levada_http::{OptionError, Server, ServerOptions};
 use levada_kafka::KafkaEndpoint;
-use levada_server::{OptionError, Server, ServerOptions};
 
 /// Time-outs of nodes and replicas. An idle node sends a heartbeat and a fetch twice a second.
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::from_secs(60 * 60);

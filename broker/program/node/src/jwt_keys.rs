@@ -9,9 +9,9 @@ use std::time::Duration;
 use levada_access::{
     ExternalIdentity, JwtAlgorithm, JwtIssuer, JwtRules, JwtVerifier, LoginError, Subject, UserClaims,
 };
+use levada_http::OptionError;
 use levada_model::Timestamp;
 use levada_model::limits::KEY_RELOAD_INTERVAL_MS;
-use levada_server::OptionError;
 use levada_threads::run_blocking;
 use tokio::time::{Instant, sleep_until};
 
@@ -122,7 +122,7 @@ fn read(path: &std::path::Path, rules: &JwtRules) -> Result<(String, JwtIssuer),
             error.to_string()
         }
     })?;
-    let text = levada_input::read_document(file).map_err(|error| error.to_string())?;
+    let text = levada_input_formats::read_document(file).map_err(|error| error.to_string())?;
     let issuer = JwtIssuer::new(text.as_bytes(), rules.clone()).map_err(|error| error.to_string())?;
     Ok((text, issuer))
 }

@@ -1,8 +1,8 @@
 //! The settings of a node's Kafka listeners, as operators write them. Not here: what a listener does (`levada_kafka`).
 
+use levada_http::OptionError;
 use levada_kafka::{InvalidAddress, KafkaEndpoint};
 use levada_model::limits::{KAFKA_LISTENER_NAME_BYTES_MAX, KAFKA_LISTENERS_MAX};
-use levada_server::OptionError;
 
 const LISTEN: &str = "--kafka-listen";
 const ADVERTISE: &str = "--kafka-advertise";

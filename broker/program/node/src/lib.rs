@@ -1,7 +1,7 @@
 //! A node: one running broker. It owns the data directory, opens the engine, and starts and stops the listeners in the right
 //! order.
 //!
-//! Not here: what a listener does (`levada_server`, `levada_kafka`), what the engine does, and the command line.
+//! Not here: what a listener does (`levada_http`, `levada_kafka`), what the engine does, and the command line.
 
 mod cluster_settings;
 mod directory_lock;
@@ -22,7 +22,7 @@ pub use kafka_settings::KafkaSettings;
 pub use levada_access::Secret;
 pub use levada_engine::{RecoveryLosses, Watermarks};
 pub use levada_extension::ModuleHost;
-pub use levada_server::{ClusterSecret, OidcOptions, OptionError, ServerOptions, StartError as ServerStartError};
+pub use levada_http::{ClusterSecret, OidcOptions, OptionError, ServerOptions, StartError as ServerStartError};
 pub use node::{
     Node, ReadyError, ShutdownError, StartError, dry_run_recovery, recover, start, start_with, start_with_modules,
 };

@@ -8,17 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{JwtVerifier, Secret};
-use levada_archive::{ArchiveOptions, ArchiveService};
+use levada_backup::{ArchiveOptions, ArchiveService};
 use levada_engine::{
     AccessOptions, CloseError, ClusterOptions, Engine, EngineOptions, EngineStore, GroupOptions, NodeFailure,
     OpenError, RecoveredCluster, RecoveryLosses, new_operator_token,
 };
 use levada_extension::ModuleHost;
+use levada_http::{Backend, OptionError, Server, ServerOptions};
 use levada_kafka::{KafkaEndpoint, KafkaListener, KafkaOptions};
 use levada_model::SystemClock;
 use levada_processors::ProcessorService;
 use levada_queries::QueryService;
-use levada_server::{Backend, OptionError, Server, ServerOptions};
 use levada_threads::boxed;
 use thiserror::Error;
 use tokio::sync::{SetOnce, oneshot};
@@ -70,7 +70,7 @@ pub enum StartError {
     Tls(#[from] levada_tls::TlsError),
     /// The HTTP server did not start.
     #[error(transparent)]
-    Server(#[from] levada_server::StartError),
+    Server(#[from] levada_http::StartError),
     /// The Kafka listener did not start.
     #[error("cannot listen for Kafka clients on {address}: {error}; choose another address with --kafka-listen")]
     Kafka {

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use levada_engine::{GroupOptions, LoginMode, TRANSACTION_TIMEOUT_MS_CEILING, Watermarks};
+use levada_http::{OptionError, ServerOptions};
 use levada_kafka::KafkaOptions;
 use levada_model::limits::{COMPACTION_MEMORY_BYTES, PARTITIONS_MAX, PRODUCER_EXPIRATION_MS, TRANSACTION_TIMEOUT_MS};
-use levada_server::{OptionError, ServerOptions};
 
 use crate::cluster_settings::ClusterSettings;
 use crate::jwt_keys::JwtSettings;

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use levada_archive::ArchiveOptions;
+use levada_backup::ArchiveOptions;
 use levada_engine::EngineStore;
-use levada_store::{Credentials, OptionsError, StoreOptions, StoreRoot, StoreUrl};
+use levada_object_store::{Credentials, OptionsError, StoreOptions, StoreRoot, StoreUrl};
 
 /// The store of a node without a URL, in its data directory.
 const DEFAULT_DIRECTORY: &str = "store";

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_http::OptionError;
 use levada_model::limits::KEY_RELOAD_INTERVAL_MS;
 use levada_model::{Clock, SystemClock, Vital};
-use levada_server::OptionError;
 use levada_threads::run_blocking;
 use levada_tls::{AUTHORITY_FILE, Acceptor, CertificateSource, NodeTls, TlsError};
 use prometheus_client::metrics::gauge::Gauge;

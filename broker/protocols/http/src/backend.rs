@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use levada_archive::ArchiveService;
+use levada_backup::ArchiveService;
 use levada_engine::Engine;
 use levada_processors::ProcessorService;
 use levada_queries::QueryService;

@@ -11,7 +11,7 @@ use levada_engine::{EngineHandle, UploadMark};
 use levada_membership::MetadataError;
 use levada_metadata::{BadObject, Command, Image, StoreChange, StoreHealth};
 use levada_model::{BackupId, Offset, PartitionIndex, Principal, Timestamp, TopicId, TopicName};
-use levada_store::{Store, names};
+use levada_object_store::{Store, names};
 use levada_threads::boxed;
 
 use crate::check::Depth;

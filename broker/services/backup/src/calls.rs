@@ -6,7 +6,7 @@ use futures_util::future::join3;
 use levada_engine::FailedUpload;
 use levada_metadata::{Command, FinishedBackup, Image, StoreChange, StoreHealth};
 use levada_model::{Operation, Principal, Resource, StoreId, TopicName};
-use levada_store::{Store, StoreRoot, StoreStats};
+use levada_object_store::{Store, StoreRoot, StoreStats};
 use levada_threads::{boxed, random_id};
 use tokio::time::timeout;
 

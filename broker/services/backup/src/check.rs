@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use levada_iceberg::has_references;
 use levada_metadata::{BadObject, Image, TableRow, TierRow};
 use levada_model::{BackupId, ModuleDigest, TopicId, TopicName};
-use levada_store::names::{self, BackupKind};
-use levada_store::{Listed, Store, StoreError};
-use levada_table::has_references;
+use levada_object_store::names::{self, BackupKind};
+use levada_object_store::{Listed, Store, StoreError};
 use levada_threads::{CpuWork, boxed, run_cpu_work};
 use tokio::sync::Semaphore;
 

@@ -7,7 +7,7 @@ use levada_log::StorageError;
 use levada_membership::MetadataError;
 use levada_metadata::{BadObject, ObjectKind};
 use levada_model::{BackupId, ClusterError, Denied, StoreId};
-use levada_store::StoreError;
+use levada_object_store::StoreError;
 use thiserror::Error;
 
 /// Why a call about the store failed.

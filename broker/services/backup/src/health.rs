@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use levada_cluster::STORE_CHECK_LEVEL;
 use levada_engine::EngineHandle;
 use levada_metadata::{Command, HealthChange, Image, StoreChange, StoreHealth};
 use levada_model::{Principal, StoreId, TopicId};
-use levada_store::names::{self, Name};
-use levada_store::{Sighting, Store};
+use levada_object_store::names::{self, Name};
+use levada_object_store::{Sighting, Store};
+use levada_replication::STORE_CHECK_LEVEL;
 use levada_threads::boxed;
 use parking_lot::Mutex;
 

@@ -2,7 +2,7 @@
 //! deletes what no backup needs, and builds a new cluster from a backup.
 //!
 //! [`ArchiveService`] stands above the engine and has the calls of clients; [`restore`] and [`list_backups`] need no engine.
-//! Not here: uploads and cold reads (the engine), the store's client (`levada_store`), and the files of a table (`levada_table`).
+//! Not here: uploads and cold reads (the engine), the store's client (`levada_object_store`), and the files of a table (`levada_iceberg`).
 
 // What is in the store.
 mod check;

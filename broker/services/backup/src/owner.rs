@@ -10,8 +10,8 @@ use bytes::Bytes;
 use levada_engine::EngineHandle;
 use levada_metadata::{Command, Image, StoreChange, StoreImage};
 use levada_model::{BackupId, Principal};
-use levada_store::Store;
-use levada_store::names::{self, BackupKind};
+use levada_object_store::Store;
+use levada_object_store::names::{self, BackupKind};
 use levada_threads::random_id;
 
 use crate::check::{Check, Depth};

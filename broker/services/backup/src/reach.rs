@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use levada_metadata::{Image, ObjectKind, TableRow, TierRow};
 use levada_model::{ModuleDigest, Offset, PartitionIndex, Timestamp, TopicId};
-use levada_store::{Entry, Listed, ManifestFacts, Store, StoreError, names};
+use levada_object_store::{Entry, Listed, ManifestFacts, Store, StoreError, names};
 
 use crate::table;
 

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::{Repair, RepairError};
+use levada_iceberg::version_hint;
 use levada_metadata::{BadObject, ObjectKind};
 use levada_model::{PartitionIndex, Principal, TopicId};
-use levada_store::{ManifestFacts, Store, StoreError, names};
-use levada_table::version_hint;
+use levada_object_store::{ManifestFacts, Store, StoreError, names};
 use levada_threads::boxed;
 
 use crate::backup::{BACKUP_WAIT_DEFAULT, back_up};

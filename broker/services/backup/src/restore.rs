@@ -17,8 +17,8 @@ use levada_engine::NewDirectory;
 use levada_log::{Storage, StorageError};
 use levada_metadata::{FinishedBackup, HealthChange, ObjectKind, StoreImage};
 use levada_model::{BackupId, Clock, ModuleDigest, StoreId, Timestamp};
-use levada_store::names::BackupKind;
-use levada_store::{Entry, Store, StoreError, StoreRoot, Tier};
+use levada_object_store::names::BackupKind;
+use levada_object_store::{Entry, Store, StoreError, StoreRoot, Tier};
 use levada_threads::{boxed, run_blocking};
 
 use self::plan::{Download, Plan};

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_cluster::STORE_LEVEL;
 use levada_engine::EngineHandle;
 use levada_metadata::{HealthChange, Image};
 use levada_model::Principal;
-use levada_store::{STORE_BACKOFF, Store};
+use levada_object_store::{STORE_BACKOFF, Store};
+use levada_replication::STORE_LEVEL;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::backup::{back_up_and_check, store_of, uses_store};

@@ -10,8 +10,8 @@ use futures_util::future::join_all;
 use levada_engine::EngineHandle;
 use levada_metadata::{Command, Image, StoreChange};
 use levada_model::{BackupId, Principal, TopicId};
-use levada_store::names::{self, BackupKind, Name};
-use levada_store::{Listed, Store, StoreError};
+use levada_object_store::names::{self, BackupKind, Name};
+use levada_object_store::{Listed, Store, StoreError};
 use uuid::Uuid;
 
 use crate::error::ArchiveError;

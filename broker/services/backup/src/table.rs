@@ -1,6 +1,6 @@
 //! Topics as Iceberg tables: which tasks run on this node. A good place to start is `task`.
 //!
-//! Not here: the formats of a table's files (`levada_table`), and the routes of the catalog (`levada_server`).
+//! Not here: the formats of a table's files (`levada_iceberg`), and the routes of the catalog (`levada_http`).
 
 mod calls;
 mod data_file;

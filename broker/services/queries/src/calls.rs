@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::{SqlChunk, SqlRequest};
-use levada_cluster::PAYLOAD_LEVEL;
 use levada_engine::{FetchError, Fetched};
 use levada_model::{Operation, Principal, Resource, TopicName};
 use levada_processors::Slices;
+use levada_replication::PAYLOAD_LEVEL;
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 use levada_sql::plan::{Plan, Settings, topics_to_sample};
 use levada_sql::syntax::{Statement, parse_statements};

@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use levada_input::{Door, Format, Options, Reader, decode_document, read_document};
+use levada_input_formats::{Door, Format, Options, Reader, decode_document, read_document};
 
 use crate::{assert_results, options, read, read_from, read_with};
 

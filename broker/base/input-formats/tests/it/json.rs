@@ -1,6 +1,6 @@
 //! JSON values.
 
-use levada_input::{Format, Options, Reader};
+use levada_input_formats::{Format, Options, Reader};
 use serde_json::json;
 
 use crate::{assert_results, options, read, read_live, read_with};

@@ -1,6 +1,6 @@
 //! Lines of text, keys and times.
 
-use levada_input::{Entry, Format, Options, Reader};
+use levada_input_formats::{Entry, Format, Options, Reader};
 use levada_model::{TimeUnit, Timestamp};
 
 use crate::{assert_results, describe, lossy, options, read, read_with};

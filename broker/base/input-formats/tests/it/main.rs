@@ -7,7 +7,7 @@ mod tables;
 
 use std::io::{self, Read};
 
-use levada_input::{Door, ErrorKind, Format, InputError, Options, Reader};
+use levada_input_formats::{Door, ErrorKind, Format, InputError, Options, Reader};
 
 fn options(format: Format) -> Options {
     Options { format, ..Options::default() }

@@ -1,6 +1,6 @@
 //! CSV.
 
-use levada_input::{CsvOptions, DecimalMark, Format, Options, Quoting, Reader};
+use levada_input_formats::{CsvOptions, DecimalMark, Format, Options, Quoting, Reader};
 
 use crate::{assert_results, options, read, read_from, read_with};
 

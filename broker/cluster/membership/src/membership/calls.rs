@@ -1,10 +1,10 @@
 //! The peer calls that a node answers before it is ready: those of the quorum, and those of joining.
 
 use bytes::Bytes;
-use levada_cluster::NodeDetails;
 use levada_metadata::{Applied, Command, Registration};
 use levada_model::{ClusterId, DirectoryId, NodeId, RegistrationId};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection, PeerRequest};
+use levada_replication::NodeDetails;
 use levada_threads::{boxed, random_id};
 use serde::{Deserialize, Serialize};
 

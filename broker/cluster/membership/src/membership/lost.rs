@@ -6,10 +6,10 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-use levada_cluster::RowChange;
 use levada_metadata::{Command, Image};
 use levada_model::NodeId;
 use levada_partition::LogDirectory;
+use levada_replication::RowChange;
 
 /// The resignation of the node's replicas that count as complete and have no directory. The last complete replica of a partition
 /// stays: its node may have stopped before it created the directory. Blocks.

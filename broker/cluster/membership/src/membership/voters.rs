@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use levada_cluster::Nodes;
 use levada_model::NodeId;
-use levada_quorum::{Members, QuorumError};
+use levada_raft::{Members, QuorumError};
+use levada_replication::Nodes;
 use tokio::time::{Instant, timeout};
 
 use crate::metadata::{Metadata, ReplicatedMetadata};

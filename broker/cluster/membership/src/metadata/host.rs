@@ -11,7 +11,7 @@ use bytes::Bytes;
 use levada_metadata::{Command, Image, NodeRefusal, encode_result};
 use levada_model::{NodeId, SharedMap};
 use levada_peers::{PeerCall, PeerClient};
-use levada_quorum::{Host, SendError, SendFuture, State, Write, WriteError};
+use levada_raft::{Host, SendError, SendFuture, State, Write, WriteError};
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
-use levada_cluster::FIRST_NODE;
 use levada_log::Storage;
 use levada_metadata::{Applied, Command, Image, NodeRefusal, Refusal, Registration, decode_result};
 use levada_model::{ClusterCause, ClusterError, ClusterId, Incarnation, NodeId};
 use levada_peers::PeerClient;
-use levada_quorum::{Quorum, QuorumError, QuorumOptions, Stored};
+use levada_raft::{Quorum, QuorumError, QuorumOptions, Stored};
+use levada_replication::FIRST_NODE;
 use levada_threads::{WatchedValue, random_id, run_blocking};
 use parking_lot::Mutex;
 

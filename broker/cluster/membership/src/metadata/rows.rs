@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use levada_cluster::Nodes;
 use levada_metadata::{Image, ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, TopicImage};
 use levada_model::{ClusterId, ModuleName, NameError, PartitionIndex, Principal, ProducerId, TopicId, TopicName};
+use levada_replication::Nodes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use levada_log::{File, Storage, StorageError, is_out_of_space};
 use levada_metadata::{Image, Topics};
 use levada_model::ClusterId;
-use levada_quorum::{Write, WriteError};
+use levada_raft::{Write, WriteError};
 use redb::{Builder, Database, Durability, ReadableDatabase, TableDefinition, WriteTransaction};
 use uuid::Uuid;
 

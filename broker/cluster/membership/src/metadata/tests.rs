@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use flate2::read::GzDecoder;
 use levada_access::{AccessChange, AuditEntry, Credential, Quota, Subject, TrustChange, Verifier};
-use levada_cluster::FIRST_NODE;
 use levada_log::{CrashPlan, SimStorage, Storage};
 use levada_metadata::{Applied, Command, Image, Refusal, Stage, StoreChange, TableCommit, TierChange, TierEntry};
 use levada_model::{
     CredentialId, LeaderEpoch, ManualClock, ModuleName, Offset, PartitionIndex, Principal, ProducerId, StoreId,
     Timestamp, TopicId, TopicName, limits,
 };
+use levada_replication::FIRST_NODE;
 use levada_threads::Simulation;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, prop_oneof, proptest};

@@ -320,7 +320,7 @@ pub(crate) fn nothing() -> Image {
 
 /// Compares what the topics keep up to date with a visit of all.
 pub(crate) fn check_indexes(image: &Image) {
-    let loads: levada_cluster::Loads =
+    let loads: levada_replication::Loads =
         image.topics.values().flat_map(|topic| &topic.partitions).map(|row| &**row).collect();
     for node in image.nodes.0.keys() {
         assert_eq!(image.topics.loads().of(*node), loads.of(*node), "node {node}");

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use levada_cluster::NodeDetails;
 use levada_metadata::{Applied, Command, Image, NodeRefusal, PartitionImage, Refusal, Registration};
 use levada_model::{
     ClusterId, DirectoryId, Incarnation, LeaderEpoch, NodeId, RegistrationId, TopicId, TopicName, limits,
 };
+use levada_replication::NodeDetails;
 use serde_json::{Value, json};
 use uuid::Uuid;
 

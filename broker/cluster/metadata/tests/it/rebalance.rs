@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use levada_cluster::{FEATURE_LEVEL, IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use levada_metadata::{Command, Image, RebalanceChange, RebalanceState, Registration};
 use levada_model::{DirectoryId, Incarnation, NodeId, PartitionIndex, RegistrationId, TopicId, TopicName, limits};
+use levada_replication::{FEATURE_LEVEL, IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use serde_json::{Value, json};
 use uuid::Uuid;
 

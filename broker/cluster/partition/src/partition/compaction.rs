@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use levada_cluster::Leader;
 use levada_log::{Compacted, CompactionError, CompactionPass, CompactionPlan, Damage, PartitionLog, StorageError};
 use levada_model::{Backoff, Offset, Tick, Timestamp};
+use levada_replication::Leader;
 use parking_lot::{Condvar, Mutex};
 
 use super::owner::PanicGuard;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use levada_cluster::Divergence;
 use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
+use levada_replication::Divergence;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;

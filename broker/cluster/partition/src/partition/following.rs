@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use levada_cluster::{Cut, Divergence, Follower, FollowerLog, PartitionImage};
 use levada_log::{AppendError, Batch, LogSnapshot, PartitionLog, ReadError, StorageError};
 use levada_model::{LeaderEpoch, Offset};
+use levada_replication::{Cut, Divergence, Follower, FollowerLog, PartitionImage};
 use thiserror::Error;
 use tokio::sync::oneshot;
 

@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_cluster::{Fetch, FetchVerdict, IsrProposal, LeaderLog};
 use levada_log::{Batch, ReadError};
 use levada_model::Offset;
+use levada_replication::{Fetch, FetchVerdict, IsrProposal, LeaderLog};
 use levada_threads::run_blocking;
 
 use super::role::{Replica, Role};

@@ -60,7 +60,7 @@ impl Partition {
         found
     }
 
-    /// Waits until this replica is a [final](levada_cluster::Leader::is_final) leader.
+    /// Waits until this replica is a [final](levada_replication::Leader::is_final) leader.
     async fn wait_until_final(&self) -> Result<(), ClusterError> {
         let ended = self.role_changes.wait_for(|()| {
             let Role::Leading(leader) = &mut self.replica.lock().role else {

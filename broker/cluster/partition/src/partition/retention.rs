@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use levada_cluster::PlantedFault;
 use levada_log::{PartitionLog, ReadError, Retained, SegmentExtent, StorageError};
 use levada_model::{Offset, RateMeter, TimeRange, Timestamp};
+use levada_replication::PlantedFault;
 
 use super::Partition;
 

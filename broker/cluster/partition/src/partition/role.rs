@@ -1,15 +1,15 @@
 //! Whether a replica leads or follows, as the metadata say, and when it gives up its copy.
 //!
 //! A role begins only while the log is held, so no append or copy is under way then. The log is locked before the replica's state.
-//! Not here: the rules (`levada_cluster`), and what leaders and followers do (`leading`, `following`).
+//! Not here: the rules (`levada_replication`), and what leaders and followers do (`leading`, `following`).
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use levada_cluster::{ClusterTiming, Follower, Leader, LogTrust, PartitionImage, PlantedFault, RowView, TierMarks};
 use levada_log::{PartitionLog, StorageError};
 use levada_model::{ClusterError, Incarnation, LeaderEpoch, NodeId, Offset};
+use levada_replication::{ClusterTiming, Follower, Leader, LogTrust, PartitionImage, PlantedFault, RowView, TierMarks};
 use tokio::time::timeout;
 
 use super::following::Following;

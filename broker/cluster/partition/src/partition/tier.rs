@@ -1,13 +1,13 @@
 //! The two starts of a partition whose old records are in the object store, and what its leader may upload.
 //!
-//! The log's own start is the local start. Not here: the rules (`levada_cluster`), what is removed (`retention`), and the store.
+//! The log's own start is the local start. Not here: the rules (`levada_replication`), what is removed (`retention`), and the store.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use levada_cluster::{PlantedFault, TierMarks};
 use levada_log::{LogSnapshot, PartitionLog, RetentionLimits, StorageError};
 use levada_model::{Offset, TopicConfig};
+use levada_replication::{PlantedFault, TierMarks};
 use parking_lot::Mutex;
 
 use super::role::Assignment;

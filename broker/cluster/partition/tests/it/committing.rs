@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use levada_cluster::PartitionImage;
 use levada_log::CrashPlan;
 use levada_model::Offset;
 use levada_partition::{Isolation, PartitionError, StopReason};
+use levada_replication::PartitionImage;
 use levada_threads::Simulation;
 use tokio::sync::Notify;
 

@@ -1,10 +1,10 @@
 //! Three replicas of a partition: copies, cuts, restarts, compaction and damage.
 
-use levada_cluster::PartitionImage;
 use levada_log::{BatchBuilder, CrashPlan, NewBatch, SequenceCheck, TransactionEnd};
 use levada_model::{ClusterCause, LeaderEpoch, NodeId, Offset, Record, Timestamp};
 use levada_partition::Isolation::{ReadCommitted, ReadUncommitted};
 use levada_partition::{Acks, AppendResults, NewAppend, PartitionError};
+use levada_replication::PartitionImage;
 use levada_threads::Simulation;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;

@@ -6,10 +6,6 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_cluster::{
-    ClusterTiming, FetchVerdict, Membership, NodeDetails, NodeImage, Nodes, PartitionImage, RowView, TierMarks,
-    TopicRules,
-};
 use levada_log::{
     Batch, BatchBuilder, CoordinatorEpoch, Marker, NewBatch, SequenceCheck, SimStorage, Storage, TransactionEnd,
 };
@@ -20,6 +16,10 @@ use levada_model::{
 use levada_partition::{
     AppendResults, Assignment, DirectoryOptions, FetchPosition, FetchReply, Fetcher, Isolation, LogDirectory,
     LogThreads, NewAppend, Partition, PartitionSpec, PendingAppend,
+};
+use levada_replication::{
+    ClusterTiming, FetchVerdict, Membership, NodeDetails, NodeImage, Nodes, PartitionImage, RowView, TierMarks,
+    TopicRules,
 };
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;

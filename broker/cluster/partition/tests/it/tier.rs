@@ -1,10 +1,10 @@
 //! Replicas of a partition with a tier. The tests say what the store has.
 
-use levada_cluster::{PartitionImage, StoredRange, TierMarks};
 use levada_log::{CrashPlan, TransactionEnd};
 use levada_model::{LeaderEpoch, Offset, Timestamp};
 use levada_partition::Isolation::{ReadCommitted, ReadUncommitted};
 use levada_partition::{Acks, NewAppend, UploadRange};
+use levada_replication::{PartitionImage, StoredRange, TierMarks};
 use levada_threads::Simulation;
 use serde_json::{Value, json};
 

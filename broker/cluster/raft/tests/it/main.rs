@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_model::NodeId;
-use levada_quorum::QuorumError;
+use levada_raft::QuorumError;
 use support::{KEPT_ENTRIES, NODES, World, below, pass, simulate};
 
 type Outcome = Result<Option<Arc<str>>, QuorumError>;

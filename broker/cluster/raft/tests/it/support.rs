@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_model::NodeId;
-use levada_quorum::{Host, Quorum, QuorumOptions, SendError, SendFuture, State, Stored, Write, WriteError};
+use levada_raft::{Host, Quorum, QuorumOptions, SendError, SendFuture, State, Stored, Write, WriteError};
 use levada_threads::{Simulation, random_id};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};

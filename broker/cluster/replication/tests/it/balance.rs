@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use levada_cluster::{
+use levada_model::{NodeId, Tick, TopicId};
+use levada_replication::{
     ClusterTiming, Controller, Nodes, PartitionImage, PartitionLoad, Placement, ReplicaChange, TopicRows, TopicRules,
     balance,
 };
-use levada_model::{NodeId, Tick, TopicId};
 use uuid::Uuid;
 
 use crate::support::{Random, ids, nodes, soak};

@@ -1,10 +1,10 @@
 //! A leader hands over to a longer log, and a second fault follows.
 
-use levada_cluster::{
+use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, Tick};
+use levada_replication::{
     ClusterTiming, Departure, EpochStart, Fetch, IsrProposal, Leader, LeaderLog, LogTrust, Nodes, PartitionImage,
     ReplicaChange, RowView, TopicRules,
 };
-use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, Tick};
 
 use crate::support::{ids, node_mut, nodes};
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use levada_cluster::{
+use levada_model::{Incarnation, NodeId, Tick, TopicId, limits};
+use levada_replication::{
     ClusterTiming, Controller, DeathCause, Membership, Nodes, PartitionImage, Placement, ReplicaChange, Sessions,
     TopicRows, TopicRules,
 };
-use levada_model::{Incarnation, NodeId, Tick, TopicId, limits};
 use uuid::Uuid;
 
 use crate::support::{ids, node_mut, nodes};
@@ -15,7 +15,7 @@ use crate::support::{ids, node_mut, nodes};
 const FIRST: Incarnation = Incarnation(1);
 
 fn place(nodes: &Nodes, partitions: usize) -> Vec<Vec<NodeId>> {
-    let mut placement = Placement::new(nodes, &levada_cluster::Loads::default());
+    let mut placement = Placement::new(nodes, &levada_replication::Loads::default());
     (0..partitions).map(|_| placement.place(3)).collect()
 }
 

@@ -8,7 +8,7 @@ mod world;
 
 use std::hash::{Hash, Hasher};
 
-use levada_cluster::{PlantedFault, TopicRules};
+use levada_replication::{PlantedFault, TopicRules};
 use stateright::{Checker, Chooser, Model, Property};
 
 use self::world::{Step, Violation, World};

@@ -1,10 +1,10 @@
 //! What the model leaves out: the leader's times, and logs whose start has moved.
 
-use levada_cluster::{
+use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, Tick};
+use levada_replication::{
     ClusterTiming, Cut, Divergence, Fetch, FetchVerdict, Follower, FollowerLog, Leader, LeaderLog, LogTrust,
     PartitionImage, RowView, TopicRules,
 };
-use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, Tick};
 
 use crate::support::{ids, nodes};
 

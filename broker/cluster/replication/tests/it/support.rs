@@ -1,7 +1,7 @@
 //! Nodes, rows and random numbers for tests.
 
-use levada_cluster::{Membership, NodeDetails, NodeImage, Nodes};
 use levada_model::{DirectoryId, Incarnation, NodeId};
+use levada_replication::{Membership, NodeDetails, NodeImage, Nodes};
 use uuid::Uuid;
 
 /// A linear congruential generator, so that a seed means the same run with every version of every library.

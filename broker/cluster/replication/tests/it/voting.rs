@@ -8,7 +8,7 @@ mod world;
 
 use std::mem::discriminant;
 
-use levada_cluster::PlantedFault;
+use levada_replication::PlantedFault;
 use stateright::{Checker, Chooser, Model, Property};
 
 use self::world::{Step, Violation, World};

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{AccessChange, AccessImage, Grant, Quotas, Subject};
-use levada_cluster::ACCESS_LEVEL;
 use levada_metadata::{Command, Image};
 use levada_model::limits::ACCESS_CHANGES_MAX;
 use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Timestamp};
 use levada_peers::PeerCall;
+use levada_replication::ACCESS_LEVEL;
 use levada_threads::boxed;
 use serde::{Deserialize, Serialize};
 

@@ -5,10 +5,10 @@ use std::num::NonZeroU64;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use levada_cluster::{ReplicaChange, RowChange};
 use levada_membership::MetadataError;
 use levada_metadata::{Applied, Command, Image, NodeRefusal, RebalanceChange, RebalancePlan, Refusal};
 use levada_model::{NodeId, Operation, PartitionIndex, Principal, Resource, TopicName, limits};
+use levada_replication::{ReplicaChange, RowChange};
 use levada_threads::boxed;
 
 use crate::cluster::{

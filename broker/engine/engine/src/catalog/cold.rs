@@ -13,8 +13,8 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use levada_log::{ReadChunk, ReadError};
 use levada_model::{Backoff, Offset, PartitionIndex};
+use levada_object_store::{StoreError, Tier};
 use levada_partition::Isolation;
-use levada_store::{StoreError, Tier};
 use levada_threads::boxed;
 use tokio::time::{Instant, sleep_until, timeout_at};
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use levada_log::{AbortedBatches, ReadError};
 use levada_model::{LeaderEpoch, Offset, Timestamp, limits};
+use levada_object_store::{Entry, StoreError};
 use levada_partition::Isolation;
-use levada_store::{Entry, StoreError};
 use levada_threads::boxed;
 use tokio::time::{Instant, timeout_at};
 

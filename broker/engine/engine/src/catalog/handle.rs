@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use levada_cluster::{TierMarks, TopicRules};
 use levada_metadata::PartitionImage;
 use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicConfig, TopicId, limits};
 use levada_partition::{Isolation, Partition, PartitionUnavailable, WaitingReaders};
+use levada_replication::{TierMarks, TopicRules};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
-use levada_cluster::EPOCH_START_LEVEL;
 use levada_log::{AppendNumbers, Batch, ProducerState, ReadChunk, ReadError};
 use levada_model::{LeaderEpoch, NodeId, Offset, limits};
 use levada_partition::{Isolation, Partition, PartitionError, Repeat};
+use levada_replication::EPOCH_START_LEVEL;
 use levada_threads::boxed;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};

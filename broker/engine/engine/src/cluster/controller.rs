@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_cluster::{BrokenLinks, Controller, ReplicaChange, RowChange, TopicRows};
 use levada_metadata::{Command, Image, Topics};
 use levada_model::Tick;
+use levada_replication::{BrokenLinks, Controller, ReplicaChange, RowChange, TopicRows};
 use levada_threads::{WatchedValue, is_simulated};
 use tokio::time::{Instant, sleep};
 

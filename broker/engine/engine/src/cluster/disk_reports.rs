@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_cluster::UPKEEP_LEVEL;
 use levada_model::NodeId;
 use levada_peers::PeerCall;
+use levada_replication::UPKEEP_LEVEL;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use levada_cluster::{BrokenLinks, Sessions};
 use levada_metadata::Command;
 use levada_model::{Incarnation, NodeId};
 use levada_peers::{PeerCall, PeerError};
+use levada_replication::{BrokenLinks, Sessions};
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_cluster::UPKEEP_LEVEL;
 use levada_metadata::{Command, Image, Move, Rebalance, RebalanceChange, RebalancePlan, RebalanceProgress};
 use levada_model::{NodeId, limits};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
+use levada_replication::UPKEEP_LEVEL;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_cluster::{NodeDetails, PartitionImage};
 use levada_membership::Metadata;
 use levada_metadata::{Image, TopicImage};
 use levada_model::{ClusterId, NodeId, PartitionIndex, TopicId, TopicName};
+use levada_replication::{NodeDetails, PartitionImage};
 
 /// The cluster at one moment. It is cheap to get; only its methods visit the partitions.
 #[derive(Clone, Debug)]

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_cluster::UPKEEP_LEVEL;
 use levada_metadata::{Command, Image};
 use levada_model::{NodeId, limits};
+use levada_replication::UPKEEP_LEVEL;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::controller::ROUND_PAUSE;

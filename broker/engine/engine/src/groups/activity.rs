@@ -8,11 +8,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use levada_cluster::UPKEEP_LEVEL;
 use levada_coordinator::{Coordinator, GroupState, GroupView};
 use levada_model::{GroupName, Offset, PartitionIndex, TopicName, limits};
 use levada_partition::Isolation;
 use levada_peers::PeerCall;
+use levada_replication::UPKEEP_LEVEL;
 use serde::{Deserialize, Serialize};
 
 use super::Groups;

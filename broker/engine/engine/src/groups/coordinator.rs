@@ -177,7 +177,7 @@ impl GroupCoordinator {
         Ok(self.read_durable(Coordinator::groups).await?)
     }
 
-    /// From [`UPKEEP_LEVEL`](levada_cluster::UPKEEP_LEVEL) on.
+    /// From [`UPKEEP_LEVEL`](levada_replication::UPKEEP_LEVEL) on.
     async fn summaries_after(&self, after: Option<GroupName>, count: usize) -> Result<Vec<GroupSummary>, GroupError> {
         Ok(self.read_durable(|machine| machine.groups_after(after.as_ref(), count)).await?)
     }

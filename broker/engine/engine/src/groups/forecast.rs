@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use levada_cluster::UPKEEP_LEVEL;
 use levada_coordinator::{CatchUp, Coordinator, Outlook, Reading};
 use levada_model::{GroupName, NodeId, PartitionIndex, TopicName};
 use levada_partition::Isolation;
+use levada_replication::UPKEEP_LEVEL;
 use levada_threads::boxed;
 use tokio::time::timeout;
 

@@ -1,8 +1,8 @@
 //! Pages of the list of groups. Names are spread over the coordinators by their hash, so each one has a small part of a page.
 
-use levada_cluster::UPKEEP_LEVEL;
 use levada_coordinator::GroupSummary;
 use levada_model::{GroupName, limits};
+use levada_replication::UPKEEP_LEVEL;
 
 use super::Groups;
 use crate::error::GroupError;

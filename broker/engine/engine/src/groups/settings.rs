@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use levada_cluster::GROUP_SETTINGS_LEVEL;
 use levada_coordinator::CONFIGURED_GROUPS_MAX;
 use levada_model::{GroupName, limits};
+use levada_replication::GROUP_SETTINGS_LEVEL;
 use thiserror::Error;
 
 use super::Groups;

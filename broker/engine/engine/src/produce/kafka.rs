@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use levada_cluster::LARGE_WINDOWS_LEVEL;
 use levada_coordinator::KafkaTransaction;
 use levada_extension::TopicPartition;
 use levada_log::{BatchBuf, BatchHeader, SequenceCheck};
@@ -15,6 +14,7 @@ use levada_model::{
     Backoff, Compression, Offset, PartitionIndex, Principal, Timestamp, TopicConfig, TopicName, limits,
 };
 use levada_partition::NewAppend;
+use levada_replication::LARGE_WINDOWS_LEVEL;
 use levada_threads::{CpuWork, boxed, run_cpu_work};
 use tokio::time::{Instant, sleep_until};
 

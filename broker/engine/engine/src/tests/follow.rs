@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use levada_doubles::{HostHandle, module};
 use levada_extension::{ModuleDigest, ModuleHost, ModuleWorld};
+use levada_fake_host::{HostHandle, module};
 use levada_log::{SimStorage, Storage};
 use levada_metadata::{Command, ModuleVersionImage};
 use levada_model::{ManualClock, ModuleName, Principal, Timestamp, TopicId};

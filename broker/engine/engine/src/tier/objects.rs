@@ -7,8 +7,8 @@ use std::thread;
 
 use levada_log::{Batch, Damage, LogReader, ReadError};
 use levada_model::{LeaderEpoch, Offset, Timestamp};
+use levada_object_store::{Entry, ObjectBuilder, ObjectFacts};
 use levada_partition::Partition;
-use levada_store::{Entry, ObjectBuilder, ObjectFacts};
 use thiserror::Error;
 
 /// The most that one read takes from a file. Between reads, the threads of requests can get the core.

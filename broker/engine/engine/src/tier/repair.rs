@@ -1,12 +1,12 @@
 //! Uploads records again whose objects are missing or damaged, from the disk of any node. Not here: finding those objects
-//! (`levada_archive`, and local retention).
+//! (`levada_backup`, and local retention).
 
 use std::time::Duration;
 
 use levada_model::{NodeId, PartitionIndex, TopicId, limits};
+use levada_object_store::{Entry, STORE_BACKOFF};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
-use levada_store::{Entry, STORE_BACKOFF};
 use levada_threads::{boxed, run_blocking};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;

@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_cluster::TierMarks;
 use levada_log::{ReadError, StorageError};
 use levada_membership::MetadataError;
 use levada_metadata::{TierChange, TierRow};
 use levada_model::{Offset, Timestamp, limits};
+use levada_object_store::{Entry, STORE_BACKOFF, StoreError, Tier};
 use levada_partition::{CompactionPause, Partition, UploadRange};
-use levada_store::{Entry, STORE_BACKOFF, StoreError, Tier};
+use levada_replication::TierMarks;
 use levada_threads::{boxed, run_blocking};
 use thiserror::Error;
 use tokio::sync::Semaphore;

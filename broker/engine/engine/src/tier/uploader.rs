@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use levada_cluster::STORE_CHECK_LEVEL;
 use levada_metadata::{Command, Image, TierEntry};
 use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, limits};
+use levada_object_store::{STORE_BACKOFF, Store, StoreError};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
-use levada_store::{STORE_BACKOFF, Store, StoreError};
+use levada_replication::STORE_CHECK_LEVEL;
 use levada_threads::{WatchedValue, boxed, run_blocking};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

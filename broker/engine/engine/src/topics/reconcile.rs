@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use levada_cluster::{Nodes, RowView, TopicRules};
 use levada_log::StorageError;
 use levada_membership::Metadata;
 use levada_metadata::{Image, PartitionImage, Stage, TopicImage};
 use levada_model::{Incarnation, NodeId, PartitionIndex, TopicConfig, TopicId, TopicName};
 use levada_partition::{Assignment, LogDirectory, Partition, PartitionSpec, StopReason};
 use levada_replicas::Replicas;
+use levada_replication::{Nodes, RowView, TopicRules};
 use levada_threads::{is_simulated, run_in_parallel};
 use parking_lot::{Mutex, MutexGuard};
 

@@ -10,8 +10,8 @@ use futures_util::future::join_all;
 use levada_log::RetentionLimits;
 use levada_metadata::{Command, Image, TierChange, TierEntry, TierRow};
 use levada_model::{LeaderEpoch, Offset, Timestamp};
+use levada_object_store::Entry;
 use levada_partition::Partition;
-use levada_store::Entry;
 use levada_threads::{boxed, run_blocking};
 use tokio::time::{Instant, timeout_at};
 

@@ -6,7 +6,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_cluster::RESERVATION_LEVEL;
 use levada_coordinator::{
     AddError, BodyDigest, Executing, InitError, KafkaTransaction, Now, Producer, Progress, ResolveError,
     TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionState, TransactionStep, TransactionUse,
@@ -15,6 +14,7 @@ use levada_coordinator::{
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{GroupName, ProducerId, TransactionalId, limits};
+use levada_replication::RESERVATION_LEVEL;
 use tokio::time::timeout;
 
 use super::requests::{Durability, Reply, begin_reply, end_reply, execute_reply, init_reply, unless_waiting};

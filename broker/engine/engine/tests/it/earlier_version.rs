@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
-use levada_doubles::{HostHandle, module};
 use levada_engine::{Idempotence, ModuleUse, PartitionState, ProduceRequest, StartPosition};
 use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion};
+use levada_fake_host::{HostHandle, module};
 use levada_log::{SimStorage, Storage};
 use levada_model::{GroupName, ManualClock, ModuleName, Offset, ProcessorName, Timestamp};
 use levada_processors::ProcessorState;

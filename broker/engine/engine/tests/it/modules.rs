@@ -16,7 +16,7 @@ use bytes::Bytes;
 use levada_engine::{Engine, EngineOptions, PutModule};
 use levada_model::{ModuleName, ModuleRef};
 
-pub(crate) use levada_doubles::{HostHandle, module};
+pub(crate) use levada_fake_host::{HostHandle, module};
 
 use crate::cluster::Cluster;
 use crate::support::{Bench, Node, me};

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use levada_api::{RecordIn, parse_record, timestamp_note};
 use levada_client::{NewRecord, NewValue, Record};
-use levada_input::{
+use levada_input_formats::{
     CsvOptions, DecimalMark, Delimiter, Door, Encoding, Entry, ErrorKind, Format, InputError, Options, Quoting, Reader,
     Value,
 };

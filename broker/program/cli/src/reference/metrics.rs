@@ -10,7 +10,7 @@ use levada_client::Client;
 use levada_kafka::TestClient;
 use levada_kafka::messages::api_versions;
 use levada_node::{Node, NodeOptions};
-use levada_store::StoreUrl;
+use levada_object_store::StoreUrl;
 use tempfile::TempDir;
 
 use super::{Page, code, escape};

@@ -22,7 +22,7 @@ use crate::output::{note, one_line, safe_json, stderr};
 const PANIC: &str = "levada::panic";
 
 const LEVELS: &str =
-    "expected error, warn, info, debug, trace or off, or levels per module such as warn,levada_server=debug";
+    "expected error, warn, info, debug, trace or off, or levels per module such as warn,levada_http=debug";
 /// It has the names of all crates of the program. A target is one of them, or a module in one.
 const LOCK_FILE: &str = include_str!("../../../../../Cargo.lock");
 /// The Raft library. It logs an error for each missed heartbeat, so it is off unless the filter names it.
@@ -120,7 +120,7 @@ fn check_target(target: &str) -> Result<(), String> {
     if rests.any(|rest| rest.is_empty() || rest.starts_with("::")) {
         return Ok(());
     }
-    let similar = closest(target, &known).unwrap_or("levada_server");
+    let similar = closest(target, &known).unwrap_or("levada_http");
     Err(format!("there is no module {target}; expected one such as {similar}"))
 }
 
@@ -170,7 +170,7 @@ mod tests {
                 &["", ",", "warning", "verbose", "tracing", "warn.", "warn debug", "levada=", "levada=loud"][..],
                 "error, warn, info",
             ),
-            (&["warn,levada_sever=debug", "levada-server=info", "nothing_here=info", "=info"], "such as levada_server"),
+            (&["warn,levada_htp=debug", "levada-http=info", "nothing_here=info", "=info"], "such as levada_http"),
             (&["info,levada::acess=off"], "no module levada::acess; expected one such as levada::access"),
         ] {
             for text in texts {

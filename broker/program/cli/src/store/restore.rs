@@ -1,4 +1,4 @@
-//! `levada store restore`: its flags, its progress and its report. Not here: the restore itself (`levada_archive`).
+//! `levada store restore`: its flags, its progress and its report. Not here: the restore itself (`levada_backup`).
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use clap::{ArgGroup, Args};
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
-use levada_archive::{RestoreOptions, RestoreProgress, RestoreStep};
+use levada_backup::{RestoreOptions, RestoreProgress, RestoreStep};
 use levada_log::{DiskStorage, Storage};
 use levada_model::{BackupId, SystemClock};
 use levada_node::DirectoryLock;
@@ -75,7 +75,7 @@ pub(super) async fn run(command: RestoreCommand, mut printer: Printer) -> anyhow
     };
     let bar = if is_interactive() { ProgressBar::no_length() } else { ProgressBar::hidden() };
     let progress = Progress { bar, shown: Mutex::new(None) };
-    let restored = levada_archive::restore(options, &|now| progress.show(now)).await;
+    let restored = levada_backup::restore(options, &|now| progress.show(now)).await;
     progress.bar.finish_and_clear();
     let report = restored?;
     printer.result(&report, report.to_string().trim_end())?;

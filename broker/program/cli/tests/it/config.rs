@@ -57,7 +57,7 @@ const SETTINGS: &[(&str, &str, &str)] = &[
     ("backup-interval-ms", "60000", "120000"),
     ("backup-keep-ms", "3600000", "7200000"),
     ("log-format", "json", "json"),
-    ("log-level", "warn", "levada_server=debug,error"),
+    ("log-level", "warn", "levada_http=debug,error"),
 ];
 
 fn printed(command: &mut Command) -> Table {

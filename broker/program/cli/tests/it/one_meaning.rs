@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use levada_client::NewRecord;
-use levada_input::{Door, Format, Options, Reader};
+use levada_input_formats::{Door, Format, Options, Reader};
 use levada_model::Timestamp;
 use serde_json::{Value, json};
 
@@ -230,7 +230,7 @@ fn table(input: &Input<'_>) -> Option<Reading> {
     let files = std::fs::read_dir(metadata.ancestors().nth(2).expect("the table's folder").join("data"));
     let path = files.expect("it has data").next().expect("a file").expect("an entry").path();
     let content = std::fs::read(&path).expect("it is there");
-    let rows = levada_table::read_rows(&path.to_string_lossy(), content.into()).expect("it is whole");
+    let rows = levada_iceberg::read_rows(&path.to_string_lossy(), content.into()).expect("it is whole");
     let value = match input.kind {
         Time => rows[0]["v"].as_i64().map(|us| us.div_euclid(1_000) as f64),
         Number => rows[0]["v"].as_f64(),

@@ -1,6 +1,6 @@
 //! `levada table`.
 
-use levada_table::{Files, Table, TableError, read_rows};
+use levada_iceberg::{Files, Table, TableError, read_rows};
 use serde_json::{Value, json};
 
 use crate::program::{Server, wait_for};

@@ -1,4 +1,4 @@
-//! The life of a node: its lock, its limits, and the options that reach the engine. Requests are tested in `levada-server`.
+//! The life of a node: its lock, its limits, and the options that reach the engine. Requests are tested in `levada-http`.
 
 use std::path::PathBuf;
 use std::sync::mpsc;
@@ -39,7 +39,7 @@ async fn an_address_in_use_is_named() {
     let mut same = options(other.path().to_owned());
     same.server.listen = first.address();
     match start(same).await {
-        Err(error @ StartError::Server(levada_server::StartError::Listen { .. })) => {
+        Err(error @ StartError::Server(levada_http::StartError::Listen { .. })) => {
             assert!(error.to_string().contains(&first.address().to_string()), "{error}");
         }
         Err(other) => panic!("{other}"),

@@ -1,6 +1,6 @@
 //! The metrics of the object store, of backups and of tables. Only the node with the task of a table reports that table.
 
-use levada_archive::{ArchiveService, StoreState, TableStatus};
+use levada_backup::{ArchiveService, StoreState, TableStatus};
 use levada_engine::Stats;
 use levada_model::Timestamp;
 use prometheus_client::registry::Registry;

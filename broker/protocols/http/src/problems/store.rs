@@ -1,8 +1,8 @@
 //! Errors of the object store, and of the calls for its backups.
 
 use levada_api::{Effect, ErrorCode, Problem};
-use levada_archive::ArchiveError;
-use levada_store::StoreError;
+use levada_backup::ArchiveError;
+use levada_object_store::StoreError;
 
 use super::{cluster, denied};
 use crate::response::ProblemResponse;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use levada_api::media::JSON;
 use levada_api::{CreateSession, ErrorCode, Problem, strict};
-use levada_input::{Door, decode_document, explain_json};
+use levada_input_formats::{Door, decode_document, explain_json};
 use levada_model::limits::CREDENTIAL_BYTES_MAX;
 use levada_model::{BYTE_ORDER_MARK, HeldBytes, Unmarked as _};
 use levada_threads::{CpuWork, run_cpu_work};

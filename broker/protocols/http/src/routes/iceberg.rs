@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use http::{Method, StatusCode};
 use levada_api::{ErrorCode, Problem, echo};
-use levada_archive::CatalogError;
+use levada_backup::CatalogError;
 use levada_model::TopicName;
 use serde::Serialize;
 use serde_json::value::RawValue;

@@ -11,7 +11,7 @@ use http::{HeaderMap, StatusCode};
 use levada_access::Quota;
 use levada_api::media::{JSON, SQL};
 use levada_api::{ErrorCode, Problem, ReaderKind, SqlLineFields, SqlRequest, SqlResult};
-use levada_input::{Door, decode_document};
+use levada_input_formats::{Door, decode_document};
 use levada_model::{HeldBytes, Principal};
 use levada_queries::SqlLines;
 use levada_sql::limits::{SQL_WAIT_MS, SQL_WAIT_MS_MAX};

@@ -7,7 +7,7 @@ use levada_api::{
     Backup, BackupList, BadObject, BehindPartition, ErrorCode, FailedUpload, ObjectKind, Problem, Store, StoreCheck,
     StoreState, StoreTotals, StoredBackup,
 };
-use levada_archive::{BackupSummary, StoreDescription, VerifyOptions};
+use levada_backup::{BackupSummary, StoreDescription, VerifyOptions};
 use levada_engine::Engine;
 use levada_model::limits::LIST_LIMIT_MAX;
 use levada_model::{Principal, TableConfig, TierConfig};
@@ -169,12 +169,12 @@ async fn described(engine: &Engine, store: StoreDescription) -> Json<Store> {
         url: store.url,
         id: store.id.map(|id| id.to_string()),
         state: match store.state {
-            levada_archive::StoreState::Unused => StoreState::Unused,
-            levada_archive::StoreState::Ok => StoreState::Ok,
-            levada_archive::StoreState::Failing => StoreState::Failing,
-            levada_archive::StoreState::Damaged => StoreState::Damaged,
-            levada_archive::StoreState::Unavailable => StoreState::Unavailable,
-            levada_archive::StoreState::TakenOver => StoreState::TakenOver,
+            levada_backup::StoreState::Unused => StoreState::Unused,
+            levada_backup::StoreState::Ok => StoreState::Ok,
+            levada_backup::StoreState::Failing => StoreState::Failing,
+            levada_backup::StoreState::Damaged => StoreState::Damaged,
+            levada_backup::StoreState::Unavailable => StoreState::Unavailable,
+            levada_backup::StoreState::TakenOver => StoreState::TakenOver,
         },
         error: store.error,
         last_backup: store.last_backup.as_ref().map(stored_backup),
@@ -215,15 +215,15 @@ fn stored_backup(backup: &BackupSummary) -> StoredBackup {
     StoredBackup { id: backup.id.to_string(), time: backup.time.0, bytes: backup.size_bytes }
 }
 
-fn bad_object(bad: levada_archive::BadObject) -> BadObject {
+fn bad_object(bad: levada_backup::BadObject) -> BadObject {
     BadObject {
         path: bad.path,
         kind: match bad.kind {
-            levada_archive::ObjectKind::Records => ObjectKind::Records,
-            levada_archive::ObjectKind::Manifest => ObjectKind::Manifest,
-            levada_archive::ObjectKind::Table => ObjectKind::Table,
-            levada_archive::ObjectKind::Module => ObjectKind::Module,
-            levada_archive::ObjectKind::Backup => ObjectKind::Backup,
+            levada_backup::ObjectKind::Records => ObjectKind::Records,
+            levada_backup::ObjectKind::Manifest => ObjectKind::Manifest,
+            levada_backup::ObjectKind::Table => ObjectKind::Table,
+            levada_backup::ObjectKind::Module => ObjectKind::Module,
+            levada_backup::ObjectKind::Backup => ObjectKind::Backup,
         },
         topic: bad.topic.map(|topic| topic.to_string()),
         partition: bad.partition.map(|partition| partition.0),

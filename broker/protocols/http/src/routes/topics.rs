@@ -12,7 +12,7 @@ use levada_api::{
     AlterTopic, CreateTopic, ErrorCode, IcebergTable, Partition, PartitionState, PartitionerFallbacks, Problem, Tier,
     Topic, TopicList, TopicSetting, TopicSettingList, TruncateTopic, TruncatedPartition, TruncatedTopic, echo,
 };
-use levada_archive::{ArchiveService, TableStatus};
+use levada_backup::{ArchiveService, TableStatus};
 use levada_engine::{Engine, TopicDescription, TopicError};
 use levada_model::{ConfigKey, NodeId, Offset, PartitionIndex, Principal, TopicId, TopicName};
 use levada_processors::Freshness;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
-use levada_doubles::HostHandle;
 use levada_engine::{EngineOptions, OpenError};
+use levada_fake_host::HostHandle;
 use levada_node::{Node, NodeOptions, ServerOptions};
 use serde::Deserialize;
 use serde_json::Value;

@@ -11,7 +11,7 @@ mod trials;
 
 use bytes::Bytes;
 use http::Method;
-pub(crate) use levada_doubles::module;
+pub(crate) use levada_fake_host::module;
 use serde_json::{Value, json};
 
 use crate::harness::{Answer, Harness};

@@ -4,7 +4,7 @@ use std::io::read_to_string;
 
 use flate2::read::GzDecoder;
 use http::Method;
-use levada_server::WebFiles;
+use levada_http::WebFiles;
 
 use crate::harness::{Answer, Harness};
 

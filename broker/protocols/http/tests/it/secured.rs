@@ -4,8 +4,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use http::Method;
-use levada_doubles::HostHandle;
 use levada_engine::{Engine, EngineOptions};
+use levada_fake_host::HostHandle;
 use levada_model::{Clock, ManualClock, SystemClock};
 use levada_node::{Auth, NodeOptions};
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use levada_engine::EngineStore;
 use levada_kafka::ErrorCode;
 use levada_log::NewBatch;
-use levada_store::SimStore;
+use levada_object_store::SimStore;
 use serde_json::json;
 use tokio::time::{Instant, interval};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use levada_doubles::{HostHandle, module};
 use levada_engine::{Acks, BatchesRequest, KAFKA_RECORD_ERRORS_MAX};
+use levada_fake_host::{HostHandle, module};
 use levada_kafka::ErrorCode;
 use levada_kafka::messages::produce::Request;
 use levada_log::{BatchBuf, HEADER_BYTES, NewBatch};

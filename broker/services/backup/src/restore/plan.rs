@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use levada_cluster::FIRST_NODE;
 use levada_coordinator::SavedGroup;
 use levada_engine::TopicPartition;
 use levada_metadata::{
@@ -12,6 +11,7 @@ use levada_metadata::{
     TopicImage,
 };
 use levada_model::{ClusterId, ModuleDigest, Offset, PartitionIndex, ProcessorName, StoreId, TopicId};
+use levada_replication::FIRST_NODE;
 use levada_threads::random_id;
 
 use super::report::{BehindPartition, RestoreReport};

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use levada_iceberg::{Table, TableError};
 use levada_metadata::{Image, ObjectKind, StoreHealth, TopicImage};
 use levada_model::{Operation, Principal, Resource, TopicId, TopicName};
+use levada_object_store::StoreError;
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
-use levada_store::StoreError;
-use levada_table::{Table, TableError};
 use levada_threads::{CpuWork, boxed, run_cpu_work};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};

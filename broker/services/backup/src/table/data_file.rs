@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use futures_util::future::join;
 use levada_engine::Fetched;
+use levada_iceberg::{DataWriter, RecordPlace, Table, TableError};
 use levada_log::Batch;
 use levada_model::{Offset, PartitionIndex, give_way};
-use levada_table::{DataWriter, RecordPlace, Table, TableError};
 
 use super::files::compute;
 use super::memory::{Memory, Reservation};

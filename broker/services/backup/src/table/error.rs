@@ -1,9 +1,9 @@
 //! The errors of a table's task, and of the calls behind the catalog.
 
 use levada_engine::FetchError;
+use levada_iceberg::TableError;
 use levada_model::{ClusterError, Denied, PartitionIndex, TopicName};
-use levada_store::StoreError;
-use levada_table::TableError;
+use levada_object_store::StoreError;
 use thiserror::Error;
 
 /// Why the catalog has no answer.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all, try_join_all};
 use levada_engine::EngineHandle;
+use levada_iceberg::{Change, Files, SNAPSHOTS_MAX, Table, TableError, has_references, references};
 use levada_metadata::{Image, TableCommit, TableRow};
 use levada_model::{Offset, Timestamp, TopicId, in_background};
-use levada_store::{STORE_BACKOFF, Store, StoreError, names};
-use levada_table::{Change, Files, SNAPSHOTS_MAX, Table, TableError, has_references, references};
+use levada_object_store::{STORE_BACKOFF, Store, StoreError, names};
 use levada_threads::{CpuWork, boxed, random_id, run_cpu_work};
 use tokio::time::{Instant, sleep_until};
 

@@ -4,10 +4,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use levada_cluster::{Nodes, Stage};
 use levada_engine::{FetchError, Isolation, PartitionHandle, TopicState};
 use levada_metadata::{TableCommit, TablePosition, TopicImage};
 use levada_model::{Offset, PartitionIndex};
+use levada_replication::{Nodes, Stage};
 
 use super::error::TaskError;
 

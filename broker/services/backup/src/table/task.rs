@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_cluster::TABLE_FORMS_LEVEL;
 use levada_engine::{EngineHandle, Topic};
+use levada_iceberg::{Change, DataWriter, Layout, Table, VERSION_HINT, version_hint};
 use levada_metadata::{Applied, Command, TableCommit, TableRow, TopicImage};
 use levada_model::{PartitionIndex, Principal, StoreId, TableConfig, Timestamp, TopicConfig, TopicId, TopicName};
-use levada_store::{STORE_BACKOFF, names};
-use levada_table::{Change, DataWriter, Layout, Table, VERSION_HINT, version_hint};
+use levada_object_store::{STORE_BACKOFF, names};
+use levada_replication::TABLE_FORMS_LEVEL;
 use levada_threads::{boxed, random_id};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};

@@ -11,10 +11,10 @@ mod sweeps;
 use std::ops::Range;
 use std::time::Duration;
 
-use levada_archive::{ArchiveError, ArchiveOptions, RestoreError, RestoreOptions, RestoreReport, StoreState, restore};
+use levada_backup::{ArchiveError, ArchiveOptions, RestoreError, RestoreOptions, RestoreReport, StoreState, restore};
 use levada_engine::{Engine, OffsetCommit, StartPosition};
 use levada_model::{BackupId, GroupName, Offset, Principal};
-use levada_store::{Call, Faults};
+use levada_object_store::{Call, Faults};
 use serde_json::{Value, json};
 
 use crate::cluster::{eventually, pass};

@@ -15,7 +15,7 @@ use levada_engine::{
     StartPosition, TopicReader, TopicStart,
 };
 use levada_model::{GroupName, MemberId, NodeId, Offset};
-use levada_store::Faults;
+use levada_object_store::Faults;
 use serde_json::{Value, json};
 
 use crate::cluster::{eventually, pass};

@@ -7,16 +7,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use levada_archive::{ArchiveOptions, ArchiveService, BackupMade, RestoreOptions, RestoreReport, restore};
-use levada_doubles::HostHandle;
+use levada_backup::{ArchiveOptions, ArchiveService, BackupMade, RestoreOptions, RestoreReport, restore};
 use levada_engine::{
     AlterTopic, Engine, EngineHandle, EngineOptions, EngineStore, Idempotence, OpenError, ProduceRecord,
     ProduceRequest, TopicError, TransactionHandle,
 };
+use levada_fake_host::HostHandle;
 use levada_metadata::Image;
 use levada_model::{BackupId, Principal, TopicId, TransactionalId};
+use levada_object_store::SimStore;
 use levada_processors::ProcessorService;
-use levada_store::SimStore;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, simulate};

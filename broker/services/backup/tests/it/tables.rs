@@ -5,9 +5,9 @@ mod life;
 
 use std::time::Duration;
 
-use levada_archive::TableStatus;
+use levada_backup::TableStatus;
 use levada_engine::{AlterTopic, Engine, ProduceRecord};
-use levada_table::{Files, Table, TableError, read_rows};
+use levada_iceberg::{Files, Table, TableError, read_rows};
 use serde_json::{Map, Value, json};
 
 use crate::cluster::{eventually, pass};

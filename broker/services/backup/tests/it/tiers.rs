@@ -15,8 +15,8 @@ use std::time::Duration;
 use levada_engine::{CreateTopic, Election, ElectionOutcome};
 use levada_metadata::TierRow;
 use levada_model::{NodeId, Offset};
+use levada_object_store::{Entry, Faults, Tier};
 use levada_partition::Partition;
-use levada_store::{Entry, Faults, Tier};
 use serde_json::{Value, json};
 
 use crate::cluster::{Calls, Effect, eventually, pass};

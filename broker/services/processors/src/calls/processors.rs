@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_access::{Subject, SubjectKind};
-use levada_cluster::{ACCESS_LEVEL, SQL_LEVEL};
 use levada_engine::{Forecast, Lag};
 use levada_extension::LogPage;
 use levada_metadata::{Image, ProcessorSpec, StartPosition, StateLayout};
 use levada_model::{Denied, Operation, Principal, ProcessorName, Resource, Timestamp, TopicName};
+use levada_replication::{ACCESS_LEVEL, SQL_LEVEL};
 use levada_streams::{StateEntry, StateQuery};
 use levada_threads::boxed;
 

@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use levada_cluster::EXACT_SUM_LEVEL;
 use levada_engine::{EngineHandle, Extension, ModuleUser, RecordLocation};
 use levada_extension::{Aggregator, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator};
 use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, WindowShape};
+use levada_replication::EXACT_SUM_LEVEL;
 use levada_sql::{AggregatePlan, Fault, SqlAggregator};
 use levada_threads::run_blocking;
 

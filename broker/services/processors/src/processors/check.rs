@@ -7,7 +7,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use levada_api::SinkRow;
-use levada_cluster::{PAYLOAD_LEVEL, SINK_TIME_LEVEL, SQL_LEVEL, STREAM_TIME_LEVEL};
 use levada_engine::{EngineHandle, Extension, FromModule, ModuleError};
 use levada_extension::{
     Aggregator, JsonPointer, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleWork, Transform,
@@ -17,6 +16,7 @@ use levada_metadata::{
     WindowShape, WindowSpec,
 };
 use levada_model::{ModuleRef, Operation, Principal, Resource, TopicName, dead_letter, limits};
+use levada_replication::{PAYLOAD_LEVEL, SINK_TIME_LEVEL, SQL_LEVEL, STREAM_TIME_LEVEL};
 use levada_streams::supports_merge;
 use levada_threads::run_blocking;
 

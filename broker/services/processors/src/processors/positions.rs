@@ -12,13 +12,13 @@
 
 use std::collections::BTreeMap;
 
-use levada_cluster::COMMITTED_COUNTS_LEVEL;
 use levada_engine::{
     Committed, EngineHandle, PartitionHandle, Topic, highest_reset_epoch, split_reset_epoch, with_reset_epoch,
 };
 use levada_extension::TopicPartition;
 use levada_metadata::{SourcePosition, StartPosition};
 use levada_model::{GroupName, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+use levada_replication::COMMITTED_COUNTS_LEVEL;
 use serde::{Deserialize, Serialize};
 
 use super::Processors;

@@ -14,11 +14,11 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_cluster::STREAM_TIME_LEVEL;
 use levada_engine::Topic;
 use levada_extension::TopicPartition;
 use levada_metadata::{StartPosition, StateLayout, Then};
 use levada_model::{Offset, PartitionIndex, Record, Timestamp, TopicName, limits};
+use levada_replication::STREAM_TIME_LEVEL;
 use levada_threads::{CpuWork, run_cpu_work};
 use tokio::time::Instant;
 

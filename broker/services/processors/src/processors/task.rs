@@ -9,12 +9,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_access::QuotaExceeded;
-use levada_cluster::STREAM_TIME_LEVEL;
 use levada_engine::{Committed, ModuleUser, Place, Topic, refresh_marks};
 use levada_extension::{LogLevel, TopicPartition};
 use levada_metadata::ProcessorSpec;
 use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
 use levada_partition::Isolation;
+use levada_replication::STREAM_TIME_LEVEL;
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};

@@ -1,7 +1,7 @@
 //! Bounded queries: their lines, their fields, and what they say about records that they cannot use.
 
 use levada_api::SqlRequest;
-use levada_doubles::module;
+use levada_fake_host::module;
 use levada_model::ModuleName;
 use levada_queries::QueryCause;
 use serde_json::value::RawValue;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_doubles::HostHandle;
 use levada_engine::{ColdReadError, EngineStore, FetchError};
+use levada_fake_host::HostHandle;
+use levada_object_store::{Faults, SimStore};
 use levada_queries::QueryCause;
-use levada_store::{Faults, SimStore};
 use serde_json::json;
 
 use crate::cluster::{Cluster, eventually, pass, simulate};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use levada_cluster::{FEATURE_LEVEL, PAYLOAD_LEVEL};
+use levada_replication::{FEATURE_LEVEL, PAYLOAD_LEVEL};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, eventually, simulate};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Subject};
-use levada_doubles::module;
+use levada_fake_host::module;
 use levada_model::{ModuleName, Operation, Principal, ResourceKind};
 use levada_queries::{QueryCause, QueryError};
 use serde_json::json;

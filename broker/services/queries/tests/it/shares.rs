@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Quota, Subject};
-use levada_doubles::module;
+use levada_fake_host::module;
 use levada_metadata::Command;
 use levada_model::{ModuleName, Operation, Principal, ResourceKind, TopicName};
 use levada_queries::SqlLines;

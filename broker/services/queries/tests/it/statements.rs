@@ -8,8 +8,8 @@ mod samples;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use levada_doubles::{HostHandle, module};
 use levada_engine::EngineOptions;
+use levada_fake_host::{HostHandle, module};
 use levada_metadata::Image;
 use levada_model::{ModuleName, Principal, ProcessorName};
 use levada_queries::QueryCause;

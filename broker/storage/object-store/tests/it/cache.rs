@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use levada_model::Offset;
-use levada_store::{Call, Faults, SimStore, StoreRoot};
+use levada_object_store::{Call, Faults, SimStore, StoreRoot};
 use levada_threads::Simulation;
 use tokio::time::{Instant, timeout};
 

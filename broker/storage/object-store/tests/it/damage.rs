@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes};
 use levada_log::crc32c;
 use levada_model::{Offset, PartitionIndex};
-use levada_store::{SimStore, StoreError, names};
+use levada_object_store::{SimStore, StoreError, names};
 
 use crate::partition::{Partition, STORE, TOPIC, key_of, path_of, replay, tier_of};
 

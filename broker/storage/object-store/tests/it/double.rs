@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join;
-use levada_store::{Call, Faults, SimStore};
+use levada_object_store::{Call, Faults, SimStore};
 use tokio::time::Instant;
 
 use crate::partition::STORE;

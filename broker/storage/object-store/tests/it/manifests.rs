@@ -1,7 +1,7 @@
 //! Changes of manifests, with their pages.
 
 use levada_model::{LeaderEpoch, Offset, Timestamp};
-use levada_store::{Call, Entry, Faults, Published, SimStore, Tier, names};
+use levada_object_store::{Call, Entry, Faults, Published, SimStore, Tier, names};
 
 use crate::partition::{Partition, key_of, tier_of};
 

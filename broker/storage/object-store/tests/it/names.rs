@@ -1,7 +1,7 @@
 //! The names of objects. The sweep deletes only what it can parse.
 
 use levada_model::{BackupId, ModuleDigest};
-use levada_store::names::{self, BackupKind, Name};
+use levada_object_store::names::{self, BackupKind, Name};
 
 use crate::partition::{INDEX, TOPIC, key_of};
 

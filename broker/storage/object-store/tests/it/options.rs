@@ -1,6 +1,6 @@
 //! URLs and options as people type them. No test here opens a store.
 
-use levada_store::{Credentials, StoreOptions, StoreUrl};
+use levada_object_store::{Credentials, StoreOptions, StoreUrl};
 
 #[test]
 fn a_url_has_one_form() {

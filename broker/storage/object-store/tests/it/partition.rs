@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use levada_log::{AbortedTransaction, Batch, BatchBuilder, NewBatch};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Record, StoreId, Timestamp, TopicId};
-use levada_store::{Entry, ObjectBuilder, ObjectFacts, SimStore, Store, StoreError, StoreRoot, Tier, names};
+use levada_object_store::{Entry, ObjectBuilder, ObjectFacts, SimStore, Store, StoreError, StoreRoot, Tier, names};
 use uuid::Uuid;
 
 pub(crate) const STORE: StoreId = StoreId(Uuid::from_u128(1));

@@ -2,7 +2,7 @@
 
 use levada_log::{AbortedTransaction, Batch, CoordinatorEpoch, Damage, LogReader, Marker, NewBatch, TransactionEnd};
 use levada_model::{Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use levada_store::{Call, SimStore};
+use levada_object_store::{Call, SimStore};
 
 use crate::partition::{MIB, NO_BOUND, Partition, path_of, replay, tier_of};
 

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::thread::{self, JoinHandle};
 
-use levada_store::{AccessKeys, Credentials, StoreOptions, StoreRoot};
+use levada_object_store::{AccessKeys, Credentials, StoreOptions, StoreRoot};
 
 use crate::partition::STORE;
 use crate::suite::cause_of;

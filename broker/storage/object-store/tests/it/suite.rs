@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use levada_model::{Offset, StoreId, Timestamp};
-use levada_store::{Listed, SimStore, Store, StoreError, StoreOptions, StoreRoot, StoreUrl};
+use levada_object_store::{Listed, SimStore, Store, StoreError, StoreOptions, StoreRoot, StoreUrl};
 use levada_threads::random_id;
 
 use crate::partition::{MIB, Partition, STORE, key_of, replay};

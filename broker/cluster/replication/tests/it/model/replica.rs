@@ -2,10 +2,10 @@
 //!
 //! A record at an even offset opens a transaction, and the next record is its marker. Compaction removes both together.
 
-use levada_cluster::{
+use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, Tick};
+use levada_replication::{
     Cut, Fetch, FetchVerdict, Follower, FollowerLog, Leader, LeaderLog, LogTrust, PlantedFault, RowView,
 };
-use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, Tick};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Record {

@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use levada_cluster::{
+use levada_model::{Incarnation, LeaderEpoch, NodeId, Tick, TopicId};
+use levada_replication::{
     BrokenLinks, ClusterTiming, Controller, Departure, Fetch, IsrProposal, Membership, Nodes, PartitionImage,
     ReplicaChange, RowView, TopicRows, TopicRules,
 };
-use levada_model::{Incarnation, LeaderEpoch, NodeId, Tick, TopicId};
 use uuid::Uuid;
 
 use super::replica::{Record, Replica, Response, Role, index};

@@ -1,4 +1,4 @@
-//! Raft with changes of the voters, as `openraft` and `levada_quorum` run it, and with the real rule for a vote.
+//! Raft with changes of the voters, as `openraft` and `levada_raft` run it, and with the real rule for a vote.
 //!
 //! - There is one leader at a time. A node ignores all terms before its own, so each run has the same result as one in which the
 //!   terms follow each other. Lost messages, crashes and lost elections are steps that do not happen.
@@ -7,7 +7,7 @@
 //!
 //! Entries have numbers in the order in which leaders wrote them. That is also Raft's order, so a log is a set of numbers.
 
-use levada_cluster::{EntryKind, PlantedFault, VoterLog};
+use levada_replication::{EntryKind, PlantedFault, VoterLog};
 
 /// A set of entries, with one bit for each number.
 type Entries = u32;

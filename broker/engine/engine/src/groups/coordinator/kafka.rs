@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use levada_cluster::SKIP_ASSIGNMENT_LEVEL;
 use levada_coordinator::{
     AddOffsetsError, ClassicJoin, ClassicJoined, ClassicResult, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat,
     Coordinator, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember, MatchedTopics, Producer, Step, TopicsView,
@@ -10,6 +9,7 @@ use levada_coordinator::{
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{GroupName, InstanceId, MemberId, Operation, Principal, Resource, TopicName};
+use levada_replication::SKIP_ASSIGNMENT_LEVEL;
 
 use super::{GroupCoordinator, KafkaResult, Offsets, delete_error, refresh_soon};
 use crate::error::GroupError;

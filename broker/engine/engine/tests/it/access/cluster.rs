@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU32};
 
-use levada_cluster::{ACCESS_LEVEL, FEATURE_LEVEL};
 use levada_engine::{AccessError, ConsumerHeartbeat, KafkaSubscription, LoginMode, TransactionOutcome};
 use levada_model::NodeId;
+use levada_replication::{ACCESS_LEVEL, FEATURE_LEVEL};
 
 use super::processors::{log_lines, write_log_lines};
 use super::quotas::limit_storage;

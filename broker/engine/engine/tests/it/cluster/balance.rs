@@ -4,10 +4,10 @@ use std::num::NonZeroU64;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use levada_cluster::UPKEEP_LEVEL;
 use levada_engine::{AdminError, Engine, EngineOptions, RebalanceDescription, RebalanceState, Watermarks};
 use levada_history::Dice;
 use levada_model::NodeId;
+use levada_replication::UPKEEP_LEVEL;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use levada_cluster::UPKEEP_LEVEL;
 use levada_engine::{Engine, Forecast, ForecastState};
 use levada_model::{GroupName, Rate};
+use levada_replication::UPKEEP_LEVEL;
 use serde_json::json;
 use tokio::time::Instant;
 

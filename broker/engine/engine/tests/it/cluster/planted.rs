@@ -1,11 +1,11 @@
 //! Planted faults that need whole engines: disks, compaction, coordinators. Each scenario passes without its fault, and shows
-//! the harm with it. The model of `levada_cluster` finds the faults of the rules, and the log's tests those of the log.
+//! the harm with it. The model of `levada_replication` finds the faults of the rules, and the log's tests those of the log.
 
 use std::time::Duration;
 
-use levada_cluster::PlantedFault;
 use levada_engine::{Acks, AlterTopic, CreateTopic, Engine, Idempotence, OffsetCommit, ProduceRequest, StartPosition};
 use levada_model::{NodeId, Offset};
+use levada_replication::PlantedFault;
 use serde_json::{Value, json};
 
 use super::network::RuleId;

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use levada_cluster::PlantedFault;
 use levada_engine::{AlterTopic, ClusterCause, PartitionError, ProduceError, ProduceRequest, StoreError};
 use levada_extension::partition_of_key;
 use levada_model::{NodeId, Offset};
+use levada_replication::PlantedFault;
 use serde_json::json;
 use tokio::time::Instant;
 

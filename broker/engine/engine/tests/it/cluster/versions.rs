@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use levada_cluster::{FEATURE_LEVEL, UPKEEP_LEVEL};
+use levada_replication::{FEATURE_LEVEL, UPKEEP_LEVEL};
 
 use super::retries::{fail_first_attempt, request, retry};
 use super::{Cluster, eventually, pass, simulate};

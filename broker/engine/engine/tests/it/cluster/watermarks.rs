@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use levada_cluster::UPKEEP_LEVEL;
 use levada_engine::{
     Acks, BatchesRequest, DiskState, Health, Idempotence, OffsetCommit, ProduceError, ProduceRecord, ProduceRequest,
     StartPosition, TransactionOutcome, Watermarks,
@@ -10,6 +9,7 @@ use levada_engine::{
 use levada_log::NewBatch;
 use levada_model::{NodeId, Offset, TransactionalId};
 use levada_processors::ProcessorSpec;
+use levada_replication::UPKEEP_LEVEL;
 use serde_json::json;
 
 use super::any_node::{keyed, send, stored};

@@ -1,7 +1,7 @@
 //! `POST …/values`: values without records around them, as webhooks, log shippers and files have them.
 //!
 //! The whole body is read before anything is stored, so it is one produce, like a JSON body of `…/records`. Not here: how values
-//! are read (`levada_input`), which is the same for the command line.
+//! are read (`levada_input_formats`), which is the same for the command line.
 
 mod reading;
 
@@ -12,7 +12,7 @@ use http::{HeaderMap, HeaderName};
 use levada_api::media::JSON;
 use levada_api::{AcksWord, ErrorCode, Problem, ProduceAnswer, is_deeper_than};
 use levada_engine::{Idempotence, ProduceError, ProduceRecord, ProduceRequest};
-use levada_input::{Door, Entry, ErrorKind, InputError};
+use levada_input_formats::{Door, Entry, ErrorKind, InputError};
 use levada_model::limits::{GROWTH_FACTOR_MAX, JSON_DEPTH_MAX, PROBLEM_ERRORS_MAX, REQUEST_RECORDS_MAX};
 use levada_model::{Header, HeldBytes, Record};
 use levada_threads::{CpuWork, run_cpu_work};
@@ -154,7 +154,7 @@ impl Values {
     }
 
     fn push(&mut self, entry: Entry, added_bytes: usize) -> Result<(), Problem> {
-        if matches!(&entry.value, levada_input::Value::Json(json) if is_deeper_than(json.get().as_bytes(), JSON_DEPTH_MAX))
+        if matches!(&entry.value, levada_input_formats::Value::Json(json) if is_deeper_than(json.get().as_bytes(), JSON_DEPTH_MAX))
         {
             let detail = format!("the value is nested deeper than {JSON_DEPTH_MAX}; format=text stores it as text");
             return Err(Problem::new(ErrorCode::InvalidRecord, detail).in_line(entry.line));

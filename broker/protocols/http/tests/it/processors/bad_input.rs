@@ -1,7 +1,7 @@
 //! Processors with state get wrong documents, wrong records, and sources that change.
 
 use http::Method;
-use levada_doubles::module;
+use levada_fake_host::module;
 use serde_json::json;
 
 use super::windows::{counting, get_until, produce, sink, start, state, task_at};

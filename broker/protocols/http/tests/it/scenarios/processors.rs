@@ -1,7 +1,7 @@
 //! All operations of processors, and all their errors.
 
 use http::Method;
-use levada_doubles::module;
+use levada_fake_host::module;
 use levada_model::limits::PROCESSORS_MAX;
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use http::Method;
-use levada_store::StoreUrl;
+use levada_object_store::StoreUrl;
 use serde_json::{Value, json};
 
 use crate::harness::{Answer, Harness, pause_between_checks};

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use levada_access::{AccessChange, AuditEntry, Grant, Subject};
-use levada_archive::list_backups;
+use levada_backup::list_backups;
 use levada_model::Operation;
 
 use super::*;

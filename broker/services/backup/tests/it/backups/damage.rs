@@ -1,10 +1,10 @@
 //! Each kind of object with each kind of damage, at each door: the sweep, a backup, `verify`, a dry run, a restore, and a repair.
 
-use levada_archive::{BadObject, ObjectKind, StoreDescription, Verified, VerifyOptions};
-use levada_cluster::STORE_CHECK_LEVEL;
-use levada_doubles::module;
+use levada_backup::{BadObject, ObjectKind, StoreDescription, Verified, VerifyOptions};
 use levada_engine::{ColdReadError, FetchError, TransactionOutcome};
+use levada_fake_host::module;
 use levada_model::ModuleName;
+use levada_replication::STORE_CHECK_LEVEL;
 
 use super::*;
 use crate::cluster::simulate;

@@ -1,6 +1,6 @@
 //! Two clusters with one store: after a restore, and after a copy of a data directory has started.
 
-use levada_archive::ClaimError;
+use levada_backup::ClaimError;
 
 use super::*;
 

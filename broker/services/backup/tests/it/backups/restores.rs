@@ -1,8 +1,8 @@
 //! What a restored cluster has, and why a restore fails.
 
-use levada_archive::{BehindPartition, RestoreStep};
-use levada_doubles::module;
+use levada_backup::{BehindPartition, RestoreStep};
 use levada_engine::{GroupStart, ProduceRecord, TransactionHandle, TransactionOutcome};
+use levada_fake_host::module;
 use levada_log::Storage;
 use levada_metadata::Command;
 use levada_model::{ModuleName, ProcessorName, StoreId, Timestamp};

@@ -1,7 +1,7 @@
 //! What a sweep deletes, and what it keeps.
 
 use bytes::Bytes;
-use levada_store::{Store, names};
+use levada_object_store::{Store, names};
 
 use super::*;
 

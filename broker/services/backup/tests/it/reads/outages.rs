@@ -7,7 +7,7 @@ use levada_engine::{
     ColdReadError, FetchError, GroupError, KafkaReadError, OffsetCommit, OffsetQuery, RejectRecords, StartPosition,
 };
 use levada_model::{Offset, Timestamp};
-use levada_store::Faults;
+use levada_object_store::Faults;
 use tokio::time::{Instant, timeout};
 
 use super::{

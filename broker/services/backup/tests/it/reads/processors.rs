@@ -2,8 +2,8 @@
 
 use levada_engine::StartPosition;
 use levada_model::{ProcessorName, limits};
+use levada_object_store::Faults;
 use levada_processors::{Guarantee, OnError, ProcessorSpec, ProcessorState, SourceSpec, SqlSpec, Then};
-use levada_store::Faults;
 use tokio::time::Instant;
 
 use super::{SECOND, cool, set_latency, settings, value};

@@ -9,7 +9,7 @@ use levada_engine::{
 };
 use levada_history::Dice;
 use levada_model::{Offset, Timestamp, TransactionalId};
-use levada_store::{Faults, SimStore};
+use levada_object_store::{Faults, SimStore};
 use serde_json::json;
 use tokio::time::Instant;
 

@@ -1,11 +1,11 @@
 //! A table has each committed record once, whatever fails.
 
-use levada_archive::{ArchiveOptions, ArchiveService, CatalogError};
+use levada_backup::{ArchiveOptions, ArchiveService, CatalogError};
 use levada_engine::{Election, Service, TransactionOutcome};
 use levada_history::Dice;
 use levada_metadata::Command;
 use levada_model::Offset;
-use levada_store::{Call, Faults, SimStore};
+use levada_object_store::{Call, Faults, SimStore};
 
 use super::*;
 use crate::cluster::simulate;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use levada_archive::{CatalogError, TABLES_MEMORY_BYTES};
-use levada_cluster::TABLE_FORMS_LEVEL;
+use levada_backup::{CatalogError, TABLES_MEMORY_BYTES};
 use levada_engine::TransactionOutcome;
 use levada_model::{Offset, Timestamp};
-use levada_store::Call;
+use levada_object_store::Call;
+use levada_replication::TABLE_FORMS_LEVEL;
 
 use super::*;
 use crate::cluster::simulate;

@@ -2,7 +2,7 @@
 
 use levada_engine::ProduceRecord;
 use levada_model::limits;
-use levada_store::Call;
+use levada_object_store::Call;
 use serde_json::json;
 
 use super::{create_on, elect_unclean, hold_back, objects, row, set_store_down};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use levada_cluster::PlantedFault;
 use levada_engine::{Acks, Idempotence, ProduceRequest};
 use levada_log::Storage;
 use levada_model::{NodeId, Offset, TransactionalId};
+use levada_replication::PlantedFault;
 
 use super::invariants::Invariants;
 use super::{

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use levada_log::BatchHeader;
 use levada_metadata::{Image, TierRow};
 use levada_model::{LeaderEpoch, NodeId, Offset, PartitionIndex};
+use levada_object_store::{Tier, names};
 use levada_partition::Partition;
-use levada_store::{Tier, names};
 use serde_json::Value;
 
 use crate::support::{Site, name, paths};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use levada_archive::StoreState;
+use levada_backup::StoreState;
 use levada_engine::{ColdReadError, FetchError};
 use levada_model::Offset;
-use levada_store::{Call, Faults, SimStore};
+use levada_object_store::{Call, Faults, SimStore};
 use tokio::time::Instant;
 
 use super::invariants::Invariants;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use levada_engine::{OffsetCommit, StartPosition};
 use levada_model::{GroupName, Offset};
-use levada_store::Call;
+use levada_object_store::Call;
 use serde_json::json;
 
 use super::{

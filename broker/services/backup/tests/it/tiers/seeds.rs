@@ -7,12 +7,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use levada_archive::ArchiveOptions;
-use levada_cluster::PlantedFault;
+use levada_backup::ArchiveOptions;
 use levada_engine::{ClusterTiming, EngineOptions, Idempotence, ProduceRequest, TransactionOutcome};
 use levada_history::Dice;
 use levada_model::{NodeId, Offset, TransactionalId};
-use levada_store::Faults;
+use levada_object_store::Faults;
+use levada_replication::PlantedFault;
 use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::time::timeout;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use levada_cluster::STORE_LEVEL;
 use levada_engine::{CreateTopic, EngineOptions, TopicError};
 use levada_model::Offset;
-use levada_store::{Call, SimStore};
+use levada_object_store::{Call, SimStore};
+use levada_replication::STORE_LEVEL;
 use serde_json::{Value, json};
 
 use super::{assert_records, create_on, maintain, move_to_store, row, starts, write};
@@ -124,7 +124,7 @@ fn a_controller_without_the_url_does_not_put_the_store_of_a_cluster_into_its_dir
 
 #[test]
 fn nothing_uses_the_store_until_the_last_node_is_upgraded() {
-    set_archive_options(levada_archive::ArchiveOptions { backup_interval: 5 * SECOND, backup_keep: NEVER });
+    set_archive_options(levada_backup::ArchiveOptions { backup_interval: 5 * SECOND, backup_keep: NEVER });
     simulate(1, async {
         let level = Arc::new(AtomicU32::new(STORE_LEVEL - 1));
         let shared = level.clone();

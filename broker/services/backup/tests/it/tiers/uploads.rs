@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use levada_archive::ArchiveOptions;
+use levada_backup::ArchiveOptions;
 use levada_engine::{Engine, StartPosition, TierDescription};
 use levada_log::Damage;
 use levada_model::{Offset, limits};
-use levada_store::{Call, Faults};
+use levada_object_store::{Call, Faults};
 use serde_json::json;
 use tokio::time::timeout;
 

@@ -11,9 +11,9 @@
 
 use std::collections::VecDeque;
 
-use levada_cluster::PENDING_ROWS_LEVEL;
 use levada_model::limits::{MODULE_CALL_RECORDS_MAX, READ_BYTES_DEFAULT};
 use levada_model::{Offset, Timestamp};
+use levada_replication::PENDING_ROWS_LEVEL;
 use tokio::time::Instant;
 
 use super::{STEP, TimeHold, WriterLimits};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use levada_doubles::{HostHandle, module};
+use levada_fake_host::{HostHandle, module};
 use levada_model::ModuleName;
 use serde_json::{Value, json};
 

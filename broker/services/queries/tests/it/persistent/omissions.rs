@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use levada_cluster::COMMITTED_COUNTS_LEVEL;
 use levada_engine::StartPosition;
 use levada_model::{GroupName, Offset};
 use levada_processors::ProcessorReset;
+use levada_replication::COMMITTED_COUNTS_LEVEL;
 
 use super::{at_rest, info, processor_name, results, total};
 use crate::cluster::{Cluster, eventually, simulate};

@@ -1,7 +1,7 @@
 //! The times and the keys of the records that a query writes, and rows before 1970.
 
-use levada_cluster::{FEATURE_LEVEL, SINK_TIME_LEVEL};
 use levada_processors::{ProcessorError, to_spec};
+use levada_replication::{FEATURE_LEVEL, SINK_TIME_LEVEL};
 use serde_json::json;
 
 use super::{column, current, processor_name, results, stored, total};

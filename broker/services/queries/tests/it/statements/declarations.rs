@@ -2,10 +2,10 @@
 
 use std::sync::atomic::AtomicU32;
 
-use levada_cluster::{FEATURE_LEVEL, SQL_LEVEL};
 use levada_engine::ProduceError;
 use levada_model::NodeId;
 use levada_processors::ProcessorError;
+use levada_replication::{FEATURE_LEVEL, SQL_LEVEL};
 use levada_sql::SqlErrorKind::{Invalid, NameConflict, TooLarge};
 
 use super::*;

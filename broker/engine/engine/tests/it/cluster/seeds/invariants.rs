@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use levada_cluster::PartitionImage;
 use levada_log::BatchHeader;
 use levada_model::{LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, TopicName};
 use levada_partition::Partition;
+use levada_replication::PartitionImage;
 use parking_lot::Mutex;
 
 use super::writers::{COMPACTED, SHORT};

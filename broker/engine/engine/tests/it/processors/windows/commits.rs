@@ -1,6 +1,6 @@
 //! When tasks commit, and how many writes a commit needs one after the other. All in simulated time.
 
-use levada_cluster::RESERVATION_LEVEL;
+use levada_replication::RESERVATION_LEVEL;
 use tokio::time::Instant;
 
 use super::cluster::{catch_up, start};

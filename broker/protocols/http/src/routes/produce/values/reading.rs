@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use http::{HeaderMap, header};
 use levada_api::media::{JSON, NDJSON, OCTET_STREAM, TEXT};
 use levada_api::{ErrorCode, Problem, echo};
-use levada_input::{CsvOptions, Encoding, Format, InputError, Options, Reader};
+use levada_input_formats::{CsvOptions, Encoding, Format, InputError, Options, Reader};
 use percent_encoding::percent_decode;
 use utoipa::IntoParams;
 
