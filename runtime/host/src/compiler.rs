@@ -14,7 +14,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 
-use levada_extension::{ModuleLoadError, StopCause};
+use levada_extension::ModuleLoadError;
 use levada_model::limits::{
     MODULE_BYTES_MAX, MODULE_CODE_BYTES_MAX, MODULE_COMPILE_CPU_S_MAX, MODULE_COMPILE_MEMORY_BYTES_MAX,
     MODULE_CONFIG_CHECK_CPU_S_MAX, MODULE_REASON_BYTES_MAX,
@@ -65,8 +65,10 @@ pub(crate) enum Task {
 pub(crate) enum TaskError {
     /// The input is invalid.
     Input(String),
-    /// The input needed too much time or memory, or crashed the compiler.
-    Stopped { cause: StopCause, reason: String },
+    /// The task used all its CPU time.
+    OutOfTime { cpu_s: u64 },
+    /// The input needed too much memory, or crashed the compiler.
+    Crashed(String),
     /// The output is too large.
     TooLarge { what: &'static str, max: usize },
     /// The input is not the cause.
@@ -188,21 +190,20 @@ fn process_error(error: io::Error) -> TaskError {
 fn stopped(status: ExitStatus, task: Task) -> TaskError {
     let TaskLimits { cpu_s, memory_bytes, .. } = task.limits();
     let crashes = [Signal::ABORT, Signal::SEGV, Signal::BUS, Signal::ILL].map(Signal::as_raw);
-    let cause = match status.signal() {
-        Some(signal) if signal == Signal::XCPU.as_raw() => StopCause::Deadline,
-        Some(signal) if crashes.contains(&signal) => StopCause::Trap,
-        _ => return TaskError::Host(format!("the compiler was stopped before it finished ({status})")),
-    };
-    let reason = format!(
-        "the compiler failed ({status}); it may use {cpu_s} s of CPU time and {memory_bytes} bytes of memory for a module"
-    );
-    TaskError::Stopped { cause, reason }
+    match status.signal() {
+        Some(signal) if signal == Signal::XCPU.as_raw() => TaskError::OutOfTime { cpu_s },
+        Some(signal) if crashes.contains(&signal) => TaskError::Crashed(format!(
+            "the compiler failed ({status}); it may use {memory_bytes} bytes of memory for a module"
+        )),
+        _ => TaskError::Host(format!("the compiler was stopped before it finished ({status})")),
+    }
 }
 
 impl From<TaskError> for ModuleLoadError {
     fn from(error: TaskError) -> Self {
         match error {
-            TaskError::Input(detail) | TaskError::Stopped { reason: detail, .. } => Self::Invalid { detail },
+            TaskError::Input(detail) | TaskError::Crashed(detail) => Self::Invalid { detail },
+            TaskError::OutOfTime { cpu_s } => Self::CompileTimeout { cpu_s },
             TaskError::TooLarge { what, max } => Self::Limit { what, got: max as u64 + 1, max: max as u64 },
             TaskError::Host(reason) => Self::Host { reason },
         }

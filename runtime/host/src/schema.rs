@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use levada_extension::{ModuleBusy, ModuleConfigError, ModuleDigest, ModuleLoadError};
+use levada_extension::{ModuleBusy, ModuleConfigError, ModuleDigest, ModuleLoadError, StopCause};
 use levada_model::limits::{MODULE_CONFIG_BYTES_MAX, MODULE_REASON_BYTES_MAX};
 use parking_lot::Mutex;
 
@@ -42,7 +42,11 @@ impl Schema {
             Ok(_) => Ok(()),
             Err(TaskError::Input(detail)) => Err(schema_error(detail)),
             Err(TaskError::TooLarge { what, max }) => Err(schema_error(format!("more than {max} {what}"))),
-            Err(TaskError::Stopped { cause, reason }) => Err(ModuleConfigError::Stopped { cause, reason }),
+            Err(TaskError::OutOfTime { cpu_s }) => {
+                let reason = format!("the check against the schema used all its {cpu_s} s of CPU time");
+                Err(ModuleConfigError::Stopped { cause: StopCause::Deadline, reason })
+            }
+            Err(TaskError::Crashed(reason)) => Err(ModuleConfigError::Stopped { cause: StopCause::Trap, reason }),
             Err(TaskError::Host(reason)) => return Err(ModuleConfigError::Busy(ModuleBusy { reason })),
         };
         let mut checked = self.checked.lock();
@@ -58,8 +62,12 @@ impl Schema {
 pub(crate) fn check_uploaded(host: &Inner, schema: &str) -> Result<(), ModuleLoadError> {
     match host.run_compiler(Task::Schema, &[schema.as_bytes()]) {
         Ok(_) => Ok(()),
-        Err(TaskError::Input(detail) | TaskError::Stopped { reason: detail, .. }) => {
+        Err(TaskError::Input(detail) | TaskError::Crashed(detail)) => {
             let detail = format!("the schema of its config: {}", truncated(detail, MODULE_REASON_BYTES_MAX));
+            Err(ModuleLoadError::Description { detail })
+        }
+        Err(TaskError::OutOfTime { cpu_s }) => {
+            let detail = format!("the schema of its config: the check used all its {cpu_s} s of CPU time");
             Err(ModuleLoadError::Description { detail })
         }
         Err(error) => Err(error.into()),

@@ -156,6 +156,7 @@ codes! {
     KeyRequired = "key-required", 422, final, "The topic is compacted, so every record needs a key.";
     RecordRejected = "record-rejected", 422, final, "The topic's validator rejected a record.";
     InvalidModule = "invalid-module", 422, final, "The file is not a valid module.";
+    CompileTimeout = "compile-timeout", 422, final, "The compiler ran out of CPU time for this module. The module may be valid.";
     InvalidModuleConfig = "invalid-module-config", 422, final, "The module has the wrong world, or rejects its config.";
     InvalidBatch = "invalid-batch", 422, final, "The body is not a sequence of valid record batches.";
     IdempotencyKeyReused = "idempotency-key-reused", 422, final, "The idempotency key was used with another body.";

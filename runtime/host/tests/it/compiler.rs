@@ -11,7 +11,7 @@ use levada_host::{Compiler, Host, HostOptions};
 use crate::hostile::{Guest, with_schema};
 use crate::support::{Bench, batch, clock};
 
-const TIME_LIMIT: &str = if cfg!(debug_assertions) { "360 s of CPU time" } else { "120 s of CPU time" };
+const CPU_S_MAX: u64 = if cfg!(debug_assertions) { 360 } else { 120 };
 
 fn with(program: &str, arguments: &[&str]) -> Bench {
     let arguments = arguments.iter().map(OsString::from).collect();
@@ -74,14 +74,18 @@ fn an_invalid_module_is_rejected_with_the_reason() {
 #[test]
 fn a_module_that_needs_too_much_time_to_compile_is_rejected() {
     let one = "(loop $l (local.set $i (i32.add (local.get $i) (i32.const 1))) (br_if $l (local.get $i)))";
-    is_stopped_by(&Guest::transform(&one.repeat(25_000)), "ulimit -S -t 1");
+    let refusal = refusal_under(&Guest::transform(&one.repeat(25_000)), "ulimit -S -t 1");
+    assert_eq!(refusal, ModuleLoadError::CompileTimeout { cpu_s: CPU_S_MAX });
+    let message = refusal.to_string();
+    assert!(message.contains("ran out of time") && !message.contains("invalid"), "{message}");
 }
 
 #[test]
 fn a_module_that_needs_too_much_memory_to_compile_is_rejected() {
     let items = "(table 10 funcref) (type $t (func))".to_owned();
     let calls = "(call_indirect (type $t) (local.get 0))".repeat(20_000);
-    is_stopped_by(&Guest { items, ..Guest::transform(&calls) }, "ulimit -d 65536");
+    let refusal = refusal_under(&Guest { items, ..Guest::transform(&calls) }, "ulimit -d 65536");
+    assert!(matches!(&refusal, ModuleLoadError::Invalid { detail } if detail.contains("signal")), "{refusal}");
 }
 
 #[test]
@@ -108,22 +112,22 @@ fn known_modules_are_loaded_while_another_compiles() {
     });
 }
 
-/// Checks that a limit stops the compiler for this module, and that others still compile.
-fn is_stopped_by(guest: &Guest, limit: &str) {
+/// The error of a module for which a limit stops the compiler. Checks that other modules still compile.
+fn refusal_under(guest: &Guest, limit: &str) -> ModuleLoadError {
     let limited = format!("{limit}; exec {}", env!("CARGO_BIN_EXE_levada-compiler"));
     let bench = with("/bin/sh", &["-c", &limited]);
     let refusal = bench.compile(guest.build()).err().expect("rejected");
-    assert!(matches!(&refusal, ModuleLoadError::Invalid { detail } if detail.contains("signal")), "{refusal}");
     assert!(bench.compile(Guest::new().build()).is_ok());
+    refusal
 }
 
 #[test]
 fn a_crash_of_the_compiler_is_the_modules_error_and_any_other_end_is_the_hosts() {
     let wasm = Guest::new().build();
-    for limit in ["XCPU", "ABRT", "SEGV"] {
+    for limit in ["ABRT", "SEGV"] {
         let ended = with("/bin/sh", &["-c", &format!("kill -{limit} $$")]).compile(&wasm).err();
         assert!(
-            matches!(&ended, Some(ModuleLoadError::Invalid { detail }) if detail.contains(TIME_LIMIT)),
+            matches!(&ended, Some(ModuleLoadError::Invalid { detail }) if detail.contains("bytes of memory")),
             "{ended:?}"
         );
     }

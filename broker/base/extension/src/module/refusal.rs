@@ -24,6 +24,15 @@ pub enum ModuleLoadError {
         /// The limit.
         max: u64,
     },
+    /// The compiler used all its CPU time. The module may be valid.
+    #[error(
+        "the compiler ran out of time: it may use {cpu_s} s of CPU time for a module; \
+         make the module smaller, or use a faster machine"
+    )]
+    CompileTimeout {
+        /// The limit.
+        cpu_s: u64,
+    },
     /// It lacks a required export, or exports none of the worlds.
     #[error("the module does not export {export}")]
     MissingExport {

@@ -2,6 +2,7 @@
 
 use levada_api::{ErrorCode, ModuleUse, ModuleUseKind, Problem};
 use levada_engine::ModuleError;
+use levada_extension::ModuleLoadError;
 
 use super::{cluster, denied, effect, fetch};
 
@@ -12,6 +13,7 @@ pub(crate) fn problem(error: ModuleError) -> Problem {
         ModuleError::Denied(error) => denied(&error),
         ModuleError::Cluster(error) => cluster::problem(&error),
         ModuleError::NotFound(_) | ModuleError::NoVersion { .. } => Problem::new(ErrorCode::ModuleNotFound, detail),
+        ModuleError::Invalid(ModuleLoadError::CompileTimeout { .. }) => Problem::new(ErrorCode::CompileTimeout, detail),
         ModuleError::Invalid(_) => Problem::new(ErrorCode::InvalidModule, detail),
         ModuleError::Config { .. } | ModuleError::ConfigTooLong { .. } => {
             Problem::new(ErrorCode::InvalidModuleConfig, detail)
@@ -55,5 +57,17 @@ pub(crate) fn module_use(used: levada_engine::ModuleUse) -> ModuleUse {
         levada_engine::ModuleUse::Validator(topic) => ModuleUse { kind: ModuleUseKind::Validator, name: topic.into() },
         levada_engine::ModuleUse::Assignor(name) => ModuleUse { kind: ModuleUseKind::Assignor, name: name.into() },
         levada_engine::ModuleUse::Processor(name) => ModuleUse { kind: ModuleUseKind::Processor, name: name.into() },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_module_for_which_the_compiler_had_too_little_time_is_not_called_invalid() {
+        let problem = problem(ModuleError::Invalid(ModuleLoadError::CompileTimeout { cpu_s: 120 }));
+        let text = serde_json::to_string(&problem).expect("JSON");
+        assert!(text.contains("compile-timeout") && text.contains("120 s") && !text.contains("invalid"), "{text}");
     }
 }

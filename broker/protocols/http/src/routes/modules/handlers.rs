@@ -30,7 +30,7 @@ use crate::state::{AppState, Caller, OpenEngine};
         (status = 201, description = "The new version, which is on the disk", body = PutModule),
         (status = 409, description = "`modules-full`: the maximum number of modules or versions is reached; `modules-off`; \
             `processor-state-conflict`: the version cannot take over the state of a processor"),
-        (status = 422, description = "`invalid-module`, with the reason; `invalid-module-config`: the version cannot be \
+        (status = 422, description = "`invalid-module`, with the reason; `compile-timeout`; `invalid-module-config`: the version cannot be \
             activated, because a topic, group or processor that uses the module has another world or config"),
     ))]
 pub(super) async fn put(
