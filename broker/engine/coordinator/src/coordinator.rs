@@ -176,9 +176,6 @@ impl Coordinator {
     /// The first member of an empty group waits for `initial_rebalance_delay_ms` before partitions are assigned. A member with
     /// the instance id of another member takes over its partitions with their epochs. No rebalance follows if subscription and
     /// assignor are the same.
-    ///
-    /// # Errors
-    /// See [`JoinError`].
     pub fn join(
         &mut self,
         now: Now,
@@ -201,9 +198,6 @@ impl Coordinator {
     /// Every response to a fetch or heartbeat reports revocations, even if the member never receives it. A lost response costs
     /// the member the offsets that it has not committed yet in the revoked partitions; their next owner reads these records
     /// again.
-    ///
-    /// # Errors
-    /// See [`MemberError`].
     pub fn poll(
         &mut self,
         now: Now,
@@ -215,9 +209,6 @@ impl Coordinator {
     }
 
     /// A member sends a heartbeat. The response reports its partitions.
-    ///
-    /// # Errors
-    /// See [`MemberError`].
     pub fn heartbeat(
         &mut self,
         now: Now,
@@ -228,9 +219,6 @@ impl Coordinator {
     }
 
     /// A member commits offsets. This counts as a heartbeat.
-    ///
-    /// # Errors
-    /// See [`MemberError`].
     pub fn commit(
         &mut self,
         now: Now,
@@ -242,9 +230,6 @@ impl Coordinator {
     }
 
     /// A member leaves.
-    ///
-    /// # Errors
-    /// See [`MemberError`].
     pub fn leave(&mut self, now: Now, group: &GroupName, member: &MemberId) -> Step<Result<(), MemberError>> {
         self.at_member(now, group, member, |group, ctx| group.leave(ctx, member))
     }
@@ -266,9 +251,6 @@ impl Coordinator {
 
     /// Commits offsets without being a member: an operator's reset, or a consumer that assigns its partitions itself. Offsets
     /// may go back.
-    ///
-    /// # Errors
-    /// See [`StandaloneError`].
     pub fn commit_standalone(
         &mut self,
         now: Now,
@@ -282,9 +264,6 @@ impl Coordinator {
 
     /// Adds offsets to a transaction, all or none. They take effect when it commits, in the order in which they are written
     /// now. The checks are those of a commit by `member`, or (none) of a commit by a client that is not a member.
-    ///
-    /// # Errors
-    /// See [`AddOffsetsError`].
     pub fn add_transaction_offsets(
         &mut self,
         now: Now,
@@ -342,9 +321,6 @@ impl Coordinator {
     /// Ends a transaction in all groups of this partition: commits or drops its offsets. Later offsets of the transaction are
     /// rejected, even if it had none before. The same end again changes nothing, nor does the late end of an earlier
     /// transaction.
-    ///
-    /// # Errors
-    /// See [`MarkerError`].
     pub fn end_transaction(&mut self, now: Now, marker: OffsetsMarker) -> Step<Result<(), MarkerError>> {
         match self.producers.check_marker(&marker) {
             Ok(MarkerStatus::New) => {}
@@ -365,9 +341,6 @@ impl Coordinator {
     }
 
     /// Deletes an empty group with its offsets, including those of open transactions.
-    ///
-    /// # Errors
-    /// See [`DeleteError`].
     pub fn delete(&mut self, now: Now, group: &GroupName) -> Step<Result<(), DeleteError>> {
         if !self.groups.contains_key(group) {
             return Step::empty(Err(DeleteError::NotFound));

@@ -10,33 +10,21 @@ use crate::{Client, ClientError};
 
 impl Client {
     /// The cluster with its nodes, and the partitions that are not in sync.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn cluster(&self) -> Result<Cluster, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", "cluster"])?).await
     }
 
     /// Turns on TLS between the nodes, and ends the shared secret.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn secure_cluster(&self) -> Result<(), ClientError> {
         self.send(self.request(Method::POST, &["v1", "cluster", "secure"])?).await.map(drop)
     }
 
     /// Creates an invitation for one node.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn invite_node(&self) -> Result<NodeInvitation, ClientError> {
         self.send_for_json(self.request(Method::POST, &["v1", "cluster", "invitations"])?).await
     }
 
     /// Begins or stops moving the replicas of a node to other nodes.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn set_draining(&self, node: u32, is_draining: bool) -> Result<(), ClientError> {
         let action = if is_draining { "drain" } else { "resume" };
         self.send(self.request(Method::POST, &["v1", "cluster", "nodes", &node.to_string(), action])?).await.map(drop)
@@ -51,17 +39,11 @@ impl Client {
     }
 
     /// Begins to move a partition to other nodes.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn reassign(&self, change: &ReassignPartition) -> Result<ChangedPartitions, ClientError> {
         self.send_for_json(self.request(Method::POST, &["v1", "cluster", "reassign"])?.json(change)).await
     }
 
     /// The last rebalance, and all partitions that move.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn rebalance(&self) -> Result<Rebalance, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", "cluster", "rebalance"])?).await
     }
@@ -83,17 +65,11 @@ impl Client {
     }
 
     /// Ends the running rebalance, if there is one.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn cancel_rebalance(&self) -> Result<Rebalance, ClientError> {
         self.send_for_json(self.request(Method::DELETE, &["v1", "cluster", "rebalance"])?).await
     }
 
     /// Elects leaders. Returns the partitions that got a new one.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn elect(&self, election: &ElectLeaders) -> Result<ChangedPartitions, ClientError> {
         self.send_for_json(self.request(Method::POST, &["v1", "cluster", "elect"])?.json(election)).await
     }

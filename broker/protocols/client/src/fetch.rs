@@ -89,9 +89,6 @@ impl Client {
     }
 
     /// Reads one partition.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     #[boxed]
     pub async fn fetch(
         &self,
@@ -103,9 +100,6 @@ impl Client {
     }
 
     /// Reads the stored batches of one partition, beginning with the batch that has the offset.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn fetch_batches(&self, topic: &str, partition: u32, query: &FetchQuery) -> Result<Bytes, ClientError> {
         let request = query.add_to(self.partition_request(topic, partition)?).header(ACCEPT, media::RECORD_BATCH);
         let response = self.send(request).await?;
@@ -128,9 +122,6 @@ impl Client {
     }
 
     /// Reads all partitions of a topic; `from` is `earliest`, `latest`, `time:MS`, `tail:N` or a cursor.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     #[boxed]
     pub async fn fetch_topic(
         &self,
@@ -192,9 +183,6 @@ impl Client {
     }
 
     /// The first offset of each partition with a timestamp of at least `time` (milliseconds since 1970).
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn offsets_at(&self, topic: &str, time: i64) -> Result<Vec<PartitionOffset>, ClientError> {
         let request = self.request(Method::GET, &["v1", "topics", topic, "offsets"])?.query(&[("time", time)]);
         Ok(self.send_for_json::<Offsets>(request).await?.offsets)

@@ -206,9 +206,6 @@ impl Client {
 /// Requests about a whole group.
 impl Client {
     /// All groups in the order of their names.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn groups(&self) -> Result<Vec<GroupSummary>, ClientError> {
         self.pages(&["v1", "groups"], |page: GroupList| (page.groups, page.next_cursor)).await
     }
@@ -230,18 +227,12 @@ impl Client {
     }
 
     /// A group's committed offsets with their lag.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn group_offsets(&self, group: &str) -> Result<Vec<GroupOffset>, ClientError> {
         let request = self.request(Method::GET, &["v1", "groups", group, "offsets"])?;
         Ok(self.send_for_json::<GroupOffsets>(request).await?.offsets)
     }
 
     /// A group's committed offsets by topic and partition. Empty if the group does not exist.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn committed_offsets(&self, group: &str) -> Result<BTreeMap<(String, u32), u64>, ClientError> {
         match self.group_offsets(group).await {
             Ok(offsets) => Ok(offsets.into_iter().map(|o| ((o.topic, o.partition), o.committed)).collect()),
@@ -253,9 +244,6 @@ impl Client {
     }
 
     /// Sets a group's committed offsets. With `dry_run` it only returns the offsets that it would set.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn set_group_offsets(
         &self,
         group: &str,

@@ -25,25 +25,16 @@ impl Client {
     }
 
     /// All modules in the order of their names.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn modules(&self) -> Result<Vec<Module>, ClientError> {
         self.pages(&["v1", MODULES], |page: ModuleList| (page.modules, page.next_cursor)).await
     }
 
     /// One module.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn module(&self, name: &str) -> Result<Module, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", MODULES, name])?).await
     }
 
     /// Activates a version. It may be older than the active one.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn activate_module(&self, name: &str, version: u32) -> Result<Module, ClientError> {
         let version = version.to_string();
         let path = ["v1", MODULES, name, "versions", &version, "activate"];
@@ -59,9 +50,6 @@ impl Client {
     }
 
     /// The bytes of a version as they were uploaded.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn module_wasm(&self, name: &str, version: u32) -> Result<Bytes, ClientError> {
         let version = version.to_string();
         let response = self.send(self.request(Method::GET, &["v1", MODULES, name, "versions", &version, "wasm"])?);
@@ -69,9 +57,6 @@ impl Client {
     }
 
     /// The lines of a version's log from number `from` on. Without a version it is the active one's.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn module_logs(&self, name: &str, version: Option<u32>, from: u64) -> Result<ModuleLog, ClientError> {
         let mut request = self.request(Method::GET, &["v1", MODULES, name, "logs"])?.query(&[("from", from)]);
         if let Some(version) = version {
@@ -81,9 +66,6 @@ impl Client {
     }
 
     /// The statistics of a version. Without one it is the active version.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn module_stats(&self, name: &str, version: Option<u32>) -> Result<ModuleStats, ClientError> {
         let mut request = self.request(Method::GET, &["v1", MODULES, name, "stats"])?;
         if let Some(version) = version {

@@ -52,17 +52,11 @@ impl Client {
     }
 
     /// All processors in the order of their names.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn processors(&self) -> Result<Vec<Processor>, ClientError> {
         self.pages(&["v1", PROCESSORS], |page: ProcessorList| (page.processors, page.next_cursor)).await
     }
 
     /// One processor.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn processor(&self, name: &str) -> Result<Processor, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", PROCESSORS, name])?).await
     }
@@ -99,25 +93,16 @@ impl Client {
     }
 
     /// The lines of a processor's log from this number on.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn processor_logs(&self, name: &str, from: u64) -> Result<ProcessorLog, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", PROCESSORS, name, "logs"])?.query(&[("from", from)])).await
     }
 
     /// Pauses a processor, and waits until it has stopped.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn pause_processor(&self, name: &str) -> Result<Processor, ClientError> {
         self.send_for_json(self.request(Method::POST, &["v1", PROCESSORS, name, "pause"])?).await
     }
 
     /// Resumes a processor.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn resume_processor(&self, name: &str) -> Result<Processor, ClientError> {
         self.send_for_json(self.request(Method::POST, &["v1", PROCESSORS, name, "resume"])?).await
     }
@@ -132,9 +117,6 @@ impl Client {
     }
 
     /// Deletes a processor. With `keep_state` its positions remain, and a new processor with the same name continues there.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn delete_processor(&self, name: &str, keep_state: bool) -> Result<(), ClientError> {
         let request = self.request(Method::DELETE, &["v1", PROCESSORS, name])?;
         self.send(request.query(&[("keep_state", keep_state)])).await.map(drop)
@@ -142,9 +124,6 @@ impl Client {
 
     /// Runs a definition on stored records and returns its outputs. Nothing is stored. The definition may also have `from`,
     /// `max_records` and `compare_with`.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn dry_run_processor(&self, name: &str, definition: String) -> Result<ProcessorDryRun, ClientError> {
         let request = self.patient(Method::POST, &["v1", PROCESSORS, name, "dry-run"])?;
         self.send_for_json(request.header(CONTENT_TYPE, JSON).body(definition)).await

@@ -156,9 +156,6 @@ impl Client {
     }
 
     /// Stores record batches (v2) in one partition. The server does not change their records.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn produce_batches(
         &self,
         topic: &str,
@@ -171,9 +168,6 @@ impl Client {
     }
 
     /// Stores one record whose value is `body`.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn produce_raw(
         &self,
         topic: &str,

@@ -7,9 +7,6 @@ use crate::{Client, ClientError};
 
 impl Client {
     /// The state of the store, with the last backup.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn store(&self) -> Result<Store, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", "store"])?).await
     }
@@ -24,35 +21,23 @@ impl Client {
     }
 
     /// Makes a backup. It waits for uploads at most `wait_ms`, or the server's default time.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn create_backup(&self, wait_ms: Option<u64>) -> Result<Backup, ClientError> {
         let request = self.patient(Method::POST, &["v1", "store", "backups"])?;
         self.send_for_json(request.query(&[("wait_ms", wait_ms)])).await
     }
 
     /// All backups, the newest first.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn backups(&self) -> Result<Vec<StoredBackup>, ClientError> {
         let list: BackupList = self.send_for_json(self.request(Method::GET, &["v1", "store", "backups"])?).await?;
         Ok(list.backups)
     }
 
     /// Makes this cluster the owner of its store again. Another cluster that uses the store stops its uploads.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn take_over_store(&self) -> Result<Store, ClientError> {
         self.send_for_json(self.patient(Method::POST, &["v1", "store", "take-over"])?).await
     }
 
     /// Gives up a lost store. The records that only the store has are lost, and so are all backups and tables.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn forget_store(&self) -> Result<Store, ClientError> {
         self.send_for_json(self.request(Method::DELETE, &["v1", "store"])?.query(&[("accept_loss", "true")])).await
     }

@@ -30,25 +30,16 @@ impl Client {
     }
 
     /// All topics in the order of their names.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn topics(&self) -> Result<Vec<Topic>, ClientError> {
         self.pages(&["v1", "topics"], |page: TopicList| (page.topics, page.next_cursor)).await
     }
 
     /// One topic.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn topic(&self, name: &str) -> Result<Topic, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", "topics", name])?).await
     }
 
     /// One topic with its ETag, for [`alter_topic`](Self::alter_topic).
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn topic_with_etag(&self, name: &str) -> Result<(Topic, String), ClientError> {
         let response = self.send(self.request(Method::GET, &["v1", "topics", name])?).await?;
         let etag = response.headers().get(ETAG).and_then(|etag| etag.to_str().ok()).unwrap_or_default().to_owned();
@@ -56,9 +47,6 @@ impl Client {
     }
 
     /// Changes a topic. With an ETag it fails if the topic has changed since that ETag.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn alter_topic(
         &self,
         name: &str,
@@ -73,9 +61,6 @@ impl Client {
     }
 
     /// Deletes a topic with all its records.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn delete_topic(&self, name: &str) -> Result<(), ClientError> {
         self.send(self.request(Method::DELETE, &["v1", "topics", name])?).await.map(drop)
     }
@@ -95,9 +80,6 @@ impl Client {
     }
 
     /// Sends dead letters of a topic back. The request is safe to repeat, and is retried for at most `retry_for`.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn redrive(
         &self,
         name: &str,
@@ -112,9 +94,6 @@ impl Client {
     }
 
     /// Removes the records before the given offsets.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn truncate_topic(
         &self,
         name: &str,

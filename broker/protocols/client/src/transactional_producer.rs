@@ -39,9 +39,6 @@ pub struct Transaction<'p> {
 
 impl Client {
     /// Starts a producer with a transactional id. See [`init_producer`](Self::init_producer).
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn transactional_producer(
         &self,
         transactional_id: &str,
@@ -179,9 +176,6 @@ impl Transaction<'_> {
     }
 
     /// Aborts the transaction. Readers of committed records never see its records.
-    ///
-    /// # Errors
-    /// See [`Client::abort_transaction`].
     pub async fn abort(self) -> Result<(), ClientError> {
         self.owner.abort(&self.id).await
     }

@@ -48,9 +48,6 @@ pub struct ExecuteResult {
 impl Client {
     /// Starts a producer under a transactional id. This fences all earlier producers with the id, and aborts their open
     /// transactions. After `timeout` an open transaction is aborted; without it the server has a default.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn init_producer(
         &self,
         transactional_id: &str,
@@ -102,9 +99,6 @@ impl Client {
     }
 
     /// All open transactions, also those that are being committed or aborted.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn transactions(&self) -> Result<Vec<OpenTransaction>, ClientError> {
         self.pages(&["v1", "transactions"], |page: TransactionList| (page.transactions, page.next_cursor)).await
     }

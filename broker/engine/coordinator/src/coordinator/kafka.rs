@@ -33,9 +33,6 @@ impl Coordinator {
     }
 
     /// A classic member sends a heartbeat.
-    ///
-    /// # Errors
-    /// See [`KafkaMemberError`].
     pub fn classic_heartbeat(
         &mut self,
         now: Now,
@@ -46,9 +43,6 @@ impl Coordinator {
     }
 
     /// A classic member leaves. An operator may remove any member.
-    ///
-    /// # Errors
-    /// See [`KafkaMemberError`].
     pub fn kafka_leave(
         &mut self,
         now: Now,
@@ -94,9 +88,6 @@ impl Coordinator {
     }
 
     /// A member with the protocol of KIP-848 joins, stays, or leaves. The result is none if it leaves.
-    ///
-    /// # Errors
-    /// See [`KafkaMemberError`].
     pub fn consumer_heartbeat(
         &mut self,
         now: Now,
@@ -110,9 +101,6 @@ impl Coordinator {
     }
 
     /// A member, or (none) another client, commits offsets: all or none.
-    ///
-    /// # Errors
-    /// See [`KafkaMemberError`].
     pub fn kafka_commit(
         &mut self,
         now: Now,

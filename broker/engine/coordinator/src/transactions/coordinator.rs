@@ -123,9 +123,6 @@ impl TransactionCoordinator {
     ///
     /// `spare` is an unused producer id. It is needed only if a call without it returned [`InitError::NeedsProducerId`].
     /// Requests of users must pass [`check_init`](Self::check_init) first; the ids of processors are reserved.
-    ///
-    /// # Errors
-    /// See [`InitError`].
     pub fn init(
         &mut self,
         now: Now,
@@ -158,9 +155,6 @@ impl TransactionCoordinator {
     }
 
     /// A transaction begins. Nothing is stored before it has a partition or a group. A repeated call returns the same.
-    ///
-    /// # Errors
-    /// See [`BeginError`].
     pub fn begin(
         &mut self,
         now: Now,
@@ -178,9 +172,6 @@ impl TransactionCoordinator {
 
     /// Adds partitions to a transaction. The records of this step must be durable before the first append to the partitions.
     /// Known and [reserved](Self::allow_reservations) partitions cause no record.
-    ///
-    /// # Errors
-    /// See [`AddError`].
     pub fn add_partitions(
         &mut self,
         now: Now,
@@ -191,9 +182,6 @@ impl TransactionCoordinator {
     }
 
     /// Adds a group to a transaction. The records of this step must be durable before offsets of the group are stored.
-    ///
-    /// # Errors
-    /// See [`AddError`].
     pub fn add_offsets(
         &mut self,
         now: Now,
@@ -205,9 +193,6 @@ impl TransactionCoordinator {
 
     /// Ends a transaction, for its producer or an operator. If something else has ended it, its producer learns this and can
     /// continue. A repeated call returns the same, until the next transaction has ended.
-    ///
-    /// # Errors
-    /// See [`EndError`].
     pub fn end(
         &mut self,
         now: Now,
@@ -221,9 +206,6 @@ impl TransactionCoordinator {
     /// ([`is_of_requests`](TransactionalId::is_of_requests)): a reused one, or, with `body`, the one derived from an
     /// `Idempotency-Key` and its principal. The call waits for an earlier request with the same key. It first aborts a
     /// transaction that was open before the coordinator was loaded.
-    ///
-    /// # Errors
-    /// See [`ExecuteError`].
     pub fn execute(
         &mut self,
         now: Now,
@@ -262,9 +244,6 @@ impl TransactionCoordinator {
     }
 
     /// Commits a transaction that [`execute`](Self::execute) began with this `body`, and stores the response.
-    ///
-    /// # Errors
-    /// See [`EndError`].
     pub fn commit_execution(
         &mut self,
         now: Now,

@@ -12,9 +12,6 @@ use crate::{
 impl TransactionCoordinator {
     /// As [`init`](Self::init), for a Kafka client. With `old`, a running producer wants a new epoch (KIP-360): it fences no
     /// newer producer, and a retry returns the same.
-    ///
-    /// # Errors
-    /// See [`InitError`].
     pub fn init_kafka(
         &mut self,
         now: Now,
@@ -40,9 +37,6 @@ impl TransactionCoordinator {
     /// The transaction to which a request with this pair belongs. The caller continues with the calls that take a handle.
     ///
     /// If an older client ends its transaction, this call decides the outcome, and [`end`](Self::end) waits for it.
-    ///
-    /// # Errors
-    /// See [`ResolveError`].
     pub fn resolve(
         &mut self,
         now: Now,
