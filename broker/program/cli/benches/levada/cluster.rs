@@ -1,0 +1,112 @@
+//! Three nodes against one, all on this machine: `cargo bench --bench levada -- cluster`.
+//!
+//! Names after it select some of: alone, produce, failover, idle, partitions. `LEVADA_BENCH_TURNS` (default 3) says how
+//! often a figure is measured, `LEVADA_BENCH_PARTITIONS` (default 10,000) scales the last two, `LEVADA_BENCH_IN` is a folder on the
+//! disk under test, and `LEVADA_PROGRAM` another build of the program. `LEVADA_BENCH_BEFORE` is an earlier build, with which the
+//! first is compared.
+
+mod alone;
+mod nodes;
+
+use std::time::Instant;
+
+use crate::measuring::turns::in_turns;
+use crate::measuring::{is_wanted, median, number, table};
+use nodes::Nodes;
+
+/// Descriptions and flags of `levada bench produce`.
+const LOADS: [(&str, &str); 3] = [
+    ("1 connection, linger 0", "--linger-ms 0"),
+    ("32 connections, linger 0", "--linger-ms 0 --connections 32"),
+    ("1 connection, linger 20 ms", "--linger-ms 20"),
+];
+
+pub(crate) fn run() {
+    let turns = number("LEVADA_BENCH_TURNS", 3);
+    let partitions = number("LEVADA_BENCH_PARTITIONS", 10_000);
+    table::head();
+    if is_wanted("alone") {
+        alone::measure(turns);
+    }
+    if is_wanted("produce") {
+        produce(turns);
+    }
+    if is_wanted("failover") {
+        failover(turns);
+    }
+    if is_wanted("idle") {
+        beside_idle(partitions, turns);
+    }
+    if is_wanted("partitions") {
+        many_partitions(partitions);
+    }
+}
+
+/// `levada bench produce` sends idempotent requests to one node, so two thirds of them are for a leader on another node.
+fn produce(turns: u64) {
+    let both = [3, 1].map(|count| Nodes::start(count).with_topic(6));
+    let [single, _, batched] = LOADS.map(|(what, flags)| {
+        let line = format!("bench produce --acks all --seconds 2 {flags}");
+        let speeds = compare(&both, turns, |nodes| nodes.levada(&line)["records_per_second"].as_f64().expect("a rate"));
+        compare_rates(&format!("three nodes against one, `acks=all`, 1 KiB, {what}"), speeds);
+        speeds
+    });
+    compare_rates("three nodes, linger 20 ms against linger 0", [batched[0], single[0]]);
+    for (what, is_at_leader, has_key) in [
+        ("at the leader", true, false),
+        ("at a follower", false, false),
+        ("at the leader, with an idempotency key", true, true),
+    ] {
+        compare_p50(what, compare(&both, turns, |nodes| nodes.request_p50_ms(is_at_leader, has_key)));
+    }
+}
+
+/// Followers fetch the idle partitions with the same calls as the one that gets the records.
+fn beside_idle(partitions: u64, turns: u64) {
+    let both = [3, 1].map(|count| Nodes::start(count).with_topic(partitions));
+    let times = compare(&both, turns, |nodes| nodes.request_p50_ms(true, false));
+    compare_p50(&format!("at the leader, to one of {partitions} partitions"), times);
+}
+
+fn compare(both: &[Nodes; 2], turns: u64, measure: impl Fn(&Nodes) -> f64) -> [f64; 2] {
+    let [medians] = in_turns(both, turns, |nodes| [measure(nodes)]);
+    [medians[0], medians[1]]
+}
+
+fn compare_p50(what: &str, [three, one]: [f64; 2]) {
+    let what = format!("three nodes against one, `acks=all`, 1 KiB, p50 of a request {what}");
+    table::row(&what, &format!("{three:.2} ms"), &format!("{one:.2} ms"), three / one);
+}
+
+fn compare_rates(what: &str, [ours, theirs]: [f64; 2]) {
+    table::row(what, &format!("{ours:.0} records/s"), &format!("{theirs:.0} records/s"), ours / theirs);
+}
+
+fn failover(turns: u64) {
+    for (is_controller, what) in
+        [(false, "leader killed to the next acknowledgement"), (true, "the same if the leader is also the controller")]
+    {
+        let seconds: Vec<_> = (0..turns).map(|_| Nodes::start(3).with_topic(6).kill_leader(is_controller).1).collect();
+        let longest = seconds.iter().copied().fold(0.0, f64::max);
+        table::figure(what, &format!("{:.2} s (longest {longest:.2} s)", median(seconds)));
+    }
+}
+
+fn many_partitions(partitions: u64) {
+    let nodes = Nodes::start(3);
+    let (empty_kib, begun) = (nodes.any().server.resident_kib(), Instant::now());
+    let mut nodes = nodes.with_topic(partitions);
+    let (created_s, full_kib) = (begun.elapsed().as_secs_f64(), nodes.any().server.resident_kib());
+    table::figure(&format!("{partitions} partitions, 3 replicas each: create"), &format!("{created_s:.1} s"));
+    let each_kib = full_kib.saturating_sub(empty_kib) as f64 / partitions as f64;
+    let memory = format!("{} MiB ({each_kib:.1} KiB a partition)", full_kib / 1024);
+    table::figure("… memory of a node: metadata and open replicas", &memory);
+    let (killed, seconds) = nodes.kill_leader(false);
+    assert_eq!(nodes.any().get("/v1/cluster")["partitions"]["leaderless"], 0);
+    table::figure("… node killed to all elections and the next acknowledgement", &format!("{seconds:.2} s"));
+    let begun = Instant::now();
+    nodes.start_node(killed);
+    table::figure("… its start", &format!("{:.2} s", begun.elapsed().as_secs_f64()));
+    nodes.wait_until_in_sync();
+    table::figure("… its start until all replicas are in sync", &format!("{:.2} s", begun.elapsed().as_secs_f64()));
+}

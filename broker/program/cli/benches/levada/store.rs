@@ -1,0 +1,32 @@
+//! The tier, backups and tables, with an S3 server that adds 30 ms to each call: `cargo bench --bench levada -- store`.
+//!
+//! Names after it select some of the list in `run`. `LEVADA_BENCH_TURNS` (default 3) says how often a figure is measured,
+//! `LEVADA_BENCH_IN` is a folder on the disk under test, and `LEVADA_PROGRAM` another build of the program. The S3 server keeps up to
+//! 2 GiB in memory.
+
+mod beside;
+mod cases;
+mod cores;
+mod node;
+mod reader;
+mod s3;
+
+use crate::measuring::{is_wanted, number, table};
+
+/// It gets the number of turns.
+type Case = fn(u64);
+
+pub(crate) fn run() {
+    let all: [(&str, Case); 6] = [
+        ("produce-fsync", |turns| beside::produce_latency("fsync", turns)),
+        ("produce-page-cache", |turns| beside::produce_latency("page-cache", turns)),
+        ("read", cases::cold_reader),
+        ("table", cases::table_rate),
+        ("memory", |_| cases::peak_memory()),
+        ("partitions", cases::many_partitions),
+    ];
+    table::head();
+    for (_, run) in all.into_iter().filter(|(name, _)| is_wanted(name)) {
+        run(number("LEVADA_BENCH_TURNS", 3));
+    }
+}

@@ -1,0 +1,95 @@
+//! What uploads and a cold replay cost a producer.
+//!
+//! Two brokers take turns. Both get the same writes: a bulk load, and the single records whose latency is measured. Only one has a
+//! store. It uploads the bulk load and serves a replay. All rates are fixed, so that the cores are not full.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use levada_model::limits::TIER_OBJECT_BYTES_MAX;
+use serde_json::json;
+
+use super::cases::COLD_RECORDS;
+use super::cores::{use_idle_cores, without_halts};
+use super::node::{BATCH_RECORDS, BATCHES, Node, Site, pause, random_batches};
+use super::reader::Reader;
+use crate::measuring::latency::{Percentiles, connect, produce, to_ms};
+use crate::measuring::table;
+
+/// The bulk load fills two objects in this time.
+const TURN: Duration = Duration::from_millis(6_500);
+/// The time between two single records, two batches of 100 KiB, and two reads of 1 MiB. The last is no multiple of the others,
+/// because independent clients do not send at the same time.
+const RECORD_PERIOD: Duration = Duration::from_millis(4);
+const BULK_PERIOD: Duration = Duration::from_millis(5);
+const READ_PERIOD: Duration = Duration::from_micros(19_700);
+
+/// One of the two brokers, with what all its turns have measured.
+struct Subject {
+    node: Node,
+    replay: Option<Reader>,
+    turns: Vec<Percentiles>,
+}
+
+pub(crate) fn produce_latency(durability: &str, turns: u64) {
+    let sites = [Site::with_store(), Site::without_store()];
+    sites[0].make_cold_topic(COLD_RECORDS);
+    sites[0].s3.as_ref().expect("it has a store").drop_new_records();
+    let mut subjects = sites.each_ref().map(|site| Subject::start(site, durability));
+    let before = sites[0].traffic();
+    for _ in 0..turns {
+        without_halts(|| subjects.iter_mut().for_each(Subject::take_turn));
+    }
+    let (after, seconds) = (sites[0].traffic(), turns as f64 * TURN.as_secs_f64());
+    let [uploads, replay] = [0, 1].map(|way| (after[way] - before[way]) as f64 / 1e6 / seconds);
+    let [with, without] = subjects.map(|subject| Percentiles::of_turns(&subject.turns));
+    let what =
+        format!("produce, {durability}, beside uploads of {uploads:.0} MB/s and a cold replay of {replay:.0} MB/s");
+    table::row(&what, &with.to_string(), &format!("without a store {without}"), with.p99 / without.p99);
+}
+
+impl Subject {
+    fn start(site: &Site, durability: &str) -> Self {
+        let node = site.start(&[]);
+        for topic in ["single", "bulk"] {
+            node.create(topic, 1, json!({ "durability": durability }));
+        }
+        // With a half object pending, no upload begins at the end of a turn.
+        node.fill("bulk", 0, 32_000);
+        let replay = site.s3.as_ref().map(|_| Reader::new(&node, "cold", 0, BATCHES));
+        Self { node, replay, turns: Vec::new() }
+    }
+
+    fn take_turn(&mut self) {
+        let Self { node, replay, turns } = self;
+        let ((runtime, client), batch) = (connect(&node.0), random_batches(BATCH_RECORDS));
+        let requests = thread::scope(|scope| {
+            scope.spawn(|| repeat(BULK_PERIOD, || node.append("bulk", 0, batch.clone())));
+            if let Some(reader) = replay {
+                scope.spawn(|| {
+                    use_idle_cores();
+                    repeat(READ_PERIOD, || _ = reader.read());
+                });
+            }
+            runtime.block_on(produce(&client, "single", steps(RECORD_PERIOD).into(), RECORD_PERIOD))
+        });
+        turns.push(Percentiles::of(requests.into_iter().map(|(_, took)| to_ms(took)).collect()));
+        // An upload must not run in the turn of the other broker.
+        node.wait_for("bulk", |topic| {
+            topic["partitions"][0]["tier"]["pending_bytes"].as_u64().is_none_or(|it| it < TIER_OBJECT_BYTES_MAX as u64)
+        });
+    }
+}
+
+/// Calls `step` once in each period of a turn.
+fn repeat(period: Duration, mut step: impl FnMut()) {
+    let begun = Instant::now();
+    for number in 0..steps(period) {
+        pause((period * number).saturating_sub(begun.elapsed()));
+        step();
+    }
+}
+
+fn steps(period: Duration) -> u32 {
+    TURN.div_duration_f64(period) as u32
+}

@@ -1,0 +1,43 @@
+//! Processors and SQL in the whole program, from log to sink with exactly-once and `fsync`: `cargo bench --bench levada -- streams`.
+//!
+//! Names after it select some of the list in `run`, and `sql` selects all whose names begin with `sql-`. restore-large needs 4 GiB
+//! of memory. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales them, `LEVADA_BENCH_TURNS` (default 3) says how often a rate is
+//! measured, and `LEVADA_BENCH_IN` is a folder on the disk under test (default: the target folder).
+
+mod cases;
+mod sql;
+mod sql_latency;
+
+use crate::measuring::{is_wanted, number, table, temporary_dir};
+use cases::Setting;
+
+type Case = fn(&Setting<'_>);
+
+pub(crate) fn run() {
+    let (turns, records) = (number("LEVADA_BENCH_TURNS", 3), number("LEVADA_BENCH_RECORDS", 1_000_000));
+    let all: [(&str, Case); 17] = [
+        ("filter", cases::filter),
+        ("tumbling", cases::tumbling),
+        ("hopping", cases::hopping),
+        ("regroup", cases::regroup),
+        ("commit", cases::commit),
+        ("single", cases::single),
+        ("restore", cases::restore),
+        ("restore-large", |setting| cases::restore(&Setting { records: 10 * setting.records, turns: 1, ..*setting })),
+        ("tasks", cases::tasks),
+        ("sql-where", sql::select),
+        ("sql-aggregate", sql::aggregate),
+        ("sql-joins", sql::joins),
+        ("sql-bounded", sql::bounded),
+        ("sql-lookup", sql::lookup),
+        ("sql-push", sql_latency::push),
+        ("sql-beside", sql_latency::beside),
+        ("join-memory", sql::join_memory),
+    ];
+    table::head();
+    for (_, run) in
+        all.into_iter().filter(|(name, _)| is_wanted(name) || (name.starts_with("sql-") && is_wanted("sql")))
+    {
+        run(&Setting { dir: temporary_dir().path(), turns, records });
+    }
+}

@@ -1,0 +1,292 @@
+//! The measurements. Rates are records for each second of CPU time of the whole broker, so they are rates for one core, and other
+//! work on the machine changes them little.
+
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::measuring::broker::Broker;
+use crate::measuring::orders::{self, Count, KeyField};
+use crate::measuring::{median, table, thread_cpu_ns};
+
+const PROCESSOR: &str = "/v1/processors/p";
+pub(crate) const REQUEST_RECORDS: usize = 50_000;
+const TUMBLING: Count = Count { key_field: "customer", size_ms: 300_000, advance_ms: 300_000, is_final: false };
+const HOPPING: Count = Count { key_field: "shop", size_ms: 300_000, advance_ms: 5_000, is_final: false };
+
+/// What every measurement needs.
+pub(crate) struct Setting<'a> {
+    /// An empty directory on the disk under test.
+    pub(crate) dir: &'a Path,
+    /// How often a rate is measured; the median counts.
+    pub(crate) turns: u64,
+    /// The number of input records.
+    pub(crate) records: u64,
+}
+
+/// A broker with these values in its topic `in`.
+pub(crate) struct Loaded {
+    pub(crate) broker: Broker,
+    pub(crate) values: Vec<String>,
+    partitions: u32,
+    pub(crate) turns: u64,
+}
+
+/// A filter that passes half of the records, without and with event time from the value.
+pub(crate) fn filter(setting: &Setting<'_>) {
+    let loaded = Loaded::new(setting);
+    let mut document = json!({ "steps": [{ "filter": { "json": "/amount", "greater": 499 } }] });
+    let plain = loaded.rate("filter", &document, orders::filter);
+    document["timestamp"] = json!({ "json": "/time" });
+    let timed = loaded.rate("filter with `timestamp`", &document, orders::filter);
+    ratio("CPU time with `timestamp` to that without", plain / timed);
+}
+
+/// A count with a row for each record, built in and as a module.
+pub(crate) fn tumbling(setting: &Setting<'_>) {
+    let loaded = Loaded::new(setting);
+    let native = loaded.count("tumbling count, 10,000 keys, every change", TUMBLING);
+    loaded.broker.module("count", levada_examples::example("record-count").expect("an example").wasm);
+    let mut document = counting(TUMBLING);
+    document["aggregate"] = json!({ "module": "count" });
+    let module = loaded.rate("the same with a Wasm aggregator", &document, |values| TUMBLING.fold(values));
+    ratio("rate of the Wasm aggregator to the built-in one", module / native);
+}
+
+/// Records that are in 2 and in 60 windows.
+pub(crate) fn hopping(setting: &Setting<'_>) {
+    let loaded = Loaded::new(setting);
+    let finals = Count { is_final: true, ..HOPPING };
+    let two = loaded.count("hopping 10 s / 5 s, 100 keys, final rows", Count { size_ms: 10_000, ..finals });
+    let sixty = loaded.count("hopping 5 min / 5 s, final rows", finals);
+    ratio("CPU time with 60 windows a record to that with 2", two / sixty);
+    drop(loaded);
+    let fewer = Loaded::new(&Setting { dir: &setting.dir.join("changes"), records: setting.records / 25, ..*setting });
+    fewer.count("hopping 5 min / 5 s, every change (60 rows a record)", HOPPING);
+}
+
+/// A count whose records change their partition. Wall time shows how many cores it uses.
+pub(crate) fn regroup(setting: &Setting<'_>) {
+    Loaded::keyed(setting.dir, setting, 4).count("tumbling count, regrouped from 4 partitions", TUMBLING);
+}
+
+/// One record at a time through an idle count that regroups: from its request until its row can be read.
+#[expect(clippy::disallowed_methods, reason = "the processor must be idle before each record")]
+pub(crate) fn single(setting: &Setting<'_>) {
+    /// Longer than stream time is held, and than the commits of its release take.
+    const SILENCE: Duration = Duration::from_millis(2_500);
+    let broker = start(setting.dir);
+    create(&broker, "in", 2);
+    create(&broker, "out", 1);
+    put(&broker, counting(TUMBLING));
+    let (mut next, mut measured) = (0, [const { Vec::new() }; 3]);
+    for round in 0..=3 * setting.turns {
+        let (before, begun) = (syncs(&broker), Instant::now());
+        store(&broker, &orders::values(2 * round..2 * round + 1));
+        loop {
+            let read = broker.get(&format!("/v1/topics/out/partitions/0/records?offset={next}&wait_ms=10000"));
+            next = read["next_offset"].as_u64().expect("an offset");
+            if !read["records"].as_array().expect("records").is_empty() {
+                break;
+            }
+        }
+        measured[0].push(begun.elapsed().as_secs_f64() * 1e3);
+        measured[1].push(syncs(&broker) - before);
+        thread::sleep(SILENCE);
+        measured[2].push(syncs(&broker) - before);
+    }
+    // The first record also waits for the start of the tasks.
+    let [ms, until_row, all] = measured.map(|mut values| median(values.split_off(1)));
+    let figure =
+        format!("its row after {ms:.1} ms and {until_row} syncs, its own included; {all} with the release of its time");
+    table::figure("a single record through a regrouped count", &figure);
+}
+
+/// The duration of commits, from the broker's own histogram.
+pub(crate) fn commit(setting: &Setting<'_>) {
+    let broker = start(setting.dir);
+    let mut document = counting(TUMBLING);
+    document["commit_interval_ms"] = json!(1);
+    create(&broker, "in", 1);
+    create(&broker, "out", 1);
+    put(&broker, document);
+    let each = setting.records / 100;
+    for round in 0..100 {
+        store(&broker, &orders::values(round * each..(round + 1) * each));
+        wait_for(&broker, "records_in", (round + 1) * each);
+    }
+    let metrics = broker.text(Method::GET, "/metrics", "", Vec::new());
+    let buckets = metrics.lines().filter_map(|line| {
+        let (bound, count) = line.strip_prefix("levada_processor_commit_seconds_bucket{le=\"")?.split_once("\"} ")?;
+        bound.parse::<f64>().ok().zip(count.parse::<f64>().ok())
+    });
+    let buckets: Vec<_> = buckets.collect();
+    let (_, all) = buckets.last().expect("a histogram");
+    let [p50, p99] =
+        [0.5, 0.99].map(|part| buckets.iter().find(|it| it.1 >= part * all).expect("the last has all").0 * 1e3);
+    let what = format!("{all} commits of a tumbling count, with up to {each} records each");
+    table::figure(&what, &format!("p50 at most {p50:.0} ms, p99 at most {p99:.0} ms"));
+}
+
+/// From the start of the program after kill -9 until it has all open windows again: one for each record.
+pub(crate) fn restore(setting: &Setting<'_>) {
+    let mut broker = start(setting.dir);
+    create(&broker, "in", 1);
+    create(&broker, "out", 1);
+    for first in (0..setting.records).step_by(REQUEST_RECORDS) {
+        store(&broker, &orders::values(first..setting.records.min(first + REQUEST_RECORDS as u64)));
+    }
+    let window = json!({ "tumbling": { "size_ms": 300_000, "grace_ms": 86_400_000 } });
+    put(
+        &broker,
+        json!({ "group_by": { "json": "/id" }, "window": window, "aggregate": { "count": {} }, "emit": "final" }),
+    );
+    wait_for(&broker, "records_in", setting.records);
+    let (mut wall, mut cpu) = (Vec::new(), Vec::new());
+    for _ in 0..setting.turns {
+        broker.server.kill();
+        let begun = Instant::now();
+        broker = start(setting.dir);
+        wait_for(&broker, "state_entries", setting.records);
+        assert_eq!(broker.get(&format!("{PROCESSOR}/state?key=order-00000000"))["entries"][0]["value"], 1);
+        wall.push(begun.elapsed().as_secs_f64());
+        cpu.push(broker.server.cpu_seconds());
+    }
+    let mib = broker.server.resident_kib() / 1024;
+    let figure = format!("{:.2} s ({:.2} s of CPU), {mib} MiB resident", median(wall), median(cpu));
+    table::figure(&format!("start after kill -9 with {} open windows", setting.records), &figure);
+}
+
+/// The same count in more and more partitions.
+pub(crate) fn tasks(setting: &Setting<'_>) {
+    for partitions in [1, 100, 1000] {
+        let loaded = Loaded::keyed(&setting.dir.join(partitions.to_string()), setting, partitions);
+        let mut document = counting(TUMBLING);
+        document["group_by"] = json!("key");
+        let what = format!("tumbling count by key, number of tasks {partitions}, with their creation");
+        Loaded { turns: 1, ..loaded }.rate(&what, &document, |values| TUMBLING.fold(values));
+    }
+}
+
+impl Loaded {
+    pub(crate) fn new(setting: &Setting<'_>) -> Self {
+        let (broker, values) = (start(setting.dir), orders::values(0..setting.records));
+        create(&broker, "in", 1);
+        store(&broker, &values);
+        Self { broker, values, partitions: 1, turns: setting.turns }
+    }
+
+    /// With each order in the partition of its customer.
+    fn keyed(dir: &Path, setting: &Setting<'_>, partitions: u32) -> Self {
+        let (broker, values) = (start(dir), orders::values(0..setting.records));
+        create(&broker, "in", partitions);
+        for values in values.chunks(REQUEST_RECORDS) {
+            broker.ask(Method::POST, "/v1/topics/in/records", "application/json", orders::keyed(values));
+        }
+        Self { broker, values, partitions, turns: setting.turns }
+    }
+
+    fn count(&self, what: &str, count: Count) -> f64 {
+        self.rate(what, &counting(count), |values| count.fold(values))
+    }
+
+    /// Runs a processor and a plain loop by turns, and prints a row. Returns the rate of the processor.
+    fn rate(&self, what: &str, document: &Value, plain: impl Fn(&[String]) -> u64) -> f64 {
+        let Self { broker, values, .. } = self;
+        let (mut cpu, mut wall, mut looped) = (Vec::new(), Vec::new(), Vec::new());
+        for _ in 0..self.turns {
+            let begun_ns = thread_cpu_ns();
+            let rows = plain(values);
+            looped.push((thread_cpu_ns() - begun_ns) / 1e9);
+
+            create(broker, "out", self.partitions);
+            let (begun, cpu_before) = (Instant::now(), broker.server.cpu_seconds());
+            put(broker, document.clone());
+            wait_for(broker, "records_in", values.len() as u64);
+            let processor = wait_for(broker, "records_out", rows);
+            cpu.push(broker.server.cpu_seconds() - cpu_before);
+            wall.push(begun.elapsed().as_secs_f64());
+            assert_eq!(total(&processor, "records_out"), rows, "{what}: the loop and the processor agree");
+            delete_processor_and_sink(broker);
+        }
+        let [cpu, wall, looped] = [cpu, wall, looped].map(|seconds| values.len() as f64 / median(seconds));
+        let ours = format!("{cpu:.0}/s ({wall:.0}/s of wall time)");
+        table::row(what, &ours, &format!("plain loop {looped:.0}/s"), cpu / looped);
+        cpu
+    }
+}
+
+pub(crate) fn start(dir: &Path) -> Broker {
+    Broker::start(dir, &["--streams-memory-bytes=8000000000"])
+}
+
+pub(crate) fn create(broker: &Broker, topic: &str, partitions: u32) {
+    broker.json(Method::POST, "/v1/topics", &json!({ "name": topic, "partitions": partitions }));
+}
+
+fn store(broker: &Broker, values: &[String]) {
+    store_in(broker, "in", values, |order| order.customer);
+}
+
+pub(crate) fn store_in(broker: &Broker, topic: &str, values: &[String], key: KeyField) {
+    let path = format!("/v1/topics/{topic}/records?partition=0");
+    for values in values.chunks(REQUEST_RECORDS) {
+        broker.ask(Method::POST, &path, "application/vnd.levada.record-batch", orders::batches(values, key));
+    }
+}
+
+fn counting(Count { key_field, size_ms, advance_ms, is_final }: Count) -> Value {
+    let window = match size_ms == advance_ms {
+        true => json!({ "tumbling": { "size_ms": size_ms } }),
+        false => json!({ "hopping": { "size_ms": size_ms, "advance_ms": advance_ms } }),
+    };
+    json!({
+        "timestamp": { "json": "/time" },
+        "group_by": { "json": format!("/{key_field}") },
+        "window": window,
+        "aggregate": { "count": {} },
+        "emit": if is_final { "final" } else { "changes" },
+    })
+}
+
+pub(crate) fn put(broker: &Broker, mut document: Value) {
+    document["sources"] = json!([{ "topic": "in" }]);
+    document["sink"] = json!({ "topic": "out" });
+    broker.json(Method::PUT, PROCESSOR, &document);
+}
+
+pub(crate) fn delete_processor_and_sink(broker: &Broker) {
+    for path in [PROCESSOR, "/v1/topics/out"] {
+        broker.ask(Method::DELETE, path, "", Vec::new());
+    }
+}
+
+/// Waits until a committed number of the processor has this sum over all tasks.
+#[expect(clippy::disallowed_methods, reason = "requests without a pause would add to the CPU time of the broker")]
+pub(crate) fn wait_for(broker: &Broker, field: &str, expected: u64) -> Value {
+    loop {
+        let processor = broker.get(PROCESSOR);
+        assert_eq!(processor["state"], "running", "{processor}");
+        if total(&processor, field) >= expected {
+            return processor;
+        }
+        let tasks = processor["tasks"].as_array().map_or(0, Vec::len) as u64;
+        thread::sleep(Duration::from_millis(10 + tasks / 4));
+    }
+}
+
+fn syncs(broker: &Broker) -> f64 {
+    let metrics = broker.text(Method::GET, "/metrics", "", Vec::new());
+    metrics.lines().find_map(|line| line.strip_prefix("levada_syncs_total ")?.parse().ok()).expect("the metric")
+}
+
+pub(crate) fn total(processor: &Value, field: &str) -> u64 {
+    processor["tasks"].as_array().expect("tasks").iter().filter_map(|task| task[field].as_u64()).sum()
+}
+
+fn ratio(what: &str, ratio: f64) {
+    table::row(what, "", "", ratio);
+}

@@ -1,0 +1,205 @@
+//! SQL over stored records: persistent queries, a bounded query and look-ups. Rates are for each second of the broker's CPU time.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::cases::{self, Loaded, REQUEST_RECORDS, Setting};
+use crate::measuring::broker::Broker;
+use crate::measuring::latency::Percentiles;
+use crate::measuring::orders::{self, CUSTOMERS};
+use crate::measuring::{median, table, thread_cpu_ns};
+
+const FIELDS: &str = "customer STRING, shop STRING, time BIGINT, amount BIGINT";
+const PAID: &str = "SELECT i.id AS id, i.customer AS customer, p.amount AS amount";
+
+/// The statements for a persistent query, with the names that the processors of all measurements have.
+struct Persistent {
+    create: String,
+    drop: String,
+}
+
+/// `WHERE` passes half of the records, as the filter step does.
+pub(crate) fn select(setting: &Setting<'_>) {
+    let loaded = with_orders(setting);
+    let filter = json!({ "steps": [{ "filter": { "json": "/amount", "greater": 499 } }] });
+    let query = Persistent::new("STREAM", "SELECT id, customer, amount FROM orders WHERE amount > 499");
+    let rows = orders::filter(&loaded.values);
+    compare(&loaded, "SQL: WHERE and three columns", &query, ("filter step", &filter), rows);
+}
+
+/// Two aggregates with a row for each record.
+pub(crate) fn aggregate(setting: &Setting<'_>) {
+    let loaded = with_orders(&Setting { records: setting.records / 2, ..*setting });
+    let count = json!({ "group_by": { "json": "/customer" }, "aggregate": { "count": {} } });
+    let query =
+        Persistent::new("TABLE", "SELECT customer, COUNT(*) AS n, SUM(amount) AS total FROM orders GROUP BY customer");
+    compare(&loaded, "SQL: COUNT and SUM, 10,000 keys", &query, ("built-in count", &count), loaded.values.len() as u64);
+}
+
+/// Each order has one customer, and each invoice one payment. The rates count the records of both sides.
+pub(crate) fn joins(setting: &Setting<'_>) {
+    let Loaded { broker, values, turns, .. } = with_orders(&Setting { records: setting.records / 4, ..*setting });
+    run(&broker, "CREATE TABLE customers (id STRING PRIMARY KEY, name STRING)");
+    broker.ask(Method::POST, "/v1/topics/customers/records", "application/json", orders::customers());
+    declare_pairs(&broker);
+    let (all, pairs) = (values.len() as u64, values.len() as u64 / 2);
+    store_pairs(&broker, &values[..values.len() / 2]);
+
+    let named = "SELECT o.id AS id, c.name, o.amount FROM orders o JOIN customers c ON o.customer = c.id";
+    let tables = format!("{PAID} FROM invoice_table i JOIN payment_table p ON i.id = p.id");
+    for (what, query, records, rows) in [
+        ("SQL: join of a stream and a table of 10,000 rows", Persistent::new("STREAM", named), all + CUSTOMERS, all),
+        ("SQL: join of two streams", stream_join(), 2 * pairs, pairs),
+        ("SQL: join of two tables", Persistent::new("TABLE", &tables), 2 * pairs, pairs),
+    ] {
+        let seconds = (0..turns).map(|_| query.cpu_seconds(&broker, rows)).collect();
+        table::figure(what, &format!("{:.0}/s", records as f64 / median(seconds)));
+    }
+}
+
+/// A query that ends, against a loop with a hash map.
+pub(crate) fn bounded(setting: &Setting<'_>) {
+    let Loaded { broker, values, turns, .. } = with_orders(setting);
+    let (mut ours, mut looped) = (Vec::new(), Vec::new());
+    for _ in 0..turns {
+        let begun_ns = thread_cpu_ns();
+        let expected = orders::totals(&values);
+        looped.push((thread_cpu_ns() - begun_ns) / 1e9);
+
+        let before = broker.server.cpu_seconds();
+        let rows = rows(&broker, "SELECT customer, COUNT(*) AS n, SUM(amount) AS total FROM orders GROUP BY customer");
+        ours.push(broker.server.cpu_seconds() - before);
+        let found: HashMap<_, _> = rows.iter().filter_map(to_total).collect();
+        assert!(rows.len() == expected.len() && found == expected, "the loop and the query agree");
+    }
+    print_rates("SQL: bounded GROUP BY, 10,000 keys", values.len(), ours, ("plain loop", looped));
+}
+
+/// One request at a time, for keys all over a topic with one key for each record.
+pub(crate) fn lookup(setting: &Setting<'_>) {
+    let (broker, values) = (cases::start(setting.dir), orders::values(0..setting.records));
+    cases::create(&broker, "invoices", 1);
+    store_by_id(&broker, "invoices", &values);
+    let mut times_ms = (0..=setting.records / 500).map(|round| {
+        let (offset, begun) = (round * 2_654_435_761 % setting.records, Instant::now());
+        let found = broker.get(&format!("/v1/topics/invoices/lookup?key=order-{offset:08}"));
+        assert_eq!(found["offset"], offset, "{found}");
+        begun.elapsed().as_secs_f64() * 1e3
+    });
+    let first_ms = times_ms.next().expect("the request that builds the index");
+    let figure = format!("{}; the first {first_ms:.0} ms", Percentiles::of(times_ms.collect()));
+    table::figure(&format!("look-up among {} keys", setting.records), &figure);
+}
+
+/// A stream join whose keys never return, on a broker with the default limits. Its input arrives in ten parts.
+pub(crate) fn join_memory(setting: &Setting<'_>) {
+    let broker = Broker::start(setting.dir, &[]);
+    declare_pairs(&broker);
+    cases::create(&broker, "out", 1);
+    run(&broker, &stream_join().create);
+    let mut resident_mib = Vec::new();
+    for part in 0..10 {
+        let end = (part + 1) * setting.records;
+        // Small steps: an invoice must not be late when its payment arrives.
+        for first in (part * setting.records..end).step_by(REQUEST_RECORDS) {
+            store_pairs(&broker, &orders::values(first..end.min(first + REQUEST_RECORDS as u64)));
+        }
+        wait_for_rows(&broker, end);
+        resident_mib.push((broker.server.resident_kib() / 1024).to_string());
+    }
+    let what = format!("SQL: resident memory after each tenth of a stream join of {} keys", 10 * setting.records);
+    table::figure(&what, &format!("{} MiB", resident_mib.join(", ")));
+}
+
+impl Persistent {
+    fn new(kind: &str, query: &str) -> Self {
+        let create = format!("CREATE {kind} p WITH (KAFKA_TOPIC='out') AS {query}");
+        Self { create, drop: format!("DROP {kind} p DELETE TOPIC") }
+    }
+
+    fn cpu_seconds(&self, broker: &Broker, rows: u64) -> f64 {
+        let seconds = cpu_seconds(broker, rows, &|| run(broker, &self.create));
+        run(broker, &self.drop);
+        seconds
+    }
+}
+
+/// A broker with the stream `orders`.
+pub(crate) fn with_orders(setting: &Setting<'_>) -> Loaded {
+    let loaded = Loaded::new(setting);
+    run(&loaded.broker, &format!("CREATE STREAM orders (id STRING, {FIELDS}) WITH (KAFKA_TOPIC='in')"));
+    loaded
+}
+
+/// Runs statements that return no rows.
+pub(crate) fn run(broker: &Broker, statements: &str) {
+    assert!(rows(broker, statements).is_empty());
+}
+
+fn rows(broker: &Broker, statements: &str) -> Vec<Value> {
+    let text = broker.text(Method::POST, "/v1/sql", "application/sql", statements.into());
+    let lines = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+    let lines = lines.inspect(|line| assert!(line["type"] != "problem" && line["type"] != "warning", "{line}"));
+    lines.filter_map(|mut line| line.get_mut("row").map(Value::take)).collect()
+}
+
+fn to_total(row: &Value) -> Option<(&str, (u64, u64))> {
+    Some((row["customer"].as_str()?, (row["n"].as_u64()?, row["total"].as_u64()?)))
+}
+
+fn stream_join() -> Persistent {
+    Persistent::new("STREAM", &format!("{PAID} FROM invoices i JOIN payments p WITHIN 10 SECONDS ON i.id = p.id"))
+}
+
+/// Two topics, each as a stream and as a table.
+fn declare_pairs(broker: &Broker) {
+    for name in ["invoice", "payment"] {
+        run(broker, &format!("CREATE STREAM {name}s (id STRING KEY, {FIELDS})"));
+        run(
+            broker,
+            &format!("CREATE TABLE {name}_table (id STRING PRIMARY KEY, {FIELDS}) WITH (KAFKA_TOPIC='{name}s')"),
+        );
+    }
+}
+
+fn store_pairs(broker: &Broker, values: &[String]) {
+    store_by_id(broker, "invoices", values);
+    store_by_id(broker, "payments", values);
+}
+
+fn store_by_id(broker: &Broker, topic: &str, values: &[String]) {
+    cases::store_in(broker, topic, values, |order| order.id);
+}
+
+/// Runs a persistent query and a document by turns. Both must write `rows`.
+fn compare(loaded: &Loaded, what: &str, query: &Persistent, (other, document): (&str, &Value), rows: u64) {
+    let Loaded { broker, values, turns, .. } = loaded;
+    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    for _ in 0..*turns {
+        theirs.push(cpu_seconds(broker, rows, &|| cases::put(broker, document.clone())));
+        cases::delete_processor_and_sink(broker);
+        ours.push(query.cpu_seconds(broker, rows));
+    }
+    print_rates(what, values.len(), ours, (other, theirs));
+}
+
+/// The broker's CPU time from the creation of the processor until it has committed `rows`.
+fn cpu_seconds(broker: &Broker, rows: u64, create: &dyn Fn()) -> f64 {
+    cases::create(broker, "out", 1);
+    let before = broker.server.cpu_seconds();
+    create();
+    wait_for_rows(broker, rows);
+    broker.server.cpu_seconds() - before
+}
+
+fn wait_for_rows(broker: &Broker, rows: u64) {
+    assert_eq!(cases::total(&cases::wait_for(broker, "records_out", rows), "records_out"), rows);
+}
+
+fn print_rates(what: &str, records: usize, our_seconds: Vec<f64>, (other, their_seconds): (&str, Vec<f64>)) {
+    let [ours, theirs] = [our_seconds, their_seconds].map(|seconds| records as f64 / median(seconds));
+    table::row(what, &format!("{ours:.0}/s"), &format!("{other} {theirs:.0}/s"), ours / theirs);
+}

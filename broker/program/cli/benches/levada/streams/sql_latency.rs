@@ -1,0 +1,85 @@
+//! Latencies with SQL, at a fixed rate of single records. Each measurement has a thousandth of the setting's records.
+
+use std::time::{Duration, Instant};
+
+use levada_api::{SqlLine, SqlRequest};
+use levada_client::Client;
+use serde_json::Value;
+
+use super::cases::{self, Setting};
+use super::sql;
+use crate::measuring::latency::{Percentiles, connect, produce, to_ms};
+use crate::measuring::table;
+
+const PERIOD: Duration = Duration::from_millis(4);
+const HEAVY_QUERY: &str =
+    "SELECT shop, COUNT(*) AS n, COUNT(DISTINCT customer) AS customers FROM orders GROUP BY shop ORDER BY n";
+
+/// From the start of a produce until a push query has delivered its row.
+pub(crate) fn push(setting: &Setting<'_>) {
+    let broker = cases::start(setting.dir);
+    let (runtime, client) = connect(&broker);
+    sql::run(&broker, "CREATE STREAM direct (n BIGINT); CREATE STREAM counted (n BIGINT)");
+    sql::run(&broker, "CREATE TABLE counts AS SELECT n, COUNT(*) AS records FROM counted GROUP BY n");
+    for (what, topic, source) in [
+        ("SQL: from a produce to its pushed row, 250 records/s", "direct", "direct"),
+        ("the same through a persistent aggregate", "counted", "counts"),
+    ] {
+        let latency = runtime.block_on(push_latency(&client, topic, source, setting.records / 1000));
+        table::figure(what, &latency.to_string());
+    }
+}
+
+/// What a query that always computes costs a producer. The ratio is that of p99.
+pub(crate) fn beside(setting: &Setting<'_>) {
+    let broker = sql::with_orders(setting).broker;
+    let (runtime, client) = connect(&broker);
+    cases::create(&broker, "other", 1);
+    let count = setting.records / 1000;
+    let (mut alone, mut beside) = (Vec::new(), Vec::new());
+    runtime.block_on(async {
+        for _ in 0..setting.turns {
+            // This run checks a result, and gives the query that the last turn has dropped time to end.
+            run_heavy_query(&client, setting.records).await;
+            alone.push(produce_latency(&client, count).await);
+            tokio::select! {
+                latency = produce_latency(&client, count) => beside.push(latency),
+                () = async { loop { run_heavy_query(&client, setting.records).await } } => unreachable!(),
+            }
+        }
+    });
+    let [alone, beside] = [alone, beside].map(|turns| Percentiles::of_turns(&turns));
+    let what = "SQL: produce beside a heavy bounded query, 250 records/s";
+    table::row(what, &beside.to_string(), &format!("alone {alone}"), beside.p99 / alone.p99);
+}
+
+async fn push_latency(client: &Client, topic: &str, source: &str, count: u64) -> Percentiles {
+    let request = SqlRequest::new(format!("SELECT n FROM {source} EMIT CHANGES"));
+    let mut lines = client.sql(&request).await.expect("the query starts");
+    let (requests, arrivals) = tokio::join!(produce(client, topic, count, PERIOD), async {
+        let mut arrivals = Vec::new();
+        while (arrivals.len() as u64) < count {
+            if let SqlLine::Row { row, .. } = lines.next().await.expect("no problem").expect("no end") {
+                assert_eq!(row.get(), format!(r#"{{"n":{}}}"#, arrivals.len()), "each row comes once, in order");
+                arrivals.push(Instant::now());
+            }
+        }
+        arrivals
+    });
+    Percentiles::of(requests.iter().zip(arrivals).map(|((begun, _), arrived)| to_ms(arrived - *begun)).collect())
+}
+
+async fn produce_latency(client: &Client, count: u64) -> Percentiles {
+    Percentiles::of(produce(client, "other", count, PERIOD).await.into_iter().map(|(_, took)| to_ms(took)).collect())
+}
+
+async fn run_heavy_query(client: &Client, records: u64) {
+    let mut lines = client.sql(&SqlRequest::new(HEAVY_QUERY)).await.expect("the query starts");
+    let mut counted = 0;
+    while let Some(line) = lines.next().await.expect("no problem") {
+        if let SqlLine::Row { row, .. } = line {
+            counted += serde_json::from_str::<Value>(row.get()).expect("JSON")["n"].as_u64().expect("a count");
+        }
+    }
+    assert_eq!(counted, records);
+}
