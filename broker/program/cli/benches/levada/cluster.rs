@@ -1,18 +1,19 @@
 //! Three nodes against one, all on this machine: `cargo bench --bench levada -- cluster`.
 //!
-//! Names after it select some of: alone, produce, failover, idle, partitions. `LEVADA_BENCH_TURNS` (default 3) says how
-//! often a figure is measured, `LEVADA_BENCH_PARTITIONS` (default 10,000) scales the last two, `LEVADA_BENCH_IN` is a folder on the
-//! disk under test, and `LEVADA_PROGRAM` another build of the program. `LEVADA_BENCH_BEFORE` is an earlier build, with which the
-//! first is compared.
+//! Further arguments select among these measurements: alone, produce, failover, idle, partitions. `LEVADA_BENCH_TURNS` (default 3)
+//! says how often a figure is measured, `LEVADA_BENCH_PARTITIONS` (default 10,000) scales the last two, `LEVADA_BENCH_IN` is a
+//! folder on the disk under test, and `LEVADA_PROGRAM` another build of the program. `LEVADA_BENCH_BEFORE` is an earlier build,
+//! with which the first is compared.
 
 mod alone;
 mod nodes;
 
 use std::time::Instant;
 
+use nodes::Nodes;
+
 use crate::measuring::turns::in_turns;
 use crate::measuring::{is_wanted, median, number, table};
-use nodes::Nodes;
 
 /// Descriptions and flags of `levada bench produce`.
 const LOADS: [(&str, &str); 3] = [

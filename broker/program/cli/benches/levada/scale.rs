@@ -6,10 +6,11 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::measuring::broker::Broker;
-use crate::measuring::{median, number, table, temporary_dir};
 use reqwest::Method;
 use serde_json::json;
+
+use crate::measuring::broker::Broker;
+use crate::measuring::{median, number, table, temporary_dir};
 
 /// The small number of topics and of groups.
 const FEW: u64 = 100;

@@ -1,15 +1,16 @@
 //! Processors and SQL in the whole program, from log to sink with exactly-once and `fsync`: `cargo bench --bench levada -- streams`.
 //!
-//! Names after it select some of the list in `run`, and `sql` selects all whose names begin with `sql-`. restore-large needs 4 GiB
-//! of memory. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales them, `LEVADA_BENCH_TURNS` (default 3) says how often a rate is
-//! measured, and `LEVADA_BENCH_IN` is a folder on the disk under test (default: the target folder).
+//! Further arguments select among the measurements in `run`, and `sql` selects all whose names begin with `sql-`. restore-large
+//! needs 4 GiB of memory. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales them, `LEVADA_BENCH_TURNS` (default 3) says how often a
+//! rate is measured, and `LEVADA_BENCH_IN` is a folder on the disk under test (default: the target folder).
 
 mod cases;
 mod sql;
 mod sql_latency;
 
-use crate::measuring::{is_wanted, number, table, temporary_dir};
 use cases::Setting;
+
+use crate::measuring::{is_wanted, number, table, temporary_dir};
 
 type Case = fn(&Setting<'_>);
 

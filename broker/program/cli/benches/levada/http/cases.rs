@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use super::{bare, disk, sockets};
 use crate::measuring::load::{self, Measurement, request};
 use crate::measuring::process::Server;
-use crate::measuring::table;
+use crate::measuring::{median, table};
 
 pub(crate) const JSON: (&str, &str) = ("Content-Type", "application/json");
 pub(crate) const BATCH: (&str, &str) = ("Content-Type", "application/vnd.levada.record-batch");
@@ -86,12 +86,6 @@ fn exchange(server: &Server, bytes: &[u8]) -> (Vec<u8>, Range<usize>) {
         let body = load::answer(&mut stream, &mut buffer).await.expect("it answers with 2xx");
         (buffer, body)
     })
-}
-
-/// The median.
-pub(crate) fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }
 
 /// Runs two loads by turns; the median of `figure` on each side, the median of their ratios, and processor time.

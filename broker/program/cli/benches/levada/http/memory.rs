@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::cases::{BATCH, JSON, Setting, ask, batch, records_json};
-use super::{number, sockets};
+use super::sockets;
 use crate::measuring::load::{self, request};
 use crate::measuring::process::Server;
-use crate::measuring::table;
+use crate::measuring::{number, table};
 
 const PERIOD: Duration = Duration::from_secs(60);
 /// The length of each load of a burst.

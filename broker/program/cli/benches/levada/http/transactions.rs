@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use serde_json::{Value, json};
 
-use super::cases::{JSON, Setting, ask, by_turns, create, median};
+use super::cases::{JSON, Setting, ask, by_turns, create};
 use super::disk;
 use crate::measuring::load::{self, Measurement, Script, request};
 use crate::measuring::process::Server;
-use crate::measuring::table;
+use crate::measuring::{median, table};
 
 /// Bytes of a record's value, about.
 const VALUE_BYTES: usize = 1024;
