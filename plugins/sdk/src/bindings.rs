@@ -2,7 +2,7 @@
 //! exports only what it has. `base` has the types that they share.
 //!
 //! The generated files are committed, because the generator needs more time to build than all modules together. After a change
-//! of the contract run `plugins/sdk/generate`.
+//! of the contract run `.ci/generate`.
 
 #![allow(
     unsafe_code,

@@ -12,7 +12,7 @@ use levada_api::{Effect, ErrorCode, Problem};
 use levada_model::{ConfigKey, KafkaSetting};
 
 /// The command that generates all files.
-const BLESS: &str = "LEVADA_BLESS=1 cargo test --workspace reference::";
+const GENERATE: &str = ".ci/generate";
 /// The longest line of a paragraph.
 const WIDTH: usize = 132;
 
@@ -22,7 +22,7 @@ struct Page(String);
 impl Page {
     /// `source` names the code that the page is generated from.
     fn new(title: &str, source: &str) -> Self {
-        Self(format!("<!-- Generated from {source} by: {BLESS} -->\n\n# {title}\n"))
+        Self(format!("<!-- Generated from {source} by: {GENERATE} -->\n\n# {title}\n"))
     }
 
     fn heading(&mut self, text: &str) {
@@ -114,7 +114,7 @@ fn assert_committed(path: &str, text: &str) {
         fs::write(&file, text).expect("it is written");
     }
     let is_current = fs::read_to_string(file).is_ok_and(|committed| committed == text);
-    assert!(is_current, "{path} is not up to date; run `{BLESS}` and commit it");
+    assert!(is_current, "{path} is not up to date; run `{GENERATE}` and commit it");
 }
 
 fn code(text: &str) -> String {

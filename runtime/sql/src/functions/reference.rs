@@ -7,7 +7,7 @@ use std::{env, fs};
 use super::SUBJECTS;
 
 const PAGE: &str = "broker/docs/reference/functions.md";
-const BLESS: &str = "LEVADA_BLESS=1 cargo test --workspace reference::";
+const GENERATE: &str = ".ci/generate";
 
 const INTRODUCTION: &str = "\
 A function gives NULL if an argument is NULL, unless its description says otherwise. For a value that it cannot use, it gives NULL
@@ -67,8 +67,9 @@ names are failures, because many have several meanings, such as `CST` and `IST`.
 
 #[test]
 fn the_page_of_functions_is_up_to_date() {
-    let mut page =
-        format!("<!-- Generated from runtime/sql/src/functions by: {BLESS} -->\n\n# SQL functions\n\n{INTRODUCTION}");
+    let mut page = format!(
+        "<!-- Generated from runtime/sql/src/functions by: {GENERATE} -->\n\n# SQL functions\n\n{INTRODUCTION}"
+    );
     for (subject, functions) in SUBJECTS {
         page += &format!("\n## {subject}\n");
         page.extend(NOTES.iter().filter(|note| note.0 == subject).map(|note| format!("\n{}", note.1)));
@@ -84,5 +85,5 @@ fn the_page_of_functions_is_up_to_date() {
         fs::write(&file, &page).expect("it is written");
     }
     let is_current = fs::read_to_string(file).is_ok_and(|committed| committed == page);
-    assert!(is_current, "{PAGE} is not up to date; run `{BLESS}` and commit it");
+    assert!(is_current, "{PAGE} is not up to date; run `{GENERATE}` and commit it");
 }

@@ -190,7 +190,7 @@ async fn the_committed_document_is_the_generated_one() {
         std::fs::write(document_path(), &text).expect("it is written");
     }
     let committed = std::fs::read_to_string(document_path()).expect("openapi/v1.json is committed");
-    assert!(committed == text, "openapi/v1.json is not up to date; run this test with LEVADA_BLESS=1 and commit it");
+    assert!(committed == text, "openapi/v1.json is not up to date; run `.ci/generate` and commit it");
     let ids: Vec<_> = harness.contract.operations().map(|(_, _, operation)| operation["operationId"].clone()).collect();
     assert_eq!(ids.iter().map(Value::to_string).collect::<BTreeSet<_>>().len(), ids.len(), "{ids:?}");
     assert!(
