@@ -1,147 +1,132 @@
 //! Random commands for property tests, also those of crates that store or send commands.
+//!
+//! A command is drawn for an image. It usually names what exists there, with the current versions and epochs, and sometimes it does
+//! not fit. Each enum of changes is drawn by `one_of!`, so a new variant does not compile until it is generated.
+
+mod access;
+mod draw;
+mod nodes;
+mod processors;
+mod store;
+mod topics;
 
 use std::sync::Arc;
 
-use levada_model::{
-    LeaderEpoch, ModuleDigest, ModuleName, ModuleRef, Offset, PartitionIndex, Principal, ProcessorName, Timestamp,
-    TopicId, TopicName,
-};
-use proptest::collection::vec;
-use proptest::option;
-use proptest::prelude::{Strategy, any, prop_oneof};
-use serde_json::{Value, json};
-use uuid::Uuid;
+use levada_model::{Incarnation, TopicId};
 
-use crate::{
-    AggregateSpec, AggregationSpec, Command, EmitSpec, Guarantee, ModuleVersionImage, OnError, ProcessorSpec,
-    ProcessorStep, ResetImage, SinkKey, SourcePosition, SourceSpec, SqlSpec, StartPosition, StateLayout, Then,
-};
+use crate::{Command, Image, ResetImage};
+use draw::{Draw, one_of};
 
-fn module() -> impl Strategy<Value = ModuleName> {
-    "[mn]".prop_map(|name| ModuleName::new(&name).expect("within the rule"))
+/// A random command, with the choices that made it.
+#[derive(Debug)]
+pub struct RandomCommand {
+    /// The command.
+    pub command: Command,
+    /// Its variant, and then the variants of the commands and changes within it.
+    pub kinds: Vec<Kind>,
+    /// All variants of these enums.
+    pub possible_kinds: Vec<Kind>,
 }
 
-fn processor() -> impl Strategy<Value = ProcessorName> {
-    "[qr]".prop_map(|name| ProcessorName::new(&name).expect("within the rule"))
+/// A variant of [`Command`], or of a change within a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Kind {
+    /// The name of the enum.
+    pub of: &'static str,
+    /// The name of the variant.
+    pub variant: &'static str,
 }
 
-/// A processor with one step.
-fn spec(module: ModuleName, goes_back: bool, counts: bool) -> Arc<ProcessorSpec> {
-    let topics = if goes_back { ["b", "a"] } else { ["a", "b"] };
-    let [source, sink] = topics.map(|name| TopicName::new(name).expect("within the rule"));
-    let module = ModuleRef { name: module, version: None };
-    Arc::new(ProcessorSpec {
-        sources: vec![SourceSpec { topic: source, start: StartPosition::Earliest }],
-        timestamp: None,
-        time_unit: None,
-        steps: vec![ProcessorStep::Transform { module, config: "{}".to_owned() }],
-        aggregation: counts.then_some(AggregationSpec {
-            group_by: None,
-            window: None,
-            aggregate: AggregateSpec::Count,
-            emit: EmitSpec::Changes,
-            idle_ms: None,
-            late: None,
-            sink_key: SinkKey::Window,
-        }),
-        sink,
-        on_error: OnError { attempts: 1, then: Then::Skip },
-        guarantee: Guarantee::ExactlyOnce,
-        commit_interval_ms: 0,
-        sql: SqlSpec::default(),
-        document: "{}".to_owned(),
-    })
+/// Any command. The same seed and image give the same command.
+///
+/// Names are short and few, so that commands meet. A module has one letter, and each processor has one step and passes records
+/// from topic `a` to topic `b` or back.
+#[must_use]
+pub fn command(seed: u64, image: &Image) -> RandomCommand {
+    let mut draw = Draw::new(seed, image);
+    let command = draw.command();
+    RandomCommand { command, kinds: draw.kinds, possible_kinds: draw.possible_kinds }
 }
 
-/// A processor, and a layout with topic ids that only this processor has.
-fn layout() -> impl Strategy<Value = (ProcessorName, StateLayout)> {
-    (processor(), 1..3_u32, any::<bool>(), 0..9_u64).prop_map(|(name, task_count, regroups, next)| {
-        let first = u128::from(name.as_str().as_bytes()[0]) << 16 | u128::from(task_count) << 8;
-        let [change_log, groups, topic] = [0, 1, 2].map(|number| TopicId(Uuid::from_u128(first + number)));
-        let positions =
-            vec![SourcePosition { topic, partition: PartitionIndex(0), next: Offset(next), leader_epoch: None }];
-        (name, StateLayout { task_count, change_log, groups: regroups.then_some(groups), rows: None, positions })
-    })
-}
-
-fn version() -> impl Strategy<Value = ModuleVersionImage> {
-    (0..4_u8).prop_map(|byte| ModuleVersionImage {
-        digest: ModuleDigest([byte; 32]),
-        size_bytes: 1,
-        worlds: Vec::new(),
-        config_schema: None,
-        created_at: Timestamp(0),
-        chunks: Vec::new(),
-    })
-}
-
-fn setting() -> impl Strategy<Value = (String, Value)> {
-    prop_oneof![
-        ("[xy]", any::<u8>()).prop_map(|(name, n)| (name, json!(n))),
-        "[mn]".prop_map(|module| ("partitioner".to_owned(), json!(format!("module:{module}")))),
-        ("[mn]", 1..4).prop_map(|(module, v)| ("partitioner".to_owned(), json!(format!("module:{module}@{v}")))),
-    ]
-}
-
-fn name() -> impl Strategy<Value = TopicName> {
-    "[abc]".prop_map(|name| TopicName::new(&name).expect("within the rule"))
-}
-
-/// One of two ids that only topics of this name have.
-fn id(name: &TopicName, is_second: bool) -> TopicId {
-    TopicId(Uuid::from_u128(u128::from(name.as_str().as_bytes()[0]) * 2 + u128::from(is_second)))
-}
-
-/// Any command of a client. Names are short and few, so that commands meet; a module that is a `partitioner` has one letter, and each
-/// processor has one step and passes records from topic `a` to topic `b` or back.
-pub fn command() -> impl Strategy<Value = Command> {
-    let config = vec(setting(), 0..2).prop_map(|settings| settings.into_iter().collect());
-    let change = (setting(), any::<bool>()).prop_map(|((name, value), sets)| (name, sets.then_some(value)));
-    let change = vec(change, 0..2).prop_map(|settings| settings.into_iter().collect());
-    let ends = vec((0..6_u32, 0..4, 1..100_u64), 1..3);
-    let ends = ends.prop_map(|ends| {
-        ends.into_iter().map(|(p, epoch, end)| (PartitionIndex(p), LeaderEpoch(epoch / 3), Offset(end))).collect()
-    });
-    prop_oneof![
-        (name(), any::<bool>(), 0..6_u32, config).prop_map(|(name, second, partitions, config)| {
-            Command::CreateTopic { id: id(&name, second), name, partitions, config, assignments: Vec::new() }
-        }),
-        (name(), option::weighted(0.2, 1..5_u64), option::of(0..6_u32), change).prop_map(
-            |(name, if_version, partitions, config)| Command::AlterTopic {
-                name,
-                if_version,
-                partitions,
-                config,
-                assignments: Vec::new()
-            }
-        ),
-        (name(), any::<bool>(), ends).prop_map(|(name, second, ends)| Command::DropPartitions {
-            id: id(&name, second),
-            name,
-            ends
-        }),
-        name().prop_map(|name| Command::DeleteTopic { name }),
-        (name(), any::<bool>()).prop_map(|(name, second)| Command::ForgetDeletion { id: id(&name, second) }),
-        (1..5_u32).prop_map(|count| Command::TakeProducerIds { count }),
-        (module(), version(), any::<bool>()).prop_map(|(name, version, activate)| {
-            Command::PutModule { name, owner: Principal::anonymous(), version, activate }
-        }),
-        (module(), 0..4_u32).prop_map(|(name, version)| Command::ActivateModule { name, version }),
-        module().prop_map(|name| Command::DeleteModule { name }),
-        (layout(), module(), any::<[bool; 3]>()).prop_map(
-            |((name, layout), module, [goes_back, counts, has_layout])| {
-                let (spec, layout) = (spec(module, goes_back, counts), has_layout.then_some(layout));
-                Command::PutProcessor { name, owner: Principal::anonymous(), spec, layout }
-            }
-        ),
-        layout().prop_map(|(name, layout)| Command::ResetProcessor { name, layout }),
-        (layout(), 0..4_u64, any::<bool>()).prop_map(|((name, layout), epoch, deletes)| Command::ResetPositions {
-            with: deletes.then(|| Box::new(Command::DeleteProcessor { name: name.clone(), keep_state: false })),
-            reset: Arc::new(ResetImage { epoch, positions: layout.positions }),
-            name,
-        }),
-        layout().prop_map(|(name, layout)| Command::RegroupProcessor { name, layout }),
-        (processor(), any::<bool>()).prop_map(|(name, paused)| Command::PauseProcessor { name, paused }),
-        (processor(), any::<bool>()).prop_map(|(name, keep_state)| Command::DeleteProcessor { name, keep_state }),
-    ]
+impl Draw<'_> {
+    fn command(&mut self) -> Command {
+        let image = self.image;
+        let topic = self.topic();
+        let processor = self.processor();
+        let node = self.node();
+        let table_version = image.table(topic.id).map_or(0, |row| row.version);
+        let change_log = image.states.get(&processor).map_or(TopicId(self.id()), |state| state.layout.change_log);
+        let incarnation = image.nodes.get(node).map_or(0, |node| node.incarnation.0);
+        let deletion = TopicId(self.id());
+        one_of!(self, Command {
+            8 => CreateTopic {
+                name: self.topic_name(),
+                id: TopicId(self.id()),
+                partitions: self.below(6),
+                config: self.list(0..4, Self::setting).into_iter().collect(),
+                assignments: Vec::new(),
+            },
+            8 => AlterTopic {
+                if_version: self.one_in(5).then(|| self.near(topic.version)),
+                name: topic.name,
+                partitions: self.maybe(|draw| draw.below(6)),
+                config: self.list(0..2, Self::changed_setting).into_iter().collect(),
+                assignments: Vec::new(),
+            },
+            6 => DropPartitions { ends: self.list(1..3, |draw| draw.end(&topic)), name: topic.name, id: topic.id },
+            1 => DeleteTopic { name: topic.name },
+            1 => ForgetDeletion { id: self.existing(image.deletions.keys().copied(), deletion) },
+            1 => TakeProducerIds { count: 1 + self.below::<u32>(4) },
+            4 => PutModule {
+                name: self.module(),
+                owner: self.owner(),
+                version: self.module_version(),
+                activate: self.one_in(2),
+            },
+            2 => ActivateModule { name: self.module(), version: self.below(4) },
+            2 => DeleteModule { name: self.module() },
+            1 => SweepModules,
+            6 => PutProcessor {
+                name: processor,
+                owner: self.owner(),
+                spec: self.spec(),
+                layout: (!self.one_in(4)).then(|| self.layout()),
+            },
+            2 => ResetProcessor { name: processor, layout: self.layout() },
+            2 => ResetPositions {
+                reset: Arc::new(ResetImage {
+                    epoch: self.near(image.reset_epoch(&processor) + 1),
+                    positions: self.layout().positions,
+                }),
+                with: self.maybe(|_| Box::new(Command::DeleteProcessor { name: processor.clone(), keep_state: false })),
+                name: processor,
+            },
+            2 => BeginRegroup { name: processor, change_log: self.topic_id_near(change_log) },
+            2 => RegroupProcessor { layout: self.regrouped_layout(&processor), name: processor },
+            2 => PauseProcessor { name: processor, paused: self.one_in(2) },
+            2 => DeleteProcessor { name: processor, keep_state: self.one_in(2) },
+            1 => SetProcessorOwner { name: processor, owner: self.owner() },
+            1 => Declare { name: self.topic_name(), declaration: self.maybe(Self::declaration) },
+            1 => DeclareFunction { name: self.module(), declaration: self.maybe(Self::declaration) },
+            4 => AddNode { directory: self.directory(), details: self.details() },
+            8 => RegisterNode(self.registration(node, incarnation)),
+            1 => SetListeners { node, kafka: self.list(0..2, |draw| (draw.text(), draw.text())).into_iter().collect() },
+            2 => EndNode { node, incarnation: Incarnation(self.near(incarnation)) },
+            2 => DrainNode { node, draining: self.one_in(2) },
+            2 => RemoveNode { node },
+            6 => ChangeReplicas(self.row_changes(Self::replica_change)),
+            4 => AlterIsr(self.row_changes(Self::isr_proposal)),
+            2 => Resign(self.row_changes(Self::replica)),
+            8 => Rebalance(self.rebalance_change()),
+            8 => ChangeAccess(self.list(1..3, Self::access_change)),
+            4 => ChangeTrust(self.trust_change()),
+            1 => ForgetAudit { before: self.below(image.audit.end() + 2) },
+            10 => ChangeStore(self.store_change()),
+            10 => ChangeTiers(self.list(1..3, Self::tier_entry)),
+            3 => CommitTable { topic: topic.id, version: self.near(table_version), commit: self.table_commit() },
+            3 => All(self.list(0..4, Self::command)),
+            3 => Audited { entries: self.list(0..3, Self::audit_entry), command: Box::new(self.command()) },
+            3 => Spread(Box::new(self.command())),
+        })
+    }
 }

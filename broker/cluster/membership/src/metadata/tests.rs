@@ -6,18 +6,14 @@ use std::io::{IoSlice, Read};
 use std::sync::Arc;
 
 use flate2::read::GzDecoder;
-use levada_access::{AccessChange, AuditEntry, Credential, Quota, Subject, TrustChange, Verifier};
 use levada_log::{CrashPlan, SimStorage, Storage};
-use levada_metadata::{Applied, Command, Image, Refusal, Stage, StoreChange, TableCommit, TierChange, TierEntry};
-use levada_model::{
-    CredentialId, LeaderEpoch, ManualClock, ModuleName, Offset, PartitionIndex, Principal, ProducerId, StoreId,
-    Timestamp, TopicId, TopicName, limits,
-};
+use levada_metadata::{Applied, Command, Image, Refusal, Stage, StoreChange, arbitrary};
+use levada_model::{ManualClock, ProducerId, StoreId, Timestamp, TopicId, TopicName, limits};
 use levada_replication::FIRST_NODE;
 use levada_threads::Simulation;
 use proptest::collection::vec;
-use proptest::prelude::{Strategy, prop_oneof, proptest};
-use proptest::test_runner::Config;
+use proptest::prelude::{Strategy, any, proptest};
+use proptest::test_runner::{Config, RngSeed};
 use redb::TableDefinition;
 use serde_json::json;
 use uuid::Uuid;
@@ -130,96 +126,17 @@ fn earlier_version() -> SimStorage {
 }
 
 proptest! {
-    #![proptest_config(Config { cases: 64, ..Config::default() })]
+    #![proptest_config(Config { cases: 64, rng_seed: RngSeed::Fixed(0), ..Config::default() })]
 
     #[test]
     fn the_file_matches_the_applied_commands_also_after_power_cuts(
-        commands in vec(prop_oneof![3 => levada_metadata::arbitrary::command(), 1 => access_command(), 1 => declaration_command(), 3 => store_command(), 1 => rebalance_command()], 1..50),
-        cut in 0..40_usize,
+        seeds in vec(any::<u64>().no_shrink(), 1..120),
+        cut in 0..100_usize,
     ) {
         let _simulation = Simulation::begin(0);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
-        runtime.block_on(check_commands(&commands, cut));
+        runtime.block_on(check_commands(&seeds, cut));
     }
-}
-
-/// A command about principals, keys or the audit. Names and ids are few, so that rows are added, changed and removed.
-fn access_command() -> impl Strategy<Value = Command> {
-    ("[a-d]", 0..4_u64, 0..9_u8).prop_map(|(name, number, kind)| {
-        let (subject, id, now) = (Subject::new(&name).expect("a valid name"), CredentialId(number), Timestamp(0));
-        let verifier =
-            Verifier::Token { digest: "digest".into(), scram: Vec::new(), description: String::new(), original: None };
-        let change = match kind {
-            0 | 1 => {
-                let credential = Credential { principal: name, created_at: now, expires: None, verifier };
-                AccessChange::PutCredential(id, Arc::new(credential))
-            }
-            2 => AccessChange::RevokeCredential(id),
-            3 => AccessChange::SetQuota(subject, Quota::Requests, number.try_into().ok()),
-            4 => AccessChange::DeleteSubject(subject),
-            5 => AccessChange::SetStorageQuota(name, Some(number)),
-            6 => return Command::ChangeTrust(TrustChange::RequireKeys),
-            7 => return Command::ForgetAudit { before: number },
-            _ => AccessChange::ExpireCredential(id, now),
-        };
-        let entry = AuditEntry::new(&Principal::operator(), "change", String::new(), now);
-        Command::Audited { entries: vec![Arc::new(entry)], command: Box::new(Command::ChangeAccess(vec![change])) }
-    })
-}
-
-/// Stores or removes a stream and a function of SQL.
-fn declaration_command() -> impl Strategy<Value = Command> {
-    ("[ab]", "[xy]?").prop_map(|(name, text)| {
-        let declaration = (!text.is_empty()).then(|| Arc::new(text));
-        let (stream, function) = (TopicName::new(&name).expect("a name"), ModuleName::new(&name).expect("a name"));
-        let declare = Command::Declare { name: stream, declaration: declaration.clone() };
-        Command::All(vec![declare, Command::DeclareFunction { name: function, declaration }])
-    })
-}
-
-/// A change of a rebalance that has one move.
-fn rebalance_command() -> impl Strategy<Value = Command> {
-    use levada_metadata::{Move, RebalanceChange};
-    (0..5_u8, 1..3_u64).prop_map(|(kind, number)| {
-        let (topic, nodes) = (TopicName::new("none").expect("a name"), Vec::new());
-        let planned = Move { topic, partition: PartitionIndex(0), from: Vec::new(), to: Vec::new(), bytes: number };
-        let moves = Arc::new(vec![planned]);
-        Command::Rebalance(match kind {
-            0 | 1 => RebalanceChange::Begin { number, is_automatic: false, bytes_per_second: 1, nodes, moves },
-            2 => RebalanceChange::Continue { number, until: 1 },
-            3 => RebalanceChange::End { number },
-            _ => RebalanceChange::Cancel,
-        })
-    })
-}
-
-/// A command about the object store, or about the rows of topic `s`.
-fn store_command() -> impl Strategy<Value = Command> {
-    (0..8_u8, 1..4_u32).prop_map(|(kind, number)| {
-        let (name, topic) = (TopicName::new("s").expect("a name"), TopicId(Uuid::max()));
-        let (version, assignments, store) = (u64::from(number), Vec::new(), StoreId(Uuid::from_u128(number.into())));
-        let config = ["remote.storage.enable", "iceberg.enable"].map(|it| (it.to_owned(), json!(number != 3)));
-        match kind {
-            0 | 1 => Command::CreateTopic { name, id: topic, partitions: number, config: config.into(), assignments },
-            2 => {
-                let config = config.map(|(setting, value)| (setting, Some(value))).into();
-                Command::AlterTopic { name, if_version: None, partitions: Some(number), config, assignments }
-            }
-            3 => Command::DeleteTopic { name },
-            4 => Command::ChangeStore(StoreChange::Init { id: store }),
-            5 => Command::ChangeStore(StoreChange::Forget { id: store }),
-            6 => {
-                let commit =
-                    TableCommit { metadata: "m".to_owned(), positions: Vec::new(), rows: 1, bad_rows: 0, skipped: 0 };
-                Command::CommitTable { topic, version, commit }
-            }
-            _ => {
-                let change = TierChange::RaiseStart { start: Offset(version) };
-                let (partition, leader_epoch) = (PartitionIndex(0), LeaderEpoch(0));
-                Command::ChangeTiers(vec![TierEntry { topic, partition, leader_epoch, version, change }])
-            }
-        }
-    })
 }
 
 #[test]
@@ -233,11 +150,20 @@ fn only_a_directory_with_rows_of_a_store_has_their_format() {
     assert_eq!(*load(&disk.crash(&CrashPlan::all_lost())).expect("it opens").image(), image);
 }
 
-async fn check_commands(commands: &[Command], cut: usize) {
+/// Whether the command removes the node of the test, or registers another directory as that node.
+fn prevents_start(image: &Image, command: &Command) -> bool {
+    let mut next = image.clone();
+    next.apply(command).is_ok() && next.nodes.0[&FIRST_NODE].registrations != image.nodes.0[&FIRST_NODE].registrations
+}
+
+async fn check_commands(seeds: &[u64], cut: usize) {
     let mut disk = disk();
     let mut metadata = open(&disk);
     let mut image = Image::clone(&metadata.image());
-    for (place, command) in commands.iter().enumerate() {
+    let mut seeds = seeds.iter();
+    for place in 0.. {
+        let mut commands = seeds.by_ref().map(|seed| arbitrary::command(*seed, &image).command);
+        let Some(command) = &commands.find(|command| !prevents_start(&image, command)) else { break };
         match (propose(&metadata, command).await, image.apply(command)) {
             (Ok(change), Ok(applied)) => assert_eq!((change.applied, &*change.image), (applied, &image)),
             (Err(MetadataError::Refused(refusal)), Err(expected)) => assert_eq!(refusal, expected),

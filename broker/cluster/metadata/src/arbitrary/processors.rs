@@ -1,0 +1,96 @@
+//! Random modules, processors and declarations of SQL.
+
+use std::sync::Arc;
+
+use levada_model::{
+    ModuleDigest, ModuleName, ModuleRef, Offset, PartitionIndex, Principal, ProcessorName, Timestamp, TopicId,
+    TopicName,
+};
+
+use super::draw::Draw;
+use crate::{
+    AggregateSpec, AggregationSpec, EmitSpec, Guarantee, ModuleVersionImage, OnError, ProcessorSpec, ProcessorStep,
+    SinkKey, SourcePosition, SourceSpec, SqlSpec, StartPosition, StateLayout, Then,
+};
+
+impl Draw<'_> {
+    pub(super) fn module(&mut self) -> ModuleName {
+        ModuleName::new(self.pick(&["m", "n"])).expect("within the rule")
+    }
+
+    pub(super) fn module_version(&mut self) -> ModuleVersionImage {
+        ModuleVersionImage {
+            digest: ModuleDigest([self.below(4); 32]),
+            size_bytes: 1,
+            worlds: Vec::new(),
+            config_schema: None,
+            created_at: Timestamp(0),
+            chunks: Vec::new(),
+        }
+    }
+
+    pub(super) fn processor(&mut self) -> ProcessorName {
+        ProcessorName::new(self.pick(&["q", "r"])).expect("within the rule")
+    }
+
+    pub(super) fn owner(&mut self) -> Principal {
+        Principal::named(&self.text())
+    }
+
+    /// A processor with one step.
+    pub(super) fn spec(&mut self) -> Arc<ProcessorSpec> {
+        let topics = self.pick(&[["a", "b"], ["b", "a"]]);
+        let [source, sink] = topics.map(|name| TopicName::new(name).expect("within the rule"));
+        let module = ModuleRef { name: self.module(), version: None };
+        Arc::new(ProcessorSpec {
+            sources: vec![SourceSpec { topic: source, start: StartPosition::Earliest }],
+            timestamp: None,
+            time_unit: None,
+            steps: vec![ProcessorStep::Transform { module, config: "{}".to_owned() }],
+            aggregation: self.one_in(2).then_some(AggregationSpec {
+                group_by: None,
+                window: None,
+                aggregate: AggregateSpec::Count,
+                emit: EmitSpec::Changes,
+                idle_ms: None,
+                late: None,
+                sink_key: SinkKey::Window,
+            }),
+            sink,
+            on_error: OnError { attempts: 1, then: Then::Skip },
+            guarantee: Guarantee::ExactlyOnce,
+            commit_interval_ms: 0,
+            sql: SqlSpec::default(),
+            document: "{}".to_owned(),
+        })
+    }
+
+    /// A layout with new topic ids.
+    pub(super) fn layout(&mut self) -> StateLayout {
+        let next = Offset(self.below(9));
+        let position =
+            SourcePosition { topic: TopicId(self.id()), partition: PartitionIndex(0), next, leader_epoch: None };
+        StateLayout {
+            task_count: self.pick(&[1, 2]),
+            change_log: TopicId(self.id()),
+            groups: self.maybe(|draw| TopicId(draw.id())),
+            rows: None,
+            positions: vec![position],
+        }
+    }
+
+    /// Usually a layout that keeps the tasks and the change log of this processor.
+    pub(super) fn regrouped_layout(&mut self, processor: &ProcessorName) -> StateLayout {
+        let new = self.layout();
+        let Some(state) = self.image.states.get(processor) else { return new };
+        StateLayout {
+            task_count: state.layout.task_count,
+            change_log: self.topic_id_near(state.layout.change_log),
+            ..new
+        }
+    }
+
+    pub(super) fn declaration(&mut self) -> Arc<String> {
+        Arc::new(self.text())
+    }
+}

@@ -1,0 +1,210 @@
+//! Modules, and processors with their states.
+
+use std::collections::BTreeMap;
+
+use levada_metadata::{Command, Image, StateLayout};
+use serde_json::Value;
+
+use super::topics::NaiveTopic;
+use super::{Naive, is_of_processor};
+
+/// A processor with one step, from topic `a` to topic `b` or back.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct NaiveProcessor {
+    owner: String,
+    version: u64,
+    paused: bool,
+    module: String,
+    source: String,
+    counts: bool,
+}
+
+/// The state of a processor that counts.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct NaiveState {
+    generation: u64,
+    source: String,
+    has_run: bool,
+    is_regrouping: bool,
+    layout: StateLayout,
+}
+
+impl Naive {
+    /// Whether the command is taken.
+    pub(super) fn change_modules(&mut self, command: &Command) -> bool {
+        match command {
+            Command::PutModule { name, version, activate, .. } => {
+                let (active, versions) = self.modules.entry(name.to_string()).or_insert((1, Vec::new()));
+                let byte = version.digest.0[0];
+                if !versions.contains(&byte) {
+                    versions.push(byte);
+                }
+                if *activate {
+                    let place = versions.iter().position(|version| *version == byte).expect("it is there");
+                    *active = u32::try_from(place).expect("small") + 1;
+                }
+                true
+            }
+            Command::ActivateModule { name, version } => match self.modules.get_mut(name.as_str()) {
+                Some((active, versions)) if (1..=versions.len()).contains(&(*version as usize)) => {
+                    *active = *version;
+                    true
+                }
+                _ => false,
+            },
+            Command::DeleteModule { name } => {
+                let is_used =
+                    self.topics.values().any(|topic: &NaiveTopic| {
+                        let named = topic.config.get("partitioner").and_then(Value::as_str);
+                        named.is_some_and(|text| text.contains(&format!(":{name}")))
+                    }) || self.processors.values().any(|processor: &NaiveProcessor| processor.module == name.as_str());
+                !is_used && self.modules.remove(name.as_str()).is_some()
+            }
+            other => unreachable!("{other:?} is not about modules"),
+        }
+    }
+
+    /// Whether the command is taken.
+    pub(super) fn change_processors(&mut self, command: &Command) -> bool {
+        match command {
+            Command::PutProcessor { name, owner, spec, layout } => {
+                let module = spec.modules().next().expect("one step").name.to_string();
+                let source = spec.sources[0].topic.to_string();
+                let others = self.processors.iter().filter(|(other, _)| **other != name.to_string());
+                // A processor in the other direction closes a cycle with any existing one.
+                let goes_round = others.into_iter().any(|(_, other)| other.source != source);
+                if !self.modules.contains_key(&module) || goes_round {
+                    return false;
+                }
+                let counts = spec.aggregation.is_some();
+                if !self.put_state(name.as_str(), counts.then_some(&source), layout.as_ref()) {
+                    return false;
+                }
+                let new = NaiveProcessor { owner: owner.as_str().to_owned(), ..NaiveProcessor::default() };
+                let processor = self.processors.entry(name.to_string()).or_insert(new);
+                let next = NaiveProcessor { module, source, counts, ..processor.clone() };
+                *processor = NaiveProcessor { version: next.version + u64::from(next != *processor), ..next };
+                let paused = processor.paused;
+                self.pause(name.as_str(), paused)
+            }
+            Command::PauseProcessor { name, paused } => self.pause(name.as_str(), *paused),
+            Command::DeleteProcessor { name, keep_state } => {
+                let had_state = !keep_state && self.remove_state(name.as_str()).is_some();
+                self.processors.remove(name.as_str()).is_some() || had_state
+            }
+            Command::ResetProcessor { name, layout } => {
+                let Some(processor) = self.processors.get(name.as_str()).filter(|it| it.counts) else { return false };
+                self.begin_state(name.as_str(), processor.source.clone(), layout);
+                self.pause(name.as_str(), true)
+            }
+            Command::ResetPositions { name, reset, with } => {
+                let is_later = reset.epoch > self.reset_epochs.get(name.as_str()).copied().unwrap_or(0);
+                let applies = is_later && with.as_ref().is_none_or(|command| self.change_processors(command));
+                self.reset_epochs.extend(applies.then(|| (name.to_string(), reset.epoch)));
+                applies
+            }
+            Command::BeginRegroup { name, change_log } => {
+                let Some(state) = self.states.get_mut(name.as_str()) else { return false };
+                let fits = state.layout.groups.is_none() && state.layout.change_log == *change_log;
+                state.is_regrouping |= fits;
+                fits
+            }
+            Command::RegroupProcessor { name, layout } => {
+                let Some(state) = self.states.get_mut(name.as_str()) else { return false };
+                if state.layout.groups.is_some()
+                    || layout.groups.is_none()
+                    || state.layout.change_log != layout.change_log
+                {
+                    return false;
+                }
+                state.layout = layout.clone();
+                state.is_regrouping = false;
+                true
+            }
+            Command::SetProcessorOwner { name, owner } => {
+                let Some(processor) = self.processors.get_mut(name.as_str()) else { return false };
+                processor.owner = owner.as_str().to_owned();
+                true
+            }
+            other => unreachable!("{other:?} is not about processors"),
+        }
+    }
+
+    pub(super) fn check_processors(&self, image: &Image) {
+        let modules = image.modules.iter().map(|(name, module)| {
+            let versions = module.versions.iter().map(|version| version.digest.0[0]).collect();
+            (name.to_string(), (module.active, versions))
+        });
+        assert_eq!(modules.collect::<BTreeMap<_, _>>(), self.modules);
+        let processors = image.processors.iter().map(|(name, processor)| {
+            let module = processor.spec.modules().next().expect("one step").name.to_string();
+            let source = processor.spec.sources[0].topic.to_string();
+            let counts = processor.spec.aggregation.is_some();
+            let owner = processor.owner.as_str().to_owned();
+            let naive =
+                NaiveProcessor { owner, version: processor.version, paused: processor.paused, module, source, counts };
+            (name.to_string(), naive)
+        });
+        assert_eq!(processors.collect::<BTreeMap<_, _>>(), self.processors);
+        self.check_states(image);
+        let epochs = image.resets.iter().map(|(name, reset)| (name.to_string(), reset.epoch));
+        assert_eq!(epochs.collect::<BTreeMap<_, _>>(), self.reset_epochs);
+    }
+
+    fn pause(&mut self, name: &str, paused: bool) -> bool {
+        let Some(processor) = self.processors.get_mut(name) else { return false };
+        processor.paused = paused;
+        if let Some(state) = self.states.get_mut(name) {
+            state.has_run |= !paused;
+        }
+        true
+    }
+
+    /// Whether a document is accepted that counts the records of `source`, or counts nothing.
+    fn put_state(&mut self, name: &str, source: Option<&String>, layout: Option<&StateLayout>) -> bool {
+        match (self.states.get(name), source, layout) {
+            (Some(state), Some(source), _) if state.source == *source => {}
+            (Some(NaiveState { has_run: true, .. }), ..) | (_, Some(_), None) => return false,
+            (_, Some(source), Some(layout)) => self.begin_state(name, source.clone(), layout),
+            (_, None, _) => drop(self.remove_state(name)),
+        }
+        true
+    }
+
+    fn begin_state(&mut self, name: &str, source: String, layout: &StateLayout) {
+        let generation = self.remove_state(name).map_or(0, |old| old.generation) + 1;
+        let state = NaiveState { generation, source, has_run: false, is_regrouping: false, layout: layout.clone() };
+        self.states.insert(name.to_owned(), state);
+    }
+
+    fn remove_state(&mut self, name: &str) -> Option<NaiveState> {
+        let state = self.states.remove(name)?;
+        self.deleted.extend(state.layout.groups.iter().chain([&state.layout.change_log]).map(|id| id.0.as_u128()));
+        Some(state)
+    }
+
+    /// Checks the states, and that exactly their internal topics exist.
+    fn check_states(&self, image: &Image) {
+        let states = image.states.iter().map(|(name, state)| {
+            let (source, layout) = (state.spec.sources[0].topic.to_string(), state.layout.clone());
+            let naive = NaiveState {
+                generation: state.generation,
+                source,
+                has_run: !state.is_empty,
+                is_regrouping: state.is_regrouping,
+                layout,
+            };
+            (name.to_string(), naive)
+        });
+        assert_eq!(states.collect::<BTreeMap<_, _>>(), self.states);
+        let mut expected = Vec::new();
+        for (name, NaiveState { layout, .. }) in &self.states {
+            expected.extend(layout.groups.map(|id| (format!("__processor.{name}.groups"), id, layout.task_count)));
+            expected.push((format!("__processor.{name}.state"), layout.change_log, layout.task_count));
+        }
+        let internal = image.topics.iter().filter(|(name, _)| is_of_processor(name.as_str()));
+        let internal: Vec<_> =
+            internal.map(|(name, topic)| (name.to_string(), topic.id, topic.active_count())).collect();
+        assert_eq!(internal, expected);
+    }
+}
