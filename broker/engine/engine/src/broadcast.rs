@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use levada_engine_errors::ClusterError;
 use levada_model::NodeId;
 use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::context::Context;
-use crate::error::ClusterError;
 
 /// How long a caller waits for an answer that a node has in memory.
 pub const ANSWER_WAIT_MAX: Duration = Duration::from_secs(3);

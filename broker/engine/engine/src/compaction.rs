@@ -11,6 +11,7 @@ mod types;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use levada_engine_errors::TopicError;
 use levada_log::{CompactionPass, CompactionState, UncompactedReason};
 use levada_model::{PartitionIndex, TopicName, Vital};
 use levada_partition::{CompactError, Partition, remedy};
@@ -22,7 +23,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::catalog::Topic;
 use crate::context::Context;
-use crate::error::TopicError;
 use requests::Requests;
 
 pub(crate) use replicas::{CompactReplicas, CompactionStates};

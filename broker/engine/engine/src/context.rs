@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::BoxFuture;
+use levada_engine_errors::{FetchError, TopicError};
 use levada_membership::{ClusterOptions, Metadata};
 use levada_model::{
     ClusterError, Denied, Incarnation, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, StoreId,
@@ -24,7 +25,6 @@ use crate::access::Access;
 use crate::catalog::{Catalog, PartitionHandle, Topic};
 use crate::counters::Counters;
 use crate::disks::Disks;
-use crate::error::{FetchError, TopicError};
 use crate::modules::Modules;
 use crate::producer_ids::ProducerIds;
 use crate::storage_quotas::StorageQuotas;

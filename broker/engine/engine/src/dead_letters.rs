@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_coordinator::TransactionHandle;
+use levada_engine_errors::{GroupCommitted, GroupError, ProduceError, StoreError, TopicError, TransactionError};
 use levada_extension::{Partitioner, TopicPartition};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_model::{
@@ -26,7 +27,6 @@ use levada_threads::{CpuWork, run_cpu_work};
 
 use crate::catalog::{PartitionHandle, Topic, TopicState};
 use crate::context::Context;
-use crate::error::{GroupCommitted, GroupError, ProduceError, StoreError, TopicError, TransactionError};
 use crate::groups::{Groups, RejectRecords};
 use crate::produce::{Acks, check_replicas, keyed_producer};
 use crate::topics::{CreateTopic, TopicChanges};

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use levada_engine_errors::ProduceError;
 use levada_log::DiskSpace;
 use levada_membership::Metadata;
 use levada_model::{NodeId, PartitionIndex};
@@ -17,7 +18,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::catalog::TopicState;
-use crate::error::ProduceError;
 
 /// A default watermark is the smaller of these bytes and this part of the disk. So a large disk that is mostly used for other things
 /// raises no alarm, and a small one is not blocked from the start.

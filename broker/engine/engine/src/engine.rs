@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use levada_engine_errors::CloseError;
 use levada_extension::ModuleHost;
 use levada_log::Storage;
 use levada_membership::{ClusterOptions, Membership, NodeFailure, ReplicatedMetadata};
@@ -25,7 +26,6 @@ use crate::compaction::Compaction;
 use crate::context::{Context, EngineStore};
 use crate::dead_letters::DeadLetters;
 use crate::disks::{DiskReport, Watermarks};
-use crate::error::CloseError;
 use crate::execute::Executor;
 use crate::groups::{GroupOptions, Groups};
 use crate::module_changes::ModuleChanges;

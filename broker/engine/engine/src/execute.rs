@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_coordinator::{BodyDigest, Executing, TransactionHandle, TransactionOutcome};
+use levada_engine_errors::{ClusterCause, ProduceError, StoreError, TransactionError};
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{Backoff, Principal, TopicName, limits};
 use levada_partition::PartitionError;
@@ -20,7 +21,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::catalog::leader_deadline;
-use crate::error::{ClusterCause, ProduceError, StoreError, TransactionError};
 use crate::groups::{Groups, PendingOffsets, TransactionOffsets};
 use crate::produce::{Idempotence, Placed, ProduceRecord, ProduceRequest, Produced, RecordWriter};
 use crate::transactions::{KeptResult, TransactionRoute, Transactions};

@@ -26,11 +26,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_coordinator::{Coordinator, CoordinatorOptions, DeleteError, GroupState, GroupView};
+use levada_engine_errors::GroupError;
 use levada_model::{GroupName, MemberId};
 use tokio::sync::Semaphore;
 
 use crate::context::Context;
-use crate::error::GroupError;
 use crate::shards::{CoordinatorHandle, Route, ShardSet};
 use crate::topics::TopicChanges;
 

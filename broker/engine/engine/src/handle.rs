@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_coordinator::{Committed, Producer, Reading, SavedGroup, TransactionHandle, TransactionOutcome};
+use levada_engine_errors::{FetchError, GroupError, ModuleError, ProduceError, TopicError, TransactionError};
 use levada_extension::{
     ModuleCallError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, Moment, TopicPartition,
 };
@@ -28,7 +29,6 @@ use crate::access::{AccessCheck, Meter};
 use crate::catalog::{PartitionHandle, Topic};
 use crate::context::{Context, EngineStore};
 use crate::dead_letters::{DeadLetterError, DeadLetters};
-use crate::error::{FetchError, GroupError, ModuleError, ProduceError, TopicError, TransactionError};
 use crate::groups::{Forecast, Groups, Lag};
 use crate::modules::{Extension, FromModule, ModuleUser};
 use crate::produce::{Accepted, ProduceRecord, ProduceRequest, Produced, RecordWriter};

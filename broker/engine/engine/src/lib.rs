@@ -14,7 +14,6 @@ mod catalog;
 mod context;
 mod counters;
 mod disks;
-mod error;
 mod local_node;
 mod modules;
 mod pattern;
@@ -70,11 +69,6 @@ pub use context::EngineStore;
 pub use dead_letters::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
 pub use disks::{DiskReport, DiskState, Watermarks};
 pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicStats};
-pub use error::{
-    AccessError, AdminError, CloseError, ClusterCause, ClusterError, ColdReadError, FetchError, FilteredAt,
-    GroupCommitted, GroupError, KafkaProduceError, KafkaReadError, ModuleError, OpenError, ProduceError, RecordFault,
-    RedriveError, RedriveFailure, StoreError, TopicError, TransactionError,
-};
 pub use execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
 pub use groups::{
     AssignorName, CommitWhat, CommittedOffset, Forecast, ForecastState, GroupActivity, GroupCursor, GroupDescription,
@@ -88,6 +82,11 @@ pub use levada_coordinator::{
     KafkaCommit, KafkaGroup, KafkaMember, KafkaMemberError, KafkaOffsets, KafkaSubscription, KafkaTransaction,
     MemberState, Producer, Reading, Start as GroupStart, TRANSACTION_TIMEOUT_MS_CEILING, TransactionHandle,
     TransactionOutcome, TransactionState, TransactionView, TransactionalIdView,
+};
+pub use levada_engine_errors::{
+    AccessError, AdminError, CloseError, ClusterCause, ClusterError, ColdReadError, FetchError, FilteredAt,
+    GroupCommitted, GroupError, KafkaProduceError, KafkaReadError, ModuleError, OpenError, ProduceError, RecordFault,
+    RedriveError, RedriveFailure, StoreError, TopicError, TransactionError,
 };
 pub use levada_extension::TopicPartition;
 pub use levada_membership::{ClusterOptions, NodeFailure, RecoveredCluster, RecoveryLosses};

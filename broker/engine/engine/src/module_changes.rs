@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use levada_engine_errors::{GroupError, ModuleError};
 use levada_extension::{
     ModuleConfigError, ModuleDescription, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWorld,
 };
@@ -23,7 +24,6 @@ use tokio::time::timeout;
 
 use crate::broadcast::{ANSWER_WAIT_MAX, CatchUp};
 use crate::context::Context;
-use crate::error::{GroupError, ModuleError};
 use crate::groups::{AssignorVote, Groups};
 use crate::module_topic::{ModuleTopic, Upload};
 use crate::modules::{ModuleSource, config_error, host_error};

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use levada_engine_errors::{FetchError, ModuleError};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_metadata::{Command, Image, ModuleImage, ModuleVersionImage, Refusal};
 use levada_model::{ModuleDigest, ModuleName, Offset, PartitionIndex, Principal, Record, limits};
@@ -17,7 +18,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::catalog::{PartitionHandle, Topic, leader_deadline};
 use crate::context::Context;
-use crate::error::{FetchError, ModuleError};
 use crate::modules::ModuleSource;
 use crate::read::{Fetched, PartitionReader};
 use crate::topics::{CreateTopic, ProposeError, TopicChanges};

@@ -15,12 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_access::Quota;
+use levada_engine_errors::ProduceError;
 use levada_model::{Compression, Operation, Principal, Resource, Timestamp, TopicName, limits};
 use levada_threads::{CpuWork, run_cpu_work};
 
 use crate::catalog::{Topic, TopicState};
 use crate::context::Context;
-use crate::error::ProduceError;
 use crate::topics::{CreateTopic, TopicChanges};
 use crate::transactions::Transactions;
 use append::{append, key_reused, offset_mismatch, producer_of};

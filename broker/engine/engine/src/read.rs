@@ -17,6 +17,7 @@ mod volume;
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_engine_errors::FetchError;
 use levada_metadata::StartPosition;
 use levada_model::{Backoff, ByteBudget, Offset, PartitionIndex, Timestamp};
 use levada_partition::Isolation;
@@ -25,7 +26,6 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::catalog::{STORE_WAIT, Topic, refresh_marks};
 use crate::context::Context;
-use crate::error::FetchError;
 use filter::Room;
 use partition_reader::offset_for_time;
 

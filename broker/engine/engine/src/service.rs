@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use levada_engine_errors::ModuleError;
 use levada_metadata::ModuleVersionImage;
 use levada_model::ProcessorName;
 use levada_peers::{PeerMessage, PeerRejection};
-
-use crate::error::ModuleError;
 
 /// A part of the node that stands above the engine, and that starts and stops with it. See
 /// [`Engine::open_with`](crate::Engine::open_with).

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use levada_engine_errors::ProduceError;
 use levada_membership::Metadata;
 use levada_model::TopicName;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use crate::catalog::{Catalog, PartitionHandle};
-use crate::error::ProduceError;
 
 /// The sum of up to this many partitions is computed for each produce.
 const FEW_PARTITIONS: usize = 32;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_engine_errors::TopicError;
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Image, Refusal, StoreChange, StoreImage};
 use levada_model::{ConfigKey, StoreId, TableConfig, TierConfig, TopicConfig, TopicName};
@@ -12,7 +13,6 @@ use levada_threads::{boxed, random_id};
 use serde_json::Value;
 
 use crate::context::Context;
-use crate::error::TopicError;
 
 const SHARE_STORE: &str = "start all nodes with the same --store-url";
 

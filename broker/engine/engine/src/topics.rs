@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use levada_engine_errors::{ClusterError, ModuleError, OpenError, TopicError};
 use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, ModuleSetting, Refusal};
 use levada_model::{ConfigError, ConfigKey, NodeId, Principal, TopicConfig, TopicId, TopicName, limits};
@@ -36,7 +37,6 @@ pub use types::{
 use crate::broadcast::CatchUp;
 use crate::catalog::{Topic, TopicState};
 use crate::context::Context;
-use crate::error::{ClusterError, ModuleError, OpenError, TopicError};
 use crate::modules::CheckedSettings;
 
 /// Most partitions for which one change waits at the same time.

@@ -17,12 +17,12 @@ use std::time::Duration;
 use levada_coordinator::{
     Producer, Progress, TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionView,
 };
+use levada_engine_errors::TransactionError;
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, PartitionIndex, ProducerId, TransactionalId};
 use parking_lot::Mutex;
 
 use crate::context::Context;
-use crate::error::TransactionError;
 use crate::groups::{Groups, PendingOffsets, PendingOffsetsError};
 use crate::shards::{CoordinatorHandle, Route, ShardSet};
 use crate::topics::TopicChanges;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{AccessChange, AccessImage, Grant, Quotas, Subject};
+use levada_engine_errors::AccessError;
 use levada_metadata::{Command, Image};
 use levada_model::limits::ACCESS_CHANGES_MAX;
 use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Timestamp};
@@ -18,7 +19,6 @@ use serde::{Deserialize, Serialize};
 use crate::access::LoginMode;
 use crate::broadcast::{ANSWER_WAIT_MAX, CatchUp};
 use crate::engine::Engine;
-use crate::error::AccessError;
 
 /// How long a change waits for the other nodes to apply it. A node that takes longer applies it later.
 const SPREAD_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -1,13 +1,13 @@
 //! The checks that several calls share. Not here: the rules of grants (`levada_access`).
 
 use levada_coordinator::{KafkaCaller, TransactionHandle, TransactionView};
+use levada_engine_errors::{GroupError, TransactionError};
 use levada_model::{
     DenialCause, Denied, GroupName, InstanceId, MemberId, Operation, Principal, ProducerId, Resource, TopicId,
     TopicName, TransactionalId,
 };
 
 use crate::engine::Engine;
-use crate::error::{GroupError, TransactionError};
 use crate::groups::{TransactionOffsets, refuse_internal};
 
 /// Topics.

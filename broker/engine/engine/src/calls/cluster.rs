@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use levada_engine_errors::{AdminError, ClusterError};
 use levada_membership::MetadataError;
 use levada_metadata::{Applied, Command, Image, NodeRefusal, RebalanceChange, RebalancePlan, Refusal};
 use levada_model::{NodeId, Operation, PartitionIndex, Principal, Resource, TopicName, limits};
@@ -15,7 +16,6 @@ use crate::cluster::{
     ClusterDescription, Election, ElectionOutcome, PartitionReplicas, RebalanceDescription, rebalance,
 };
 use crate::engine::Engine;
-use crate::error::{AdminError, ClusterError};
 
 /// How often a change is computed, if its rows change before it is applied.
 const ATTEMPTS: usize = 10;

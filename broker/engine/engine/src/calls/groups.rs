@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::join;
 use levada_coordinator::{AssignorFallback, GroupSummary, GroupView, MemberSummary};
+use levada_engine_errors::{GroupCommitted, GroupError};
 use levada_model::{
     GroupName, MemberId, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName,
     dead_letter,
@@ -14,7 +15,6 @@ use levada_threads::boxed;
 use crate::access::TallyKind;
 use crate::context::Context;
 use crate::engine::Engine;
-use crate::error::{GroupCommitted, GroupError};
 use crate::groups::{
     AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember,
     JoinGroup, Lag, LastFetches, Membership, OffsetCommit, RejectRecords, refuse_internal, split,

@@ -7,6 +7,7 @@ use levada_coordinator::{
     ClassicJoin, ClassicJoined, ConsumerAssignment, ConsumerHeartbeat, KafkaCaller, KafkaCommit, KafkaGroup,
     KafkaMember, KafkaOffsets, KafkaSubscription,
 };
+use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::{
     Denied, GroupName, InstanceId, MemberId, Operation, PartitionIndex, Principal, Resource, TopicName,
@@ -15,7 +16,6 @@ use levada_threads::boxed;
 
 use crate::access::TallyKind;
 use crate::engine::Engine;
-use crate::error::GroupError;
 use crate::groups::{GroupSettingError, KafkaGroupError, refuse_internal};
 
 impl Engine {

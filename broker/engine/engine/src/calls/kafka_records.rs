@@ -1,11 +1,11 @@
 //! Records for Kafka's clients: one batch at a time in, batches of many partitions out, and lookups with leader epochs.
 
+use levada_engine_errors::{FetchError, KafkaProduceError, KafkaReadError, ProduceError};
 use levada_model::{HeldBytes, LeaderEpoch, Offset, Operation, Principal, Resource, TopicName};
 use levada_partition::Isolation;
 use levada_threads::boxed;
 
 use crate::engine::Engine;
-use crate::error::{FetchError, KafkaProduceError, KafkaReadError, ProduceError};
 use crate::produce::{AcceptedBatch, KafkaBatch};
 use crate::read::{FoundOffset, KafkaFetch, KafkaFetched, LeaderPartition, OffsetQuery, PartitionAddress, kafka_fetch};
 

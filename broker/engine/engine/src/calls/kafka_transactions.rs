@@ -3,13 +3,13 @@
 use levada_coordinator::{
     KafkaCaller, KafkaCommit, KafkaTransaction, Producer, TransactionOutcome, TransactionUse, TransactionalIdView,
 };
+use levada_engine_errors::{FetchError, TransactionError};
 use levada_extension::TopicPartition;
 use levada_log::ProducerState;
 use levada_model::{GroupName, Operation, PartitionIndex, Principal, Resource, TopicName, TransactionalId};
 use levada_threads::boxed;
 
 use crate::engine::Engine;
-use crate::error::{FetchError, TransactionError};
 use crate::groups::KafkaGroupError;
 
 impl Engine {

@@ -1,13 +1,13 @@
 //! Modules: the calls of authors and operators.
 
 use bytes::Bytes;
+use levada_engine_errors::ModuleError;
 use levada_extension::HostUsage;
 use levada_metadata::ModuleUse;
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, limits};
 use levada_threads::{boxed, run_to_completion};
 
 use crate::engine::Engine;
-use crate::error::ModuleError;
 use crate::module_changes::{ModuleInfo, PutModule};
 use crate::read::RecordFilter;
 

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use levada_access::{Fingerprint, Invitation, SecretKind, TrustChange};
+use levada_engine_errors::AccessError;
 use levada_metadata::Command;
 use levada_model::Principal;
 use levada_model::limits::INVITATION_LIFETIME_MS;
@@ -11,7 +12,6 @@ use levada_threads::boxed;
 use super::Issued;
 use crate::access::new_token;
 use crate::engine::Engine;
-use crate::error::AccessError;
 
 impl Engine {
     /// Whether the nodes call each other only over TLS.

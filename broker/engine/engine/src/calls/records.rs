@@ -3,6 +3,7 @@
 use std::pin::pin;
 
 use levada_coordinator::TransactionHandle;
+use levada_engine_errors::{ClusterError, FetchError, ProduceError, TransactionError};
 use levada_membership::MetadataError;
 use levada_model::{
     Denied, Operation, PartitionIndex, Principal, ProducerEpoch, ProducerId, Resource, Timestamp, TopicName,
@@ -11,7 +12,6 @@ use levada_partition::Isolation;
 use levada_threads::boxed;
 
 use crate::engine::Engine;
-use crate::error::{ClusterError, FetchError, ProduceError, TransactionError};
 use crate::produce::{Accepted, BatchesRequest, Idempotence, ProduceRequest, Produced};
 use crate::producer_ids::FIRST_EPOCH;
 use crate::read::{

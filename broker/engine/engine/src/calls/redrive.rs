@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use levada_engine_errors::{FetchError, GroupError, RedriveError, RedriveFailure};
 use levada_log::RecordRef;
 use levada_metadata::StartPosition;
 use levada_model::dead_letter::redrive_group;
@@ -22,7 +23,6 @@ use crate::dead_letters::{
     Origins, Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult, original_record,
 };
 use crate::engine::Engine;
-use crate::error::{FetchError, GroupError, RedriveError, RedriveFailure};
 use crate::groups::OffsetCommit;
 use crate::produce::{Idempotence, ProduceRecord, ProduceRequest};
 use crate::read::FetchRequest;

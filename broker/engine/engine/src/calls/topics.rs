@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use levada_engine_errors::TopicError;
 use levada_metadata::topic_modules;
 use levada_model::{Denied, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
 use levada_threads::boxed;
@@ -14,7 +15,6 @@ use crate::access::TallyKind;
 use crate::catalog::Topic;
 use crate::compaction::{CompactedTopic, PartitionCompaction};
 use crate::engine::Engine;
-use crate::error::TopicError;
 use crate::topics::{AlterTopic, CreateTopic, TopicDescription, TopicPage, Truncated, describe, inspect, try_catch_up};
 
 impl Engine {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use levada_engine_errors::{ColdReadError, QueryError};
 use levada_log::{ReadChunk, ReadError};
 use levada_model::{Backoff, Offset, PartitionIndex};
 use levada_object_store::{StoreError, Tier};
@@ -19,7 +20,6 @@ use levada_threads::boxed;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::handle::{Load, PartitionHandle, RETRY_BACKOFF};
-use crate::error::{ColdReadError, QueryError};
 
 /// How long a read waits for the store.
 pub(crate) const STORE_WAIT: Duration = Duration::from_secs(10);

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use levada_engine_errors::{ColdReadError, FetchError, QueryError};
 use levada_log::{AbortedBatches, ReadError};
 use levada_model::{LeaderEpoch, Offset, Timestamp, limits};
 use levada_object_store::{Entry, StoreError};
@@ -13,7 +14,6 @@ use tokio::time::{Instant, timeout_at};
 use super::cold::{Objects, RowWait};
 use super::handle::PartitionHandle;
 use super::messages::{Answer, LogQuery};
-use crate::error::{ColdReadError, FetchError, QueryError};
 
 /// How long the epoch of an offset may take. A response does without it, so that a consumer can start while the store is down.
 const EPOCH_WAIT: Duration = Duration::from_millis(500);

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use levada_engine_errors::{ClusterCause, ClusterError, ColdReadError};
 use levada_metadata::PartitionImage;
 use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicConfig, TopicId, limits};
 use levada_partition::{Isolation, Partition, PartitionUnavailable, WaitingReaders};
@@ -19,7 +20,6 @@ use uuid::Uuid;
 use super::messages::Marks;
 use super::queued::Outbox;
 use super::routes::Routes;
-use crate::error::{ClusterCause, ClusterError, ColdReadError};
 
 /// The waits between two tries at the same leader. A new leader is tried at once.
 pub(super) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use levada_engine_errors::{ClusterError, QueryError};
 use levada_log::{AbortedTransaction, AppendNumbers, BatchBuf, BatchError, Damage, ProducerState, SequenceCheck};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use levada_partition::{
@@ -11,8 +12,6 @@ use levada_partition::{
 use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-
-use crate::error::{ClusterError, QueryError};
 
 /// Requests for partitions of one node. Each request and each reply has the number of its raw parts.
 #[derive(Serialize, Deserialize)]

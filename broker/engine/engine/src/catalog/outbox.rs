@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use levada_engine_errors::{ClusterCause, ClusterError};
 use levada_log::{BatchBuf, SequenceCheck};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, limits};
 use levada_partition::{AppendResult, AppendResults, NewAppend, Partition, PartitionError, PendingAppend};
@@ -19,7 +20,6 @@ use super::handle::{Leader, PartitionHandle, RETRY_BACKOFF, leader_deadline, may
 use super::messages::{Admission, Answer, AppendOptions, Query};
 use super::queued::{Outbox, QueuedAppend};
 use super::routes::Routes;
-use crate::error::{ClusterCause, ClusterError};
 
 /// How long a rejection waits for the controller to confirm the leader.
 const CONFIRM_WAIT: Duration = Duration::from_secs(5);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
+use levada_engine_errors::{ClusterError, QueryError};
 use levada_log::{AppendNumbers, Batch, ProducerState, ReadChunk, ReadError};
 use levada_model::{LeaderEpoch, NodeId, Offset, limits};
 use levada_partition::{Isolation, Partition, PartitionError, Repeat};
@@ -19,7 +20,6 @@ use uuid::Uuid;
 
 use super::handle::{Leader, PartitionHandle, leader_deadline};
 use super::messages::{Answer, LogQuery, Query, Request, Target};
-use crate::error::{ClusterError, QueryError};
 
 /// How long a read waits for the follower on this node before it asks another node.
 const FOLLOWER_WAIT: Duration = Duration::from_millis(25);

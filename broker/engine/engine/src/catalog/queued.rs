@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use levada_engine_errors::ClusterError;
 use levada_model::LeaderEpoch;
 use levada_partition::{AppendResults, PendingAppend};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::messages::AppendOptions;
-use crate::error::ClusterError;
 
 /// The appends of one partition that have no result yet.
 #[derive(Default)]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use levada_engine_errors::ClusterError;
 use levada_membership::Metadata;
 use levada_model::{NodeId, limits};
 use levada_object_store::StoreRoot;
@@ -20,7 +21,6 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::messages::{PartitionCalls, QueueKind, Reply, Request};
-use crate::error::ClusterError;
 
 /// Most calls of one queue that wait for their responses.
 const QUEUE_CALLS_MAX: usize = 8;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use levada_engine_errors::{ClusterError, QueryError};
 use levada_log::{Batch, ReadChunk};
 use levada_model::{LeaderEpoch, Offset, limits};
 use levada_partition::{AppendResults, Isolation, Partition, PartitionError};
@@ -21,7 +22,6 @@ use super::messages::{
 };
 use super::outbox::check_compared;
 use super::queries::reaches_soon;
-use crate::error::{ClusterError, QueryError};
 
 /// Most queries of one call that block threads at the same time.
 const CALL_THREADS_MAX: usize = 4;

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use levada_engine_errors::ClusterError;
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Image, TierChange, TierEntry};
 use levada_model::{Offset, TopicName};
@@ -12,7 +13,6 @@ use levada_threads::run_blocking;
 use super::Catalog;
 use super::handle::PartitionHandle;
 use super::messages::Answer;
-use crate::error::ClusterError;
 
 impl Catalog {
     /// Gives the replicas of a topic on this node the marks of their tiers.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use levada_engine_errors::{ClusterError, TopicError};
 use levada_model::{NodeId, PartitionIndex, TopicName};
 use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,6 @@ use tokio::time::Instant;
 
 use super::{CompactedTopic, Compaction, PartitionCompaction};
 use crate::catalog::{TopicState, refresh_marks};
-use crate::error::{ClusterError, TopicError};
 
 /// How long a node has for its response, in addition to the client's wait.
 const RESPONSE_WAIT: Duration = Duration::from_secs(3);

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use levada_engine_errors::{FetchError, GroupError};
 use levada_model::{
     GroupName, Header, ModuleRef, Offset, PartitionIndex, Record, Timestamp, TopicId, TopicName, dead_letter, limits,
 };
@@ -13,7 +14,6 @@ use levada_partition::Isolation;
 use levada_threads::{CpuWork, run_cpu_work};
 
 use crate::context::Context;
-use crate::error::{FetchError, GroupError};
 use crate::groups::RejectRecords;
 use crate::read::{Fetched, PartitionReader};
 

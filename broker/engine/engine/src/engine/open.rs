@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use levada_engine_errors::OpenError;
 use levada_log::Storage;
 use levada_membership::{
     ClusterOptions, Membership, Metadata, NodeFailure, RecoveredCluster, RecoveryLosses, ReplicatedMetadata,
@@ -27,7 +28,6 @@ use crate::context::Context;
 use crate::counters::Counters;
 use crate::dead_letters::DeadLetters;
 use crate::disks::Disks;
-use crate::error::OpenError;
 use crate::execute::Executor;
 use crate::groups::{GroupKind, Groups};
 use crate::handle::EngineHandle;

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use levada_coordinator::{Committed, Coordinator};
+use levada_engine_errors::{GroupError, ModuleError};
 use levada_extension::{
     Assignment, Assignor, AssignorError, AssignorInput, AssignorPartition, AssignorTopic, ModuleConfigError,
     ModuleDigest, ModuleWork, TopicPartition, native_assignor,
@@ -16,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use super::Groups;
 use super::types::AssignorName;
 use crate::catalog::Topics;
-use crate::error::{GroupError, ModuleError};
 use crate::modules::{Extension, Modules};
 
 /// The work for a member or partition, compared with reading bytes.

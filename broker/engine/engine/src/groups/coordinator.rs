@@ -14,6 +14,7 @@ use levada_coordinator::{
     KafkaMemberError, MarkerError, MemberCommit, MemberView, NewMember, Now, OffsetsMarker, OwnedPartition, Producer,
     Reading, SavedGroup, StandaloneError, Start, Step,
 };
+use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{GroupName, InstanceId, MemberId, Principal, TopicId, TopicName};
@@ -25,7 +26,6 @@ use super::members::{member_error, with_time};
 use super::resets::{highest_reset_epoch, remove_outdated};
 use super::{GroupCoordinator, GroupKind, delete_error};
 use crate::catalog::{PartitionHandle, refresh_marks};
-use crate::error::GroupError;
 use crate::pattern::PatternError;
 use crate::shards::{LastChange, OrderedReply, coordinator_calls};
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_coordinator::{AssignmentEpoch, MemberCommit, MemberState, MemberView, Now, OwnedPartition};
+use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::{Denied, GroupName, MemberId, Operation, Principal, Resource};
 use levada_partition::Isolation;
@@ -22,7 +23,6 @@ use super::types::{GroupCursor, GroupFetch, GroupFetched};
 use super::{GroupRoute, Groups};
 use crate::catalog::PartitionHandle;
 use crate::context::Context;
-use crate::error::GroupError;
 use crate::read::IDLE_READS_MIN;
 use crate::shards::Watch;
 

@@ -7,6 +7,7 @@ use levada_coordinator::{
     ClassicJoin, ClassicJoined, ConsumerAssignment, ConsumerHeartbeat, KafkaCaller, KafkaCommit, KafkaGroup,
     KafkaMember, KafkaMemberError, KafkaOffsets, Producer,
 };
+use levada_engine_errors::{GroupError, TransactionError};
 use levada_extension::{NATIVE_ASSIGNORS, TopicPartition};
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{Denied, GroupName, InstanceId, MemberId, Principal, TopicName, limits};
@@ -14,7 +15,6 @@ use thiserror::Error;
 
 use super::Groups;
 use super::transaction_offsets::{PendingOffsetsError, pending_error};
-use crate::error::{GroupError, TransactionError};
 use crate::pattern::PatternError;
 use crate::shards::ShardError;
 

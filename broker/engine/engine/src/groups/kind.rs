@@ -5,6 +5,7 @@ use std::sync::Arc;
 use levada_coordinator::{
     AssignTask, ClassicResponse, Coordinator, CoordinatorOptions, Now, OffsetsMarker, Step, TransactionalAppend,
 };
+use levada_engine_errors::GroupError;
 use levada_log::{CoordinatorEpoch, Marker};
 use levada_model::{LeaderEpoch, MemberId, PartitionIndex, Tick, TopicName, limits};
 
@@ -13,7 +14,6 @@ use super::coordinator::GroupCall;
 use super::marks::refresh_soon;
 use super::responses::WaitingRequests;
 use crate::catalog::Catalog;
-use crate::error::GroupError;
 use crate::modules::Modules;
 use crate::shards::{Entry, Kind, ShardContext, StepParts, Stored, outcome_of, transaction_end};
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_engine_errors::ClusterError;
 use levada_extension::TopicPartition;
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, TopicName};
 use tokio::time::timeout;
@@ -10,7 +11,6 @@ use tokio::time::timeout;
 use super::types::GroupCursor;
 use crate::catalog::{PartitionHandle, refresh_marks};
 use crate::context::Context;
-use crate::error::ClusterError;
 
 /// How long a request that can do with older marks waits for leaders.
 const OPTIONAL_WAIT: Duration = Duration::from_secs(1);

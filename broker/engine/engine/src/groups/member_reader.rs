@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_coordinator::{AssignmentEpoch, MemberView, OwnedPartition, PartitionStart};
+use levada_engine_errors::{FetchError, GroupError};
 use levada_extension::{TopicPartition, murmur2};
 use levada_log::StorageError;
 use levada_metadata::StartPosition;
@@ -23,7 +24,6 @@ use super::marks::refresh_soon;
 use super::types::{GroupCursor, GroupPart, GroupPosition, OffsetReset, ResetCause};
 use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
-use crate::error::{FetchError, GroupError};
 use crate::read::{PartitionKey, PartitionReader, PartitionSet};
 
 /// Reads the partitions of a member.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use levada_coordinator::{
     AssignmentEpoch, MemberCommit, MemberError, MemberView, NewMember, Now, OwnedPartition, Step,
 };
+use levada_engine_errors::{GroupCommitted, GroupError};
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, InstanceId, MemberId, Offset, PartitionIndex, Principal, Tick, Timestamp, TopicName};
 use levada_threads::random_id;
@@ -13,7 +14,6 @@ use levada_threads::random_id;
 use super::types::{CommitWhat, GroupCursor, GroupPosition, JoinGroup, Membership};
 use super::{Groups, assignors};
 use crate::catalog::Topic;
-use crate::error::{GroupCommitted, GroupError};
 
 impl Groups {
     /// Adds a new member. Never waits for other members.

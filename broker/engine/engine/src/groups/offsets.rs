@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_coordinator::Committed;
+use levada_engine_errors::{FetchError, GroupError};
 use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
 use levada_model::{GroupName, Offset, Timestamp, TopicName};
@@ -20,7 +21,6 @@ use super::marks::{refresh_soon, surviving_soon};
 use super::types::{CommittedOffset, GroupOffset, OffsetCommit};
 use crate::catalog::{PartitionHandle, Topic, refresh_marks};
 use crate::context::Context;
-use crate::error::{FetchError, GroupError};
 use crate::read::PartitionReader;
 
 /// Partitions whose lag in time is read at once.

@@ -1,11 +1,11 @@
 //! Pages of the list of groups. Names are spread over the coordinators by their hash, so each one has a small part of a page.
 
 use levada_coordinator::GroupSummary;
+use levada_engine_errors::GroupError;
 use levada_model::{GroupName, limits};
 use levada_replication::UPKEEP_LEVEL;
 
 use super::Groups;
-use crate::error::GroupError;
 
 /// A coordinator is asked for twice its share of a page and this many more. Then one round is almost always enough.
 const SPARE_GROUPS: usize = 5;

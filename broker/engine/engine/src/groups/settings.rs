@@ -3,12 +3,12 @@
 use std::ops::RangeInclusive;
 
 use levada_coordinator::CONFIGURED_GROUPS_MAX;
+use levada_engine_errors::GroupError;
 use levada_model::{GroupName, limits};
 use levada_replication::GROUP_SETTINGS_LEVEL;
 use thiserror::Error;
 
 use super::Groups;
-use crate::error::GroupError;
 
 /// A session lasts at least two heartbeats.
 const CONSUMER_SESSION_TIMEOUTS_MS: RangeInclusive<u64> =

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use levada_coordinator::{
     AddOffsetsError, Committed, MarkerError, OffsetsMarker, Producer, Refusal, StandaloneError, TransactionOutcome,
 };
+use levada_engine_errors::{GroupCommitted, GroupError};
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, ProducerEpoch, ProducerId};
 use thiserror::Error;
@@ -15,7 +16,6 @@ use thiserror::Error;
 use super::members::member_error;
 use super::types::{TransactionOffset, TransactionOffsets};
 use super::{GroupRoute, Groups, refuse_internal};
-use crate::error::{GroupCommitted, GroupError};
 
 /// Why a group may not have the end of a transaction. The caller tries again.
 #[derive(Debug, Error)]

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_engine_errors::ModuleError;
 use levada_extension::{
     Aggregator, Assignor, CallBatch, ModuleBusy, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleVersion,
     ModuleWork, Partitioner, Transform, Verdict,
@@ -16,7 +17,6 @@ use tokio::time::timeout;
 use super::registry::Modules;
 use super::user::ModuleUser;
 use super::verdicts::{JudgedFront, judge_front};
-use crate::error::ModuleError;
 
 /// An extension point that a module can have.
 pub trait FromModule: Send + Sync + 'static {

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use levada_engine_errors::ModuleError;
 use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion, Moment};
 use levada_log::StorageError;
 use levada_membership::Metadata;
@@ -25,7 +26,6 @@ use parking_lot::{Mutex, RwLock};
 use super::files::ModuleFiles;
 use super::user::LogTraces;
 use crate::access::Access;
-use crate::error::ModuleError;
 use crate::places::{Places, PlacesByKey};
 
 /// Where a node of a cluster gets the modules that its files do not have.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use levada_engine_errors::{ModuleError, TopicError};
 use levada_extension::{ModuleConfigError, ModuleDigest, ModuleVersion};
 use levada_metadata::ModuleSetting;
 use levada_model::{ModuleRef, TopicConfig, TopicModule};
@@ -9,7 +10,6 @@ use levada_threads::run_blocking;
 
 use super::extension::config_error;
 use super::registry::Modules;
-use crate::error::{ModuleError, TopicError};
 
 /// Modules that a topic's settings name, as they were at the check.
 pub(crate) struct CheckedSettings {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use levada_engine_errors::StoreError;
 use levada_log::{AppendError, BatchBuf, BatchBuilder, NewBatch, SequenceCheck, derived_producer_id};
 use levada_model::{Offset, PartitionIndex, Principal, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use levada_partition::{AppendResult, NewAppend};
@@ -12,7 +13,6 @@ use super::repeats::{self, StoredParts};
 use super::transaction::{TransactionErrors, TransactionParts, acks_for};
 use super::types::{Acks, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};
 use crate::catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState};
-use crate::error::StoreError;
 
 /// Lengths and deltas of a record in a batch, except for huge ones: memory to reserve.
 const RECORD_OVERHEAD_BYTES: usize = 24;

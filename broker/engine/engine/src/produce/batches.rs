@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use levada_coordinator::TransactionHandle;
+use levada_engine_errors::{ProduceError, StoreError};
 use levada_log::{AppendNumbers, BatchBuf, BatchHeader, CompressionError, RecordsError, SequenceCheck};
 use levada_model::{Compression, PartitionIndex, Principal, Timestamp, TimestampType, TopicConfig, limits};
 use levada_partition::{AppendResult, NewAppend};
@@ -16,7 +17,6 @@ use super::transaction::{self, TransactionErrors};
 use super::types::{Acks, BatchesRequest, Produced};
 use super::{RecordWriter, modules, repeats};
 use crate::catalog::{Topic, TopicState};
-use crate::error::{ProduceError, StoreError};
 use crate::producer_ids::ProducerIds;
 
 /// The most bytes of a record in a batch besides key, value and headers.

@@ -2,13 +2,13 @@
 //!
 //! Not here: batches that clients build (`batches`), and transactions (`transaction`).
 
+use levada_engine_errors::{ProduceError, RecordFault};
 use levada_model::{PartitionIndex, Timestamp, TimestampType, TopicConfig, limits};
 
 use super::repeats::StoredParts;
 use super::types::{Acks, ProduceRecord, ProduceRequest};
 use crate::catalog::TopicState;
 use crate::disks::Disks;
-use crate::error::{ProduceError, RecordFault};
 
 /// Checks that the topic has as many replicas as its `min.insync.replicas` names. Each leader checks how many are in sync.
 pub(crate) fn check_replicas(state: &TopicState, acks: Acks) -> Result<(), ProduceError> {

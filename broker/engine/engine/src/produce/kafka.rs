@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use levada_coordinator::KafkaTransaction;
+use levada_engine_errors::{KafkaProduceError, ProduceError, RecordFault};
 use levada_extension::TopicPartition;
 use levada_log::{BatchBuf, BatchHeader, SequenceCheck};
 use levada_model::{
@@ -23,7 +24,6 @@ use super::checks::{check_record, check_replicas};
 use super::types::Acks;
 use super::{RecordWriter, repeats, transaction};
 use crate::catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState};
-use crate::error::{KafkaProduceError, ProduceError, RecordFault};
 
 /// Most invalid records that the response to one Produce names (KIP-467), besides the first one of each batch.
 pub const KAFKA_RECORD_ERRORS_MAX: usize = 10_000;

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use levada_engine_errors::{ProduceError, RecordFault};
 use levada_extension::{
     CallBatch, CallSection, KeyRecord, Keys, ModuleCallError, ModuleWork, Murmur2, Partitioner, Verdict,
     check_partitions,
@@ -17,7 +18,6 @@ use super::repeats::StoredParts;
 use super::types::{Idempotence, ProduceRecord, ProduceRequest};
 use crate::catalog::{Topic, TopicState};
 use crate::context::Context;
-use crate::error::{ProduceError, RecordFault};
 use crate::modules::{JudgedFront, ModuleUser};
 use crate::read::call_section;
 

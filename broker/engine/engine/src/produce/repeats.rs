@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
+use levada_engine_errors::{ClusterCause, ClusterError, ProduceError, StoreError};
 use levada_log::{AppendError, AppendNumbers, Batch, SequenceCheck, is_derived};
 use levada_model::{PartitionIndex, Record, Timestamp};
 use levada_partition::{AppendResult, Isolation, PartitionError};
@@ -18,7 +19,6 @@ use super::append::Producer;
 use super::checks::one_partition;
 use super::types::{ProduceRecord, ProduceRequest};
 use crate::catalog::{PartitionHandle, SearchDepth, TopicState};
-use crate::error::{ClusterCause, ClusterError, ProduceError, StoreError};
 use crate::read::unpacking_bytes;
 
 /// The parts of a request that are stored already.

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_coordinator::TransactionHandle;
+use levada_engine_errors::{ProduceError, StoreError, TransactionError};
 use levada_extension::TopicPartition;
 use levada_log::AppendError;
 use levada_model::PartitionIndex;
@@ -14,7 +15,6 @@ use levada_partition::PartitionError;
 
 use super::types::Acks;
 use crate::catalog::Topic;
-use crate::error::{ProduceError, StoreError, TransactionError};
 use crate::transactions::Transactions;
 
 /// The partitions of a request that were added to its transaction.

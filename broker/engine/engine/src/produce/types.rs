@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use levada_coordinator::TransactionHandle;
+use levada_engine_errors::StoreError;
 use levada_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
-
-use crate::error::StoreError;
 
 pub use levada_partition::Acks;
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use std::vec;
 
 use bytes::Bytes;
+use levada_engine_errors::{FetchError, FilteredAt, ModuleError};
 use levada_extension::{
     CallBatch, CallRecord, CallSection, MalformedRecord, ModuleBusy, ModuleCallError, ModuleWork, OutputRoom,
     Transform, Verdict,
@@ -20,7 +21,6 @@ use tokio::time::timeout;
 use super::counting;
 use super::fetched::{Fetched, Filtered};
 use super::sections::Sections;
-use crate::error::{FetchError, FilteredAt, ModuleError};
 use crate::modules::{Extension, JudgedFront, Modules, judge_front};
 use crate::places::{Place, Places};
 

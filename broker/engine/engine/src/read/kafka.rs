@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use levada_engine_errors::{FetchError, KafkaReadError};
 use levada_log::Batch;
 use levada_model::{
     Backoff, ByteBudget, Denied, HeldBytes, LeaderEpoch, Offset, Operation, Principal, Resource, limits,
@@ -18,7 +19,6 @@ use tokio::sync::Notify;
 use super::lookup::{LeaderPartition, PartitionAddress};
 use super::{BUSY_BACKOFF, Deadline};
 use crate::context::Context;
-use crate::error::{FetchError, KafkaReadError};
 
 /// One read of many partitions.
 #[derive(Clone, Debug)]

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use levada_engine_errors::{FetchError, KafkaReadError};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName};
 use levada_partition::Isolation;
 
 use super::partition_reader::{PartitionReader, offset_for_time};
 use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
-use crate::error::{FetchError, KafkaReadError};
 
 /// A partition as a client knows it.
 #[derive(Clone, Debug)]

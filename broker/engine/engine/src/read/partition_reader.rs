@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use levada_engine_errors::{FetchError, QueryError};
 use levada_log::{ReadChunk, ReadError};
 use levada_metadata::StartPosition;
 use levada_model::{ByteBudget, Compression, HeldBytes, Offset, Timestamp, limits};
@@ -12,7 +13,6 @@ use super::fetched::{Fetched, UnpackedStart};
 use super::filter::{RecordFilter, Room, filter_reads};
 use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
-use crate::error::{FetchError, QueryError};
 
 /// Offsets that a read covers beyond the number of wanted records, so that it also passes the marker of a transaction
 /// that ends there.

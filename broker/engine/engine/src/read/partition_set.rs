@@ -6,6 +6,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
+use levada_engine_errors::{ClusterError, FetchError};
 use levada_log::Damage;
 use levada_metadata::StartPosition;
 use levada_model::{ByteBudget, Offset, PartitionIndex, Principal, TopicId};
@@ -18,7 +19,6 @@ use super::filter::{RecordFilter, Room, filter_reads};
 use super::partition_reader::PartitionReader;
 use crate::catalog::{PartitionHandle, Topic, TopicState, refresh_marks};
 use crate::context::Context;
-use crate::error::{ClusterError, FetchError};
 
 /// Partitions whose start is found at once, so that their waits for other nodes and the store overlap.
 const LOOKUPS_AT_ONCE: usize = 16;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use levada_engine_errors::FetchError;
 use levada_metadata::StartPosition;
 use levada_model::{Denied, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
 use levada_partition::Isolation;
@@ -19,7 +20,6 @@ use super::partition_set::PartitionSet;
 use super::{BUSY_BACKOFF, Deadline};
 use crate::catalog::{Topic, refresh_marks};
 use crate::context::Context;
-use crate::error::FetchError;
 
 /// The wait of a patient reader before it returns without records, because the filter is busy.
 const PATIENT_WAIT: Duration = Duration::from_millis(500);

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
+use levada_engine_errors::FetchError;
 use levada_log::Batch;
 use levada_model::{Offset, Timestamp, limits};
 use levada_partition::Isolation;
@@ -12,7 +13,6 @@ use levada_threads::{CpuWork, run_cpu_work};
 use super::partition_reader::{PartitionReader, offset_for_time};
 use crate::catalog::{PartitionHandle, Topic, refresh_marks};
 use crate::context::Context;
-use crate::error::FetchError;
 
 /// Partitions that are searched at once, so that their calls to other nodes overlap.
 const PARTITIONS_AT_ONCE: usize = 8;

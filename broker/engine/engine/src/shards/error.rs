@@ -1,13 +1,12 @@
 //! Why a coordinator returned no result.
 
+use levada_engine_errors::{ClusterError, GroupError, TopicError, TransactionError};
 use levada_log::{AppendError, StorageError};
 use levada_model::PartitionIndex;
 use levada_partition::PartitionError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
-
-use crate::error::{ClusterError, GroupError, TopicError, TransactionError};
 
 /// Why a coordinator returned no result. Groups and transactions convert it to their own errors.
 #[derive(Debug, Error)]

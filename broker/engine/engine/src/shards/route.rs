@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use levada_engine_errors::{ClusterCause, ClusterError};
 use levada_model::{LeaderEpoch, NodeId, PartitionIndex, limits};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
@@ -17,7 +18,6 @@ use super::error::{CallError, ShardError};
 use super::serving::{ShardCall, Target};
 use super::{CoordinatorHandle, Kind, ShardSet, index_of};
 use crate::catalog::{Leader, PartitionHandle, Topic, leader_deadline};
-use crate::error::{ClusterCause, ClusterError};
 
 /// After this time a call that can be repeated counts as lost.
 const ATTEMPT_WAIT: Duration = Duration::from_secs(5);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use levada_engine_errors::ClusterError;
 use levada_metadata::TopicImage;
 use levada_model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
 use levada_peers::PeerCall;
@@ -18,7 +19,6 @@ use super::calls::{CallResult, CoordinatorCall, Delivery};
 use super::error::{CallError, ShardError};
 use super::{Kind, ShardSet};
 use crate::context::Context;
-use crate::error::ClusterError;
 
 /// How long a coordinator waits for a confirmation before it asks another replica.
 const CONFIRM_WAIT: Duration = Duration::from_secs(1);

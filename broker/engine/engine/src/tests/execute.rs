@@ -1,11 +1,11 @@
 //! Transactions of one request whose coordinator is lost.
 
 use levada_coordinator::{Executing, TransactionHandle, TransactionStep};
+use levada_engine_errors::TransactionError;
 use levada_model::{Offset, Principal, Record};
 
 use super::{create_topic, topic};
 use crate::engine::Engine;
-use crate::error::TransactionError;
 use crate::execute::{ExecuteRecord, ExecuteRequest, Execution};
 use crate::produce::ProduceRecord;
 

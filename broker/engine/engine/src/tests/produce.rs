@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_coordinator::{TransactionHandle, TransactionOutcome};
+use levada_engine_errors::{StoreError, TransactionError};
 use levada_log::AppendError;
 use levada_model::{PartitionIndex, Principal, ProducerEpoch, TransactionalId};
 use levada_partition::PartitionError;
 
 use super::{create_topic, open, topic};
-use crate::error::{StoreError, TransactionError};
 use crate::produce::{TransactionErrors, add_partitions};
 
 /// The error of a partition that has seen a newer epoch of the transaction's producer.

@@ -8,6 +8,7 @@ use levada_coordinator::{
     Participants, Progress, TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionStep,
     WriteMarkers,
 };
+use levada_engine_errors::TransactionError;
 use levada_extension::TopicPartition;
 use levada_log::SimStorage;
 use levada_model::{ManualClock, PartitionIndex, Principal, ProducerId, Timestamp, TopicId, TransactionalId, limits};
@@ -15,7 +16,6 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::engine::Engine;
-use crate::error::TransactionError;
 use crate::shards::{Kind, ShardSet};
 use crate::transactions::{MarkerSender, Sent, TransactionKind, TransactionsCoordinator};
 

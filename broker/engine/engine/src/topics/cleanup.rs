@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use levada_engine_errors::OpenError;
 use levada_membership::MetadataError;
 use levada_metadata::Command;
 use levada_model::{TopicId, TopicName};
 use levada_partition::{Partition, StopReason};
 
 use super::TopicChanges;
-use crate::error::OpenError;
 
 impl TopicChanges {
     /// Makes a topic match the metadata, and drops its empty retiring partitions that this node leads. The caller has begun a change.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
+use levada_engine_errors::OpenError;
 use levada_log::StorageError;
 use levada_membership::Metadata;
 use levada_metadata::{Image, PartitionImage, Stage, TopicImage};
@@ -20,7 +21,6 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::directories;
 use crate::catalog::{Catalog, PartitionHandle, Topic, TopicState};
-use crate::error::OpenError;
 
 /// Topics share locks, so that their number is bounded.
 const LOCKS: usize = 64;

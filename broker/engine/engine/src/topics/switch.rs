@@ -12,6 +12,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use levada_engine_errors::{QueryError, TopicError};
 use levada_log::ReadError;
 use levada_metadata::TopicImage;
 use levada_model::{Offset, PartitionIndex, TopicConfig, TopicId, TopicName};
@@ -23,7 +24,6 @@ use uuid::Uuid;
 use super::{AlterTopic, PARTITIONS_AT_ONCE, TopicChanges, changed};
 use crate::catalog::{KEY_HOLD, PartitionHandle, Topic, refresh_marks};
 use crate::context::Context;
-use crate::error::{QueryError, TopicError};
 
 /// Offsets that are checked before the next check whether the engine is closing.
 const STRETCH_OFFSETS: u64 = 100_000;

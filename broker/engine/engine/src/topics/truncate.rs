@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use levada_engine_errors::TopicError;
 use levada_model::{Offset, PartitionIndex, TopicName};
 use levada_partition::PartitionError;
 use levada_threads::run_to_completion;
 
 use super::{PARTITIONS_AT_ONCE, TopicChanges, Truncated};
 use crate::catalog::{PartitionHandle, refresh_marks};
-use crate::error::TopicError;
 
 impl TopicChanges {
     /// Removes the records of these partitions before these offsets, even if the caller stops waiting.

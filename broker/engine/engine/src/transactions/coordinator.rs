@@ -11,6 +11,7 @@ use levada_coordinator::{
     TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionState, TransactionStep, TransactionUse,
     TransactionView, TransactionalIdView,
 };
+use levada_engine_errors::TransactionError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{GroupName, ProducerId, TransactionalId, limits};
@@ -19,7 +20,6 @@ use tokio::time::timeout;
 
 use super::requests::{Durability, Reply, begin_reply, end_reply, execute_reply, init_reply, unless_waiting};
 use super::{TransactionKind, TransactionsCoordinator, producer_of};
-use crate::error::TransactionError;
 use crate::shards::{LastChange, OrderedReply, coordinator_calls};
 
 /// The digest of a request with an `Idempotency-Key`, and the result that is stored with its commit.

@@ -5,12 +5,12 @@
 use levada_coordinator::{
     KafkaCaller, KafkaCommit, KafkaTransaction, Producer, TransactionHandle, TransactionOutcome, TransactionUse,
 };
+use levada_engine_errors::TransactionError;
 use levada_extension::TopicPartition;
 use levada_log::{BatchBuf, SequenceCheck};
 use levada_model::{GroupName, ProducerEpoch, TransactionalId};
 
 use super::{TransactionRoute, Transactions, producer_of};
-use crate::error::TransactionError;
 use crate::groups::KafkaGroupError;
 
 impl Transactions {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use levada_coordinator::{
     Now, TransactionCoordinator, TransactionCounts, TransactionOptions, TransactionStep, WriteMarkers,
 };
+use levada_engine_errors::TransactionError;
 use levada_model::{LeaderEpoch, PartitionIndex, ProducerEpoch, Tick, TopicName, TransactionalId, limits};
 
 use super::coordinator::TransactionCall;
 use super::markers::{MarkerSender, Sent};
 use super::participants::KnownPartitions;
 use crate::catalog::Catalog;
-use crate::error::TransactionError;
 use crate::shards::{Entry, Kind, ShardContext, StepParts, Stored};
 
 /// The kind of the coordinators of transactions.

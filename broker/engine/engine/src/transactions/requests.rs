@@ -11,12 +11,12 @@ use levada_coordinator::{
     BeginError, EndError, ExecuteError, InitError, Now, Producer, Progress, TransactionCoordinator, TransactionHandle,
     TransactionStep,
 };
+use levada_engine_errors::TransactionError;
 use levada_membership::MetadataError;
 use levada_model::{ClusterError, ProducerId, TransactionalId};
 use tokio::sync::Notify;
 
 use super::TransactionsCoordinator;
-use crate::error::TransactionError;
 use crate::shards::Watch;
 
 /// The reply of a coordinator to a request.

@@ -6,13 +6,13 @@ use levada_coordinator::{
     AddOffsetsError, ClassicJoin, ClassicJoined, ClassicResult, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat,
     Coordinator, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember, MatchedTopics, Producer, Step, TopicsView,
 };
+use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{GroupName, InstanceId, MemberId, Operation, Principal, Resource, TopicName};
 use levada_replication::SKIP_ASSIGNMENT_LEVEL;
 
 use super::{GroupCoordinator, KafkaResult, Offsets, delete_error, refresh_soon};
-use crate::error::GroupError;
 use crate::pattern::{PatternError, select_by_pattern};
 use crate::shards::{LastChange, OrderedReply};
 

@@ -6,7 +6,7 @@ use levada_log::RecordsError;
 use levada_model::{NameError, PartitionIndex};
 use thiserror::Error;
 
-use super::{FetchError, GroupError, ProduceError, StoreError, TopicError};
+use crate::{FetchError, GroupError, ProduceError, StoreError, TopicError};
 
 /// Why a request of a redrive failed, or a dead letter was not stored. A request is always safe to repeat.
 #[derive(Debug, Error)]

@@ -7,7 +7,7 @@ use levada_model::{ClusterError, Denied, ModuleName, ModuleRef, ProcessorName, S
 use levada_partition::PartitionError;
 use thiserror::Error;
 
-use super::{FetchError, TopicError};
+use crate::{FetchError, TopicError};
 
 /// Why a call on modules was refused; nothing was changed unless the variant says so.
 #[derive(Debug, Error)]

@@ -35,7 +35,8 @@ pub enum AccessError {
 }
 
 impl AccessError {
-    pub(crate) fn invalid(reason: String) -> Self {
+    /// The request is invalid, for this reason.
+    pub fn invalid(reason: String) -> Self {
         Self::Refused(AccessRefusal::Invalid(reason))
     }
 }

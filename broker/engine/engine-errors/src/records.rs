@@ -13,7 +13,7 @@ use levada_partition::{PartitionError, PartitionUnavailable};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{ClusterError, TopicError, TransactionError};
+use crate::{ClusterError, TopicError, TransactionError};
 
 /// Why a read was refused.
 #[derive(Debug, Error)]
@@ -115,11 +115,14 @@ pub enum ColdReadError {
 /// Why no replica of a partition answered a query.
 #[derive(Debug, Error, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum QueryError {
+pub enum QueryError {
+    /// The log of the replica cannot be read there.
     #[error(transparent)]
     Log(#[from] ReadError),
+    /// The cluster cannot serve it now.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
+    /// The partition's log is not in its directory.
     #[error(transparent)]
     Unavailable(#[from] PartitionUnavailable),
     /// Never the answer of another node.
@@ -130,7 +133,7 @@ pub(crate) enum QueryError {
 
 impl QueryError {
     /// The error for a reader of this partition.
-    pub(crate) fn in_partition(self, partition: PartitionIndex) -> FetchError {
+    pub fn in_partition(self, partition: PartitionIndex) -> FetchError {
         match self {
             Self::Log(ReadError::BelowStart { requested, log_start }) => {
                 FetchError::BelowStart { partition, requested, log_start_offset: log_start }
@@ -167,7 +170,7 @@ impl fmt::Display for FilteredAt {
 impl FetchError {
     /// Whether the filter or the memory for reads is full now, a quota is used up, or a leader or the store is missing, so that a retry
     /// can succeed.
-    pub(crate) fn is_busy(&self) -> bool {
+    pub fn is_busy(&self) -> bool {
         matches!(
             self,
             Self::Filter { fault: ModuleCallError::Busy(_), .. }

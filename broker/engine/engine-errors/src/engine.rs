@@ -1,34 +1,9 @@
-//! Why calls are refused, an enum for each kind of call.
-//!
-//! They are together, and below all parts of the engine, because they contain each other: a produce can fail because of
-//! its transaction, and a transaction because of its records.
-
-mod access;
-mod admin;
-mod groups;
-mod modules;
-mod records;
-mod redrive;
-mod topics;
-mod transactions;
+//! Why an engine could not be opened or closed.
 
 use levada_log::StorageError;
 use levada_membership::NodeFailure;
 use levada_partition::WriteFailure;
 use thiserror::Error;
-
-pub use access::AccessError;
-pub use admin::AdminError;
-pub use groups::{GroupCommitted, GroupError};
-pub use levada_model::{ClusterCause, ClusterError};
-pub use modules::ModuleError;
-pub(crate) use records::QueryError;
-pub use records::{
-    ColdReadError, FetchError, FilteredAt, KafkaProduceError, KafkaReadError, ProduceError, RecordFault, StoreError,
-};
-pub use redrive::{RedriveError, RedriveFailure};
-pub use topics::TopicError;
-pub use transactions::TransactionError;
 
 /// Why an engine could not be opened.
 #[derive(Debug, Error)]
@@ -63,7 +38,7 @@ pub enum OpenError {
 
 impl OpenError {
     /// Whether no file could be opened; nothing is wrong with the disk.
-    pub(crate) fn is_out_of_files(&self) -> bool {
+    pub fn is_out_of_files(&self) -> bool {
         self.storage().is_some_and(StorageError::is_out_of_files)
     }
 

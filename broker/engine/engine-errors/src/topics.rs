@@ -5,7 +5,7 @@ use levada_model::{ConfigError, Denied, Offset, PartitionIndex, TopicName};
 use levada_partition::PartitionUnavailable;
 use thiserror::Error;
 
-use super::{ClusterError, ModuleError};
+use crate::{ClusterError, ModuleError};
 
 /// Why a topic call was refused; nothing was changed.
 #[derive(Debug, Error)]

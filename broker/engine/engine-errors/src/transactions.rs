@@ -8,7 +8,7 @@ use levada_model::{ClusterError, Denied, ProducerEpoch, ProducerId, TopicName};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{GroupError, ProduceError, StoreError};
+use crate::{GroupError, ProduceError, StoreError};
 
 /// Why a call on transactions was refused; nothing was changed unless the variant says so.
 ///
@@ -132,7 +132,7 @@ pub enum TransactionError {
 
 impl TransactionError {
     /// Whether the principal lacks a permission.
-    pub(crate) fn is_denied(&self) -> bool {
+    pub fn is_denied(&self) -> bool {
         match self {
             Self::Denied(_) | Self::Group(GroupError::Denied(_)) => true,
             Self::Produce { error, .. } => matches!(**error, ProduceError::Denied(_)),
@@ -141,7 +141,7 @@ impl TransactionError {
     }
 
     /// The same error of a change that may be stored. An error that is itself the result stays.
-    pub(crate) fn unanswered(self) -> Self {
+    pub fn unanswered(self) -> Self {
         match self {
             // A transaction is unknown, or its producer fenced, when it ended so long ago that others followed.
             Self::Closing

@@ -8,7 +8,7 @@ use levada_model::{
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::ColdReadError;
+use crate::ColdReadError;
 
 /// The result of a member's commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
